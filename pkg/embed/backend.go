@@ -314,9 +314,25 @@ func (b *backend) stop() error {
 	}
 	if b.now.Load().phase != datastore.Ended { // else the generation was stopped, and why is known
 		b.handOver()
-		err = errors.Join(err, b.newest().stop())
+		err = errors.Join(err, b.stopLast())
 	}
 	return errors.Join(err, b.data.Close())
+}
+
+// stopLast stops the last generation. It may have failed just before the stop or during
+// it. If a running server would have opened the data again, the next start does so, and
+// the stop has not failed.
+func (b *backend) stopLast() error {
+	g := b.newest()
+	switch err := g.stop(); {
+	case err == nil || !g.data.Reopens(err):
+		return err
+	case errors.Is(err, eventlog.ErrLost):
+		b.logFailure(err)
+	default:
+		b.log.WithError(err).Warn("the data became unavailable while the server stopped; the next start opens it again")
+	}
+	return nil
 }
 
 // handOver lets another node lead, if there are others.

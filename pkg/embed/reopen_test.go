@@ -339,6 +339,30 @@ func TestPostgresStopReopening(t *testing.T) {
 	}
 }
 
+// TestPostgresLossWhileStopping: a server that would have opened its data again, had it
+// not been stopping, stops without an error. The log still names the loss.
+func TestPostgresLossWhileStopping(t *testing.T) {
+	t.Parallel()
+	db := pgtest.ForTest(t)
+	a := startInstance(t, db, "a")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for range 2 {
+		if _, err := a.Put(ctx, "k", ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.Settle()
+	fallBack(t, db, 1, 1)
+	if _, err := a.Put(ctx, "k", ""); err == nil {
+		t.Fatal("a put after the loss was acknowledged")
+	}
+	if err := a.Server.Close(); err != nil {
+		t.Errorf("Close: %v", err)
+	}
+	waitLog(ctx, t, a, "the database has lost acknowledged writes")
+}
+
 // TestPostgresLeaderLost: a watch that requires a leader does not stay silent
 // while the database does not answer: its client is told to go elsewhere.
 func TestPostgresLeaderLost(t *testing.T) {

@@ -98,7 +98,10 @@ func (p *Process) Stop() error {
 			return nil
 		}
 	}
-	return p.err
+	if p.err != nil {
+		return fmt.Errorf("%w; the end of its log:\n%s", p.err, p.LogTail(10))
+	}
+	return nil
 }
 
 // Log returns everything the process has written.
