@@ -63,7 +63,7 @@ func TestAPIServer(t *testing.T) {
 }
 
 // namespace makes a namespace for one scenario.
-func (c *cluster) namespace(t *testing.T, name string) string {
+func (c *cluster) namespace(t testing.TB, name string) string {
 	t.Helper()
 	_, err := c.client.CoreV1().Namespaces().Create(t.Context(),
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})

@@ -29,7 +29,7 @@ const (
 
 // cluster is a kube-apiserver on a backend. Both listen only on this machine.
 type cluster struct {
-	t       *testing.T
+	t       testing.TB
 	backend *harness.Server
 	api     *harness.Process
 
@@ -41,13 +41,13 @@ type cluster struct {
 	dynamic    *dynamic.DynamicClient
 }
 
-func startCluster(t *testing.T, backend harness.Backend, flags ...string) *cluster {
+func startCluster(t testing.TB, backend harness.Backend, flags ...string) *cluster {
 	t.Helper()
 	return startOn(t, harness.StartServer(t, backend), flags...)
 }
 
 // startOn is startCluster for a running backend.
-func startOn(t *testing.T, backend *harness.Server, flags ...string) *cluster {
+func startOn(t testing.TB, backend *harness.Server, flags ...string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, backend: backend, dir: harness.TempDir(t)}
 	pki := harness.NewPKI(t, c.dir)

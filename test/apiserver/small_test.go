@@ -35,7 +35,7 @@ func TestSmallMachine(t *testing.T) {
 	errs := make(chan error, nodes)
 	for i := range nodes {
 		work := func() error {
-			n := &smallNode{cluster: c, t: t, ns: ns, name: fmt.Sprintf("node-%03d", i)}
+			n := &smallNode{cluster: c, ns: ns, name: fmt.Sprintf("node-%03d", i)}
 			if err := n.join(); err != nil {
 				return fmt.Errorf("%s joins: %w", n.name, err)
 			}
@@ -97,7 +97,6 @@ func memoryOf(t *testing.T, pid int) string {
 // smallNode writes the same objects as a kubelet.
 type smallNode struct {
 	*cluster
-	t        *testing.T
 	ns, name string
 
 	node  *corev1.Node

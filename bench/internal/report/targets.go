@@ -41,8 +41,11 @@ func targets() []target {
 	both(1.8, 0.2, "list")
 	both(2, 0.25, "list-pages")
 	both(8, 0.05, "count")
-	both(1.5, 0.5, "cold-get200", "cold-list", "cold-pages", "cold-lists")
-	ratio("cold-lists", PeakRSS, 1)
+	for _, system := range []string{measured, "keelson-cluster"} {
+		for _, w := range []string{"cold-get200", "cold-list", "cold-pages", "cold-lists", "cold-watch", "cold-start"} {
+			all = append(all, target{system, w, Throughput, 1.5, true}, target{system, w, CPUPerOp, 0.5, true}, target{system, w, PeakRSS, 1, true})
+		}
+	}
 	all = append(all, target{measured, "watch100", Throughput, 49_500, false})
 	for _, m := range []Metric{P50, P99, CPUPerOp} {
 		ratio("watch100", m, 0.5)

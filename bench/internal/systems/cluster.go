@@ -33,7 +33,7 @@ const (
 // onClusters lists the workloads for clusters.
 var onClusters = []string{
 	"get1", "get200", "sget200", "list", "put1", "put200", "create200", "update200", "watch100", "start@20k", "failover", "catch-up",
-	"cold-get200", "cold-list", "cold-pages", "cold-lists",
+	"cold-get200", "cold-list", "cold-pages", "cold-lists", "cold-watch", "cold-start",
 }
 
 var clusters = []System{

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,18 +13,44 @@ import (
 // Data describes what a server holds before a workload.
 type Data struct {
 	Keys      int
-	Size      int  // bytes of each value
-	Revisions int  // number of additional revisions of the keys
-	Scattered bool // these revisions are of random keys
+	Size      int // bytes of each value
+	Revisions int // number of additional revisions of the keys
+	// Resources, unless 0, makes the data like a cluster's: the keys have this many
+	// prefixes, values have 1 to 8 times Size, and the additional revisions are of random
+	// keys.
+	Resources int
 }
 
 // String returns a name for the data, which is also used in paths.
 func (d Data) String() string {
 	name := fmt.Sprintf("keys=%d,size=%d,revisions=%d", d.Keys, d.Size, d.Revisions)
-	if d.Scattered {
-		name += ",scattered"
+	if d.Resources > 0 {
+		name += fmt.Sprintf(",resources=%d", d.Resources)
 	}
 	return name
+}
+
+// key returns the i-th key, in their order.
+func (d Data) key(i int) string {
+	if d.Resources == 0 {
+		return key(i)
+	}
+	return fmt.Sprintf("%sworkload-5d89f8b7c4-%07d", resource(i/d.perResource()), i)
+}
+
+func (d Data) perResource() int { return d.Keys / d.Resources }
+
+// resource returns the prefix of the keys of a resource.
+func resource(n int) string { return fmt.Sprintf("%sresource-%04d/", prefix, n) }
+
+// size returns the size of the values of key i. Where sizes differ, a third of them is
+// between each power of two and the next.
+func (d Data) size(i int) int {
+	if d.Resources == 0 {
+		return d.Size
+	}
+	_, spread := math.Modf(float64(i) * math.Phi)
+	return int(float64(d.Size) * math.Exp2(3*spread))
 }
 
 // Prefixes of the keys. The names are as long as those of Kubernetes.
@@ -94,7 +121,7 @@ func loadBulk(ctx context.Context, env *Env, data Data) error {
 			for from := w * bulkPuts; from < data.Keys; from += bulkLoaders * bulkPuts {
 				var puts []clientv3.Op
 				for i := from; i < min(from+bulkPuts, data.Keys); i++ {
-					puts = append(puts, clientv3.OpPut(key(i), value(data.Size)))
+					puts = append(puts, clientv3.OpPut(data.key(i), value(data.size(i))))
 				}
 				if _, err := env.client(w).Txn(ctx).Then(puts...).Commit(); err != nil {
 					return err
@@ -111,7 +138,7 @@ func loadSingly(ctx context.Context, env *Env, data Data) error {
 	for w := range env.Loaders {
 		group.Go(func() error {
 			for i := w; i < data.Keys; i += env.Loaders {
-				if _, err := succeeded(createTxn(ctx, env.client(w), key(i), value(data.Size))); err != nil {
+				if _, err := succeeded(createTxn(ctx, env.client(w), data.key(i), value(data.size(i)))); err != nil {
 					return err
 				}
 			}
@@ -133,7 +160,7 @@ func loadRevisions(ctx context.Context, env *Env, data Data, writers int) error 
 		group.Go(func() error {
 			i := w
 			for n := w; n < data.Revisions; n += writers {
-				if data.Scattered {
+				if data.Resources > 0 {
 					i = w + writers*rand.IntN(data.Keys/writers)
 				}
 				var err error
@@ -155,7 +182,7 @@ func loadRevisions(ctx context.Context, env *Env, data Data, writers int) error 
 // this does not matter.
 func (e *Env) revise(ctx context.Context, client, i int, revision int64) (int64, error) {
 	for {
-		resp, err := updateTxn(ctx, e.client(client), key(i), value(e.Data.Size), revision)
+		resp, err := updateTxn(ctx, e.client(client), e.Data.key(i), value(e.Data.size(i)), revision)
 		if err != nil {
 			return 0, err
 		}

@@ -282,12 +282,13 @@ func read(op func(ctx context.Context, e *Env, client int) error) func(context.C
 
 func get(opts ...clientv3.OpOption) func(ctx context.Context, e *Env, client int) error {
 	return func(ctx context.Context, e *Env, client int) error {
-		name := key(rand.IntN(e.Data.Keys))
+		i := rand.IntN(e.Data.Keys)
+		name := e.Data.key(i)
 		resp, err := e.client(client).Get(ctx, name, opts...)
 		if err != nil {
 			return err
 		}
-		if len(resp.Kvs) != 1 || string(resp.Kvs[0].Key) != name || len(resp.Kvs[0].Value) != e.Data.Size {
+		if len(resp.Kvs) != 1 || string(resp.Kvs[0].Key) != name || len(resp.Kvs[0].Value) != e.Data.size(i) {
 			return fmt.Errorf("get of %s returned %d keys", name, len(resp.Kvs))
 		}
 		return nil
@@ -295,11 +296,7 @@ func get(opts ...clientv3.OpOption) func(ctx context.Context, e *Env, client int
 }
 
 func listWhole(ctx context.Context, e *Env, client int) error {
-	resp, err := e.client(client).Get(ctx, prefix, clientv3.WithPrefix())
-	if err == nil && len(resp.Kvs) != e.Data.Keys {
-		err = fmt.Errorf("list returned %d keys; there are %d", len(resp.Kvs), e.Data.Keys)
-	}
-	return err
+	return list(ctx, e.client(client), prefix, 0, e.Data.Keys)
 }
 
 func listStream(ctx context.Context, e *Env, client int) error {
@@ -322,49 +319,29 @@ func listStream(ctx context.Context, e *Env, client int) error {
 
 const pageSize = 500
 
-// listPages reads pages as kube-apiserver does: all at the revision of the first.
 func listPages(ctx context.Context, e *Env, client int) error {
+	return list(ctx, e.client(client), prefix, pageSize, e.Data.Keys)
+}
+
+// list reads the keys with a prefix, in pages unless limit is 0. Like kube-apiserver, it
+// reads all pages at the revision of the first.
+func list(ctx context.Context, c *clientv3.Client, prefix string, limit int64, want int) error {
 	from, end := prefix, clientv3.GetPrefixRangeEnd(prefix)
 	var revision int64
 	for n := 0; ; {
-		resp, err := e.client(client).Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(pageSize), clientv3.WithRev(revision))
+		resp, err := c.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
 		if err != nil {
 			return err
 		}
 		n += len(resp.Kvs)
 		if !resp.More || len(resp.Kvs) == 0 {
-			if n != e.Data.Keys {
-				err = fmt.Errorf("the pages have %d keys; there are %d", n, e.Data.Keys)
+			if n != want {
+				err = fmt.Errorf("the list of %s has %d keys; there are %d", prefix, n, want)
 			}
 			return err
 		}
 		from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
 		revision = resp.Header.Revision
-	}
-}
-
-// partKeys is the number of keys that listPart lists.
-const partKeys = 10_000
-
-// listPart lists some neighbouring keys, in pages unless limit is 0.
-func listPart(limit int64) func(ctx context.Context, e *Env, client int) error {
-	return func(ctx context.Context, e *Env, client int) error {
-		first := rand.IntN(e.Data.Keys - partKeys)
-		from, end := key(first), key(first+partKeys)
-		for n := 0; ; {
-			resp, err := e.client(client).Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit))
-			if err != nil {
-				return err
-			}
-			n += len(resp.Kvs)
-			if !resp.More || len(resp.Kvs) == 0 {
-				if n != partKeys {
-					err = fmt.Errorf("list of a part returned %d keys; it should be %d", n, partKeys)
-				}
-				return err
-			}
-			from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
-		}
 	}
 }
 

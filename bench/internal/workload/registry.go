@@ -20,9 +20,8 @@ var (
 	data20k   = keys(20_000)
 	dataEmpty = Data{Size: kib}
 
-	// dataCold has three times the values that keelson keeps in memory, written in
-	// another order than that of the keys.
-	dataCold = Data{Keys: 200_000, Size: kib, Revisions: 400_000, Scattered: true}
+	// dataCold has 340 MiB of current values, and as much again in their past.
+	dataCold = Data{Keys: 100_000, Size: kib, Revisions: 100_000, Resources: 20}
 )
 
 // specs has the order in which the workloads run: those with the same data are next to
@@ -57,12 +56,14 @@ var base = []Spec{
 	{Name: "count", Doc: "count over 100,000 keys", Unit: "count", Clients: 1, Data: keys(100_000), Shared: true, open: read(count)},
 }
 
-// cold reads values most of which are not in the server's memory.
+// cold reads values most of which are not in keelson's cache.
 var cold = []Spec{
-	{Name: "cold-get200", Doc: "linearizable get, 200 clients, 200,000 keys overwritten in random order", Unit: "get", Clients: 200, Data: dataCold, Shared: true, Rounds: growRounds, open: read(get())},
-	{Name: "cold-list", Doc: "list of 10,000 neighbouring ones of these keys, another part each time", Unit: "list", Clients: 1, Data: dataCold, Shared: true, Rounds: growRounds, open: read(listPart(0))},
-	{Name: "cold-pages", Doc: "the same in pages of 500", Unit: "list", Clients: 1, Data: dataCold, Shared: true, Rounds: growRounds, open: read(listPart(pageSize))},
-	{Name: "cold-lists", Doc: "the same, 4 clients at once", Unit: "list", Clients: 4, Data: dataCold, Shared: true, Rounds: growRounds, open: read(listPart(pageSize))},
+	{Name: "cold-get200", Doc: "linearizable get, 200 clients, 100,000 keys of 1 to 8 KiB overwritten in random order", Unit: "get", Clients: 200, Data: dataCold, Shared: true, open: read(get())},
+	{Name: "cold-list", Doc: "list of one of their 20 resources, whole", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(0))},
+	{Name: "cold-pages", Doc: "the same in pages of 500", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
+	{Name: "cold-lists", Doc: "the same, 4 clients at once", Unit: "list", Clients: 4, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
+	{Name: "cold-watch", Doc: "a watch of one resource catches up with 50,000 revisions, 4 clients at once", Unit: "watch", Clients: 4, Data: dataCold, Shared: true, open: openPast},
+	{Name: "cold-start", Doc: "a start, after which 4 clients list all resources", Unit: "list", Clients: 4, Data: dataCold, Shared: true, Restart: true, Beyond: 5 * time.Second, open: openListAll},
 }
 
 // These show how the figures grow with the data, the clients and the watchers. The number
