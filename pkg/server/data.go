@@ -61,6 +61,7 @@ type Store interface {
 	Revision() (current, compacted int64)
 	Position() eventlog.Position
 	Size() eventlog.Size
+	Keys() int
 	OverQuota() bool
 	Usages() []store.Usage
 	LeasesOf(user string) int

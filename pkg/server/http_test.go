@@ -353,3 +353,13 @@ func TestFailedChecksAreLoggedOnce(t *testing.T) {
 		t.Errorf("logged: %q, want %q", said, want)
 	}
 }
+
+// TestHTTPWithUsers: metrics and health checks have no user, and see the keys all the same.
+func TestHTTPWithUsers(t *testing.T) {
+	m := startMember(t, memberOptions{})
+	m.withUsers(t)
+	m.wantHTTP(t, "/readyz?verbose", 200, allReady+"ok\n")
+	if line := "\netcd_debugging_mvcc_keys_total 1\n"; !strings.Contains(m.get(t, http.MethodGet, "/metrics").Body.String(), line) {
+		t.Errorf("missing: %s", line)
+	}
+}

@@ -324,7 +324,7 @@ func (m *stateMetrics) samples() []sample {
 		{name: "etcd_mvcc_db_total_size_in_bytes", help: "Size of the database as allocated, in bytes.", value: float64(size.Total)},
 		{name: "etcd_mvcc_db_total_size_in_use_in_bytes", help: "Size of the database in use, in bytes.", value: float64(size.InUse)},
 		{name: "etcd_disk_defrag_inflight", help: "The number of defragmentations under way.", value: float64(s.defrags.running.Load())},
-		{name: "etcd_debugging_mvcc_keys_total", help: "The number of keys.", value: m.keys()},
+		{name: "etcd_debugging_mvcc_keys_total", help: "The number of keys.", value: float64(newest.Store.Keys())},
 		{name: "etcd_debugging_mvcc_current_revision", help: "The current revision of the store.", value: float64(current)},
 		{name: "etcd_debugging_mvcc_compact_revision", help: "The revision of the last compaction of the store.", value: float64(compacted)},
 		{name: "etcd_mvcc_put_total", help: "The number of keys written.", counter: true, value: float64(watches.Puts)},
@@ -347,17 +347,6 @@ func (m *stateMetrics) samples() []sample {
 		{name: "keelson_watch_ring_events", help: "The number of recent events kept for watchers.", value: float64(watches.RingEvents)},
 		{name: "keelson_watch_ring_bytes", help: "The size of the recent events kept for watchers, in bytes.", value: float64(watches.RingBytes)},
 	}
-}
-
-// keys returns the number of living keys. The index knows it without a search.
-func (m *stateMetrics) keys() float64 {
-	resp, _, err := m.server.rangePairs(context.Background(), &pb.RangeRequest{
-		Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Serializable: true,
-	})
-	if err != nil {
-		return 0
-	}
-	return float64(resp.Count)
 }
 
 func (x sample) desc() *prometheus.Desc {
