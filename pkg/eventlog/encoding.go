@@ -44,10 +44,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
 func headerCRC(seq int64, header, key []byte) uint32 {
-	var s [8]byte
-	binary.BigEndian.PutUint64(s[:], uint64(seq))
-	crc := crc32.Update(0, castagnoli, s[:])
-	crc = crc32.Update(crc, castagnoli, header)
+	crc := ^uint32(0)
+	for shift := 56; shift >= 0; shift -= 8 { // bytes for crc32.Update would be allocated on the heap
+		crc = castagnoli[byte(crc)^byte(seq>>shift)] ^ crc>>8
+	}
+	crc = crc32.Update(^crc, castagnoli, header)
 	return crc32.Update(crc, castagnoli, key)
 }
 
