@@ -268,8 +268,8 @@ type Log interface {
 	// Values returns the values of the records with these seqs, in the same order.
 	// ErrCompacted means that a record does not exist; a deleted one may still be found for
 	// a while. ErrCorrupt means that a value does not match its checksum. The result
-	// belongs to the caller.
-	Values(ctx context.Context, seqs []int64) ([][]byte, error)
+	// belongs to the caller. The values may be in the memory of loan, which may be nil.
+	Values(ctx context.Context, seqs []int64, loan *Loan) ([][]byte, error)
 
 	// Records returns those of the records with these seqs that are there, whole. The
 	// seqs must ascend, and so do the records. It ends early once it has read about

@@ -423,11 +423,11 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 }
 
 // Values implements eventlog.Log.
-func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
-	return l.behind.Values(ctx, seqs)
+	return l.behind.Values(ctx, seqs, loan)
 }
 
 // Records implements eventlog.Log.

@@ -136,10 +136,10 @@ func TestPending(t *testing.T) {
 			seqs = append(seqs, batches[b].Records[0].Seq, batches[b].Records[1].Seq)
 			want = append(want, batches[b].Records[0].Value, nil)
 		}
-		if got, err := n.Values(t.Context(), seqs); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := n.Values(t.Context(), seqs, nil); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("node %d: Values(%v) are %q, %v, want %q", id, seqs, got, err, want)
 		}
-		if got, err := n.Values(t.Context(), []int64{head.Seq, head.Seq + 1}); !errors.Is(err, eventlog.ErrCompacted) {
+		if got, err := n.Values(t.Context(), []int64{head.Seq, head.Seq + 1}, nil); !errors.Is(err, eventlog.ErrCompacted) {
 			t.Errorf("node %d: Values of a record that is not there: %q, %v", id, got, err)
 		}
 		if _, pending := n.Newest(); pending != 5 {

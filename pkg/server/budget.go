@@ -201,11 +201,11 @@ type heldResponse struct {
 type holdBuffer struct {
 	mem.SliceBuffer
 	refs atomic.Int32
-	hold *hold
+	held *heldResponse
 }
 
-func newHoldBuffer(h *hold) *holdBuffer {
-	b := &holdBuffer{hold: h}
+func newHoldBuffer(held *heldResponse) *holdBuffer {
+	b := &holdBuffer{held: held}
 	b.refs.Store(1)
 	return b
 }
@@ -216,6 +216,7 @@ func (b *holdBuffer) Ref() { b.refs.Add(1) }
 // Free implements mem.Buffer.
 func (b *holdBuffer) Free() {
 	if b.refs.Add(-1) == 0 {
-		b.hold.release()
+		b.held.pairs.Release() // only here: after holdLimit, gRPC may still send them
+		b.held.hold.release()
 	}
 }

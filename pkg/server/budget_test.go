@@ -34,7 +34,7 @@ func startLarge(t *testing.T, lists int64) (*member, *ResponseBudget) {
 var everything = &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 
 // stall asks for r, and reads only the header of the response.
-func stall(ctx context.Context, t *testing.T, m *member, method string, r any) {
+func stall(ctx context.Context, t *testing.T, m *member, method string, r any) grpc.ClientStream {
 	t.Helper()
 	stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
 	if err != nil {
@@ -49,6 +49,7 @@ func stall(ctx context.Context, t *testing.T, m *member, method string, r any) {
 	if _, err := stream.Header(); err != nil {
 		t.Fatal(err)
 	}
+	return stream
 }
 
 // wantSoon waits until get returns want.

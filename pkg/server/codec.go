@@ -55,7 +55,7 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 	case isHeld && err != nil:
 		held.hold.release()
 	case isHeld:
-		data = append(data, newHoldBuffer(held.hold))
+		data = append(data, newHoldBuffer(held))
 	}
 	return data, err
 }
@@ -142,7 +142,7 @@ func encodeWhole(size int, write func(*encoder)) mem.BufferSlice {
 		write(&e)
 		return mem.BufferSlice{mem.SliceBuffer(e.buf)}
 	}
-	pool := mem.DefaultBufferPool()
+	pool := &wholeBuffers[(size-1)/bufferStep]
 	buf := pool.Get(size)
 	e := encoder{buf: (*buf)[:0]}
 	write(&e)

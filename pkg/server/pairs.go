@@ -2,7 +2,6 @@ package server
 
 import (
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -97,11 +96,6 @@ type pairsBuffer struct {
 	buf             *[]byte // nil until gRPC asks for the bytes
 }
 
-var partBuffers = sync.Pool{New: func() any {
-	buf := make([]byte, 0, partBytes)
-	return &buf
-}}
-
 // Len implements mem.Buffer.
 func (b *pairsBuffer) Len() int { return b.size }
 
@@ -109,7 +103,7 @@ func (b *pairsBuffer) Len() int { return b.size }
 func (b *pairsBuffer) ReadOnlyData() []byte {
 	if b.buf == nil {
 		if b.size <= partBytes {
-			b.buf = partBuffers.Get().(*[]byte)
+			b.buf = partBuffers.Get(partBytes)
 		} else {
 			b.buf = &[]byte{}
 			*b.buf = make([]byte, 0, b.size)

@@ -55,6 +55,7 @@ type memberOptions struct {
 	disk       *memlog.Disk // shared with other members; nil: the member has its own
 	lessor     func(Lessor) Lessor
 	quotaBytes int64
+	cacheBytes int64
 	clock      lease.Clock
 	wrap       func(Store) Store // adds a layer between the server and the store
 	responses  *ResponseBudget
@@ -83,6 +84,7 @@ func startMember(t testing.TB, opt memberOptions) *member {
 	m.store, err = store.Open(ctx, m.log, store.Options{
 		Logger:     testaid.NoLog(),
 		QuotaBytes: opt.quotaBytes,
+		CacheBytes: opt.cacheBytes,
 		MemberID:   testMemberID,
 		Admit:      opt.responses.Admit,
 	})

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"hash"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -66,7 +65,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 		return rpctypes.ErrGRPCStopped
 	}
 	limit := s.snapshots.patience
-	out := &blobStream{stream: stream, sha: sha256.New(), blob: blobs.Get(0), begun: time.Now()}
+	out := &blobStream{stream: stream, sha: sha256.New(), blob: newBlob(), begun: time.Now()}
 	done := make(chan error, 1)
 	go func() {
 		err := s.sendSnapshot(ctx, out)
@@ -194,7 +193,7 @@ func (b *blobStream) message() error {
 	tail := encoder{buf: head.buf[len(head.buf):]}
 	tail.string(4, storageVersion)
 	message := encodedMessage{mem.SliceBuffer(head.buf), mem.NewBuffer(b.blob, &blobs), mem.SliceBuffer(tail.buf)}
-	b.blob = blobs.Get(0)
+	b.blob = newBlob()
 	since := max(1, int64(time.Since(b.begun)))
 	b.since.Store(since)
 	err := b.stream.SendMsg(message)
@@ -221,22 +220,11 @@ type encodedMessage mem.BufferSlice
 // GiveBuffers implements bufferGiver.
 func (m encodedMessage) GiveBuffers() mem.BufferSlice { return mem.BufferSlice(m) }
 
-// blobPool is a pool of blobs. gRPC's own pool would clear them each time.
-type blobPool struct{ free sync.Pool }
-
-var blobs blobPool
-
-// Get implements mem.BufferPool, for one size.
-func (p *blobPool) Get(int) *[]byte {
-	if b, ok := p.free.Get().(*[]byte); ok {
-		*b = (*b)[:0]
-		return b
-	}
-	b := make([]byte, 0, blobBytes)
-	return &b
+// newBlob returns an empty buffer with room for blobBytes.
+func newBlob() *[]byte {
+	blob := blobs.Get(blobBytes)
+	*blob = (*blob)[:0]
+	return blob
 }
-
-// Put implements mem.BufferPool.
-func (p *blobPool) Put(b *[]byte) { p.free.Put(b) }
 
 var _ etcdfile.Sized = (*store.Export)(nil)

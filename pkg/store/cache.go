@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"sync"
 	"sync/atomic"
 )
@@ -23,7 +24,19 @@ type valueCache struct {
 // cacheTable is a hash table by seq with linear probing. Its length is a power of two.
 // Values never move in it, so that readers cannot miss one. A removed value leaves
 // goneValue in its slot, until a new table replaces this one.
-type cacheTable []atomic.Pointer[cachedValue]
+type cacheTable []cacheSlot
+
+// cacheSlot repeats the seq of its value, so that a search need not look at the values
+// that it passes: they are scattered in memory.
+type cacheSlot struct {
+	seq   atomic.Int64
+	value atomic.Pointer[cachedValue]
+}
+
+func (s *cacheSlot) set(v *cachedValue) {
+	s.seq.Store(v.seq)
+	s.value.Store(v)
+}
 
 // cachedValue does not change, except for used and at.
 type cachedValue struct {
@@ -59,19 +72,19 @@ func newTable(slots int) *cacheTable {
 // find returns the value of seq, or nil, and the slot where it is or belongs.
 // Neighbours share a line of the processor's cache. The table always has an empty slot,
 // where the search ends.
-func (t cacheTable) find(seq int64) (*cachedValue, *atomic.Pointer[cachedValue]) {
-	const line = 8
+func (t cacheTable) find(seq int64) (*cachedValue, *cacheSlot) {
+	const line = 4
 	mask := uint64(len(t) - 1)
 	hash := uint64(seq) / line * 0x9e3779b97f4a7c15 >> 32
-	var free *atomic.Pointer[cachedValue]
+	var free *cacheSlot
 	for i := hash*line + uint64(seq)%line; ; i++ {
 		slot := &t[i&mask]
-		switch v := slot.Load(); {
+		switch v := slot.value.Load(); {
 		case v == nil && free != nil:
 			return nil, free
 		case v == nil:
 			return nil, slot
-		case v.seq == seq:
+		case slot.seq.Load() == seq && v.seq == seq: // the slot may have changed since v was read
 			return v, slot
 		case v == goneValue && free == nil:
 			free = slot
@@ -111,35 +124,66 @@ func (c *valueCache) getAll(seqs []int64, values [][]byte) (missing []int) {
 	return missing
 }
 
+// put caches a value, in the place of others if need be.
 func (c *valueCache) put(seq int64, value []byte) {
-	cost, limit := int64(len(value))+slotOverhead, c.limit.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v, _ := c.table.Load().find(seq); v != nil || cost > limit {
+	if !c.has(seq) && c.makeRoom(value, true) {
+		c.insert(seq, value)
+	}
+}
+
+// offer is put, but gives up when the hand comes to a value that is in use. If more
+// values are in use than fit, replacing one by another would cost time and gain nothing.
+// Of a lent value, the cache keeps a copy.
+func (c *valueCache) offer(seq int64, value []byte, lent bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.has(seq) || !c.makeRoom(value, false) {
 		return
 	}
-	for c.bytes.Load()+cost > limit {
+	if lent {
+		value = bytes.Clone(value)
+	}
+	c.insert(seq, value)
+}
+
+func cacheCost(value []byte) int64 { return int64(len(value)) + slotOverhead }
+
+// makeRoom removes values until value fits, and reports whether it does.
+func (c *valueCache) makeRoom(value []byte, insist bool) bool {
+	others := c.limit.Load() - cacheCost(value)
+	if others < 0 {
+		return false
+	}
+	for c.bytes.Load() > others {
 		if c.hand >= len(c.clock) {
 			c.hand = 0
 		}
-		if v := c.clock[c.hand]; v.used.Load() {
-			v.used.Store(false)
-		} else {
-			c.remove(v) // the newest value takes its place, and stays for a round
-		}
+		v := c.clock[c.hand]
 		c.hand++
+		if !v.used.Swap(false) {
+			c.remove(v) // the newest value takes its place, and stays for a round
+		} else if !insist {
+			return false
+		}
 	}
+	return true
+}
+
+// insert adds a value that is not there yet.
+func (c *valueCache) insert(seq int64, value []byte) {
 	if c.taken >= len(*c.table.Load())/4*3 {
 		c.renew()
 	}
 	v := &cachedValue{seq: seq, value: value, at: len(c.clock)}
 	_, slot := c.table.Load().find(seq)
-	if slot.Load() == nil {
+	if slot.value.Load() == nil {
 		c.taken++
 	}
-	slot.Store(v)
+	slot.set(v)
 	c.clock = append(c.clock, v)
-	c.bytes.Add(cost)
+	c.bytes.Add(cacheCost(value))
 }
 
 // renew gives the cache a new table with its present values, and room for as many more.
@@ -152,7 +196,7 @@ func (c *valueCache) renew() {
 	table := newTable(slots)
 	for _, v := range c.clock {
 		_, slot := table.find(v.seq)
-		slot.Store(v)
+		slot.set(v)
 	}
 	c.taken = len(c.clock)
 	c.table.Store(table)
@@ -170,8 +214,8 @@ func (c *valueCache) drop(seq int64) {
 // remove removes v. The last value in the clock takes its place there.
 func (c *valueCache) remove(v *cachedValue) {
 	_, slot := c.table.Load().find(v.seq)
-	slot.Store(goneValue)
-	c.bytes.Add(-int64(len(v.value)) - slotOverhead)
+	slot.set(goneValue)
+	c.bytes.Add(-cacheCost(v.value))
 	last := c.clock[len(c.clock)-1]
 	c.clock[v.at], last.at = last, v.at
 	c.clock[len(c.clock)-1] = nil

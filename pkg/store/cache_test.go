@@ -164,6 +164,36 @@ func TestListLeavesCache(t *testing.T) {
 	}
 }
 
+// TestCacheKeepsWhatIsUsed: values that are offered replace those that nobody reads, and
+// no others.
+func TestCacheKeepsWhatIsUsed(t *testing.T) {
+	const room = 100
+	c := newValueCache(room * cacheCost(cacheValue(0, 0)))
+	read := func(from, to int64) (hits int) {
+		for seq := from; seq < to; seq++ {
+			if _, ok := c.get(seq); ok {
+				hits++
+			} else {
+				c.offer(seq, cacheValue(seq, 0), false)
+			}
+		}
+		return hits
+	}
+	read(0, room)
+	for round := range 5 {
+		if hits := read(0, 2*room); hits != room {
+			t.Errorf("round %d over twice as many values as fit finds %d, want %d", round, hits, room)
+		}
+	}
+	hits := 0
+	for range 5 {
+		hits = read(1000, 1000+room/2)
+	}
+	if hits != room/2 {
+		t.Errorf("%d of %d other values are cached after some rounds", hits, room/2)
+	}
+}
+
 // TestCacheGrows: the cache may hold a quarter of the data, within its bounds.
 func TestCacheGrows(t *testing.T) {
 	f := open(t, &memlog.Disk{}, Options{CacheBytes: 10_000, CacheGrown: 20_000})

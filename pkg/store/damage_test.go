@@ -21,14 +21,14 @@ type damagedLog struct {
 	failed atomic.Int64 // reads that failed
 }
 
-func (l *damagedLog) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *damagedLog) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	for _, seq := range seqs {
 		if slices.Contains(l.seqs, seq) {
 			l.failed.Add(1)
 			return nil, fmt.Errorf("%w: record %d", eventlog.ErrCorrupt, seq)
 		}
 	}
-	return l.Log.Values(ctx, seqs)
+	return l.Log.Values(ctx, seqs, loan)
 }
 
 // TestDamagedValue: a damaged value fails only the requests that need it. Overwriting

@@ -45,11 +45,11 @@ func (l *faultyLog) set(of *func() error, fn func() error) {
 	*of = fn
 }
 
-func (l *faultyLog) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *faultyLog) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if err := l.hook(&l.values); err != nil {
 		return nil, err
 	}
-	return l.Log.Values(ctx, seqs)
+	return l.Log.Values(ctx, seqs, loan)
 }
 
 func (l *faultyLog) Compact(ctx context.Context, seqs []int64) error {

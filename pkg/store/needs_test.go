@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
 
@@ -18,12 +19,12 @@ type gatedLog struct {
 	gate  chan struct{}
 }
 
-func (l *gatedLog) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *gatedLog) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if len(seqs) > maxReads {
 		l.began <- len(seqs)
 		<-l.gate
 	}
-	return l.Log.Values(ctx, seqs)
+	return l.Log.Values(ctx, seqs, loan)
 }
 
 // TestReadsBesideCommitter: a transaction that compares many values which are not in
@@ -83,9 +84,9 @@ type countingLog struct {
 	reads int
 }
 
-func (l *countingLog) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *countingLog) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	l.reads++
-	return l.Log.Values(ctx, seqs)
+	return l.Log.Values(ctx, seqs, loan)
 }
 
 // TestNeedsOneByOne: a transaction that finds out value by value what it needs is

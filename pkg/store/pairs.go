@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Pairs are the key-value pairs of an answer, as the index and the value cache hold
@@ -14,8 +16,13 @@ import (
 // memory besides its keys and values. Pairs do not change.
 type Pairs struct {
 	ranged
-	values [][]byte // nil if only keys are wanted
+	values [][]byte       // nil if only keys are wanted
+	loan   *eventlog.Loan // the memory of values that are not cached; may be nil
 }
+
+// Release lets other answers use the memory of p. Nobody may use p or its values
+// afterwards. Without Release, Go's collector frees that memory.
+func (p *Pairs) Release() { p.loan.Return() }
 
 // Len returns the number of pairs.
 func (p *Pairs) Len() int { return len(p.hits) }
@@ -95,13 +102,18 @@ func (s *Store) pairs(ctx context.Context, r ranged) (Pairs, error) {
 	if r.request.KeysOnly || len(r.hits) == 0 {
 		return p, nil
 	}
-	seqs := make([]int64, len(r.hits))
+	seqs, size := make([]int64, len(r.hits)), int64(0)
 	for i, h := range r.hits {
 		seqs[i] = h.version.seq
+		size += int64(h.version.size)
+	}
+	if size >= 2*eventlog.LoanBytes { // else it might take more memory than the values
+		p.loan = new(eventlog.Loan)
 	}
 	cold := len(seqs) == 1 && !s.values.cache.has(seqs[0])
-	var err error
-	if p.values, err = s.values.read(ctx, seqs); err == nil && cold {
+	p.values = make([][]byte, len(seqs))
+	err := s.values.readInto(ctx, seqs, p.values, p.loan)
+	if err == nil && cold {
 		s.ahead(r.hits[0].entry)
 	}
 	return p, err

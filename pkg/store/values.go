@@ -45,7 +45,7 @@ const valuesPerRead = 1000
 
 // A list that is much larger than the cache would replace everything in it, and the
 // next list would find nothing. So when the cache is full, a read of more than
-// fewValues caches only one in oneIn of the values that it had to read. Values that are
+// fewValues offers it only one in oneIn of the values that it had to read. Values that are
 // read again and again are soon cached.
 const (
 	fewValues = 100
@@ -60,7 +60,7 @@ func (v *values) fill(ctx context.Context, fills []fill) error {
 		seqs[i] = f.seq
 	}
 	values := make([][]byte, len(seqs))
-	err := v.readInto(ctx, seqs, values)
+	err := v.readInto(ctx, seqs, values, nil)
 	for i, value := range values {
 		if value != nil {
 			fills[i].kv.Value = value
@@ -72,15 +72,15 @@ func (v *values) fill(ctx context.Context, fills []fill) error {
 // read returns the values of records, none of them nil.
 func (v *values) read(ctx context.Context, seqs []int64) ([][]byte, error) {
 	values := make([][]byte, len(seqs))
-	if err := v.readInto(ctx, seqs, values); err != nil {
+	if err := v.readInto(ctx, seqs, values, nil); err != nil {
 		return nil, err
 	}
 	return values, nil
 }
 
 // readInto reads the values of seqs into values. After an error some of them may be
-// nil.
-func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte) error {
+// nil. Values that the cache has no room for may be in the memory of loan.
+func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte, loan *eventlog.Loan) error {
 	missing := v.cache.getAll(seqs, values)
 	if len(missing) == 0 {
 		return nil
@@ -100,7 +100,11 @@ func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte) er
 		for i, at := range page {
 			wanted[i] = seqs[at]
 		}
-		read, err := v.log.Values(ctx, wanted)
+		lent := loan
+		if !v.cache.full() {
+			lent = nil
+		}
+		read, err := v.log.Values(ctx, wanted, lent)
 		if isDamage(err) {
 			v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
 		}
@@ -113,7 +117,7 @@ func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte) er
 			}
 			values[at] = read[i]
 			if len(seqs) <= fewValues || !v.cache.full() || rand.IntN(oneIn) == 0 {
-				v.cache.put(wanted[i], read[i])
+				v.cache.offer(wanted[i], read[i], lent != nil)
 			}
 		}
 	}

@@ -114,11 +114,11 @@ func (j *Journaled) Tail(ctx context.Context, after eventlog.Position, limit int
 }
 
 // Values implements eventlog.Log.
-func (j *Journaled) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (j *Journaled) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if _, err := j.local.Head(ctx); err != nil {
 		return nil, err
 	}
-	return j.behind.Values(ctx, seqs)
+	return j.behind.Values(ctx, seqs, loan)
 }
 
 // Records implements eventlog.Log.

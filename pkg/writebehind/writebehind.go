@@ -455,13 +455,13 @@ func (w *Log) split(through int64) (stored int64, others []*appliedBatch) {
 }
 
 // Values is that of eventlog.Log. Nothing that is pending is deleted.
-func (w *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (w *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	values, rest, err := w.pendingValues(seqs)
 	if err != nil {
 		return nil, err
 	}
 	if values == nil {
-		return w.local.Values(ctx, seqs)
+		return w.local.Values(ctx, seqs, loan)
 	}
 	if len(rest) == 0 {
 		return values, nil
@@ -470,7 +470,7 @@ func (w *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
 	for i, at := range rest {
 		wanted[i] = seqs[at]
 	}
-	stored, err := w.local.Values(ctx, wanted)
+	stored, err := w.local.Values(ctx, wanted, loan)
 	if err != nil {
 		return nil, err
 	}

@@ -51,6 +51,7 @@ type Log struct {
 	// readers holds a token for each connection that a long read uses. The other
 	// connections are for Append and Head.
 	readers chan struct{}
+	values  *sharedlog.Values
 
 	// scanning has a token for each Scan under way.
 	scanning chan struct{}
@@ -106,7 +107,7 @@ func newLog(set *settings, opt Options) *Log {
 	if timeout == 0 {
 		timeout = DefaultTimeout
 	}
-	return &Log{
+	l := &Log{
 		Life:      sharedlog.NewLife(logger),
 		Status:    sharedlog.NewStatus(),
 		opt:       opt,
@@ -120,6 +121,8 @@ func newLog(set *settings, opt Options) *Log {
 		scanning:  make(chan struct{}, maxScans),
 		instance:  rand.Text(),
 	}
+	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
+	return l
 }
 
 const (

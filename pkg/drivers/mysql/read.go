@@ -108,12 +108,8 @@ func first(ctx context.Context, c *sql.Conn, t *sharedlog.Tail) (seq int64, err 
 }
 
 // Values implements eventlog.Log.
-func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
-	if err := l.reader(ctx); err != nil {
-		return nil, err
-	}
-	defer func() { <-l.readers }()
-	return sharedlog.Values(seqs, func(f *sharedlog.Fetch) error { return l.fetch(ctx, f) })
+func (l *Log) Values(ctx context.Context, seqs []int64, _ *eventlog.Loan) ([][]byte, error) {
+	return l.values.Read(ctx, seqs)
 }
 
 // Records implements eventlog.Log.

@@ -48,6 +48,7 @@ type Log struct {
 	// readers holds a token for each connection that a long read uses. The other
 	// connections are for Append and Head.
 	readers chan struct{}
+	values  *sharedlog.Values
 
 	// scanning has a token for each Scan under way; each has its own connection.
 	// beginning has a token while a Scan begins.
@@ -125,6 +126,7 @@ func connect(ctx context.Context, opt Options) (*Log, error) {
 		moreDurable: make(chan struct{}),
 	}
 	l.Life, l.Status = sharedlog.NewLife(l.logger), sharedlog.NewStatus()
+	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
 	set.logger = l.logger
 	noteSessions(set.pool)
 	if l.pool, err = pgxpool.NewWithConfig(ctx, set.pool); err != nil {

@@ -117,12 +117,8 @@ func (l *Log) tailPage(ctx context.Context, t *sharedlog.Tail) (p *page, err err
 }
 
 // Values implements eventlog.Log.
-func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
-	if err := l.reader(ctx); err != nil {
-		return nil, err
-	}
-	defer func() { <-l.readers }()
-	return sharedlog.Values(seqs, func(f *sharedlog.Fetch) error { return l.fetch(ctx, f) })
+func (l *Log) Values(ctx context.Context, seqs []int64, _ *eventlog.Loan) ([][]byte, error) {
+	return l.values.Read(ctx, seqs)
 }
 
 // Records implements eventlog.Log.

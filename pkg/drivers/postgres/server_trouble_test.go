@@ -60,7 +60,7 @@ func TestDiskFull(t *testing.T) {
 	if got, err := log.Head(context.Background()); err != nil || got != head.Position {
 		t.Errorf("Head: %d, %v, want %d", got, err, head.Position)
 	}
-	if values, err := log.Values(context.Background(), seqs); err != nil || len(values) != len(seqs) {
+	if values, err := log.Values(context.Background(), seqs, nil); err != nil || len(values) != len(seqs) {
 		t.Errorf("Values: %d, %v", len(values), err)
 	}
 	if err := log.Err(); err != nil {

@@ -30,7 +30,7 @@ func TestModes(t *testing.T) {
 			if err != nil || len(tail) != 3 || string(tail[0].Records[0].Key) != "a\x00\xff'\"\\" {
 				t.Fatalf("Tail: %v, %v", tail, err)
 			}
-			values, err := log.Values(context.Background(), []int64{2, 1})
+			values, err := log.Values(context.Background(), []int64{2, 1}, nil)
 			if err != nil || string(values[0]) != "value" {
 				t.Fatalf("Values: %q, %v", values, err)
 			}

@@ -78,7 +78,9 @@ func (*ReadOnly) Tail(context.Context, eventlog.Position, int) ([]eventlog.Batch
 }
 
 // Values refuses.
-func (*ReadOnly) Values(context.Context, []int64) ([][]byte, error) { return nil, ErrReadOnly }
+func (*ReadOnly) Values(context.Context, []int64, *eventlog.Loan) ([][]byte, error) {
+	return nil, ErrReadOnly
+}
 
 // Records refuses.
 func (*ReadOnly) Records(context.Context, []int64) ([]eventlog.Record, []int64, error) {

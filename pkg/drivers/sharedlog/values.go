@@ -2,24 +2,75 @@ package sharedlog
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"slices"
 	"sort"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// valuesRows are the seqs that Values asks for at once.
-const valuesRows = 1000
+const (
+	// valuesRows is how many records one query asks for.
+	valuesRows = 1000
+	// fewValues is how many records a caller may add to a shared query.
+	fewValues = 16
+)
 
-// Values returns the values of the records with these seqs, in their order. fetch reads
-// records. What is not a put has nil.
-func Values(seqs []int64, fetch func(*Fetch) error) ([][]byte, error) {
+// Values reads the values of records. While all connections are busy, callers that need
+// few values share a query: a query costs several times as much as one more row.
+type Values struct {
+	Life    *Life
+	Readers chan struct{} // has a token for each connection that a long read uses
+	Fetch   func(context.Context, *Fetch) error
+
+	shared Calls[sharedValues]
+}
+
+// sharedValues has the seqs of several callers, and then their values.
+type sharedValues struct {
+	seqs   []int64
+	values [][]byte
+}
+
+// Read is Values of eventlog.Log. A record that is not a put has nil.
+func (v *Values) Read(ctx context.Context, seqs []int64) ([][]byte, error) {
+	if err := errors.Join(v.Life.Check(), ctx.Err()); err != nil {
+		return nil, err
+	}
+	if len(seqs) > fewValues || len(v.Readers) < cap(v.Readers) {
+		return v.query(ctx, seqs)
+	}
+	var at int
+	all, err := v.shared.Join(ctx, v.Life, func(all *sharedValues) {
+		at, all.seqs = len(all.seqs), append(all.seqs, seqs...)
+	}, func(all *sharedValues) (err error) {
+		all.values, err = v.query(context.Background(), all.seqs)
+		return err
+	})
+	if errors.Is(err, eventlog.ErrCompacted) || errors.Is(err, eventlog.ErrCorrupt) {
+		return v.query(ctx, seqs) // the record may be another caller's
+	}
+	if err != nil {
+		return nil, err
+	}
+	return slices.Clone(all.values[at : at+len(seqs)]), nil
+}
+
+// query waits for a connection, and returns the values of seqs in their order.
+func (v *Values) query(ctx context.Context, seqs []int64) ([][]byte, error) {
+	select {
+	case v.Readers <- struct{}{}:
+		defer func() { <-v.Readers }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	values := make(map[int64][]byte, len(seqs))
 	todo := slices.Clone(seqs)
 	slices.Sort(todo)
 	for todo = slices.Compact(todo); len(todo) > 0; {
 		f := Fetch{Seqs: todo[:min(len(todo), valuesRows)], Limit: eventlog.ReadBytes}
-		if err := fetch(&f); err != nil {
+		if err := v.Fetch(ctx, &f); err != nil {
 			return nil, err
 		}
 		for i := range f.Records {

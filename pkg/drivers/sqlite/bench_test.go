@@ -139,7 +139,7 @@ func BenchmarkValues(b *testing.B) {
 				for i := range seqs {
 					seqs[i] = 1 + rand.Int64N(rows)
 				}
-				if _, err := log.Values(context.Background(), seqs); err != nil {
+				if _, err := log.Values(context.Background(), seqs, nil); err != nil {
 					b.Fatal(err)
 				}
 			}

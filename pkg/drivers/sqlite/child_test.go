@@ -310,7 +310,7 @@ func childFull(dir string, size uint64) error {
 	}
 	b := madeBatch(head.Position+1, head.Seq+1)
 	_, tailErr := log.Tail(ctx, 0, 1)
-	_, valuesErr := log.Values(ctx, []int64{1})
+	_, valuesErr := log.Values(ctx, []int64{1}, nil)
 	_, headErr := log.Head(ctx)
 	for _, err := range []error{log.Append(ctx, &b), tailErr, valuesErr, headErr, log.Compact(ctx, nil), log.Defragment(ctx)} {
 		if !errors.Is(err, eventlog.ErrFailed) {
@@ -347,7 +347,7 @@ func TestLocksStay(t *testing.T) {
 	corruptValue(t, dir, 1)
 	log := openLog(t, dir)
 	defer log.Close()
-	if _, err := log.Values(context.Background(), []int64{1}); !errors.Is(err, eventlog.ErrCorrupt) {
+	if _, err := log.Values(context.Background(), []int64{1}, nil); !errors.Is(err, eventlog.ErrCorrupt) {
 		t.Fatalf("the damaged value: %v", err)
 	}
 	child, lines := startChild(t, "locked", dir)

@@ -554,7 +554,7 @@ func (s *session) refuses(err error) error {
 	ctx := context.Background()
 	m := s.model
 	_, tail := s.log.Tail(ctx, 0, 1)
-	_, values := s.log.Values(ctx, []int64{1})
+	_, values := s.log.Values(ctx, []int64{1}, nil)
 	_, head := s.log.Head(ctx)
 	for i, err := range []error{
 		s.log.Append(ctx, m.next(1, 1)), tail, values, head, s.log.Compact(ctx, nil), s.log.Defragment(ctx), s.log.RestartWAL(),

@@ -141,11 +141,11 @@ func (m *model) read(log *sqlite.Log, left map[int64]bool) error {
 	for _, r := range all {
 		if left[r.Seq] {
 			seqs = append(seqs, r.Seq)
-		} else if _, err := log.Values(ctx, []int64{r.Seq}); r.Seq%7 == 0 && !errors.Is(err, eventlog.ErrCompacted) {
+		} else if _, err := log.Values(ctx, []int64{r.Seq}, nil); r.Seq%7 == 0 && !errors.Is(err, eventlog.ErrCompacted) {
 			return fmt.Errorf("the value of the deleted record %d: %w", r.Seq, err)
 		}
 	}
-	values, err := log.Values(ctx, seqs)
+	values, err := log.Values(ctx, seqs, nil)
 	if err != nil {
 		return err
 	}

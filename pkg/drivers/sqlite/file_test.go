@@ -212,7 +212,7 @@ func readAll(dir string, rows, size int) (string, error) {
 	if len(seqs) != rows || head != (eventlog.Head{Position: 1, Seq: int64(rows), Revision: int64(rows)}) {
 		return "Load", fmt.Errorf("%d records, head %+v", len(seqs), head)
 	}
-	values, err := log.Values(ctx, seqs)
+	values, err := log.Values(ctx, seqs, nil)
 	if err != nil {
 		return "Values", err
 	}

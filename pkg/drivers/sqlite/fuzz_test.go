@@ -135,7 +135,7 @@ func readFuzzed(dir string, perBatch, size int) (int, error) {
 	if head != (eventlog.Head{Position: eventlog.Position(n / int64(perBatch)), Seq: n, Revision: n}) {
 		return 0, fmt.Errorf("%w: head %+v of %d records", errOther, head, n)
 	}
-	values, err := log.Values(ctx, seqs)
+	values, err := log.Values(ctx, seqs, nil)
 	if err != nil {
 		return 0, err
 	}

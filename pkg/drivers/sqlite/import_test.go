@@ -45,7 +45,7 @@ func loaded(dir string) (head eventlog.Head, value string, err error) {
 	head, err = l.Load(context.Background(), func(*eventlog.Record) error { return nil })
 	if err == nil && head.Seq > 0 {
 		var values [][]byte
-		if values, err = l.Values(context.Background(), []int64{head.Seq}); err == nil {
+		if values, err = l.Values(context.Background(), []int64{head.Seq}, nil); err == nil {
 			value = string(values[0])
 		}
 	}

@@ -110,7 +110,7 @@ func (w *treeWriter) add(r *eventlog.Row, revision int64) error {
 	}
 	w.row = appendRow(w.row[:0], r, revision)
 	size := len(w.row)
-	local := localBytes(size)
+	local := localSize(size)
 	w.cell = appendVarint(appendVarint(w.cell[:0], int64(size)), r.Seq)
 	w.cell = append(w.cell, w.row[:local]...)
 	chain := w.next()
@@ -327,17 +327,6 @@ func (p *pageWriter) add(cell []byte) {
 	p.offsets += 2
 	binary.BigEndian.PutUint16(p.content[3:], binary.BigEndian.Uint16(p.content[3:])+1)
 	binary.BigEndian.PutUint16(p.content[5:], uint16(p.start))
-}
-
-// localBytes returns how many bytes of a payload with this size are on the leaf.
-func localBytes(size int) int {
-	if size <= localMax {
-		return size
-	}
-	if local := localMin + (size-localMin)%overflowSize; local <= localMax {
-		return local
-	}
-	return localMin
 }
 
 // appendRow appends the payload of a row of table log to dst.

@@ -115,7 +115,7 @@ func TestWALBounded(t *testing.T) {
 				if i%2 == 0 {
 					_, err = l.Tail(ctx, 0, 1)
 				} else {
-					_, err = l.Values(ctx, []int64{1, 25, 10, 20, 30})
+					_, err = l.Values(ctx, []int64{1, 25, 10, 20, 30}, nil)
 				}
 				if err != nil && !errors.Is(err, context.Canceled) {
 					t.Error(err)
@@ -695,7 +695,7 @@ func TestCloseUnderLoad(t *testing.T) {
 		}()
 	}
 	loop(func() error { _, err := l.Tail(ctx, 0, 10); return notCompacted(err) })
-	loop(func() error { _, err := l.Values(ctx, []int64{200}); return err })
+	loop(func() error { _, err := l.Values(ctx, []int64{200}, nil); return err })
 	loop(func() error { return l.Compact(ctx, []int64{7}) })
 	loop(func() error { return l.Defragment(ctx) })
 	loop(func() error { _ = l.Size(); _ = l.Stats(); _, err := l.Head(ctx); return err })

@@ -39,6 +39,7 @@ func (l *Log) load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	t, err := l.tree()
 	read := l.loadRange
 	if t != nil {
+		t.noValues = true
 		read = l.treeRange(t, loadRow)
 	}
 	if err != nil {

@@ -19,9 +19,10 @@ import (
 //	round    after a round without use, the window's memory is released.
 //
 // Mapped pages count as memory of this process, although the system may take them back.
-// So at least half of the file is never mapped, and never more than a quarter of the
-// memory limit of Go's collector. If the system took pages back all the time, their users
-// would have to read them from the disk.
+// So the windows cover at most a third of the file, and a quarter of the memory limit of
+// Go's collector. If the system took pages back all the time, their users would have to
+// read them from the disk. A kernel that caches the file in pieces larger than a window
+// maps these whole.
 type mapping struct {
 	file  *os.File
 	began time.Time
@@ -68,7 +69,7 @@ func (m *mapping) tick() {
 		return
 	}
 	if info, err := m.file.Stat(); err == nil {
-		m.most.Store(min(info.Size()/2, debug.SetMemoryLimit(-1)/4) / mappedWindow)
+		m.most.Store(min(info.Size()/3, debug.SetMemoryLimit(-1)/4) / mappedWindow)
 	}
 	for i := range m.parts {
 		if part := m.parts[i].Load(); part != nil {

@@ -72,11 +72,11 @@ func TestMapping(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := file.Truncate(info.Size() / 2); err != nil {
+	if err := file.Truncate(info.Size() / 4); err != nil { // less than is mapped
 		t.Fatal(err)
 	}
-	if n := found(); n < rows/4 || n > rows*3/4 {
-		t.Errorf("%d of %d values are found in half of the file", n, rows)
+	if n := found(); n < rows/8 || n > rows*3/8 {
+		t.Errorf("%d of %d values are found in a quarter of the file", n, rows)
 	}
 	p.close()
 	if n := found(); n != 0 {

@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 	"os"
@@ -73,7 +72,7 @@ func (p *pages) take(f *fetch) {
 		if seq > at.max {
 			at = p.branchOf(seq)
 		}
-		if page := at.leafOf(seq); page == 0 || !r.value(page, seq, &f.values[i]) {
+		if page := at.leafOf(seq); page == 0 || !r.value(page, seq, f.loan, &f.values[i]) {
 			left = append(left, i)
 		}
 	}
@@ -173,7 +172,7 @@ func (p *pages) children(page int64, round int) []leaf {
 
 // value reads the value of record seq from a leaf. It reports whether the record is there
 // and has correct checksums. A mapped page may change meanwhile, so it verifies a copy.
-func (r *leafReader) value(page, seq int64, value *[]byte) (found bool) {
+func (r *leafReader) value(page, seq int64, loan *eventlog.Loan, value *[]byte) (found bool) {
 	defer func() {
 		if r := recover(); r != nil {
 			if _, fault := r.(interface{ Addr() uintptr }); !fault {
@@ -203,18 +202,12 @@ func (r *leafReader) value(page, seq int64, value *[]byte) (found bool) {
 		if key != seq {
 			continue
 		}
-		payload, err := r.whole(page, content[at+n+m:], int(size))
-		r.row = Stored{Row: eventlog.Row{Seq: key}}
-		if err != nil || !r.row.decode(payload) {
+		if r.decode(page, key, content[at+n+m:], int(size)) != nil {
 			return false
 		}
 		r.header = append(r.header[:0], r.row.Header...)
 		r.row.Header = r.header
-		if size > localMax && size <= largeRow { // only this row uses payload, which also has the key
-			r.payload = nil
-		} else {
-			r.row.Value = bytes.Clone(r.row.Value)
-		}
+		r.row.Value = loan.Clone(r.row.Value)
 		record, err := r.row.Record()
 		if err != nil {
 			return false

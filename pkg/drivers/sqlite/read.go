@@ -158,7 +158,7 @@ func firstAfter(c *conn, after eventlog.Position) (int64, error) {
 }
 
 // Values implements eventlog.Log.
-func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if err := errors.Join(l.check(), ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -168,7 +168,7 @@ func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
-	f := fetch{seqs: seqs, order: order, values: make([][]byte, len(seqs))}
+	f := fetch{seqs: seqs, order: order, values: make([][]byte, len(seqs)), loan: loan}
 	l.pages.take(&f)
 	for len(f.order) > 0 {
 		err := l.read(ctx, func(c *conn) error {
@@ -223,6 +223,7 @@ type fetch struct {
 	seqs   []int64
 	order  []int // indexes of the seqs that remain, in order of seq
 	values [][]byte
+	loan   *eventlog.Loan
 	bytes  int // bytes read in this transaction
 	args   [valuesGroup]any
 }

@@ -36,7 +36,7 @@ func TestLog(t *testing.T) {
 func corruptValue(t testing.TB, dir string, seq int64) {
 	t.Helper()
 	log := openLog(t, dir)
-	values, err := log.Values(context.Background(), []int64{seq})
+	values, err := log.Values(context.Background(), []int64{seq}, nil)
 	if err != nil {
 		t.Fatalf("Values: %v", err)
 	}

@@ -50,6 +50,8 @@ type tree struct {
 	used    *pageMarks // notes all its pages as they are read; nil if nobody needs that
 	leaves  []leaf     // in order
 	readers sync.Pool  // of *leafReader
+
+	noValues bool // rows need not have their whole values
 }
 
 // leaf is a page. Its rows have keys up to max, and above the max of the leaf before.
@@ -186,6 +188,7 @@ func atPage(page int64, err error) error {
 func (t *tree) rows(from, to int64, fn func(*Stored) error) error {
 	r, _ := t.readers.Get().(*leafReader)
 	defer t.readers.Put(r)
+	r.noValues = t.noValues
 	first, _ := slices.BinarySearchFunc(t.leaves, from, func(l leaf, key int64) int { return cmp.Compare(l.max, key) })
 	above := int64(math.MinInt64)
 	if first > 0 {
@@ -216,6 +219,8 @@ type leafReader struct {
 	chained []byte // an overflow page
 	header  []byte // a copy of row's header, where a page may change
 	row     Stored
+
+	noValues bool // see tree
 }
 
 // rows calls fn with the rows of l whose keys are in [from, to). The keys of the leaf
@@ -249,19 +254,38 @@ func (r *leafReader) rows(l leaf, above, from, to int64, fn func(*Stored) error)
 		if key < from || key >= to {
 			continue
 		}
-		payload, err := r.whole(l.page, content[at+n+m:], int(size))
-		if err != nil {
+		if err := r.decode(l.page, key, content[at+n+m:], int(size)); err != nil {
 			return err
-		}
-		r.row = Stored{Row: eventlog.Row{Seq: key}}
-		if !r.row.decode(payload) {
-			return damaged(l.page, fmt.Sprintf("has row %d, which cannot be decoded", key))
 		}
 		if err := fn(&r.row); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// decode sets r.row from a payload of size bytes, whose beginning is in cell.
+func (r *leafReader) decode(page, key int64, cell []byte, size int) error {
+	r.row = Stored{Row: eventlog.Row{Seq: key}}
+	if local := localSize(size); r.noValues && local <= len(cell) && r.row.decode(cell[:local], size-local) {
+		return nil // the overflow pages have only the rest of the value
+	}
+	payload, err := r.whole(page, cell, size)
+	if err == nil && !r.row.decode(payload, 0) {
+		err = damaged(page, fmt.Sprintf("has row %d, which cannot be decoded", key))
+	}
+	return err
+}
+
+// localSize returns how many bytes of a payload are on its leaf.
+func localSize(size int) int {
+	if size <= localMax {
+		return size
+	}
+	if local := localMin + (size-localMin)%overflowSize; local <= localMax {
+		return local
+	}
+	return localMin
 }
 
 // read returns the content of a page. It is valid until the next call.
@@ -290,11 +314,8 @@ func (r *leafReader) read(page int64) ([]byte, error) {
 
 // whole returns a payload of size bytes, whose beginning is in cell.
 func (r *leafReader) whole(page int64, cell []byte, size int) ([]byte, error) {
-	local := size
-	if size > localMax {
-		if local = localMin + (size-localMin)%overflowSize; local > localMax {
-			local = localMin
-		}
+	local := localSize(size)
+	if local < size {
 		if local+4 > len(cell) {
 			return nil, damaged(page, "has a cell beyond its end")
 		}
@@ -350,8 +371,9 @@ func (r *leafReader) chain(page int64, size int) ([]byte, error) {
 	return r.chained, fillPage(r.file, page, r.chained)
 }
 
-// decode sets s from the payload of its row, which has the columns of table log.
-func (s *Stored) decode(payload []byte) bool {
+// decode sets s from the payload of its row, which has the columns of table log. The
+// last cut bytes of the value are missing in payload, and then in s.
+func (s *Stored) decode(payload []byte, cut int) bool {
 	size, n := varint(payload)
 	if n == 0 || size < int64(n) || size > int64(len(payload)) {
 		return false
@@ -360,6 +382,9 @@ func (s *Stored) decode(payload []byte) bool {
 	for _, column := range [...]*[]byte{nil, nil, &s.Batch, &s.Header, &s.Key, &s.Value} {
 		kind, n := varint(types)
 		width := columnWidth(kind)
+		if column == &s.Value {
+			width -= int64(cut)
+		}
 		if n == 0 || width < 0 || width > int64(len(columns)) {
 			return false
 		}

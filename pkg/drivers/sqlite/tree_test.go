@@ -69,6 +69,45 @@ func TestTree(t *testing.T) {
 	}
 }
 
+// TestTreeWithoutValues: a load gets whole keys, wherever they end, and reads no page that
+// has only a value.
+func TestTreeWithoutValues(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, t.TempDir())
+	defer l.Close()
+	b := eventlog.Batch{ID: eventlog.NewBatchID()}
+	const rows, shortKeys = 600, 300
+	for seq := int64(1); seq <= rows; seq++ { // the leaf has localMin bytes of each row
+		b.Records = append(b.Records, eventlog.Record{
+			Kind: eventlog.KindPut, Seq: seq, Position: 1, Key: bytes.Repeat([]byte("k"), int(seq)), Value: make([]byte, 3*pageSize-seq),
+			Revision: eventlog.Revision{Main: 2, Sub: seq}, CreateRevision: 2, Version: 1,
+		})
+	}
+	if err := errors.Join(l.Append(t.Context(), &b), l.Checkpoint(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	file := &pagesRead{ReaderAt: l.probe}
+	tree, err := openTree(file, l.pages.root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tree.noValues = true
+	n := 0
+	err = tree.rows(1, rows+1, func(s *Stored) error {
+		r, err := loadRow(s)
+		if want := b.Records[n]; !bytes.Equal(r.Key, want.Key) || r.ValueBytes != len(want.Value) {
+			t.Errorf("record %d has a key of %d bytes and a value of %d", r.Seq, len(r.Key), r.ValueBytes)
+		}
+		if n++; n == shortKeys && file.n > shortKeys/4 {
+			t.Errorf("%d reads for %d rows with short keys", file.n, n)
+		}
+		return err
+	})
+	if err != nil || n != rows {
+		t.Errorf("%d rows, %v", n, err)
+	}
+}
+
 // pagesRead is a file that counts the bytes read from it.
 type pagesRead struct {
 	io.ReaderAt

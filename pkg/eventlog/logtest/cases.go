@@ -76,7 +76,7 @@ func testNoReferenceKept(t *testing.T, h Harness) {
 		t.Fatalf("the log changed with the batch: %s", format(r))
 	}
 	// What the log returns belongs to the caller.
-	values, err := s.log.Values(context.Background(), []int64{1, 1})
+	values, err := s.log.Values(context.Background(), []int64{1, 1}, nil)
 	if err != nil {
 		t.Fatalf("Values: %v", err)
 	}
@@ -84,7 +84,7 @@ func testNoReferenceKept(t *testing.T, h Harness) {
 	if string(values[1]) != "value" {
 		t.Fatalf("a value asked for twice is one slice: %q", values)
 	}
-	if values, err = s.log.Values(context.Background(), []int64{1}); err != nil || string(values[0]) != "value" {
+	if values, err = s.log.Values(context.Background(), []int64{1}, nil); err != nil || string(values[0]) != "value" {
 		t.Fatalf("Values: %q, %v after a change to an earlier result", values, err)
 	}
 }
@@ -139,7 +139,7 @@ func testValues(t *testing.T, h Harness) {
 		s.values(seqs...)
 	}
 	s.whole()
-	got, err := s.log.Values(context.Background(), []int64{302})
+	got, err := s.log.Values(context.Background(), []int64{302}, nil)
 	if err != nil || len(got) != 1 || got[0] == nil {
 		t.Fatalf("Values of an empty value: %#v, %v, want one that is empty and not nil", got, err)
 	}
@@ -335,7 +335,7 @@ func testCancelled(t *testing.T, h Harness) {
 	expect("Head", err)
 	_, err = s.log.Tail(ctx, 0, 1)
 	expect("Tail", err)
-	_, err = s.log.Values(ctx, []int64{1})
+	_, err = s.log.Values(ctx, []int64{1}, nil)
 	expect("Values", err)
 	expect("Defragment", s.log.Defragment(ctx))
 	s.check()
@@ -356,7 +356,7 @@ func testClosed(t *testing.T, h Harness) {
 	b := s.model.next(put("b", "1"))
 	_, head := s.log.Head(ctx)
 	_, tail := s.log.Tail(ctx, 0, 1)
-	_, values := s.log.Values(ctx, []int64{1})
+	_, values := s.log.Values(ctx, []int64{1}, nil)
 	_, load := s.log.Load(ctx, func(*eventlog.Record) error { return nil })
 	for method, err := range map[string]error{
 		"Append":     s.log.Append(ctx, &b),
@@ -392,7 +392,7 @@ func testCorrupt(t *testing.T, h Harness) {
 	s.log = h.Open(t, s.dir)
 	s.load() // reads no value
 	for _, seqs := range [][]int64{{2}, {1, 2, 3}} {
-		if _, err := s.log.Values(context.Background(), seqs); !errors.Is(err, eventlog.ErrCorrupt) {
+		if _, err := s.log.Values(context.Background(), seqs, nil); !errors.Is(err, eventlog.ErrCorrupt) {
 			t.Errorf("Values(%v): %v, want ErrCorrupt", seqs, err)
 		}
 	}

@@ -62,7 +62,7 @@ func testConcurrent(t *testing.T, h Harness) {
 	for range 2 {
 		check(func(floor int64) error {
 			seqs := []int64{floor * perBatch, 1, floor*perBatch - 2}
-			got, err := s.log.Values(context.Background(), seqs)
+			got, err := s.log.Values(context.Background(), seqs, nil)
 			if err != nil {
 				return fmt.Errorf("Values(%v): %w", seqs, err)
 			}

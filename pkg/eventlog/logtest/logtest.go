@@ -226,7 +226,9 @@ func (s *subject) tail(after eventlog.Position, limit int) {
 // values compares Values with the model.
 func (s *subject) values(seqs ...int64) {
 	s.t.Helper()
-	got, err := s.log.Values(context.Background(), seqs)
+	var loan eventlog.Loan
+	defer loan.Return()
+	got, err := s.log.Values(context.Background(), seqs, &loan)
 	want, gone, wantErr := s.model.values(seqs)
 	if gone && errors.Is(err, eventlog.ErrCompacted) {
 		return

@@ -202,7 +202,7 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 func bySeq(r eventlog.Record, seq int64) int { return cmp.Compare(r.Seq, seq) }
 
 // Values implements eventlog.Log.
-func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
+func (l *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error) {
 	if err := l.check(ctx); err != nil {
 		return nil, err
 	}
@@ -215,7 +215,9 @@ func (l *Log) Values(ctx context.Context, seqs []int64) ([][]byte, error) {
 		if !ok {
 			return nil, fmt.Errorf("record %d: %w", seq, eventlog.ErrCompacted)
 		}
-		values[i] = append([]byte{}, d.records[at].Value...)
+		if values[i] = loan.Clone(d.records[at].Value); values[i] == nil {
+			values[i] = []byte{}
+		}
 	}
 	return values, nil
 }

@@ -75,7 +75,7 @@ func (s *Suite[L]) BenchmarkRead(b *testing.B) {
 				seqs[i] = int64(1 + i*97)
 			}
 			for b.Loop() {
-				if _, err := log.Values(context.Background(), seqs); err != nil {
+				if _, err := log.Values(context.Background(), seqs, nil); err != nil {
 					b.Fatal(err)
 				}
 			}

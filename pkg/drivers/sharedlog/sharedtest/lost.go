@@ -42,7 +42,7 @@ func (s *Suite[L]) lost(t *testing.T) {
 			for range 3 {
 				AppendPut(t, other, &head, "other")
 			}
-			values, err := log.Values(context.Background(), []int64{5, 1})
+			values, err := log.Values(context.Background(), []int64{5, 1}, nil)
 			if err == nil {
 				t.Errorf("Values of another past: %q", values)
 			}

@@ -40,7 +40,7 @@ func (s *Suite[L]) compactWaits(t *testing.T) {
 	if took := time.Since(start); took > sharedlog.ReaderTerm/2 {
 		t.Errorf("Compact took %v", took)
 	}
-	if _, err := log.Values(context.Background(), []int64{1}); !errors.Is(err, eventlog.ErrCompacted) {
+	if _, err := log.Values(context.Background(), []int64{1}, nil); !errors.Is(err, eventlog.ErrCompacted) {
 		t.Errorf("Values: %v, want ErrCompacted", err)
 	}
 }
@@ -59,7 +59,7 @@ func (s *Suite[L]) manyLargeValues(t *testing.T) {
 		head = after(head, 1)
 		seqs = append([]int64{head.Seq}, seqs...)
 	}
-	values, err := log.Values(context.Background(), seqs)
+	values, err := log.Values(context.Background(), seqs, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (s *Suite[L]) manyLargeValues(t *testing.T) {
 			t.Errorf("value %d has %d bytes and begins with %q, want %d and %q", i, len(value), value[:1], size, want)
 		}
 	}
-	if _, err := log.Values(context.Background(), append(seqs, head.Seq+1)); !errors.Is(err, eventlog.ErrCompacted) {
+	if _, err := log.Values(context.Background(), append(seqs, head.Seq+1), nil); !errors.Is(err, eventlog.ErrCompacted) {
 		t.Errorf("Values with one that is not there: %v, want ErrCompacted", err)
 	}
 	var got int

@@ -1,0 +1,54 @@
+package eventlog
+
+import (
+	"bytes"
+	"sync"
+)
+
+// Loan is memory for values that are needed only until a response is sent. It is used
+// again after Return, so a list leaves no work for Go's collector. The collector frees
+// a Loan that is never returned.
+//
+// The zero value is ready for use, by one goroutine at a time. A nil Loan lends nothing:
+// its copies last.
+type Loan struct {
+	blocks []*loanBlock
+	free   []byte // the rest of the last block
+}
+
+// LoanBytes is how much memory a Loan takes at a time.
+const LoanBytes = 128 << 10
+
+// largestLent is the size of the largest value in a block, and so bounds its unused rest.
+const largestLent = LoanBytes / 8
+
+type loanBlock [LoanBytes]byte
+
+var loanBlocks = sync.Pool{New: func() any { return new(loanBlock) }}
+
+// Clone returns a copy of value that is valid until Return.
+func (l *Loan) Clone(value []byte) []byte {
+	n := len(value)
+	if l == nil || n == 0 || n > largestLent {
+		return bytes.Clone(value)
+	}
+	if n > len(l.free) {
+		block := loanBlocks.Get().(*loanBlock)
+		l.blocks, l.free = append(l.blocks, block), block[:]
+	}
+	lent := l.free[:n:n]
+	l.free = l.free[n:]
+	copy(lent, value)
+	return lent
+}
+
+// Return ends the loan. Nobody may use its values afterwards.
+func (l *Loan) Return() {
+	if l == nil {
+		return
+	}
+	for _, block := range l.blocks {
+		loanBlocks.Put(block)
+	}
+	*l = Loan{}
+}
