@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/pkg/store"
@@ -42,14 +43,43 @@ func (s *kvServer) pairs(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 	if err := checkRange(r); err != nil {
 		return nil, store.Pairs{}, err
 	}
+	if r.Revision > 0 && isLargeRange(r) && !r.Serializable {
+		return s.pairsDuringFence(ctx, r)
+	}
 	if err := s.fenceReads(ctx, r); err != nil {
 		return nil, store.Pairs{}, err
 	}
+	return s.pairsNow(ctx, r)
+}
+
+// pairsNow is pairs without a fence.
+func (s *kvServer) pairsNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
 	resp, pairs, err := s.rangePairs(ctx, r)
 	if err != nil {
 		return nil, store.Pairs{}, toStatus(ctx, err)
 	}
 	s.fill(resp.Header)
+	return resp, pairs, nil
+}
+
+// pairsDuringFence is pairs for a range at a given revision, such as the later pages of a
+// list. No write changes its pairs, so they are read while the fence waits for the
+// database or for another node. The state after the fence decides the rest of the answer:
+// the header, the caller's rights, and whether the revision is compacted.
+func (s *kvServer) pairsDuringFence(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
+	data := s.data.Newest().Store
+	fence, early := errgroup.WithContext(ctx)
+	fence.Go(func() error { return s.fence(ctx) })
+	resp, pairs, err := s.pairsNow(early, r)
+	if err := fence.Wait(); err != nil {
+		return nil, store.Pairs{}, err
+	}
+	current, compacted := data.Revision()
+	if err != nil || r.Revision < compacted || data.Check(ctx) != nil || data != s.data.Newest().Store {
+		return s.pairsNow(ctx, r)
+	}
+	resp.Header.Revision = current
+	s.fill(resp.Header) // the term may have changed, too
 	return resp, pairs, nil
 }
 
