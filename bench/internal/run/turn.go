@@ -152,6 +152,9 @@ func (r *Runner) measure(ctx context.Context, spec workload.Spec, s *session, sr
 	result.SetLatencies(measured.Latencies)
 	if spec.Restart {
 		result.Extra["ready_s"], result.Extra["ready_rss_mib"] = srv.Ready.Seconds(), float64(readyRSS)/(1<<20)
+		if spec.Rate == 0 { // clients wait for the start, too
+			result.Seconds += srv.Ready.Seconds()
+		}
 	}
 	s.series.Windows = append(s.series.Windows, result)
 	return nil
