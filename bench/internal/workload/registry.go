@@ -56,14 +56,18 @@ var base = []Spec{
 	{Name: "count", Doc: "count over 100,000 keys", Unit: "count", Clients: 1, Data: keys(100_000), Shared: true, open: read(count)},
 }
 
-// cold reads values most of which are not in keelson's cache.
+// cold reads values most of which are not in keelson's cache. They run on the same servers,
+// so that each finds the cache as the one before has left it.
 var cold = []Spec{
-	{Name: "cold-get200", Doc: "linearizable get, 200 clients, 100,000 keys of 1 to 8 KiB overwritten in random order", Unit: "get", Clients: 200, Data: dataCold, Shared: true, open: read(get())},
-	{Name: "cold-list", Doc: "list of one of their 20 resources, whole", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(0))},
-	{Name: "cold-pages", Doc: "the same in pages of 500", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
-	{Name: "cold-lists", Doc: "the same, 4 clients at once", Unit: "list", Clients: 4, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
-	{Name: "cold-watch", Doc: "a watch of one resource catches up with 50,000 revisions, 4 clients at once", Unit: "watch", Clients: 4, Data: dataCold, Shared: true, open: openPast},
-	{Name: "cold-start", Doc: "a start, after which 4 clients list all resources", Unit: "list", Clients: 4, Data: dataCold, Shared: true, Restart: true, Beyond: 5 * time.Second, open: openListAll},
+	{Name: "cold-watch", Doc: "100,000 keys of 1 to 8 KiB in 20 resources: 4 watches of one resource each catch up with 50,000 revisions", Unit: "watch", Clients: 4, Data: dataCold, Shared: true, open: openPast},
+	{Name: "cold-lists", Doc: "4 clients list one of these resources each, in pages of 500", Unit: "list", Clients: 4, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
+	{Name: "cold-pages", Doc: "the same, 1 client", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(pageSize))},
+	{Name: "cold-list", Doc: "the same, whole", Unit: "list", Clients: 1, Data: dataCold, Shared: true, open: read(listResource(0))},
+	{Name: "cold-get200", Doc: "linearizable get of these keys, 200 clients", Unit: "get", Clients: 200, Data: dataCold, Shared: true, open: read(get())},
+	{
+		Name: "cold-start", Doc: "a start, after which 4 clients list all resources", Unit: "list", Clients: 4,
+		Data: dataCold, Shared: true, Restart: true, Rounds: growRounds, Limit: 5 * time.Minute, Beyond: 5 * time.Second, open: openListAll,
+	},
 }
 
 // These show how the figures grow with the data, the clients and the watchers. The number
