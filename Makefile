@@ -239,7 +239,7 @@ bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 
 # The report also shows failed systems, so a failure does not stop it.
 .PHONY: bench-all
-bench-all: bench-prepare ## measure everything, and write the tables into bench/README.md (an hour)
+bench-all: bench-prepare ## measure everything, and write the tables into bench/README.md (two hours)
 	-$(MAKE) bench-basic
 	-$(MAKE) bench-main
 	-$(MAKE) bench-cold
@@ -264,8 +264,14 @@ bench-main: ## compare most other workloads with etcd and kine (35 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -workloads '*,-edge,-cold-*,-$(subst $(comma),$(comma)-,$(BENCH_BASIC))' -budget 33m -out results.json
 
 .PHONY: bench-cold
-bench-cold: ## compare reads of data that is not in memory with etcd (3 minutes; the first time, loading the data takes 5 more)
-	cd bench && go run . run $(BENCH_FLAGS) -systems etcd,keelson -workloads 'cold-*' -out results-cold.json
+bench-cold: ## compare reads of data that is not in memory with etcd and kine: alone, on three nodes, on PostgreSQL (20 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -rounds 5 -systems etcd,kine,keelson -workloads 'cold-*' -out results-cold.json
+	cd bench && go run . run $(BENCH_FLAGS) -rounds 5 -systems '*-cluster' -workloads 'get200,cold-*' -out results-cold-cluster.json
+	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads 'cold-*' -out results-cold-postgres.json
+
+.PHONY: bench-apiserver
+bench-apiserver: ## compare the CPU time below a real kube-apiserver with etcd's (3 minutes)
+	cd test/apiserver && go test -run '^$$' -bench Backend -benchtime 3x .
 
 .PHONY: bench-edge
 bench-edge: ## measure the writes of an idle cluster (10 minutes)
@@ -281,11 +287,11 @@ bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)
 
 .PHONY: bench-cluster
 bench-cluster: ## compare three nodes with three nodes of etcd (20 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster' -budget 18m -out results-cluster.json
+	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster' -workloads '*,-get200,-cold-*' -budget 18m -out results-cluster.json
 
 .PHONY: bench-report
 bench-report: ## write tables and plots of all measurements into bench/README.md
-	cd bench && go run . report $(notdir $(wildcard $(addprefix bench/results,.json -basic.json -cold.json -edge.json -cluster.json -postgres.json)))
+	cd bench && go run . report $(notdir $(wildcard $(addprefix bench/results,.json -basic.json -cold.json -edge.json -cluster.json -cold-cluster.json -postgres.json -cold-postgres.json)))
 
 .PHONY: clean
 clean: ## remove everything that was built

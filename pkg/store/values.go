@@ -45,8 +45,8 @@ const valuesPerRead = 1000
 
 // A list that is much larger than the cache would replace everything in it, and the
 // next list would find nothing. So when the cache is full, a read of more than
-// fewValues offers it only one in oneIn of the values that it had to read. Values that are
-// read again and again are soon cached.
+// fewValues offers it only one in oneIn of the values that it had to read. Values that
+// are read again and again are soon cached.
 const (
 	fewValues = 100
 	oneIn     = 4

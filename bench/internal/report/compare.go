@@ -151,6 +151,9 @@ func Group(all []*Results) []*Results {
 			continue
 		}
 		groups[i].Command += "\n" + r.Command
+		if r.Machine.CPU != groups[i].Machine.CPU {
+			groups[i].Command += "  # on " + r.Machine.CPU
+		}
 		groups[i].Merge(r)
 	}
 	return groups

@@ -213,7 +213,7 @@ func postgresExample() *Results {
 // Workloads with the same name, but different baselines, are different.
 func TestGroup(t *testing.T) {
 	edge := example()
-	edge.Command = "edge"
+	edge.Command, edge.Machine.CPU = "edge", "another"
 	edge.Workloads = []*Workload{{Name: "edge"}}
 	edge.Systems = append(edge.Systems, System{Name: "more"})
 	main := example()
@@ -222,7 +222,7 @@ func TestGroup(t *testing.T) {
 	if len(groups) != 2 {
 		t.Fatalf("%d groups", len(groups))
 	}
-	if g := groups[0]; len(g.Workloads) != 6 || len(g.Systems) != 4 || g.Command != "main\nedge" || g.Title() != "Beside etcd" {
+	if g := groups[0]; len(g.Workloads) != 6 || len(g.Systems) != 4 || g.Command != "main\nedge  # on another" || g.Title() != "Beside etcd" {
 		t.Errorf("%+v", g)
 	}
 	if g := groups[1]; len(g.Workloads) != 2 || len(g.Systems) != 5 || g.Title() != "On PostgreSQL" {
