@@ -14,6 +14,7 @@ import (
 type Loan struct {
 	blocks []*loanBlock
 	free   []byte // the rest of the last block
+	parts  []*Loan
 }
 
 // LoanBytes is how much memory a Loan takes at a time.
@@ -42,6 +43,16 @@ func (l *Loan) Clone(value []byte) []byte {
 	return lent
 }
 
+// Part returns a loan for another goroutine. It ends with l.
+func (l *Loan) Part() *Loan {
+	if l == nil {
+		return nil
+	}
+	part := new(Loan)
+	l.parts = append(l.parts, part)
+	return part
+}
+
 // Return ends the loan. Nobody may use its values afterwards.
 func (l *Loan) Return() {
 	if l == nil {
@@ -49,6 +60,9 @@ func (l *Loan) Return() {
 	}
 	for _, block := range l.blocks {
 		loanBlocks.Put(block)
+	}
+	for _, part := range l.parts {
+		part.Return()
 	}
 	*l = Loan{}
 }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.opentelemetry.io/otel/attribute"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/tracing"
@@ -40,8 +42,14 @@ type values struct {
 	logger *logrus.Entry
 }
 
-// valuesPerRead bounds one call of Log.Values.
-const valuesPerRead = 1000
+const (
+	// valuesPerRead bounds one call of Log.Values.
+	valuesPerRead = 1000
+
+	// readsAtOnce bounds the calls of one request that overlap. Its client gets nothing
+	// before the last of them has ended.
+	readsAtOnce = 4
+)
 
 // A list that is much larger than the cache would replace everything in it, and the
 // next list would find nothing. So when the cache is full, a read of more than
@@ -90,35 +98,49 @@ func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte, lo
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int("values", len(missing)))
 	}
-	if len(missing) > valuesPerRead { // each call then reads one part of the log, and not some records of every part
-		slices.SortFunc(missing, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
+	if len(missing) <= valuesPerRead {
+		return v.readMissing(ctx, seqs, values, missing, loan)
 	}
-	for len(missing) > 0 {
-		page := missing[:min(len(missing), valuesPerRead)]
-		missing = missing[len(page):]
-		wanted := make([]int64, len(page))
-		for i, at := range page {
-			wanted[i] = seqs[at]
-		}
-		lent := loan
-		if !v.cache.full() {
-			lent = nil
-		}
-		read, err := v.log.Values(ctx, wanted, lent)
-		if isDamage(err) {
-			v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
-		}
-		if err != nil {
-			return logError(err)
-		}
-		for i, at := range page {
-			if read[i] == nil {
-				read[i] = []byte{} // nil means not read
+	// Each call then reads one part of the log, and not some records of every part.
+	slices.SortFunc(missing, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
+	reads, failed := errgroup.WithContext(ctx)
+	reads.SetLimit(min(runtime.GOMAXPROCS(0), readsAtOnce))
+	for part := range slices.Chunk(missing, valuesPerRead) {
+		loan := loan.Part()
+		reads.Go(func() error {
+			if err := failed.Err(); err != nil {
+				return err
 			}
-			values[at] = read[i]
-			if len(seqs) <= fewValues || !v.cache.full() || rand.IntN(oneIn) == 0 {
-				v.cache.offer(wanted[i], read[i], lent != nil)
-			}
+			// Not under failed: canceling a query may cost the connection to the database.
+			return v.readMissing(ctx, seqs, values, part, loan)
+		})
+	}
+	return reads.Wait()
+}
+
+// readMissing is readInto for the indexes in missing, with one call of Log.Values.
+func (v *values) readMissing(ctx context.Context, seqs []int64, values [][]byte, missing []int, loan *eventlog.Loan) error {
+	wanted := make([]int64, len(missing))
+	for i, at := range missing {
+		wanted[i] = seqs[at]
+	}
+	if !v.cache.full() {
+		loan = nil
+	}
+	read, err := v.log.Values(ctx, wanted, loan)
+	if isDamage(err) {
+		v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
+	}
+	if err != nil {
+		return logError(err)
+	}
+	for i, at := range missing {
+		if read[i] == nil {
+			read[i] = []byte{} // nil means not read
+		}
+		values[at] = read[i]
+		if len(seqs) <= fewValues || !v.cache.full() || rand.IntN(oneIn) == 0 {
+			v.cache.offer(wanted[i], read[i], loan != nil)
 		}
 	}
 	return nil
