@@ -6,7 +6,7 @@ import "sync"
 const bufferStep = 2 << 10
 
 var (
-	wholeBuffers [copiedBytes / bufferStep]bufferPool // for encodeWhole, by size
+	wholeBuffers [copiedBytes / bufferStep]bufferPool // for wholeEncoder, by size
 	partBuffers  bufferPool                           // for the parts of a list
 	blobs        bufferPool                           // for the parts of a snapshot
 )

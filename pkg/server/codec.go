@@ -60,8 +60,8 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 	return data, err
 }
 
-// bufferGiver is a message that is encoded already: a part of a snapshot, or the
-// answers to forwarded requests.
+// bufferGiver is a message that is encoded already: a part of a snapshot, the answer to
+// a get, or the answers to forwarded requests.
 type bufferGiver interface {
 	GiveBuffers() mem.BufferSlice
 }
@@ -132,21 +132,21 @@ func encode(v any, size int) mem.BufferSlice {
 		}
 		return data
 	}
-	return encodeWhole(size, func(e *encoder) { e.message(v) })
+	e, data := wholeEncoder(size)
+	e.message(v)
+	return data
 }
 
-// encodeWhole encodes a message of the given size into one buffer.
-func encodeWhole(size int, write func(*encoder)) mem.BufferSlice {
+// wholeEncoder returns a message of the given size in one buffer, and the encoder that
+// has to fill it.
+func wholeEncoder(size int) (encoder, mem.BufferSlice) {
 	if mem.IsBelowBufferPoolingThreshold(size) {
-		e := encoder{buf: make([]byte, 0, size)}
-		write(&e)
-		return mem.BufferSlice{mem.SliceBuffer(e.buf)}
+		buf := make([]byte, size)
+		return encoder{buf: buf[:0]}, mem.BufferSlice{mem.SliceBuffer(buf)}
 	}
 	pool := &wholeBuffers[(size-1)/bufferStep]
 	buf := pool.Get(size)
-	e := encoder{buf: (*buf)[:0]}
-	write(&e)
-	return mem.BufferSlice{mem.NewBuffer(buf, pool)}
+	return encoder{buf: (*buf)[:0]}, mem.BufferSlice{mem.NewBuffer(buf, pool)}
 }
 
 // encoder writes messages. It appends to buf. Where a shared value comes next, it cuts

@@ -87,12 +87,12 @@ func (s *kvServer) pairsDuringFence(ctx context.Context, r *pb.RangeRequest) (*p
 // while they are sent.
 func (s *kvServer) list(ctx context.Context, req any) (any, error) {
 	r := req.(*pb.RangeRequest)
-	if !isLargeRange(r) {
-		return s.Range(ctx, r)
-	}
 	resp, pairs, err := s.pairs(ctx, r)
 	if err != nil || pairs.Len() == 0 {
 		return resp, err
+	}
+	if !isLargeRange(r) {
+		return answerGet(resp, &pairs), nil
 	}
 	return &heldResponse{resp: resp, pairs: pairs}, nil
 }

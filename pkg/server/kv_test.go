@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -153,4 +154,37 @@ func TestLentValues(t *testing.T) {
 		resp := new(pb.RangeResponse)
 		check(resp, late.RecvMsg(resp))
 	}
+}
+
+// TestLentGets: gets of values that are not cached use the same memory in turn. Neither
+// their answers nor the cache may refer to it. The sizes pass the limits for lending a
+// value and for copying it.
+func TestLentGets(t *testing.T) {
+	t.Parallel()
+	const keys = 100
+	m := startMember(t, memberOptions{cacheBytes: 256 << 10})
+	pair := func(i int) (key, value []byte) {
+		key = fmt.Appendf(nil, "%02d", i)
+		return key, bytes.Repeat(key, 100*i)
+	}
+	for i := range keys {
+		key, value := pair(i)
+		if _, err := m.store.Put(t.Context(), &pb.PutRequest{Key: key, Value: value}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var clients sync.WaitGroup
+	for client := range 16 {
+		clients.Go(func() {
+			for i := range 2 * keys {
+				key, value := pair((client + 7*i) % keys)
+				resp, err := m.kv.Range(t.Context(), &pb.RangeRequest{Key: key})
+				if err != nil || resp.Count != 1 || len(resp.Kvs) != 1 || !bytes.Equal(resp.Kvs[0].Value, value) {
+					t.Errorf("get %s: %.200s, %v", key, resp, err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
 }

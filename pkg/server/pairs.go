@@ -40,11 +40,7 @@ func encodePairs(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSli
 	}
 	size += sizeRange(resp)
 	if size <= copiedBytes {
-		return encodeWhole(size, func(e *encoder) {
-			e.header(resp.Header)
-			e.pairs(pairs, 0, pairs.Len())
-			e.rangeEnd(resp)
-		}), size
+		return copyPairs(resp, pairs, size), size
 	}
 	data = make(mem.BufferSlice, 0, len(parts)+3) // room for a holdBuffer
 	head := encoder{buf: make([]byte, 0, sizeOfHeader(resp.Header))}
@@ -56,6 +52,35 @@ func encodePairs(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSli
 	end := encoder{}
 	end.rangeEnd(resp)
 	return append(data, mem.SliceBuffer(end.buf)), size
+}
+
+// copyPairs encodes resp with pairs into one buffer of the given size.
+func copyPairs(resp *pb.RangeResponse, pairs *store.Pairs, size int) mem.BufferSlice {
+	e, data := wholeEncoder(size)
+	e.header(resp.Header)
+	e.pairs(pairs, 0, pairs.Len())
+	e.rangeEnd(resp)
+	return data
+}
+
+// encodedResponse is a response that a handler has encoded itself.
+type encodedResponse mem.BufferSlice
+
+// GiveBuffers implements bufferGiver.
+func (r encodedResponse) GiveBuffers() mem.BufferSlice { return mem.BufferSlice(r) }
+
+// answerGet returns resp with its single pair. A small answer is encoded at once, so that
+// the next get can use the memory of a value that is not cached.
+func answerGet(resp *pb.RangeResponse, pairs *store.Pairs) any {
+	var kv mvccpb.KeyValue
+	pairs.Get(0, &kv)
+	size := sizeRange(resp) + sizeNested(sizeKV(&kv))
+	if size > copiedBytes {
+		resp.Kvs = pairs.Messages()
+		return resp
+	}
+	defer pairs.Release()
+	return encodedResponse(copyPairs(resp, pairs, size))
 }
 
 // cutPairs divides pairs into parts, and returns these and their total size.

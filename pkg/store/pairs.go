@@ -96,6 +96,11 @@ func (s *Store) RangePairs(ctx context.Context, r *pb.RangeRequest) (resp *pb.Ra
 	return resp, pairs, err
 }
 
+// lentGet is the size up to which the pair of a get is lent. A loan takes much more memory
+// than a few values, and so must not wait for a slow client: the server copies a pair of
+// this size, and releases it at once.
+const lentGet = 15 << 10
+
 // pairs reads the values of r.
 func (s *Store) pairs(ctx context.Context, r ranged) (Pairs, error) {
 	p := Pairs{ranged: r}
@@ -107,10 +112,11 @@ func (s *Store) pairs(ctx context.Context, r ranged) (Pairs, error) {
 		seqs[i] = h.version.seq
 		size += int64(h.version.size)
 	}
-	if size >= 2*eventlog.LoanBytes { // else it might take more memory than the values
+	cold := len(seqs) == 1 && !s.values.cache.has(seqs[0])
+	smallGet := cold && len(r.request.RangeEnd) == 0 && int64(len(r.request.Key))+size <= lentGet
+	if smallGet || size >= 2*eventlog.LoanBytes {
 		p.loan = new(eventlog.Loan)
 	}
-	cold := len(seqs) == 1 && !s.values.cache.has(seqs[0])
 	p.values = make([][]byte, len(seqs))
 	err := s.values.readInto(ctx, seqs, p.values, p.loan)
 	if err == nil && cold {
