@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -49,6 +50,8 @@ const readVoters = 3
 
 // reads coalesces the fences of linearizable reads: those that come while one
 // question is under way share the next one.
+//
+// Invariant: if next is set and asked is not, exactly one goroutine is in askNext.
 type reads struct {
 	timeout time.Duration // after which a question has no answer
 	retry   time.Duration // between two looks at the one under way
@@ -126,18 +129,28 @@ func (l *Log) answer(ctx context.Context, q *question) (eventlog.Position, error
 func (l *Log) nextQuestion() *question {
 	r := &l.reads
 	r.mu.Lock()
+	first := r.asked == nil && r.next == nil
 	if r.next == nil {
 		r.next = &question{done: make(chan struct{})}
 	}
 	q := r.next
-	if r.asked != nil {
-		r.mu.Unlock()
-		return q
+	r.mu.Unlock()
+	if first {
+		l.askNext()
 	}
+	return q
+}
+
+// askNext asks the next question. It first lets other goroutines run: reads that have
+// arrived already then share this question, and need none after it.
+func (l *Log) askNext() {
+	runtime.Gosched()
+	r := &l.reads
+	r.mu.Lock()
+	q := r.next
 	m := l.begin()
 	r.mu.Unlock()
 	l.ask(q, m)
-	return q
 }
 
 // begin makes the next question the one under way, and returns what asks it,
@@ -197,24 +210,13 @@ func (l *Log) confirmRead(id, index uint64) {
 		return
 	}
 	q.index = max(index, q.known)
-	m, next := l.finish(q)
-	r.mu.Unlock()
-	if next != nil {
-		l.ask(next, m)
-	}
-}
-
-// finish ends question q, which is under way, and begins the next one if
-// somebody waits for it. The caller holds l.reads.mu.
-func (l *Log) finish(q *question) (*raftpb.Message, *question) {
-	r := &l.reads
 	close(q.done)
 	r.asked = nil
-	next := r.next
-	if next == nil {
-		return nil, nil
+	more := r.next != nil
+	r.mu.Unlock()
+	if more {
+		l.askNext()
 	}
-	return l.begin(), next
 }
 
 // askAgain is called once in readRetry while there are questions: one is lost
@@ -223,7 +225,6 @@ func (l *Log) askAgain() {
 	r := &l.reads
 	r.mu.Lock()
 	q := r.asked
-	var m *raftpb.Message
 	switch {
 	case q == nil || l.check() != nil:
 		r.timed = false
@@ -236,7 +237,8 @@ func (l *Log) askAgain() {
 			r.next = nil
 		}
 		q.err = errNoAnswer
-		m, q = l.finish(q)
+		close(q.done)
+		r.asked, q = nil, nil
 	case r.seen == q.id:
 		if q.to != 0 {
 			r.avoid = q.to
@@ -247,7 +249,7 @@ func (l *Log) askAgain() {
 	r.watch.Reset(r.retry)
 	r.mu.Unlock()
 	if q != nil {
-		l.ask(q, m)
+		l.ask(q, nil)
 	}
 }
 
