@@ -194,6 +194,7 @@ func run(ctx context.Context, c *config.Config) error {
 	hangups := &hangups{log: log, reopen: reopen}
 	defer takeHangups(hangups, stop)()
 	c.Server.Logger = log
+	relaxTimers(log, c.TimerSlack)
 	limitMemory(log, &c.Server)
 	defer warnOfShortage(log)()
 	// A signal may interrupt the start. Afterwards only Close stops the server.

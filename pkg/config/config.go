@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/spf13/pflag"
@@ -59,6 +60,7 @@ type Config struct {
 	Server     embed.Config
 	Log        Log
 	ConfigFile string
+	TimerSlack time.Duration // of the process; 0 is the default
 
 	groups []Group
 	others *pflag.FlagSet // see othersFlags
@@ -71,6 +73,9 @@ type Config struct {
 	// Idle are the settings of etcd's that were made and have no effect here.
 	Idle []string
 }
+
+// maxTimerSlack keeps timers exact enough for heartbeats.
+const maxTimerSlack = 10 * time.Millisecond
 
 // Group is a heading of the help text and its flags.
 type Group struct {
@@ -105,6 +110,9 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 	c.zeroIsOff()
 	if err := c.applyEtcd(); err != nil {
 		return err
+	}
+	if c.TimerSlack < 0 || c.TimerSlack > maxTimerSlack {
+		return Usagef("--timer-slack %v must be between 0 and %v; Linux's own is 50us", c.TimerSlack, maxTimerSlack)
 	}
 	if err := c.Log.validate(); err != nil {
 		return err

@@ -168,6 +168,8 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{"small quota", []string{"--quota-user-bytes=2"}, nil, []string{"use more than --max-request-bytes (1572864), or 0"}},
 		{"sampling rate", []string{"--enable-distributed-tracing", "--distributed-tracing-sampling-rate=2000000"}, nil, []string{"how many of a million requests"}},
 		{"collector's URL", []string{"--experimental-enable-distributed-tracing", "--experimental-distributed-tracing-address=http://h:4317"}, nil, []string{"write host:port"}},
+		{"timer slack", []string{"--timer-slack=1s"}, nil, []string{"--timer-slack 1s must be between 0 and 10ms"}},
+		{"negative timer slack", nil, []string{"KEELSON_TIMER_SLACK=-1ms"}, []string{"between 0 and 10ms"}},
 		{"log level", []string{"--log-level=loud"}, nil, []string{"use debug, info"}},
 		{"log format", []string{"--log-format=xml"}, nil, []string{"use json, console or auto"}},
 	} {

@@ -17,7 +17,7 @@ const (
 )
 
 // ownFlags are the flags that etcd does not have, or not as a variable.
-var ownFlags = []string{"import-etcd", "datastore", "unix-socket-mode", "unix-socket-group", "cache-bytes", "response-bytes", "memory-bytes", "quota-user-bytes", "drain-timeout",
+var ownFlags = []string{"import-etcd", "datastore", "unix-socket-mode", "unix-socket-group", "cache-bytes", "response-bytes", "memory-bytes", "quota-user-bytes", "drain-timeout", "timer-slack",
 	"history-retention", "history-max-bytes", "history-events",
 	"snapshot-schedule", "snapshot-dir", "snapshot-retention", "snapshot-s3-endpoint", "snapshot-s3-region", "snapshot-s3-ca-file", "snapshot-s3-path-style",
 	"help", "version"}

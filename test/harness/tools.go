@@ -134,7 +134,7 @@ func buildKeelson() (string, error) {
 		return path, goBuild(root, path, nil, "-race", ".")
 	}
 	path := filepath.Join(bin, "keelson")
-	return path, goBuild(root, path, nil, ".")
+	return path, goBuild(root, path, []string{"CGO_ENABLED=0"}, "-trimpath", ".") // as a release is built
 }
 
 // goBuild builds under a temporary name and then renames the program, so that it is there
