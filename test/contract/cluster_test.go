@@ -157,6 +157,7 @@ func leadership(nodes []*env) {
 		equal(e, "learner", st.IsLearner, false)
 		before := e.status().RaftIndex
 		e.put("k", "1")
+		e.get("k") // etcd answers a write before it counts it as applied; a read waits for that
 		st = e.status()
 		if st.RaftIndex <= before || st.RaftAppliedIndex <= before || st.RaftAppliedIndex > st.RaftIndex {
 			e.Errorf("index %d, applied %d after a write at %d", st.RaftIndex, st.RaftAppliedIndex, before)
