@@ -56,7 +56,7 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := srv.TryRestart(); err != nil {
-			if running || !strings.Contains(err.Error(), "corrupt") && !strings.Contains(err.Error(), "not a keelson database") {
+			if running || !strings.Contains(err.Error(), "corrupt") {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			outcomes["does not start"]++

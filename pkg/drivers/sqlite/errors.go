@@ -25,6 +25,9 @@ var (
 	ErrNewer = eventlog.Sentinel("sqlite: written by a newer keelson", eventlog.ErrNewer)
 )
 
+// errHeader: the file is keelson's, but its header is damaged.
+var errHeader = fmt.Errorf("%w: the header of the file is damaged", eventlog.ErrCorrupt)
+
 // full returns the error of a write that has found no space.
 func full(err error) error {
 	return fmt.Errorf("%w: free space on its file system: %w", eventlog.ErrFull, err)

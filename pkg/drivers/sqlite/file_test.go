@@ -156,16 +156,13 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		step, err := readAll(dir, rows, size)
-		if err != nil && step != "Open" && !errors.Is(err, eventlog.ErrCorrupt) {
+		if err != nil && !errors.Is(err, eventlog.ErrCorrupt) && !mayBeDamage(err) {
 			t.Errorf("bit %#x of byte %d is flipped: %s: %v, want ErrCorrupt", bit, at, step, err)
 		}
 		seen[step]++
 		for _, suffix := range []string{"-wal", "-shm"} {
 			_ = os.Remove(path + suffix)
 		}
-	}
-	for at := range 100 { // the header of the file and of its first page
-		flip(at, 1<<rnd.IntN(8))
 	}
 	for at := range 50 { // the keys of the inner page; only searches use them
 		flip(12288-50+at, 1<<rnd.IntN(8))
@@ -188,6 +185,45 @@ func TestDamage(t *testing.T) {
 		t.Errorf("found by %v only", seen)
 	}
 }
+
+// TestDamagedHeader flips each bit of the file's header. Open must name damage as the
+// cause, or the log must work.
+func TestDamagedHeader(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	filled := fill(t, dir, 10, 100)
+	if err := filled.log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, sqlite.FileName)
+	whole, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for bit := range 100 * 8 {
+		damaged := bytes.Clone(whole)
+		damaged[bit/8] ^= 1 << (bit % 8)
+		if err := os.WriteFile(path, damaged, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if !sqlite.IsDatabase(path) {
+			t.Errorf("bit %d is flipped: the file is not taken for keelson's", bit)
+		}
+		log, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir, Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, Logger: testaid.NoLog()})
+		if err == nil {
+			f := *filled
+			f.log = log
+			f.append(t, 1)
+			err = log.Close()
+		}
+		if err != nil && !errors.Is(err, eventlog.ErrCorrupt) && !mayBeDamage(err) {
+			t.Errorf("bit %d is flipped: %v", bit, err)
+		}
+	}
+}
+
+// mayBeDamage reports whether err names damage as one of two possible causes.
+func mayBeDamage(err error) bool { return strings.Contains(err.Error(), "its header is corrupt") }
 
 // readAll reads the log of TestDamage. It returns the step that has found the damage, or
 // "nothing" if all data is there.

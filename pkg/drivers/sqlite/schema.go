@@ -1,16 +1,13 @@
 package sqlite
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
@@ -89,7 +86,7 @@ func migrate(c *conn, steps []func(*conn) error) error {
 	}
 	version := stored % journaledVersion
 	if version > int64(len(steps)) {
-		return fmt.Errorf("%w: it has schema version %d, and this keelson supports versions up to %d", ErrNewer, version, len(steps))
+		return newer(version, len(steps))
 	}
 	if version == int64(len(steps)) {
 		return nil
@@ -177,44 +174,6 @@ func remove(paths ...string) error {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-	}
-	return nil
-}
-
-// IsDatabase reports whether the file at path is a database of a Log, of any version.
-func IsDatabase(path string) bool {
-	err := checkFile(path)
-	return err == nil || errors.Is(err, ErrNewer)
-}
-
-// checkFile checks the header of the file at path before SQLite opens it. If there is no
-// file, the error is fs.ErrNotExist.
-func checkFile(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	var header [100]byte
-	n, err := io.ReadFull(f, header[:])
-	switch {
-	case n == 0 && errors.Is(err, io.EOF):
-		return fmt.Errorf("%w: the file is empty", eventlog.ErrCorrupt)
-	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		return err
-	case string(header[:n]) == cutOff, string(header[:n]) == begun:
-		return fmt.Errorf("%w: an import or restore into this directory was cut off: run it again", eventlog.ErrCorrupt)
-	case n < len(magic) || string(header[:len(magic)]) != magic:
-		return fmt.Errorf("%w: it is not an SQLite file", ErrForeign)
-	case n < len(header):
-		return fmt.Errorf("%w: the file ends after %d bytes", eventlog.ErrCorrupt, n)
-	}
-	// Offsets 60 and 68 of SQLite's file format.
-	if id := binary.BigEndian.Uint32(header[68:]); id != applicationID {
-		return fmt.Errorf("%w: its application_id is %#x, not %#x", ErrForeign, id, applicationID)
-	}
-	if version := binary.BigEndian.Uint32(header[60:]) % journaledVersion; int64(version) > int64(len(migrations)) {
-		return fmt.Errorf("%w: it has schema version %d, and this keelson supports versions up to %d", ErrNewer, version, len(migrations))
 	}
 	return nil
 }

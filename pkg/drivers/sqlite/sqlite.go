@@ -261,7 +261,7 @@ func (l *Log) checkMode() error {
 	}
 	vacuum, err := l.writer.int("PRAGMA auto_vacuum")
 	if err == nil && vacuum != 2 {
-		err = fmt.Errorf("%w: another program has changed the database: auto_vacuum is %d, not incremental", ErrForeign, vacuum)
+		err = fmt.Errorf("%w: auto_vacuum is %d, not incremental: another program has changed the database, or its header is corrupt", ErrForeign, vacuum)
 	}
 	return err
 }

@@ -1,0 +1,72 @@
+package sqlite
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math/bits"
+	"os"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Offsets in the header of SQLite's file format. The header has no checksum.
+const (
+	atWriteVersion  = 18 // SQLite only reads a file whose version is above 2
+	atUserVersion   = 60
+	atApplicationID = 68
+)
+
+// IsDatabase reports whether the file at path is a database of a Log, of any version. It
+// may be damaged.
+func IsDatabase(path string) bool {
+	err := checkFile(path)
+	return err == nil || errors.Is(err, ErrNewer) || errors.Is(err, errHeader)
+}
+
+// checkFile checks the header of the file at path before SQLite opens it. If there is no
+// file, the error is fs.ErrNotExist.
+func checkFile(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var header [100]byte
+	n, err := io.ReadFull(f, header[:])
+	isSQLite := string(header[:len(magic)]) == magic && n >= len(magic)
+	id := binary.BigEndian.Uint32(header[atApplicationID:])
+	switch {
+	case n == 0 && errors.Is(err, io.EOF):
+		return fmt.Errorf("%w: the file is empty", eventlog.ErrCorrupt)
+	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
+		return err
+	case string(header[:n]) == cutOff, string(header[:n]) == begun:
+		return fmt.Errorf("%w: an import or restore into this directory was cut off: run it again", eventlog.ErrCorrupt)
+	case !isSQLite && id != applicationID:
+		return fmt.Errorf("%w: it is not an SQLite file", ErrForeign)
+	case !isSQLite:
+		return fmt.Errorf("%w: it begins with %q", errHeader, header[:len(magic)])
+	case n < len(header):
+		return fmt.Errorf("%w: the file ends after %d bytes", eventlog.ErrCorrupt, n)
+	case bits.OnesCount32(id^applicationID) == 1: // too close to be another program's id
+		return fmt.Errorf("%w: its application_id is %#x, not %#x", errHeader, id, applicationID)
+	case id != applicationID:
+		return fmt.Errorf("%w: its application_id is %#x, not %#x", ErrForeign, id, applicationID)
+	}
+	if version := int64(binary.BigEndian.Uint32(header[atUserVersion:]) % journaledVersion); version > int64(len(migrations)) {
+		return newer(version, len(migrations))
+	}
+	if header[atWriteVersion] > 2 {
+		return fmt.Errorf("%w: its write version is %d, not 2", errHeader, header[atWriteVersion])
+	}
+	return nil
+}
+
+// newer returns the error for a schema version above the supported one. Damage to the
+// version looks the same.
+func newer(version int64, supported int) error {
+	return fmt.Errorf("%w: it has schema version %d, and this keelson supports versions up to %d; if no newer keelson has used it, its header is corrupt",
+		ErrNewer, version, supported)
+}
