@@ -21,8 +21,7 @@ import (
 // Mapped pages count as memory of this process, although the system may take them back.
 // So the windows cover at most a third of the file, and a quarter of the memory limit of
 // Go's collector. If the system took pages back all the time, their users would have to
-// read them from the disk. A kernel that caches the file in pieces larger than a window
-// maps these whole.
+// read them from the disk.
 type mapping struct {
 	file  *os.File
 	began time.Time
@@ -38,12 +37,14 @@ const (
 	partSize = 1 << 30
 	maxParts = 64
 
-	// mappedWindow is the size that the kernel maps around a page anyway.
-	mappedWindow = 64 << 10
+	// mappedWindow is the size of the largest piece in which a kernel with pages of 4 KiB
+	// caches a file. It maps such a piece whole, so smaller windows would take more memory
+	// than they count.
+	mappedWindow = 2 << 20
 
 	// firstRound is also the number of pages of a window that are read from the file
-	// before the window is mapped: mapping one takes as long as four reads.
-	firstRound = 4
+	// before the window is mapped: a quarter of them, since the rest may be on the disk.
+	firstRound = mappedWindow / pageSize / 4
 	roundTime  = time.Minute
 )
 
