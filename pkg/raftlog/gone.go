@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -14,11 +13,8 @@ import (
 
 // If the leader's process has ended, the other nodes need not wait for the election
 // timeout: its connections to them end, and its machine refuses new ones. Nodes that
-// see this forget the leader, vote again, and try to become the leader one after the
-// other, a heartbeat interval apart. A mistake does no harm: nodes that still hear from
-// the leader do not vote (PreVote, CheckQuorum), and this node follows it again with
-// its next message. A machine that is gone refuses nothing. Then the election timeout
-// decides.
+// see this forget the leader, vote again, and hurry to elect another. A machine that is
+// gone refuses nothing. Then the election timeout decides.
 
 // knockTimeout is how long it may take to be refused.
 const knockTimeout = 500 * time.Millisecond
@@ -95,14 +91,6 @@ func (l *Log) leaderGone(id uint64) {
 	}
 }
 
-// campaign is how a node tries to become the leader after one that is gone, in
-// ticks.
-type campaign struct {
-	in    int // until the next try
-	every int // between two
-	left  int // until it gives up; 0: it does not try
-}
-
 // leaderGone is called by the loop.
 func (n *node) leaderGone(id uint64) {
 	s := n.raw.BasicStatus()
@@ -111,28 +99,5 @@ func (n *node) leaderGone(id uint64) {
 	}
 	n.logger.WithField("leader", formatID(id)).Warn("the leader has stopped")
 	_ = n.raw.ForgetLeader() // no follower refuses
-	left := slices.DeleteFunc(n.voters(), func(voter uint64) bool { return voter == id })
-	slices.Sort(left)
-	if rank := slices.Index(left, s.ID); rank >= 0 {
-		n.campaign = campaign{in: 1 + rank, every: len(n.voters()) + rank, left: int(n.election / n.tick)}
-	}
-}
-
-// tickOnce is called by the loop once in a heartbeat interval.
-func (n *node) tickOnce() {
-	if n.starts { // else raft would campaign, too early
-		return
-	}
-	n.raw.Tick()
-	if n.campaign.left == 0 {
-		return
-	}
-	n.campaign.left--
-	if n.raw.BasicStatus().Lead != raft.None { // one that may not last: who has voted for it may have campaigned since
-		return
-	}
-	if n.campaign.in--; n.campaign.in == 0 {
-		n.campaign.in = n.campaign.every // if others had not noticed yet, or have tried at the same time: they do not the next time
-		_ = n.raw.Campaign()             // a node that gets no majority waits for the next try
-	}
+	n.hurry(id)
 }

@@ -54,7 +54,7 @@ type node struct {
 	starts   bool            // see campaignAlone
 	offered  *raftpb.Message // see takeOver
 	unasked  []byte          // see askRaft
-	campaign campaign        // see leaderGone
+	campaign campaign        // see hurry
 	halted   error           // ends the loop
 
 	// What the loop lets others know.
@@ -131,7 +131,7 @@ func (n *node) loop(ctx context.Context) (err error) {
 		}
 	}()
 	if n.starts = n.alone(); !n.starts {
-		n.hurry()
+		n.hurry(raft.None)
 	}
 	ticker := time.NewTicker(n.tick)
 	defer ticker.Stop()
@@ -176,7 +176,7 @@ func (n *node) campaignAlone() bool {
 	}
 	n.starts = false
 	if !n.alone() {
-		n.hurry()
+		n.hurry(raft.None)
 		return false
 	}
 	_ = n.raw.Campaign() // it is not the leader, and raft has no other reason to refuse
@@ -194,15 +194,6 @@ func (n *node) takeOver() bool {
 	m := n.offered
 	n.offered = nil
 	return s.RaftState == raft.StateFollower && s.GetTerm() == m.GetTerm() && n.raw.Step(m) == nil
-}
-
-// hurry nearly ends the election timeout of a starting node, as etcd does. If there is
-// a leader, the node hears from it within two heartbeats, and cannot disturb it
-// (PreVote). If all nodes start, there is no leader to wait for.
-func (n *node) hurry() {
-	for range n.election/n.tick - 2 {
-		n.raw.Tick()
-	}
 }
 
 // dispatch hands out what raft wants done. Messages may leave at once: those that

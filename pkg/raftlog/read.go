@@ -181,10 +181,11 @@ func (l *Log) ask(q *question, m *raftpb.Message) {
 	l.node.inputs.put(func(*raft.RawNode) { l.node.askRaft(requestOf(q.id)) })
 }
 
-// askRaft lets raft ask what is committed. It belongs to the loop.
+// askRaft lets raft ask what is committed. Without a leader raft would drop the question,
+// so it waits for dispatch. It belongs to the loop.
 func (n *node) askRaft(request []byte) {
 	n.unasked = nil
-	if n.unsettledAlone() {
+	if n.raw.BasicStatus().Lead == raft.None || n.unsettledAlone() {
 		n.unasked = request
 		return
 	}

@@ -37,6 +37,7 @@ import (
 //	hold, release             keeps snapshots on their way
 //	stabilize [1 …] [quiet]   steps and delivers, among nodes, until nothing is left to do
 //	campaign 2                node 2 tries to become the leader
+//	hurry 1 …                 nodes do what they do at a start
 //	silence 2 …               nodes that have heard of no leader for an election timeout
 //	gone 2 … leader=1         nodes that have seen that the leader's process has ended
 //	lost 1 to=2               node 1 finds that its messages do not get to node 2
@@ -152,6 +153,8 @@ func (s *sim) act(d *datadriven.TestData, id uint64) {
 		s.cut[id] = d.Cmd == "cut"
 	case "campaign":
 		s.must(n.log.node.raw.Campaign())
+	case "hurry":
+		n.log.node.hurry(raft.None)
 	case "think":
 		s.think(n)
 	case "silence":

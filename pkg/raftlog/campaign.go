@@ -1,0 +1,52 @@
+package raftlog
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3"
+)
+
+// campaign is how a node tries to become the leader before the election timeout, in
+// ticks.
+type campaign struct {
+	in    int // until the next try
+	every int // between two
+	left  int // until it gives up; 0: it does not try
+}
+
+// hurry is called by the loop if there may be no leader to wait for: the node starts, or
+// the leader gone has stopped. The voters then campaign in the order of their ids, a
+// heartbeat interval apart. A mistake does no harm: nodes that still hear from a leader
+// do not vote (PreVote, CheckQuorum), and this node follows it with its next message.
+func (n *node) hurry(gone uint64) {
+	rank := 0
+	for _, voter := range n.voters() {
+		if voter != gone && voter < n.raw.BasicStatus().ID {
+			rank++
+		}
+	}
+	// The periods differ, so two nodes that have split the vote do not split it again.
+	n.campaign = campaign{in: 1 + rank, every: len(n.voters()) + rank, left: int(n.election / n.tick)}
+}
+
+// tickOnce is called by the loop once in a heartbeat interval.
+func (n *node) tickOnce() {
+	if n.starts { // else raft would campaign, too early
+		return
+	}
+	n.raw.Tick()
+	if n.campaign.left == 0 {
+		return
+	}
+	n.campaign.left--
+	s := n.raw.BasicStatus()
+	// A new leader may not last, since its voters may have campaigned meanwhile. So the
+	// campaign only pauses.
+	if s.Lead != raft.None || !slices.Contains(n.voters(), s.ID) {
+		return
+	}
+	if n.campaign.in--; n.campaign.in == 0 {
+		n.campaign.in = n.campaign.every
+		_ = n.raw.Campaign() // a node that gets no majority waits for the next try
+	}
+}
