@@ -12,21 +12,27 @@ type campaign struct {
 	in    int // until the next try
 	every int // between two
 	left  int // until it gives up; 0: it does not try
+
+	atStart bool
+	term    uint64 // in which it began
 }
 
-// hurry is called by the loop if there may be no leader to wait for: the node starts, or
-// the leader gone has stopped. The voters then campaign in the order of their ids, a
-// heartbeat interval apart. A mistake does no harm: nodes that still hear from a leader
-// do not vote (PreVote, CheckQuorum), and this node follows it with its next message.
+// hurry is called by the loop if there may be no leader to wait for: the leader gone has
+// stopped, or this node starts (raft.None). The voters then campaign in the order of their
+// ids, a heartbeat interval apart. A mistake does no harm: nodes that still hear from a
+// leader do not vote (PreVote, CheckQuorum), and this node follows it with its next message.
 func (n *node) hurry(gone uint64) {
-	rank := 0
+	s, rank := n.raw.BasicStatus(), 0
 	for _, voter := range n.voters() {
-		if voter != gone && voter < n.raw.BasicStatus().ID {
+		if voter != gone && voter < s.ID {
 			rank++
 		}
 	}
 	// The periods differ, so two nodes that have split the vote do not split it again.
-	n.campaign = campaign{in: 1 + rank, every: len(n.voters()) + rank, left: int(n.election / n.tick)}
+	n.campaign = campaign{
+		in: 1 + rank, every: len(n.voters()) + rank, left: int(n.election / n.tick),
+		atStart: gone == raft.None, term: s.GetTerm(),
+	}
 }
 
 // tickOnce is called by the loop once in a heartbeat interval.
@@ -40,8 +46,14 @@ func (n *node) tickOnce() {
 	}
 	n.campaign.left--
 	s := n.raw.BasicStatus()
-	// A new leader may not last, since its voters may have campaigned meanwhile. So the
-	// campaign only pauses.
+	// A start only sets off the first election. Disks are busy then, and another campaign
+	// would disturb an election that waits for them.
+	if n.campaign.atStart && (s.Lead != raft.None || s.GetTerm() != n.campaign.term) {
+		n.campaign.left = 0
+		return
+	}
+	// The successor of a stopped leader may not last, since its voters may have campaigned
+	// meanwhile. So that campaign only pauses.
 	if s.Lead != raft.None || !slices.Contains(n.voters(), s.ID) {
 		return
 	}

@@ -78,6 +78,11 @@ func (l *Log) Campaign() {
 	l.node.inputs.put(func(raw *raft.RawNode) { _ = raw.Campaign() })
 }
 
+// StartQuietly keeps a node that is not loaded yet from campaigning at its start.
+func (l *Log) StartQuietly() {
+	l.node.inputs.put(func(*raft.RawNode) { l.node.campaign = campaign{} })
+}
+
 // LocalTail is Tail as the database answers it, once it has everything.
 func (l *Log) LocalTail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
 	if err := l.flush(ctx); err != nil {

@@ -192,6 +192,9 @@ func openMember(t testing.TB, net *network, dir string, id uint64, members []raf
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
+	if net.election == patient {
+		log.StartQuietly()
+	}
 	if net.writeDelay != 0 {
 		log.SetWriteDelay(net.writeDelay)
 	}

@@ -51,3 +51,12 @@ func TestAloneAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestTogetherAtOnce: nodes that start together elect a leader without an election
+// timeout.
+func TestTogetherAtOnce(t *testing.T) {
+	t.Parallel()
+	net := newNetwork()
+	net.heartbeat, net.election = 200*time.Millisecond, 24*time.Hour
+	appendTo(t, leaderOf(t, nodesOf(t, net, t.TempDir(), 3)...), eventlog.Head{}, "first")
+}
