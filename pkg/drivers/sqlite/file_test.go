@@ -156,7 +156,7 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		step, err := readAll(dir, rows, size)
-		if err != nil && !errors.Is(err, eventlog.ErrCorrupt) && !mayBeDamage(err) {
+		if err != nil && !namesDamage(step, err) {
 			t.Errorf("bit %#x of byte %d is flipped: %s: %v, want ErrCorrupt", bit, at, step, err)
 		}
 		seen[step]++
@@ -186,12 +186,15 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestDamagedHeader flips each bit of the file's header. Open must name damage as the
-// cause, or the log must work.
+// TestDamagedHeader flips each bit of the file's header. The log must name damage as the
+// cause of an error, or return all its data and take more.
 func TestDamagedHeader(t *testing.T) {
 	t.Parallel()
+	const rows, size = 20, 400
 	dir := t.TempDir()
-	filled := fill(t, dir, 10, 100)
+	filled := fill(t, dir, 0, size)
+	filled.id = eventlog.BatchID{} // the id that readAll expects
+	filled.append(t, rows)
 	if err := filled.log.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -209,21 +212,28 @@ func TestDamagedHeader(t *testing.T) {
 		if !sqlite.IsDatabase(path) {
 			t.Errorf("bit %d is flipped: the file is not taken for keelson's", bit)
 		}
-		log, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir, Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, Logger: testaid.NoLog()})
-		if err == nil {
-			f := *filled
-			f.log = log
-			f.append(t, 1)
-			err = log.Close()
+		if step, err := readAll(dir, rows, size); err != nil {
+			if !namesDamage(step, err) {
+				t.Errorf("bit %d is flipped: %s: %v", bit, step, err)
+			}
+			continue
 		}
-		if err != nil && !errors.Is(err, eventlog.ErrCorrupt) && !mayBeDamage(err) {
-			t.Errorf("bit %d is flipped: %v", bit, err)
+		f := *filled
+		if f.log, err = quiet(dir); err != nil {
+			t.Fatalf("bit %d is flipped: the second Open: %v", bit, err)
+		}
+		f.append(t, 1)
+		if err := f.log.Close(); err != nil {
+			t.Errorf("bit %d is flipped: Close: %v", bit, err)
 		}
 	}
 }
 
-// mayBeDamage reports whether err names damage as one of two possible causes.
-func mayBeDamage(err error) bool { return strings.Contains(err.Error(), "its header is corrupt") }
+// namesDamage reports whether the error of a step of readAll says that data is damaged.
+// Open may name damage as one of two possible causes.
+func namesDamage(step string, err error) bool {
+	return errors.Is(err, eventlog.ErrCorrupt) || step == "Open" && strings.Contains(err.Error(), "its header is corrupt")
+}
 
 // readAll reads the log of TestDamage. It returns the step that has found the damage, or
 // "nothing" if all data is there.

@@ -13,7 +13,7 @@ import (
 
 // Offsets in the header of SQLite's file format. The header has no checksum.
 const (
-	atWriteVersion  = 18 // SQLite only reads a file whose version is above 2
+	atWriteVersion  = 18 // above 2, SQLite refuses to write the file
 	atUserVersion   = 60
 	atApplicationID = 68
 )
