@@ -209,6 +209,26 @@ func TestDamagedFile(t *testing.T) {
 	}
 }
 
+// TestDamagedHeader: a header that keeps a server from starting is a finding.
+func TestDamagedHeader(t *testing.T) {
+	clean := makeSQLite(t, 3, 10)
+	for field, at := range map[string]int{"magic": 15, "write version": 18, "auto_vacuum": 67, "application_id": 71} {
+		dir := copyDir(t, clean)
+		path := filepath.Join(dir, sqlite.FileName)
+		content, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content[at] ^= 1
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r := checkSQLite(t, dir); !has(r, datadir.KindFile) {
+			t.Errorf("%s is damaged: %+v", field, r.Findings)
+		}
+	}
+}
+
 // TestDamagedWAL: the WAL of a server that was killed is damaged.
 func TestDamagedWAL(t *testing.T) {
 	dir := t.TempDir()

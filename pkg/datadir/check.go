@@ -89,6 +89,9 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 			return 0, err
 		}
 	}
+	if err := in.CheckVacuum(); errors.Is(err, sqlite.ErrForeign) { // Integrity reports other errors
+		c.Damaged(KindFile, sqlite.FileName, err)
+	}
 	err := in.Integrity(ctx, check.MaxFindings+1, func(text string) { c.Found(KindFile, sqlite.FileName, "%s", text) })
 	if ctx.Err() != nil {
 		return 0, ctx.Err()

@@ -70,6 +70,9 @@ func (in *Inspector) open() error {
 // torn.
 func (in *Inspector) CheckWAL() error { return checkWAL(in.path + "-wal") }
 
+// CheckVacuum returns an ErrForeign if Open refuses the file for its auto_vacuum.
+func (in *Inspector) CheckVacuum() error { return checkVacuum(in.conn) }
+
 // Journal returns how many batches the journal has after position, where the database
 // ends. An eventlog.ErrCorrupt means that the journal is damaged.
 func (in *Inspector) Journal(position eventlog.Position) (batches int, err error) {

@@ -259,7 +259,12 @@ func (l *Log) checkMode() error {
 	if mode != "wal" {
 		return fmt.Errorf("the file system does not allow SQLite's WAL mode (shared memory and locks are needed): journal mode is %q", mode)
 	}
-	vacuum, err := l.writer.int("PRAGMA auto_vacuum")
+	return checkVacuum(l.writer.conn)
+}
+
+// checkVacuum makes sure that the file can give free pages back.
+func checkVacuum(c *conn) error {
+	vacuum, err := c.int("PRAGMA auto_vacuum")
 	if err == nil && vacuum != 2 {
 		err = fmt.Errorf("%w: auto_vacuum is %d, not incremental: another program has changed the database, or its header is corrupt", ErrForeign, vacuum)
 	}
