@@ -1,0 +1,29 @@
+// Package secretfile reads a password from a file, as editors and shells save it.
+package secretfile
+
+import (
+	"os"
+	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// Read returns the text of a file without its byte order mark, the line break at its end,
+// and blank lines after that. UTF-16, which PowerShell writes, is converted. Spaces in the
+// password's own line are part of the password.
+func Read(path string) (string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	text, _, err := transform.String(unicode.BOMOverride(transform.Nop), string(content))
+	if err != nil {
+		return "", &os.PathError{Op: "decode", Path: path, Err: err}
+	}
+	end := len(strings.TrimRight(text, " \t\r\n"))
+	if rest := strings.IndexAny(text[end:], "\r\n"); rest >= 0 {
+		return text[:end+rest], nil
+	}
+	return text, nil
+}

@@ -1,0 +1,53 @@
+package units
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// AllowInFlags makes the duration flags of fs accept what ParseDuration does, and the
+// flags named *-bytes what ParseBytes does.
+func AllowInFlags(fs *pflag.FlagSet) {
+	fs.VisitAll(func(f *pflag.Flag) {
+		switch {
+		case f.Value.Type() == "duration":
+			f.Value = durationValue{f.Value}
+			if f.DefValue == "0s" { // the help omits only a default that pflag knows to be zero
+				f.DefValue = "0"
+			}
+		case IsSize(f):
+			f.Value = bytesValue{f.Value}
+		}
+	})
+}
+
+// IsSize reports whether f takes a number of bytes.
+func IsSize(f *pflag.Flag) bool {
+	return strings.HasSuffix(f.Name, "-bytes") && strings.Contains(f.Value.Type(), "int")
+}
+
+type durationValue struct{ pflag.Value }
+
+func (v durationValue) Set(text string) error {
+	d, err := ParseDuration(text)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(d.String())
+}
+
+type bytesValue struct{ pflag.Value }
+
+func (v bytesValue) Set(text string) error {
+	n, err := ParseBytes(text)
+	if err != nil {
+		return err
+	}
+	if v.Value.Set(strconv.FormatInt(n, 10)) != nil {
+		return errors.New("the size is out of range")
+	}
+	return nil
+}
