@@ -9,7 +9,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -339,9 +339,9 @@ func (s *shownPlace) undeletes(versions []*entry, shown int) string {
 	if e.resource.Name == "" || shown == last && !e.Deleted && s.live {
 		return ""
 	}
-	command := "keelson undelete " + quote(e.title())
+	command := "keelson undelete " + shellquote.Word(e.title())
 	if e.namespace != "" {
-		command += " -n " + quote(e.namespace)
+		command += " -n " + shellquote.Word(e.namespace)
 	}
 	if e.Deleted && shown > 0 && shown != last {
 		e = versions[shown-1]
@@ -356,27 +356,16 @@ func (s *shownPlace) undeletes(versions []*entry, shown int) string {
 		switch f.Name {
 		case "from":
 			for _, from := range s.all.from {
-				command += " --from=" + quote(from)
+				command += " --from=" + shellquote.Word(from)
 			}
 		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify":
-			command += " --" + f.Name + "=" + quote(f.Value.String())
+			command += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
 		}
 	})
 	if versions[last].Deleted || !s.live {
 		return command + " | kubectl create -f -"
 	}
 	return command + " | kubectl replace -f -"
-}
-
-// plainWord matches a word that needs no quotes in a shell.
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// quote quotes a word for a shell.
-func quote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // stillThere is how often the page checks that the server answers, since a watch does not

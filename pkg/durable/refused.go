@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/shellquote"
 )
 
 // Explain adds to an error why the file system has refused a file in dir, or dir
@@ -94,11 +96,4 @@ func userName(uid int) string {
 }
 
 // ShellWord returns text as it is written in a command line.
-func ShellWord(text string) string {
-	if text != "" && !strings.ContainsFunc(text, func(r rune) bool {
-		return !strings.ContainsRune("/._-+=:@%,", r) && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
-	}) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
+func ShellWord(text string) string { return shellquote.Word(text) }
