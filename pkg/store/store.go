@@ -518,8 +518,14 @@ func (s *Store) CachedBytes() int64 { return s.values.cache.size() }
 
 // Defragment gives freed space back to the operating system or database.
 func (s *Store) Defragment(ctx context.Context) error {
-	if err := s.log.Defragment(ctx); err != nil {
-		return logError(err)
+	err := s.log.Defragment(ctx)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if known := logError(err); !errors.Is(known, ErrUnavailable) {
+		return known
+	}
+	// Clients see ErrUnavailable as "no leader", but the operator needs the cause: a
+	// missing privilege, a lock, a full disk.
+	return fmt.Errorf("defragmentation failed: %w", err)
 }

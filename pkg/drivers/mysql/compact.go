@@ -4,12 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
-
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
@@ -66,54 +61,4 @@ func deleteRecords(ctx context.Context, c *sql.Conn, seqs string) (freed int64, 
 	}
 	_, err = c.ExecContext(ctx, updateKept, newest, records, bytes)
 	return freed + bytes, err
-}
-
-// Defragment implements eventlog.Log. The server rebuilds the table. Appends go on
-// meanwhile, except for a moment at the beginning and at the end. Defragment waits for
-// this instance's Scans. While others read the whole table, for example for a backup, the
-// server refuses it: Append would have to wait for them.
-func (l *Log) Defragment(ctx context.Context) error {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return err
-	}
-	for {
-		for len(l.scanning) > 0 {
-			select {
-			case <-time.After(scanPause):
-			case <-l.Done():
-				return eventlog.ErrClosed
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-		err := l.withOf(ctx, l.beside, func(c *sql.Conn) error { return optimize(ctx, c) })
-		if err == nil {
-			return l.size.Measure(ctx, l.measure)
-		}
-		if len(l.scanning) == 0 { // else a Scan has begun meanwhile
-			return classify(err)
-		}
-	}
-}
-
-// scanPause is between two checks whether the Scans have ended.
-const scanPause = 50 * time.Millisecond
-
-// optimize rebuilds the table. The server reports errors in rows.
-func optimize(ctx context.Context, c *sql.Conn) error {
-	if _, err := c.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil { // Append also waits that long
-		return err
-	}
-	var table, operation, kind, message string
-	var failed error
-	rows, err := c.QueryContext(ctx, "OPTIMIZE LOCAL TABLE keelson_log")
-	if err := each(rows, err, []any{&table, &operation, &kind, &message}, func() error {
-		if strings.EqualFold(kind, "error") {
-			failed = fmt.Errorf("%w: the table cannot be rebuilt while others read it: %s", ErrUnavailable, message)
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	return failed
 }

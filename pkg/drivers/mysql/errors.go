@@ -52,6 +52,7 @@ var errNotReady = errors.New("the node is not connected to a majority of its Gal
 const (
 	codeAccessDenied   = 1045
 	codeNoDatabase     = 1049
+	codeTableDenied    = 1142
 	codeNoTable        = 1146
 	codeOverflow       = 1690 // how compareHead says that the head is not at the base
 	codeLockTimeout    = 1205
@@ -72,7 +73,7 @@ const (
 var notDoneCodes = map[uint16]bool{
 	codeOverflow: true, codeLockTimeout: true, codeDeadlock: true, codeChanged: true,
 	codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeTooMany: true, codePacket: true, codeStatementMode: true,
-	1044: true, codeAccessDenied: true, codeNoDatabase: true, 1142: true, 1143: true, codeNoTable: true, 1054: true, // missing rights, or missing tables and columns
+	1044: true, codeAccessDenied: true, codeNoDatabase: true, codeTableDenied: true, 1143: true, codeNoTable: true, 1054: true, // missing rights, or missing tables and columns
 	1114: true,             // the table is full
 	8005: true, 9007: true, // TiDB: conflicts
 }

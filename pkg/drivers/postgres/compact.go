@@ -22,8 +22,6 @@ const (
 		FROM counted WHERE id = 1 AND counted.records > 0
 		RETURNING freed`
 
-	vacuumLog = "VACUUM keelson.log"
-
 	// deleteRows is how many rows one transaction deletes. It holds up an Append only
 	// where both change the same row.
 	deleteRows = 1000
@@ -57,22 +55,4 @@ func (l *Log) Compact(ctx context.Context, seqs []int64) error {
 		}
 	}
 	return nil
-}
-
-// Defragment implements eventlog.Log with VACUUM. It makes the space of deleted records
-// free for new ones, and holds up nothing. The database returns space to the operating
-// system only from the end of the table. VACUUM FULL could return more, but it would lock
-// everybody out.
-func (l *Log) Defragment(ctx context.Context) error {
-	if err := l.reader(ctx); err != nil {
-		return err
-	}
-	defer func() { <-l.readers }()
-	if err := l.with(ctx, func(c *pgx.Conn) error {
-		_, err := c.Exec(ctx, l.sql.vacuum)
-		return err
-	}); err != nil {
-		return classify(err)
-	}
-	return l.size.Measure(ctx, l.measure)
 }

@@ -1,0 +1,71 @@
+package mysql_test
+
+import (
+	"database/sql"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// TestDefragment: the documented privileges are enough, a failure names its cause, and only
+// MariaDB rebuilds the table online.
+func TestDefragment(t *testing.T) {
+	owner, head := suite.Opened(t, t.Name()), eventlog.Head{}
+	sharedtest.AppendPut(t, owner, &head, "a")
+	execSQL(t, "CREATE USER tidy IDENTIFIED BY '"+mytest.Password+"'")
+	t.Cleanup(func() { execSQL(t, "DROP USER tidy") })
+	execSQL(t, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+database(t.Name())+".* TO tidy")
+	log, err := suite.Open(strings.Replace(url(t, t.Name()), mytest.User+":", "tidy:", 1), time.Minute, sharedtest.Quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if !server.IsMariaDB() {
+		if err := log.Defragment(t.Context()); err == nil || !strings.Contains(err.Error(), "ALTER and CREATE") {
+			t.Errorf("without the privileges: %v", err)
+		}
+		execSQL(t, "GRANT ALTER, CREATE ON "+database(t.Name())+".* TO tidy")
+	}
+
+	release := suite.Server.HoldHead(t, t.Name())
+	err = log.Defragment(t.Context())
+	release()
+	if !errors.Is(err, mysql.ErrUnavailable) || !strings.Contains(err.Error(), "another transaction has it open") {
+		t.Errorf("while the table is in use: %v", err)
+	}
+
+	online, altered := globalStatus(t, "Com_optimize"), globalStatus(t, "Com_alter_table")
+	if err := log.Defragment(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if used := globalStatus(t, "Com_optimize") > online; used != server.IsMariaDB() {
+		t.Errorf("OPTIMIZE TABLE was used: %v; the server is MariaDB: %v", used, server.IsMariaDB())
+	}
+	if !server.IsMariaDB() && globalStatus(t, "Com_alter_table") == altered {
+		t.Error("the table was not rebuilt")
+	}
+	if got, records := sharedtest.Load(t, log); got != head || len(records) != 1 {
+		t.Errorf("after the rebuild: head %+v and %d records, want %+v and 1", got, len(records), head)
+	}
+	sharedtest.AppendPut(t, owner, &head, "b")
+}
+
+// globalStatus returns a counter of the server.
+func globalStatus(t *testing.T, name string) (n int) {
+	t.Helper()
+	db, err := sql.Open("mysql", server.DSN(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if err := db.QueryRow("SHOW GLOBAL STATUS LIKE '"+name+"'").Scan(&name, &n); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}

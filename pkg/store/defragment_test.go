@@ -1,0 +1,29 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// undefragmentable is a log whose Defragment fails.
+type undefragmentable struct {
+	eventlog.Log
+	err error
+}
+
+func (l undefragmentable) Defragment(context.Context) error { return l.err }
+
+// TestDefragmentCause: a refused defragmentation is not ErrUnavailable, which clients see
+// as "no leader".
+func TestDefragmentCause(t *testing.T) {
+	for _, cause := range []error{errors.New("permission denied"), eventlog.ErrFull, eventlog.ErrClosed} {
+		s := &Store{log: undefragmentable{err: cause}}
+		err := s.Defragment(t.Context())
+		if !errors.Is(err, cause) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrStopped) != errors.Is(cause, eventlog.ErrClosed) {
+			t.Errorf("%v: got %v", cause, err)
+		}
+	}
+}
