@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -196,8 +197,8 @@ func (n *node) takeOver() bool {
 	return s.RaftState == raft.StateFollower && s.GetTerm() == m.GetTerm() && n.raw.Step(m) == nil
 }
 
-// dispatch hands out what raft wants done. Messages may leave at once: those that
-// promise durability come as the responses of a write. Before they leave, the node
+// dispatch hands out what raft wants done. Messages that depend on durable state leave
+// as the responses of a write, the others at once. Before any of them leaves, the node
 // publishes its term and what is committed.
 func (n *node) dispatch(rd raft.Ready) {
 	if rd.SoftState != nil || rd.HardState != nil {
@@ -211,10 +212,29 @@ func (n *node) dispatch(rd raft.Ready) {
 			n.onRead(binary.BigEndian.Uint64(read.RequestCtx), read.Index)
 		}
 	}
-	n.send(rd.Messages)
+	n.send(holdVotes(rd.Messages))
 	if n.unasked != nil {
 		n.askRaft(n.unasked)
 	}
+}
+
+// holdVotes makes the vote requests in messages wait for the write of their term. raft
+// would send them at once, and the other nodes' votes are enough to win. After a power
+// cut the winner could win the same term again, and write different entries with the
+// same term and index.
+func holdVotes(messages []*raftpb.Message) []*raftpb.Message {
+	isVote := func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgVote }
+	if !slices.ContainsFunc(messages, isVote) {
+		return messages
+	}
+	// A campaign raises the term, so the same Ready has a write.
+	write := messages[slices.IndexFunc(messages, func(m *raftpb.Message) bool { return m.GetTo() == raft.LocalAppendThread })]
+	for _, m := range messages {
+		if isVote(m) {
+			write.Responses = append(write.Responses, m)
+		}
+	}
+	return slices.DeleteFunc(messages, isVote)
 }
 
 // send delivers messages to where they belong.
