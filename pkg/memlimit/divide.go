@@ -1,6 +1,9 @@
 package memlimit
 
-import "math"
+import (
+	"math"
+	"math/bits"
+)
 
 // Parts are the bounds of those who hold much memory, in bytes.
 type Parts struct {
@@ -56,7 +59,18 @@ var full = Parts{
 // parts are not all full at the same time. What they leave of the collector's part is
 // for the index of the keys, for connections and for garbage: without room for garbage
 // the collector would run all the time.
-func Divide(limit int64) Parts {
+//
+// A 32-bit program always has a limit: its address space.
+func Divide(limit int64) Parts { return divide(limit, bits.UintSize) }
+
+// addressSpace32 is the memory that a 32-bit program can count on. Its kernel leaves it 2
+// to 4 GiB of addresses, and Go's heap cannot fill them without gaps.
+const addressSpace32 = 1536 * mib
+
+func divide(limit int64, addressBits int) Parts {
+	if addressBits == 32 && (limit <= 0 || limit > addressSpace32) {
+		limit = addressSpace32
+	}
 	if limit <= 0 {
 		return full
 	}
