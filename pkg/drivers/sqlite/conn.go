@@ -74,7 +74,8 @@ func openMode(mode, path string, setup ...string) (*conn, error) {
 		return nil, err
 	}
 	c := &conn{raw: raw, stmts: make(map[string]*stmt)}
-	for _, sql := range setup {
+	// On macOS only F_FULLFSYNC empties the disk's cache. Other systems ignore the pragma.
+	for _, sql := range append([]string{"PRAGMA fullfsync=ON"}, setup...) {
 		if err := c.exec(sql); err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", sql, err), c.close())
 		}
