@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/keelson-io/keelson/internal/units"
 )
 
 // Signer makes and verifies JSON web tokens. Whoever has its key can do the same
@@ -85,7 +87,7 @@ func newSigner(options map[string]string) (*Signer, error) {
 	}
 	var err error
 	if ttl := options["ttl"]; ttl != "" {
-		if s.ttl, err = time.ParseDuration(ttl); err != nil {
+		if s.ttl, err = units.ParseDuration(ttl); err != nil {
 			return nil, fmt.Errorf("ttl=%s is not a duration: write one such as 10m", ttl)
 		}
 	}

@@ -167,7 +167,7 @@ func (f *fixture) put(t *testing.T, names ...string) {
 
 func TestSchedule(t *testing.T) {
 	for text, ok := range map[string]bool{
-		"@every 1h": true, "@daily": true, "@hourly": true, "30 3 * * *": true, " */5 * * * 1-5 ": true, "CRON_TZ=UTC 0 0 * * *": true,
+		"@every 1h": true, "@every 7d": true, "@daily": true, "@hourly": true, "30 3 * * *": true, " */5 * * * 1-5 ": true, "CRON_TZ=UTC 0 0 * * *": true,
 		"": false, "daily": false, "@every": false, "@every 1": false, "61 * * * *": false, "* * * *": false, "* * * * * *": false,
 		"0 0 30 2 *": false, "TZ=0": false, "CRON_TZ=Nowhere/Land @daily": false, "@reboot": false, "\x00": false,
 	} {
@@ -187,7 +187,7 @@ func TestRetention(t *testing.T) {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
 	}
-	for _, text := range []string{"", "-1", "d", "0d", "-3d", "-1h", "7 d", "1y", "99999999999d"} {
+	for _, text := range []string{"", "-1", "d", "0d", "-3d", "-1h", "7 dx", "1y", "99999999999d"} {
 		if r, err := ParseRetention(text); !errors.Is(err, ErrUsage) {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}

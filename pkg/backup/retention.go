@@ -6,8 +6,9 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/units"
 )
 
 // Retention says which backups are kept. The zero value keeps all of them.
@@ -27,11 +28,7 @@ func ParseRetention(text string) (Retention, error) {
 		}
 		return Retention{Count: n}, nil
 	}
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.Atoi(days); err == nil && n > 0 && n < 100_000 {
-			return Retention{Age: time.Duration(n) * day}, nil
-		}
-	} else if age, err := time.ParseDuration(text); err == nil && age > 0 {
+	if age, err := units.ParseDuration(text); err == nil && age > 0 {
 		return Retention{Age: age}, nil
 	}
 	return Retention{}, fmt.Errorf("%w: %q: write a number of backups, such as 7, or an age, such as 30d or 72h", ErrUsage, text)

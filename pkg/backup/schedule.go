@@ -3,11 +3,14 @@ package backup
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/netresearch/go-cron"
+
+	"github.com/keelson-io/keelson/internal/units"
 )
 
 // Schedule says when backups are due.
@@ -28,6 +31,11 @@ var parser = cron.StandardParser().WithMaxSearchYears(searchYears)
 // CRON_TZ=Europe/Berlin.
 func ParseSchedule(text string) (Schedule, error) {
 	fields := strings.Fields(text)
+	if at := slices.Index(fields, "@every"); at >= 0 { // the parser has no days
+		if every, err := units.ParseDuration(strings.Join(fields[at+1:], " ")); err == nil {
+			fields = append(fields[:at+1], every.String())
+		}
+	}
 	either := false
 	if n := len(fields) - 5; n >= 0 {
 		either = eitherDay(fields[n+2], fields[n+4])

@@ -110,9 +110,8 @@ func newRoot(args, environ []string) *cobra.Command {
 	}
 	c.AddFlags(root.Flags())
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return config.FlagError(err, args, cmd.Flags())
-	})
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return expandPaths(cmd, environ) }
 	usage := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		if cmd != root {
@@ -130,24 +129,8 @@ func newRoot(args, environ []string) *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd, false) },
 	})
 	root.AddCommand(etcdsProxies()...)
+	allowUnits(root)
 	return root
-}
-
-func noArgs(_ *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	hint := "keelson --help lists flags and commands"
-	switch args[0] {
-	case "serve", "server", "start", "run":
-		hint = "keelson serves when it is started without a command"
-	case "put", "del", "watch", "txn", "compact", "member", "endpoint", "alarm", "lease", "defrag", "user", "role", "auth":
-		hint = "use etcdctl for this"
-	}
-	if args[0] == "true" || args[0] == "false" {
-		hint = "switches are written with an equals sign, as in --client-cert-auth=" + args[0]
-	}
-	return config.Usagef("unexpected argument %q: %s", args[0], hint)
 }
 
 func printUsage(w io.Writer, groups []config.Group) error {

@@ -19,8 +19,11 @@ func newSnapshot(environ []string) *cobra.Command {
 		Short:   "Save, inspect and restore snapshots in etcd's file format",
 		Long:    snapshotHelp,
 		Example: snapshotExamples,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
+				if near := nearestCommand(cmd, args[0]); near != "" {
+					return config.Usagef("unknown command %q: did you mean %s?", args[0], near)
+				}
 				return config.Usagef("unknown command %q: keelson snapshot --help lists them", args[0])
 			}
 			return config.Usagef("name a command: keelson snapshot save, status or restore; keelson snapshot --help explains them")

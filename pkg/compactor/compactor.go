@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/units"
 )
 
 // The modes.
@@ -66,7 +68,7 @@ func Parse(mode, retention string) (Policy, error) {
 			}
 			return Policy{Period: time.Duration(n) * time.Hour}, nil
 		}
-		period, err := time.ParseDuration(retention)
+		period, err := units.ParseDuration(retention)
 		if err != nil || period < 0 {
 			return Policy{}, fmt.Errorf("%w: mode periodic takes a duration such as 5m or 72h, or a number of hours, not %q", ErrRetention, retention)
 		}

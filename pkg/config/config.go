@@ -18,6 +18,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/units"
+	"github.com/keelson-io/keelson/internal/userpath"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -108,6 +110,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	c.zeroIsOff()
+	c.warnOfSmallSizes(fs)
 	if err := c.applyEtcd(); err != nil {
 		return err
 	}
@@ -130,9 +133,12 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 		c.ConfigFile = env.configFile()
 	}
 	c.checkEnviron(fs, env)
+	var err error
+	if c.ConfigFile, _, err = userpath.Expand(c.ConfigFile, environ); err != nil {
+		return Usagef("--config-file: %s", err)
+	}
 	var file map[string]fileValue
 	if c.ConfigFile != "" {
-		var err error
 		if file, err = readFile(c.ConfigFile, fs); err != nil {
 			return err
 		}
@@ -157,7 +163,25 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	if len(errs) > 0 {
 		return usageLines(errs)
 	}
+	warnings, err := userpath.ExpandFlags(fs, environ)
+	if err != nil {
+		return usageLines(strings.Split(err.Error(), "\n"))
+	}
+	c.Warnings = append(c.Warnings, warnings...)
 	return c.walBelow()
+}
+
+// warnOfSmallSizes warns of sizes that were probably meant in MiB or GiB.
+func (c *Config) warnOfSmallSizes(fs *pflag.FlagSet) {
+	fs.VisitAll(func(f *pflag.Flag) {
+		plausible := int64(1 << 20)
+		if f.Name == "max-request-bytes" {
+			plausible = 1 << 10
+		}
+		if n, err := strconv.ParseInt(f.Value.String(), 10, 64); err == nil && units.IsSize(f) && n > 0 && n < plausible {
+			c.warnf("--%s is only %d bytes: if you meant more, add the unit, such as MiB or GiB", f.Name, n)
+		}
+	})
 }
 
 // zeroIsOff translates etcd's 0 for "off" to embed's notation, where 0 is the
@@ -187,15 +211,13 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// explain puts the errors of package strconv and time into words.
+// explain puts the errors of package strconv into words.
 func explain(f *pflag.Flag, err error) string {
+	if number := new(strconv.NumError); !errors.As(err, &number) && f.Value.Type() != "bool" {
+		return err.Error()
+	}
 	switch f.Value.Type() {
-	case "duration":
-		return "not a duration: write it with a unit, such as 10m or 1h30m"
 	case "int64", "uint", "uint32", "uint64", "int":
-		if strings.HasSuffix(f.Name, "-bytes") {
-			return "not a whole number of bytes in range: write it without a unit"
-		}
 		return "not a whole number in range"
 	case "bool":
 		return "not true or false"

@@ -8,9 +8,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/units"
 )
 
 // treatment says how keelson treats a flag of etcd's.
@@ -206,6 +207,7 @@ func othersFlags() *pflag.FlagSet {
 		}
 		fs.Lookup(f.name).Hidden = true
 	}
+	units.AllowInFlags(fs)
 	return fs
 }
 
@@ -219,10 +221,6 @@ func (v *otherValue) Set(text string) (err error) {
 		var on bool
 		on, err = strconv.ParseBool(text)
 		text = strconv.FormatBool(on)
-	case "duration":
-		var d time.Duration
-		d, err = time.ParseDuration(text)
-		text = d.String()
 	case "int":
 		_, err = strconv.Atoi(text)
 	case "uint", "uint64":

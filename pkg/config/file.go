@@ -2,11 +2,13 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -168,7 +170,24 @@ func notYAML(content []byte, err error) error {
 			return fmt.Errorf("line %d begins with a tab: YAML allows only spaces there", n)
 		}
 	}
-	return err
+	return cmp.Or(needsQuotes(content, err), err)
+}
+
+// plainSetting matches a key and a value that is neither quoted nor a list or mapping.
+var plainSetting = regexp.MustCompile(`(?m)^ *([\w-]+): +([^\s"'\[{#][^\r\n]*)`)
+
+// needsQuotes returns an error for the value that causes err because YAML takes a part
+// of it for syntax, as in @daily and */15 * * * *. It returns nil if there is none.
+func needsQuotes(content []byte, err error) error {
+	for _, at := range plainSetting.FindAllSubmatchIndex(content, -1) {
+		quoted := slices.Concat(content[:at[4]], []byte(`""`), content[at[5]:])
+		alone := yaml.Unmarshal(content[at[0]:at[1]], new(yaml.Node))
+		if after := yaml.Unmarshal(quoted, new(yaml.Node)); alone != nil && (after == nil || after.Error() != err.Error()) {
+			line := 1 + bytes.Count(content[:at[0]], []byte("\n"))
+			return fmt.Errorf("line %d: put the value of %s in quotes: YAML takes a leading @, * or %%, and a colon before a space, for its own syntax", line, content[at[2]:at[3]])
+		}
+	}
+	return nil
 }
 
 // fileSetting returns a value as the flag takes it, whose values are of a type.

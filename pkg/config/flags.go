@@ -4,12 +4,14 @@ import (
 	"encoding/csv"
 	"errors"
 	"io/fs"
+	"math"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/units"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -26,6 +28,9 @@ func (c *Config) defineFlags() {
 	c.compactionFlags(c.group("Compaction"))
 	c.backupFlags(c.group("Backups"))
 	c.diagnosticFlags(c.group("Logging and diagnostics"))
+	for _, g := range c.groups {
+		units.AllowInFlags(g.Flags)
+	}
 }
 
 func (c *Config) group(title string) *pflag.FlagSet {
@@ -82,7 +87,7 @@ func (c *Config) tlsFlags(f *pflag.FlagSet) {
 func (c *Config) authFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&s.AuthToken, "auth-token", s.AuthToken, "`type` of the tokens that users get when they log in: simple, or jwt,sign-method=RS256,priv-key=file,pub-key=file,ttl=5m")
-	f.UintVar(&s.AuthTokenTTL, "auth-token-ttl", s.AuthTokenTTL, "`seconds` that a simple token stays valid after its last use")
+	f.Var((*secondsValue)(&s.AuthTokenTTL), "auth-token-ttl", "`seconds` that a simple token stays valid after its last use")
 	f.UintVar(&s.BcryptCost, "bcrypt-cost", s.BcryptCost, "`cost` of hashing a password, 4 to 31: each step doubles the time")
 }
 
@@ -200,8 +205,8 @@ func (l *listValue) String() string { return strings.Join(*l, ",") }
 type millisecondsValue time.Duration
 
 func (m *millisecondsValue) Set(text string) error {
-	n, err := strconv.ParseUint(text, 10, 31)
-	if err != nil || n == 0 {
+	n, err := countOf(time.Millisecond, text)
+	if err != nil || n == 0 || n > math.MaxInt32 {
 		return errors.New("write a number of milliseconds, such as 100")
 	}
 	*m = millisecondsValue(time.Duration(n) * time.Millisecond)
@@ -212,6 +217,32 @@ func (m *millisecondsValue) Type() string { return "ms" }
 
 func (m *millisecondsValue) String() string {
 	return strconv.FormatInt(time.Duration(*m).Milliseconds(), 10)
+}
+
+// secondsValue is a number of seconds.
+type secondsValue uint
+
+func (s *secondsValue) Set(text string) error {
+	n, err := countOf(time.Second, text)
+	if err != nil || n > math.MaxUint {
+		return errors.New("write a number of seconds, such as 300")
+	}
+	*s = secondsValue(n)
+	return nil
+}
+
+func (s *secondsValue) Type() string   { return "uint" }
+func (s *secondsValue) String() string { return strconv.FormatUint(uint64(*s), 10) }
+
+// countOf parses a number of units, or a duration that is a whole number of them.
+func countOf(unit time.Duration, text string) (uint64, error) {
+	if d, err := units.ParseDuration(text); err == nil && d >= 0 && d%unit == 0 {
+		return uint64(d / unit), nil
+	}
+	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return n, nil
+	}
+	return strconv.ParseUint(text, 0, 64)
 }
 
 // notValue is a bool that says the opposite of its flag.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/secretfile"
 )
 
 // DefaultDatabase is used if the URL names no database.
@@ -239,11 +241,11 @@ func (s *settings) shown() string {
 func (s *settings) readPassword() (string, error) {
 	switch {
 	case s.file != "":
-		text, err := os.ReadFile(s.file)
+		text, err := secretfile.Read(s.file)
 		if err != nil {
 			return "", fmt.Errorf("password-file: %w", err)
 		}
-		return strings.TrimRight(string(text), "\r\n"), nil
+		return text, nil
 	case s.password != "":
 		return s.password, nil
 	}

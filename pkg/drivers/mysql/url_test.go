@@ -55,7 +55,7 @@ func TestURL(t *testing.T) {
 // TestPassword: the file counts before the URL, and that before the environment.
 func TestPassword(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(file, []byte(" of the file\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("\ufeff of the file\r\n\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("MYSQL_PWD", "of the environment")

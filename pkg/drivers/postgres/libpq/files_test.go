@@ -72,7 +72,7 @@ func TestPasswordFile(t *testing.T) {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
-	if err := os.WriteFile(path, []byte("from the file"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("\ufefffrom the file\n\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PGPASSWORD", "from the environment")

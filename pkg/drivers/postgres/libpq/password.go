@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/jackc/pgpassfile"
+
+	"github.com/keelson-io/keelson/internal/secretfile"
 )
 
 // password returns the password for a host: from password_file, or from the places where
@@ -31,14 +32,12 @@ func (s settings) password(h host, database, user string) (string, error) {
 	return password, nil
 }
 
-// readPassword reads a file with only a password, as mounted secrets have it. A newline
-// at the end, which editors and echo add, is removed.
+// readPassword reads a file with only a password, as mounted secrets have it.
 func readPassword(file string) (string, error) {
-	text, err := os.ReadFile(file)
+	password, err := secretfile.Read(file)
 	if err != nil {
 		return "", fmt.Errorf("password_file: %w", err)
 	}
-	password := strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r")
 	switch {
 	case password == "":
 		return "", fmt.Errorf("password_file: %s is empty", file)
