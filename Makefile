@@ -14,8 +14,8 @@ RACE_FLAGS := -gcflags='modernc.org/sqlite/lib=-race=false -d=checkptr=0' -gcfla
 export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 GOLANGCI_VERSION := v2.15.0
 GOLANGCI := $(KEELSON_CACHE)/bin/golangci-lint-$(GOLANGCI_VERSION)
-GORELEASER_VERSION := v2.18.2
-GORELEASER := $(KEELSON_CACHE)/bin/goreleaser-$(GORELEASER_VERSION)
+NFPM_VERSION := v2.48.0
+NFPM := $(KEELSON_CACHE)/bin/nfpm-$(NFPM_VERSION)/nfpm
 CYCLONEDX_VERSION := v1.10.0
 CYCLONEDX := $(KEELSON_CACHE)/bin/cyclonedx-$(CYCLONEDX_VERSION)/cyclonedx-gomod
 
@@ -65,20 +65,21 @@ image: ## build bin/keelson-image.tar, a container image for amd64 and arm64
 image-name: ## print the name of the image that make image builds
 	@echo '$(IMAGE_REPOSITORY)/etcd:$(IMAGE_TAG)'
 
-# For a commit without a tag, this builds a snapshot release.
-RELEASE = PATH="$(dir $(CYCLONEDX)):$$PATH" LDFLAGS='$(LDFLAGS)' SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) \
-	$(GORELEASER) release --clean $(RELEASE_FLAGS) $(if $(shell git tag --points-at HEAD),,--snapshot)
-RELEASE_FLAGS ?= --skip=publish
+# A commit without a tag gets a development version.
+RELEASE = LDFLAGS='$(LDFLAGS)' SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) NFPM='$(NFPM)' packaging/release.sh
+PLATFORMS ?= linux/amd64 linux/arm64 linux/arm linux/riscv64 darwin/amd64 darwin/arm64
+CHECKSUMS = cd bin/release && LC_ALL=C sh -c 'sha256sum -- keelson*' > SHA256SUMS
 
 .PHONY: release
-release: image $(GORELEASER) $(CYCLONEDX) ## build archives, packages, the image and checksums for all platforms
-	$(RELEASE)
+release: image $(NFPM) $(CYCLONEDX) ## build archives, packages, the image and checksums for all platforms, into bin/release
+	CYCLONEDX='$(CYCLONEDX)' $(RELEASE) $(PLATFORMS)
+	cp $(IMAGE) bin/release/keelson-image.tar
+	$(CHECKSUMS)
 
 .PHONY: packages
-packages: $(GORELEASER) $(CYCLONEDX) ## build the archive and the packages for this machine, into bin/release
-	mkdir -p bin
-	sed -e "s/targets: .*/targets: [$$(go env GOOS)_$$(go env GOARCH)]/" -e '/keelson-image.tar/d' .goreleaser.yaml > bin/goreleaser.yaml
-	$(RELEASE) --config bin/goreleaser.yaml
+packages: $(NFPM) ## build the archive and the packages for this machine, into bin/release
+	$(RELEASE) $$(go env GOOS)/$$(go env GOARCH)
+	$(CHECKSUMS)
 
 .PHONY: test
 test: ## run the tests of this module (two minutes)
@@ -99,10 +100,8 @@ $(GOLANGCI):
 	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv $(KEELSON_CACHE)/bin/golangci-lint $@
 
-$(GORELEASER):
-	mkdir -p $(KEELSON_CACHE)/bin
-	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install github.com/goreleaser/goreleaser/v2@$(GORELEASER_VERSION)
-	mv $(KEELSON_CACHE)/bin/goreleaser $@
+$(NFPM):
+	cd / && GOBIN=$(dir $@) GOFLAGS=-mod=mod go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 $(CYCLONEDX):
 	cd / && GOBIN=$(dir $@) GOFLAGS=-mod=mod go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$(CYCLONEDX_VERSION)
@@ -117,7 +116,7 @@ vulnerabilities: ## look for known vulnerabilities in keelson's dependencies (as
 .PHONY: fuzz-short
 fuzz-short: ## run each fuzz target for FUZZTIME
 	@set -e; binary=$$(mktemp); trap 'rm -f "$$binary"' EXIT; \
-	for dir in $$(grep -rl '^func Fuzz' --include='*_test.go' pkg | xargs -n 1 dirname | sort -u); do \
+	for dir in $$(grep -rl '^func Fuzz' --include='*_test.go' pkg internal | xargs -n 1 dirname | sort -u); do \
 		go test -c -fuzz . -o "$$binary" "./$$dir"; \
 		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9]*' "$$dir"/*_test.go | cut -c 6-); do \
 			echo "$$dir $$target"; \
@@ -212,6 +211,10 @@ test-monitoring: ## test the alerts and the dashboard with a real Prometheus
 .PHONY: test-image
 test-image: ## unpack the container image and run its programs
 	$(MAKE) -C test image
+
+.PHONY: test-deb
+test-deb: ## build the deb and the archive, unpack them, and run their program
+	$(MAKE) -C test deb
 
 .PHONY: test-packages
 test-packages: ## install, upgrade and remove the packages, make the release twice, and test the pages about Kubernetes; as root

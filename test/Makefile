@@ -77,6 +77,10 @@ monitoring: ## check that a Prometheus which scrapes keelsons under load has res
 image: ## test that the programs of the container image need no other files, and that its build is reproducible (1 minute; the first time 5 more for arm64)
 	$(GOTEST) -timeout 30m -v ./image
 
+.PHONY: deb
+deb: ## build the deb and the archive, unpack them, and run their program (20 seconds; the first time 1 more minute for nfpm)
+	$(GOTEST) -timeout 30m -run 'TestDeb|TestUpgradeScript' ./packages
+
 .PHONY: packages
 packages: ## test the deb, rpm and apk packages in a separate Debian with systemd or OpenRC, and make the release twice; as root (8 minutes; the first time 20 more for the tools)
 	$(GOTEST) -timeout 90m -v ./packages

@@ -13,10 +13,11 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
+        with: {go-version: 1.26.x, check-latest: true} # the newest patch has the security fixes
       - run: sudo apt-get update && sudo apt-get install -y debootstrap qemu-user-static
       - run: sudo --preserve-env=HOME env "PATH=$PATH" make test-packages
-      - run: make release RELEASE_FLAGS=
+      - run: make release
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md." bin/release/*
       - name: push the image
         env:
           IMAGE_REPOSITORY: ghcr.io/${{ github.repository }}

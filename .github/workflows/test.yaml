@@ -11,7 +11,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0} # for the version
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
+        with: {go-version: 1.26.x, check-latest: true} # the newest patch has the security fixes
       - uses: actions/cache@v5
         with:
           path: ~/.cache/keelson/bin
@@ -22,5 +22,5 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
+        with: {go-version: 1.26.x, check-latest: true} # the newest patch has the security fixes
       - run: make vulnerabilities

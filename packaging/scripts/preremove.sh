@@ -4,7 +4,7 @@
 set -e
 case "$1" in upgrade | 1) exit 0 ;; esac
 if command -v systemctl >/dev/null; then
-	systemctl disable keelson.service keelson@.service
+	systemctl disable keelson.service keelson@.service || true
 	[ ! -d /run/systemd/system ] || systemctl stop keelson.service 'keelson@*.service'
 elif command -v rc-service >/dev/null; then
 	rc-service --ifexists --ifstarted keelson stop

@@ -53,7 +53,8 @@ func TestKubernetesPage(t *testing.T) {
 // resulting manifest, both through the socket and through an address with certificates.
 func TestKubeadmPage(t *testing.T) {
 	const service, others = "As a service of the machine", "On other machines"
-	page := docspage.Open(t, "docs/kubernetes/kubeadm.md", service, others)
+	const reset = "What `kubeadm reset` leaves behind"
+	page := docspage.Open(t, "docs/kubernetes/kubeadm.md", service, others, reset)
 	d := boot(t)
 	d.installFiles(t)
 	d.connect(t)
@@ -79,6 +80,19 @@ func TestKubeadmPage(t *testing.T) {
 	d.shell(t, validate)
 	d.preflight(t, initialize)
 	d.controlPlane(t, initialize)
+
+	stored := func() bool { return strings.Contains(d.output("keelson", "ls", "-A"), "namespace/kube-system ") }
+	d.shell(t, "kubeadm reset --force")
+	if !stored() {
+		t.Error("kubeadm reset has removed keelson's data")
+	}
+	for _, prefix := range []string{"systemctl stop keelson", "mv", "systemctl start keelson"} {
+		d.shell(t, page.Take(t, reset, prefix))
+	}
+	if stored() {
+		t.Error("keelson still serves the old cluster")
+	}
+	d.shell(t, "keelson get namespace/kube-system --from=$(echo /var/lib/keelson.*)")
 }
 
 // TestKindPage reads the files of docs/kubernetes/kind.md as kind does, and runs kubeadm

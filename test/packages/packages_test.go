@@ -193,11 +193,7 @@ func buildPackages(t *testing.T) (old, next string) {
 		tag(t, clone, version)
 		command(t, clone, "make", "packages")
 		for _, format := range []string{".deb", ".rpm", ".apk"} {
-			found, err := filepath.Glob(filepath.Join(clone, "bin/release/*"+format))
-			if err != nil || len(found) != 1 {
-				t.Fatalf("packages: %q, %v", found, err)
-			}
-			check(t, os.Rename(found[0], filepath.Join(dir, version+format)))
+			check(t, os.Rename(only(t, clone+"/bin/release/*"+format), filepath.Join(dir, version+format)))
 		}
 		return filepath.Join(dir, version)
 	}
