@@ -7,6 +7,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/defrag"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -25,7 +26,7 @@ func Reclaim(server Server, log *logrus.Entry) func(context.Context) {
 		if size := now.Log.Size(); now.Phase != Serving || size.Total-size.InUse < reclaimBytes {
 			return
 		}
-		bounded, cancel := context.WithTimeout(ctx, reclaimTime)
+		bounded, cancel := context.WithTimeout(defrag.SpaceOnly(ctx), reclaimTime)
 		defer cancel()
 		if err := now.Log.Defragment(bounded); err != nil && !errors.Is(err, eventlog.ErrFull) && bounded.Err() == nil { // the watch reports a full disk itself
 			log.WithError(err).Warn("the disk is full, and the database cannot release its unused space; retrying")

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/defrag"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -355,18 +356,16 @@ func (l *Log) movePages(s spare, more func() bool) error {
 }
 
 // Defragment implements eventlog.Log. It removes all free pages, in small transactions,
-// and truncates both files.
+// truncates the database and the WAL, and erases the remains of deleted records (erase.go).
 func (l *Log) Defragment(ctx context.Context) error {
-	err := l.alone(ctx, func() error { return l.vacuum(ctx, spare{0, 0}, func() bool { return true }) })
-	if err != nil {
-		return err
-	}
-	if err := l.acquire(ctx); err != nil {
-		return err
-	}
-	defer l.release()
-	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
-		return l.fail(err)
-	}
-	return nil
+	return l.alone(ctx, func() error {
+		if err := l.vacuum(ctx, spare{0, 0}, func() bool { return true }); err != nil {
+			return err
+		}
+		// Space comes first: erasing needs some, and may be interrupted.
+		if _, err := l.truncateWAL(ctx); err != nil || defrag.IsSpaceOnly(ctx) {
+			return err
+		}
+		return l.erase(ctx)
+	})
 }
