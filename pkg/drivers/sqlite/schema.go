@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
@@ -106,6 +107,46 @@ func migrate(c *conn, steps []func(*conn) error) error {
 	return c.exec("COMMIT")
 }
 
+// replaceLive corrects the view of the first migration, which takes a record of a user or
+// role for a deletion of the key with the same bytes. The second byte of a header is the
+// kind: 1 is a put, 2 a delete. keelson never reads the view, so this is no new schema
+// version, and older releases still open the file.
+const (
+	replaceLive = `DROP VIEW live;
+	CREATE VIEW live AS
+		SELECT CAST(key AS TEXT) AS key, revision, value
+		FROM log
+		WHERE seq IN (SELECT max(seq) FROM log WHERE substr(header, 2, 1) IN (x'01', x'02') GROUP BY key)
+			AND value IS NOT NULL
+		ORDER BY log.key;`
+
+	selectOldLive = "SELECT count(*) FROM sqlite_schema WHERE type = 'view' AND name = 'live' AND instr(sql, 'WHERE key IS NOT NULL GROUP BY key')"
+)
+
+// updateLive runs replaceLive if the file has the old view. A full disk or another program's
+// lock does not prevent the start.
+func (l *Log) updateLive() error {
+	old, err := l.writer.int(selectOldLive)
+	if err != nil || old == 0 {
+		return err
+	}
+	err = l.blame(inTransaction(l.writer.conn, replaceLive))
+	if err == nil || errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) {
+		return err
+	}
+	l.logger.WithError(err).Warn("cannot update the SQL view live, which may omit keys; the next start tries again")
+	return nil
+}
+
+// inTransaction runs several statements, all or none.
+func inTransaction(c *conn, sql string) error {
+	err := c.exec("BEGIN IMMEDIATE; " + sql + " COMMIT")
+	if err != nil {
+		_ = c.exec("ROLLBACK") // fails if SQLite has rolled back already
+	}
+	return err
+}
+
 // partSuffix ends the name of a database while it is being made. Such a file is not data:
 // the next process that may write removes it.
 const partSuffix = ".new"
@@ -157,6 +198,9 @@ func createPart(part string) error {
 		return err
 	}
 	err = migrate(c, migrations)
+	if err == nil {
+		err = inTransaction(c, replaceLive)
+	}
 	if err == nil {
 		err = c.exec("PRAGMA wal_checkpoint(TRUNCATE)")
 	}

@@ -225,6 +225,9 @@ func (l *Log) open(copied bool) error {
 	if err := migrate(l.writer.conn, migrations); err != nil {
 		return err
 	}
+	if err := l.updateLive(); err != nil {
+		return err
+	}
 	if l.checkpoints.janitor, err = openConn(l.path,
 		"PRAGMA busy_timeout=0", "PRAGMA wal_autocheckpoint=0", "PRAGMA synchronous=FULL",
 	); err != nil {
