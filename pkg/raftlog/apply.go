@@ -71,6 +71,14 @@ func (l *Log) applyEntries(ctx context.Context, entries []*raftpb.Entry) error {
 		if err := errors.Join(l.behind.Room(ctx), ctx.Err()); err != nil {
 			return err
 		}
+		if isChange(e) {
+			if err := l.node.disk.awaitDurableCommit(ctx, e); err != nil {
+				return err
+			}
+			if err := l.leave(e); err != nil {
+				return err
+			}
+		}
 		if err := l.applyEntry(ctx, e); err != nil {
 			return fmt.Errorf("apply entry %d of the Raft log: %w", e.GetIndex(), err)
 		}
@@ -82,7 +90,7 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 	l.applied.mu.Lock()
 	defer l.applied.mu.Unlock()
 	switch {
-	case e.GetType() == raftpb.EntryConfChange:
+	case isChange(e):
 		err = l.applyChange(ctx, e)
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("this keelson does not know entries of type %v: use a newer keelson", e.GetType())

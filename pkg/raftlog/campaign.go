@@ -37,6 +37,7 @@ func (n *node) hurry(gone uint64) {
 
 // tickOnce is called by the loop once in a heartbeat interval.
 func (n *node) tickOnce() {
+	n.sayFarewell()
 	if n.starts { // else raft would campaign, too early
 		return
 	}

@@ -56,6 +56,8 @@ type disk struct {
 	missed  func()                // reports that a write found no space
 
 	committed atomic.Uint64      // newest commit index in the WAL
+	change    atomic.Uint64      // index of the newest membership change in the WAL; see commit.go
+	synced    *progress          // a commit index that is durable, at least that of each committed change
 	marked    uint64             // index of the newest mark; belongs to the holder of Log's applying
 	members   Members            // as of the newest mark when it was opened
 	begun     *eventlog.Position // of a database with all up to that mark; nil if not known
@@ -127,6 +129,12 @@ func (d *disk) open(members Members) (err error) {
 	// node has nothing until it gets a snapshot.
 	if mark.GetIndex() == 0 && len(members.Members) > 0 && state.GetTerm() <= firstTerm && len(entries) == 0 {
 		if mark, state, err = d.bootstrap(members); err != nil {
+			return err
+		}
+	}
+	if repaired, changed := repairState(state, entries); changed {
+		state = repaired
+		if err := errors.Join(d.wal.Save(state, nil), d.wal.Sync()); err != nil {
 			return err
 		}
 	}
@@ -294,6 +302,8 @@ func (d *disk) fill(mark *walpb.Snapshot, state *raftpb.HardState, entries []*ra
 		return err
 	}
 	d.committed.Store(state.GetCommit())
+	d.synced = newProgress(state.GetCommit())
+	d.noteChanges(entries)
 	d.marked = mark.GetIndex()
 	return d.mem.Append(entries)
 }
@@ -305,7 +315,9 @@ func (d *disk) save(ctx context.Context, m *raftpb.Message) error {
 		return errors.New("a Raft message has a snapshot, which no node sends that way")
 	}
 	state := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-	if err := d.write(ctx, state, m.Entries); err != nil {
+	d.noteChanges(m.Entries)
+	sync := d.commitsChange(state)
+	if err := d.write(ctx, state, m.Entries, sync); err != nil {
 		return err
 	}
 	if !raft.IsEmptyHardState(state) {
@@ -313,6 +325,9 @@ func (d *disk) save(ctx context.Context, m *raftpb.Message) error {
 			return err
 		}
 		d.committed.Store(state.GetCommit())
+	}
+	if sync {
+		d.synced.advance(state.GetCommit())
 	}
 	return d.mem.Append(m.Entries)
 }

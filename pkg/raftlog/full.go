@@ -68,9 +68,10 @@ func (l *Log) Disk() DiskState {
 
 func (l *Log) stuck() bool { return l.node.disk.starved.Load() || l.behind.Starved() }
 
-// write writes to the WAL. While there is no space it waits, until ctx ends.
-func (d *disk) write(ctx context.Context, state *raftpb.HardState, entries []*raftpb.Entry) error {
-	err := d.tryWrite(state, entries)
+// write writes to the WAL. A new commit index alone is synced only if sync is set. While
+// there is no space it waits, until ctx ends.
+func (d *disk) write(ctx context.Context, state *raftpb.HardState, entries []*raftpb.Entry, sync bool) error {
+	err := d.tryWrite(state, entries, sync)
 	if !space.IsFull(err) {
 		return err
 	}
@@ -79,7 +80,7 @@ func (d *disk) write(ctx context.Context, state *raftpb.HardState, entries []*ra
 	for pauses := 1; ; pauses = min(2*pauses, fullPauses) {
 		before, _ := durable.Free(d.walDir()) // 0 if it is not known
 		d.relieve(ctx)
-		if err := d.tryWrite(state, entries); !space.IsFull(err) {
+		if err := d.tryWrite(state, entries, sync); !space.IsFull(err) {
 			return err
 		}
 		d.missed()
@@ -98,7 +99,7 @@ func (d *disk) write(ctx context.Context, state *raftpb.HardState, entries []*ra
 
 // tryWrite is one attempt of write. It writes again what the attempt before has written
 // in part: an entry replaces the one with the same index.
-func (d *disk) tryWrite(state *raftpb.HardState, entries []*raftpb.Entry) error {
+func (d *disk) tryWrite(state *raftpb.HardState, entries []*raftpb.Entry, sync bool) error {
 	d.walMu.Lock()
 	defer d.walMu.Unlock()
 	if d.torn {
@@ -114,6 +115,9 @@ func (d *disk) tryWrite(state *raftpb.HardState, entries []*raftpb.Entry) error 
 		}
 	}
 	err := d.wal.Save(state, entries)
+	if err == nil && sync {
+		err = d.wal.Sync()
+	}
 	d.torn = space.IsFull(err)
 	return err
 }

@@ -56,6 +56,7 @@ type node struct {
 	offered  *raftpb.Message // see takeOver
 	unasked  []byte          // see askRaft
 	campaign campaign        // see hurry
+	farewell *farewell       // see leave
 	halted   error           // ends the loop
 
 	// What the loop lets others know.
@@ -115,7 +116,11 @@ func (n *node) run(ctx context.Context) error {
 		return n.serve(ctx, n.appends, func(m *raftpb.Message) error { return n.save(ctx, m) })
 	})
 	g.Go(func() error {
-		return n.serve(ctx, n.applies, func(m *raftpb.Message) error { return n.apply(ctx, m.Entries) })
+		err := n.serve(ctx, n.applies, func(m *raftpb.Message) error { return n.apply(ctx, m.Entries) })
+		if errors.Is(err, errLeaving) {
+			return nil
+		}
+		return err
 	})
 	return g.Wait()
 }
@@ -131,18 +136,11 @@ func (n *node) loop(ctx context.Context) (err error) {
 			err = broken
 		}
 	}()
-	if n.starts = n.alone(); !n.starts {
-		n.hurry(raft.None)
-	}
+	n.begin()
 	ticker := time.NewTicker(n.tick)
 	defer ticker.Stop()
 	for {
-		for n.raw.HasReady() {
-			n.dispatch(n.raw.Ready())
-		}
-		if n.campaignAlone() || n.takeOver() {
-			continue
-		}
+		n.advance()
 		select {
 		case <-ctx.Done():
 			return nil
@@ -154,6 +152,22 @@ func (n *node) loop(ctx context.Context) (err error) {
 					return n.halted
 				}
 			}
+		}
+	}
+}
+
+// begin prepares the first campaign.
+func (n *node) begin() {
+	if n.starts = n.alone(); !n.starts {
+		n.hurry(raft.None)
+	}
+}
+
+// advance does all that needs no further input.
+func (n *node) advance() {
+	for again := true; again; again = n.campaignAlone() || n.takeOver() {
+		for n.raw.HasReady() {
+			n.dispatch(n.raw.Ready())
 		}
 	}
 }
@@ -212,6 +226,7 @@ func (n *node) dispatch(rd raft.Ready) {
 			n.onRead(binary.BigEndian.Uint64(read.RequestCtx), read.Index)
 		}
 	}
+	n.announceCommit(rd.Messages)
 	n.send(holdVotes(rd.Messages))
 	if n.unasked != nil {
 		n.askRaft(n.unasked)
@@ -284,6 +299,7 @@ func (n *node) step(m *raftpb.Message) error {
 		if m.GetType() == raftpb.MsgReadIndex && (raw.BasicStatus().RaftState != raft.StateLeader || n.unsettledAlone()) {
 			return // who asked will ask the leader, again
 		}
+		n.learnCommit(m)
 		_ = raw.Step(m) // an answer of a node that is no member is dropped
 		if m.GetType() == raftpb.MsgTimeoutNow {
 			n.offered = m

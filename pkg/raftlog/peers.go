@@ -359,9 +359,8 @@ func (ps *Peers) pump(p *peer, q *queue) {
 			return
 		}
 		code := status.Code(err)
-		if log := ps.log.Load(); code == removedCode && log != nil {
-			log.stop(ErrRemoved) // it may never hear of it from the leader, which does not talk to it any more
-			return
+		if log := ps.log.Load(); code == removedCode && log != nil && log.refusedBy(p.id) {
+			return // it may never hear of it from the leader, which does not talk to it any more
 		}
 		why := code.String()
 		if failed := p.creds.failed(); failed != nil && code == codes.Unavailable {

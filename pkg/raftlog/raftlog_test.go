@@ -98,7 +98,7 @@ func (n *network) Send(messages []*raftpb.Message) {
 		}
 		n.mu.Unlock()
 		if from != nil && to != nil && slices.Contains(to.Members().Removed, m.GetFrom()) { // as Peers: it may not hear of it otherwise
-			from.Removed()
+			from.RefusedBy(m.GetTo())
 			continue
 		}
 		if to == nil {

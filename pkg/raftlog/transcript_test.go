@@ -395,6 +395,9 @@ func (s *sim) step(n *simNode) bool {
 		node.send(m.Responses)
 	}
 	for _, m := range node.applies.take() {
+		if node.farewell != nil {
+			break
+		}
 		worked = true
 		for _, e := range m.Entries {
 			if !s.apply(n, e) {
@@ -407,10 +410,15 @@ func (s *sim) step(n *simNode) bool {
 	return worked
 }
 
-// apply applies e, and reports whether n is there still.
+// apply applies e, and reports whether n applies further entries.
 func (s *sim) apply(n *simNode, e *raftpb.Entry) bool {
 	before := s.position(n)
 	err := s.drive(n, func() error { return n.log.applyEntries(context.Background(), []*raftpb.Entry{e}) })
+	if errors.Is(err, errLeaving) {
+		s.sayf("%d waits at %s", n.id, describeEntry(e))
+		s.loop(n)
+		return false
+	}
 	effect := "nothing changes"
 	if after := s.position(n); after > before {
 		effect = fmt.Sprintf("position %d", after)
@@ -586,7 +594,9 @@ func (s *sim) deliver(wanted func(*raftpb.Message) bool) bool {
 			s.lose(m)
 		case slices.Contains(to.log.Members().Removed, m.GetFrom()) && from.log != nil: // as Peers
 			s.sayf("refused: %s", describeMessage(m))
-			s.stop(from)
+			if from.log.refusedBy(to.id) {
+				s.stop(from)
+			}
 		case m.GetType() == raftpb.MsgSnap:
 			s.sendSnapshot(m)
 		default:
