@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"crypto/sha256"
 	"runtime"
 	"sync"
 	"time"
@@ -43,8 +44,12 @@ type Passwords struct {
 	failures map[attempt]time.Time // mu; when the newest failure is forgotten
 }
 
-// attempt names the user who logs in, and the address of the client.
-type attempt struct{ user, address string }
+// attempt names the user who logs in, and the address of the client. The name is hashed,
+// since anybody can send one of any length.
+type attempt struct {
+	user    [sha256.Size]byte
+	address string
+}
 
 // NewPasswords returns Passwords that hash with the given cost, which must be valid.
 func NewPasswords(cost int) *Passwords {
@@ -83,7 +88,7 @@ func (p *Passwords) Compare(ctx context.Context, s *State, user, password, addre
 	if ok && u.NoPassword {
 		return 0, ErrNoPassword
 	}
-	from := attempt{user, address}
+	from := attempt{sha256.Sum256([]byte(user)), address}
 	if !p.mayTry(from) {
 		return 0, ErrTooManyAttempts
 	}

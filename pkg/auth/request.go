@@ -50,7 +50,29 @@ type Request struct {
 
 	TakesSpace bool // it is refused when there is no space left, whoever the caller is
 
+	// Revocable means that the caller may have been identified by a simple token, which
+	// expires when its user is deleted or gets a new password.
+	Revocable bool
+
 	internal bool
+
+	// Set by Lasting.
+	allowedAt int64 // the auth revision at which the request was allowed
+	hadUser   bool  // the caller's user existed then
+}
+
+// Lasting returns r, which s allows, as the request of a stream. It stays allowed for as
+// long as the caller has the same rights, whatever else changes. A user who is deleted and
+// added again is a different user.
+func (s *State) Lasting(r *Request) *Request {
+	if r.internal {
+		return r
+	}
+	_, hadUser := s.User(r.User)
+	return &Request{
+		Caller: r.Caller, Level: r.Level, Keys: r.Keys, Revocable: r.Revocable,
+		allowedAt: s.Revision(), hadUser: hadUser && s.enabled,
+	}
 }
 
 // Leases lists the keys of one lease, or of all leases, until fn returns false.
@@ -67,6 +89,14 @@ func (s *State) Check(r *Request, leases Leases) error {
 	if r == nil { // authentication was turned on after the request arrived
 		return ErrOldRevision
 	}
+	if r.Revocable && r.Revision < s.Revision() && s.tokenExpired(r.Caller) {
+		return ErrOldRevision
+	}
+	if r.hadUser {
+		if u, ok := s.User(r.User); !ok || u.added > r.allowedAt {
+			return ErrPermissionDenied
+		}
+	}
 	if err := s.checkLevel(r); err != nil {
 		return err
 	}
@@ -82,6 +112,12 @@ func (s *State) Check(r *Request, leases Leases) error {
 		return ErrOldRevision
 	}
 	return nil
+}
+
+// tokenExpired reports whether the simple tokens that c had at its revision have expired.
+func (s *State) tokenExpired(c Caller) bool {
+	u, ok := s.User(c.User)
+	return !ok || c.Revision < u.since || c.Revision < s.ended
 }
 
 func (s *State) checkLevel(r *Request) error {
@@ -118,7 +154,7 @@ func (s *State) checkAccess(r *Request, a Access) error {
 	switch {
 	case r.Revision == 0:
 		return ErrUserEmpty
-	case r.Revision < s.Revision():
+	case r.Revision < s.Revision() && r.allowedAt == 0:
 		return ErrOldRevision
 	}
 	if rights := s.callerRights(r.Caller); rights == nil || !rights.root && !rights.allow(a) {

@@ -52,6 +52,7 @@ type User struct {
 	NoPassword bool
 
 	since  int64 // the auth revision at which the password was set
+	added  int64 // the auth revision of the first record of this user that was applied
 	seq    int64 // of its record
 	root   bool
 	rights atomic.Pointer[rights]
@@ -139,6 +140,10 @@ func (s *State) Apply(r *eventlog.Record, retire func(seq int64)) error {
 		u, err := decodeUser(r)
 		if err != nil {
 			return err
+		}
+		u.added = r.Version
+		if old, ok := s.User(u.Name); ok {
+			u.added = old.added
 		}
 		s.dropUser(u.Name, retire)
 		s.users.Set(u)

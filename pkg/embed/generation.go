@@ -100,6 +100,9 @@ func (g *generation) applied(a store.Applied) {
 		g.lessor.Revoked(id)
 	}
 	g.hub.Publish(a.Revision, a.Events, a.NoPrev)
+	if a.AuthChanged {
+		g.hub.Recheck()
+	}
 }
 
 // revoke revokes a lease that has expired, for the lessor.

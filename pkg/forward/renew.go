@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/pkg/lease"
 )
@@ -28,7 +29,8 @@ func (n *Node) Renewals(here func(ctx context.Context, id int64) (int64, error))
 }
 
 // Renew renews a lease and returns its time to live. The error is lease.ErrNotFound,
-// lease.ErrNotPrimary, ctx's error, or one that here returned. Calls must not overlap.
+// lease.ErrNotPrimary, ctx's error, one that here returned, or the leader's refusal of
+// the caller. Calls must not overlap.
 func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 	limit := time.NewTimer(r.node.cfg.Timeout)
 	defer limit.Stop()
@@ -43,7 +45,7 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 		case leader.Conn != nil:
 			ttl, err = r.forward(ctx, leader, changed, id)
 		}
-		if err == nil || errors.Is(err, lease.ErrNotFound) || leader.Here && !errors.Is(err, lease.ErrNotPrimary) {
+		if err == nil || errors.Is(err, lease.ErrNotFound) || isRefusal(err) || leader.Here && !errors.Is(err, lease.ErrNotPrimary) {
 			return ttl, err
 		}
 		select { // renewing twice does no harm
@@ -55,6 +57,11 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 			return 0, lease.ErrNotPrimary
 		}
 	}
+}
+
+// isRefusal reports whether err is about the rights of the caller.
+func isRefusal(err error) bool {
+	return errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) || errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 }
 
 // forward lets the leader renew a lease, while it is the leader.

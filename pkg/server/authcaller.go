@@ -77,12 +77,7 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 	token, sent := tokenOf(ctx)
 	switch {
 	case !sent:
-		name, known := s.certificateName(ctx)
-		c := auth.Caller{Known: known, User: name}
-		if known {
-			c.Revision = revision
-		}
-		return caller{Caller: c, renewed: true}, nil
+		return caller{Caller: s.certificateCaller(ctx, revision), renewed: true}, nil
 	case s.logins.kind == auth.JWT:
 		c, err := s.logins.signer.Verify(token)
 		if err != nil {
@@ -121,6 +116,15 @@ func tokenOf(ctx context.Context) (string, bool) {
 // gatewayKey is in the metadata of etcd's gRPC gateways. Their certificate does not
 // belong to their client.
 const gatewayKey = "grpcgateway-accept"
+
+// certificateCaller returns the caller without a token at an auth revision.
+func (s *Server) certificateCaller(ctx context.Context, revision int64) auth.Caller {
+	name, known := s.certificateName(ctx)
+	if !known {
+		return auth.Caller{}
+	}
+	return auth.Caller{Known: true, User: name, Revision: revision}
+}
 
 // certificateName returns the common name of the client's certificate, if that
 // identifies the client.

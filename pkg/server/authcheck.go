@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
@@ -64,13 +62,65 @@ func (s *Server) ask(ctx context.Context, m *method, req any) (asked context.Con
 		return auth.Internal(ctx), false, nil
 	}
 	asked, request := auth.Ask(ctx, who.Caller)
+	request.Revocable = who.Known && s.logins.kind == auth.SimpleTokens
 	m.rights.needs(req, request)
 	if !m.rights.onData {
-		if err := s.data.Newest().Store.Check(asked); err != nil {
-			return asked, who.renewed, toStatus(ctx, err)
-		}
+		err = s.checkNow(asked)
 	}
-	return asked, who.renewed, nil
+	// This node may not know yet of a right that was granted.
+	if err != nil && who.renewed && who.Known && s.catchUp(ctx) == nil && s.data.Newest().Store.Auth().Revision() != who.Revision {
+		err = rpctypes.ErrGRPCAuthOldRevision
+	}
+	return asked, who.renewed, err
+}
+
+// checkNow checks the request of ctx on the newest state of this node.
+func (s *Server) checkNow(ctx context.Context) error {
+	return toStatus(ctx, s.data.Newest().Store.Check(ctx))
+}
+
+// catchUp is a fence if there is a leader. Without one, the local state is the best there is.
+func (s *Server) catchUp(ctx context.Context) error {
+	if _, ok := s.cfg.Leader(); !ok {
+		return nil
+	}
+	return s.fence(ctx)
+}
+
+// onSameState makes sure that the caller has its rights in the state that handler works
+// on. That state may be much newer than the one that withRights saw: a node that lags
+// catches up while it answers.
+//
+//	the request        is checked
+//	is about keys      by the store, on the state that it reads or changes
+//	changes the store  by the store, on the state that it changes
+//	acts               after a fence, before the handler
+//	any other          after the handler; a refusal replaces the answer
+//
+// The last case is the default, so a new method is covered unless its row says otherwise.
+func (s *Server) onSameState(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
+	if m.rights.needs == nil || m.rights.onData {
+		return handler
+	}
+	return func(ctx context.Context, req any) (any, error) {
+		switch {
+		case m.changes != nothing && !m.reads.has(req):
+			return handler(ctx, req)
+		case m.acts:
+			if err := s.catchUp(ctx); err != nil {
+				return nil, err
+			}
+			if err := s.checkNow(ctx); err != nil {
+				return nil, err
+			}
+			return handler(ctx, req)
+		}
+		resp, err := handler(ctx, req)
+		if refusal := s.checkNow(ctx); refusal != nil {
+			return nil, refusal
+		}
+		return resp, err
+	}
 }
 
 // Clients can cause some log lines thousands of times a second. These must not fill the
@@ -112,47 +162,4 @@ func (s *Server) logRefused(ctx, asked context.Context, m *method, err error) {
 		return
 	}
 	s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx)).WithField("method", m.name).WithError(err).Warn("refused a request")
-}
-
-// checkedStream checks the caller's rights for each message on a stream.
-type checkedStream struct {
-	grpc.ServerStream
-	server *Server
-	row    *method
-	// ctx is the context of the newest message. A handler may wait for the stream's end
-	// while another goroutine receives.
-	ctx atomic.Pointer[context.Context]
-}
-
-// Context implements grpc.ServerStream.
-func (c *checkedStream) Context() context.Context {
-	if ctx := c.ctx.Load(); ctx != nil {
-		return *ctx
-	}
-	return c.ServerStream.Context()
-}
-
-// RecvMsg implements grpc.ServerStream.
-func (c *checkedStream) RecvMsg(req any) error {
-	if err := c.ServerStream.RecvMsg(req); err != nil {
-		return err
-	}
-	_, err := c.server.withRights(c.ServerStream.Context(), c.row, req, func(ctx context.Context, _ any) (any, error) {
-		c.ctx.Store(&ctx)
-		return nil, nil
-	})
-	return err
-}
-
-// watchRow has the rights that creating a watch needs.
-var watchRow = &method{name: pb.Watch_Watch_FullMethodName, rights: needs(watchRights)}
-
-// mayWatch returns the user who creates a watch, or why the watch is refused. A watch
-// that was created goes on even if its user loses the right, as in etcd.
-func (s *Server) mayWatch(ctx context.Context, r *pb.WatchCreateRequest) (user string, err error) {
-	_, err = s.withRights(ctx, watchRow, r, func(ctx context.Context, _ any) (any, error) {
-		user = auth.UserOf(ctx)
-		return nil, nil
-	})
-	return user, err
 }

@@ -15,7 +15,7 @@ type rights struct {
 	// form refuses what etcd refuses before it identifies the caller; nil means nothing.
 	form func(s *Server, req any) error
 	// onData means that the store checks the rights, on the state from which it answers.
-	// Otherwise they are checked before the request is handled.
+	// Otherwise they are checked before the request is handled, and again by onSameState.
 	onData bool
 }
 
@@ -25,7 +25,7 @@ var (
 	unchecked = &rights{}
 	// asItsCaller: the service makes requests in the caller's name, and these are checked.
 	asItsCaller = &rights{}
-	// atCreation: each watch is checked when it is created.
+	// atCreation: each watch is checked separately: see mayWatch.
 	atCreation = &rights{}
 
 	anyone   = level(auth.Anyone)
@@ -129,9 +129,11 @@ func leasesRights(_ *pb.LeaseLeasesRequest, ask *auth.Request) {
 	ask.Level, ask.AllLeases = auth.AnyUser, true
 }
 
+func listsAlarms(r *pb.AlarmRequest) bool { return r.Action == pb.AlarmRequest_GET }
+
 func alarmRights(r *pb.AlarmRequest, ask *auth.Request) {
 	ask.Level = auth.RootRole
-	if r.Action == pb.AlarmRequest_GET {
+	if listsAlarms(r) {
 		ask.Level = auth.AnyUser
 	}
 }

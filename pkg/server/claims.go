@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,7 +165,7 @@ func (s *claims) wait(ctx context.Context, c *claim) error {
 				}
 			}
 			return false, nil
-		})
+		}, auth.Access{Key: prefix, End: end}, auth.Access{Key: c.key, Write: true})
 		if err != nil && !errors.Is(err, errCompacted) {
 			return err
 		}
@@ -172,20 +173,21 @@ func (s *claims) wait(ctx context.Context, c *claim) error {
 }
 
 // follow passes the changes of [key, end) from revision from on to see, until see is
-// done or fails. The error is errCompacted if changes are missing.
-func (s *claims) follow(ctx context.Context, key, end []byte, from int64, see func(watch.Response) (done bool, err error)) error {
-	user, err := s.mayWatch(ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end})
+// done or fails. The error is errCompacted if changes are missing. It also fails once
+// the caller loses the right to read the keys, or one of the rights in also.
+func (s *claims) follow(ctx context.Context, key, end []byte, from int64, see func(watch.Response) (done bool, err error), also ...auth.Access) error {
+	user, allowed, err := s.mayWatch(ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end}, also...)
 	if err != nil {
 		return err
 	}
 	stream := s.newStream()
 	defer stream.Close()
-	stream.Create(watch.Request{User: user, Key: key, End: end, StartRevision: from})
+	stream.Create(watch.Request{User: user, Allowed: allowed, Key: key, End: end, StartRevision: from})
 	for {
 		for resp, ok := stream.Pop(); ok; resp, ok = stream.Pop() {
 			switch {
 			case resp.Canceled && resp.CancelReason != "": // trying again would not help
-				return status.Error(codes.ResourceExhausted, resp.CancelReason)
+				return cmp.Or(allowed(), status.Error(codes.ResourceExhausted, resp.CancelReason))
 			case resp.Canceled:
 				return errCompacted
 			}

@@ -50,16 +50,17 @@ type Leader = forward.Leader
 // or while it is changing, requests wait. A request that is refused for this reason was
 // not executed.
 func (s *Server) throughLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
+	here := s.onSameState(m, handler)
 	if s.cfg.Cluster == nil || m.leader == nil {
-		return handler
+		return here
 	}
 	return func(ctx context.Context, req any) (any, error) {
 		if m.local.has(req) {
-			return handler(ctx, req)
+			return here(ctx, req)
 		}
 		return s.node.AtLeader(ctx, func(leader Leader) (resp any, err error) {
 			if leader.Here {
-				resp, err = handler(ctx, req)
+				resp, err = here(ctx, req)
 			} else {
 				resp, err = s.forward(ctx, leader, m, req)
 			}

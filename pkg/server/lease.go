@@ -70,7 +70,6 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx := stream.Context()
 	renew := s.renewHere
 	if s.cfg.Cluster != nil {
-		ctx = auth.Internal(ctx) // the caller's rights are checked for each message
 		renewals := s.node.Renewals(s.renewAsLeader)
 		defer renewals.End()
 		renew = renewals.Renew
@@ -86,8 +85,11 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		// The revision is read before the renewal. A client must not see a success at a
 		// revision at which the lease is already revoked.
 		resp := &pb.LeaseKeepAliveResponse{Header: s.currentHeader(), ID: r.ID}
-		renewing, span := traceRequest(ctx, r)
+		renewing, span := traceRequest(stream.Context(), r)
 		resp.TTL, err = renew(renewing, r.ID)
+		if isOldRevision(err) { // the leader has newer users and roles
+			resp.TTL, err = s.renewAgain(ctx, r, renew)
+		}
 		span.End()
 		if errors.Is(err, lease.ErrNotFound) {
 			resp.TTL = 0
@@ -98,6 +100,18 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 			return err
 		}
 	}
+}
+
+// renewAgain catches up, identifies the caller again, and repeats a renewal.
+func (s *leaseServer) renewAgain(ctx context.Context, r *pb.LeaseKeepAliveRequest, renew func(context.Context, int64) (int64, error)) (ttl int64, err error) {
+	if err := s.fence(ctx); err != nil {
+		return 0, err
+	}
+	_, err = s.withRights(ctx, methods[pb.Lease_LeaseKeepAlive_FullMethodName], r, func(ctx context.Context, _ any) (_ any, err error) {
+		ttl, err = renew(ctx, r.ID)
+		return nil, err
+	})
+	return ttl, err
 }
 
 // LeaseTimeToLive asks the lessor that decides. In a cluster this node must be the
@@ -129,6 +143,12 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	// learns of grants and revocations a moment later.
 	resp := s.data.Newest().Store.LeaseTimeToLive(r)
 	s.fill(resp.Header)
+	if asked := auth.RequestOf(ctx); asked != nil && !auth.IsInternal(ctx) && !s.data.Newest().Store.Auth().HasRole(asked.User, auth.Root) {
+		// A key may leave the lease before the answer is checked.
+		for _, key := range resp.Keys {
+			asked.Keys = append(asked.Keys, auth.Access{Key: key})
+		}
+	}
 	if resp.TTL >= 0 && known {
 		// Never negative: −1 would mean that the lease is unknown.
 		resp.TTL = int64(max(0, l.Remaining) / time.Second)

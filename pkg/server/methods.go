@@ -29,14 +29,15 @@ import (
 //	               a large response will wait for room (budget.go)
 //	throughLeader  passes it on to the leader, and waits until      leader, local, framed,
 //	               this node shows what the leader did              patient, after, changes, takesSpace
+//	onSameState    checks the rights again, on the state that       rights, changes, reads,
+//	               the handler works on (authcheck.go)              acts
 //	handler        checks it (validate.go) and answers it
 //	Marshal        encodes the response, whose room is free again
 //	               when all is sent
 //
 // The leader takes the same steps with a request that another node has passed on.
-// Streams are counted, and refused or handled. The rights are checked for each message
-// that a client sends on a stream. The store checks the rights on keys again when it
-// answers.
+// Streams are counted, and refused or handled. Their rights are checked for each message
+// that the client sends, and again before each message that it gets (authstream.go).
 
 // serve takes the steps from turnAway to the handler.
 func (s *Server) serve(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
@@ -78,11 +79,16 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	r := s.rpcs.method(info.FullMethod)
 	r.started.Add(1)
 	err := s.turnAway(stream.Context(), r.row, nil)
+	var checked *checkedStream
 	if r.row.rights.needs != nil {
-		stream = &checkedStream{ServerStream: stream, server: s, row: r.row}
+		checked = &checkedStream{ServerStream: stream, server: s, row: r.row}
+		stream = checked
 	}
 	if err == nil {
 		err = s.whileLed(stream, func(led grpc.ServerStream) error { return handler(srv, countingStream{led, r}) })
+	}
+	if checked != nil {
+		err = checked.explain(err)
 	}
 	r.done(err, time.Since(start))
 	return err
@@ -102,6 +108,8 @@ type method struct {
 	patient    requests                // that may take as long as the client likes
 	after      step                    // what another node than the leader still does before it answers
 	changes    change                  // what requests change
+	reads      requests                // that only read, although the method has changes
+	acts       bool                    // requests have an effect outside the store, which a refusal cannot undo
 	takesSpace bool                    // requests may use up the quota
 	waits      bool                    // requests wait for other clients: they are slow by design
 }
@@ -155,19 +163,19 @@ var methods = named(map[string]*method{
 	pb.Lease_LeaseTimeToLive_FullMethodName: {rights: needs(timeToLiveRights), leader: empty[pb.LeaseTimeToLiveResponse]},
 	pb.Lease_LeaseLeases_FullMethodName:     {rights: needs(leasesRights)},
 
-	pb.Cluster_MemberAdd_FullMethodName:     {rights: after(checkMemberURLs, rootRole), leader: empty[pb.MemberAddResponse]},
-	pb.Cluster_MemberRemove_FullMethodName:  {rights: rootRole, leader: empty[pb.MemberRemoveResponse]},
-	pb.Cluster_MemberUpdate_FullMethodName:  {rights: rootRole, leader: empty[pb.MemberUpdateResponse]},
+	pb.Cluster_MemberAdd_FullMethodName:     {rights: after(checkMemberURLs, rootRole), leader: empty[pb.MemberAddResponse], acts: true},
+	pb.Cluster_MemberRemove_FullMethodName:  {rights: rootRole, leader: empty[pb.MemberRemoveResponse], acts: true},
+	pb.Cluster_MemberUpdate_FullMethodName:  {rights: rootRole, leader: empty[pb.MemberUpdateResponse], acts: true},
 	pb.Cluster_MemberList_FullMethodName:    {rights: anyUser},
-	pb.Cluster_MemberPromote_FullMethodName: {rights: rootRole, leader: empty[pb.MemberPromoteResponse]},
+	pb.Cluster_MemberPromote_FullMethodName: {rights: rootRole, leader: empty[pb.MemberPromoteResponse], acts: true},
 
-	pb.Maintenance_Alarm_FullMethodName:      {rights: needs(alarmRights), leader: empty[pb.AlarmResponse], changes: otherData},
+	pb.Maintenance_Alarm_FullMethodName:      {rights: needs(alarmRights), leader: empty[pb.AlarmResponse], changes: otherData, reads: of(listsAlarms)},
 	pb.Maintenance_Status_FullMethodName:     {rights: anyUser, learner: always},
-	pb.Maintenance_Defragment_FullMethodName: {rights: rootRole},
+	pb.Maintenance_Defragment_FullMethodName: {rights: rootRole, acts: true},
 	pb.Maintenance_Hash_FullMethodName:       {rights: rootRole},
 	pb.Maintenance_HashKV_FullMethodName:     {rights: rootRole},
 	pb.Maintenance_Snapshot_FullMethodName:   {rights: rootRole, learner: always},
-	pb.Maintenance_MoveLeader_FullMethodName: {rights: rootRole},
+	pb.Maintenance_MoveLeader_FullMethodName: {rights: rootRole, acts: true},
 	pb.Maintenance_Downgrade_FullMethodName:  {rights: rootRole},
 
 	pb.Auth_AuthEnable_FullMethodName:           {rights: rootRole, leader: empty[pb.AuthEnableResponse], changes: otherData},

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/pkg/forward"
@@ -26,6 +27,9 @@ func TestMethods(t *testing.T) {
 		}
 		if m.changes != nothing && m.leader == nil {
 			t.Errorf("%s changes something, which only the leader of a cluster can do: its row has no leader", name)
+		}
+		if m.leader != nil && m.changes == nothing && !m.acts && name != pb.Lease_LeaseTimeToLive_FullMethodName {
+			t.Errorf("%s goes to the leader and does not change the store: if it has an effect, its row needs acts", name)
 		}
 		if m.framed == nil {
 			continue

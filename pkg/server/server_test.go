@@ -59,6 +59,7 @@ type memberOptions struct {
 	clock      lease.Clock
 	wrap       func(Store) Store // adds a layer between the server and the store
 	responses  *ResponseBudget
+	peer       bool // it trusts the callers that other nodes name
 }
 
 // onlyGeneration is Data that is never opened again.
@@ -109,6 +110,9 @@ func startMember(t testing.TB, opt memberOptions) *member {
 			m.lessor.Revoked(id)
 		}
 		hub.Publish(a.Revision, a.Events, a.NoPrev)
+		if a.AuthChanged {
+			hub.Recheck()
+		}
 	}}
 
 	cfg := Config{
@@ -135,7 +139,11 @@ func startMember(t testing.TB, opt memberOptions) *member {
 	if m.server, err = New(cfg); err != nil {
 		t.Fatal(err)
 	}
-	m.grpc = grpc.NewServer(m.server.GRPCOptions()...)
+	options := m.server.GRPCOptions
+	if opt.peer {
+		options = m.server.PeerOptions
+	}
+	m.grpc = grpc.NewServer(options()...)
 	m.server.Register(m.grpc)
 	m.server.RegisterForwarded(m.grpc)
 	m.server.SetReady(true)

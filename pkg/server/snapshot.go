@@ -1,9 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"hash"
 	"sync/atomic"
 	"time"
@@ -107,7 +107,7 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, out *blobStream) (
 	state := src.State()
 	log := s.log.WithFields(logrus.Fields{"revision": state.Revision, "records": state.Records})
 	defer func() {
-		err = errors.Join(err, src.Close())
+		err = cmp.Or(err, src.Close()) // joining them would garble a gRPC status
 		took := time.Since(start)
 		log = log.WithField("took", took.Round(time.Millisecond).String())
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
 
@@ -39,8 +40,8 @@ type watchOptions struct {
 	FragmentBytes int
 
 	// MayWatch returns the user who creates a watch, or why the client of ctx must not
-	// create it. If MayWatch itself is nil, every client may.
-	MayWatch func(ctx context.Context, r *pb.WatchCreateRequest) (user string, err error)
+	// create it: see Server.mayWatch. If MayWatch itself is nil, every client may.
+	MayWatch func(ctx context.Context, r *pb.WatchCreateRequest, also ...auth.Access) (user string, allowed func() error, err error)
 }
 
 // watchServer is the gRPC watch service.
@@ -192,15 +193,17 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		return
 	}
 	var user string
+	var allowed func() error
 	if s.opts.MayWatch != nil {
 		var err error
-		if user, err = s.opts.MayWatch(ctx, r); err != nil {
+		if user, allowed, err = s.opts.MayWatch(ctx, r); err != nil {
 			stream.Refuse(err.Error())
 			return
 		}
 	}
 	req := watch.Request{
 		User:           user,
+		Allowed:        allowed,
 		ID:             r.WatchId,
 		Key:            r.Key,
 		End:            r.RangeEnd,

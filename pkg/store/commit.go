@@ -365,6 +365,8 @@ func (s *Store) publish(ev *evaluation) {
 	for _, seq := range ev.superseded {
 		s.values.cache.drop(seq)
 	}
+	was, is := s.Auth(), &ev.state.auth
+	applied.AuthChanged = was.Revision() != is.Revision() || was.Enabled() != is.Enabled()
 	told := s.install(ev.state)
 	if s.listener.OnApply != nil {
 		s.listener.OnApply(applied)

@@ -110,6 +110,8 @@ type Applied struct {
 	NoPrev  bool    // WantsPrev was false
 	Granted []Lease // granted leases that still exist
 	Revoked []int64 // leases that no longer exist
+
+	AuthChanged bool // users or roles have changed, or authentication was turned on or off
 }
 
 // Store is a revisioned key-value store on a log. Its methods are safe for concurrent

@@ -288,12 +288,11 @@ func (h *Hub) expire(w *watcher, compacted int64) {
 	h.end(w, Response{CompactRevision: compacted})
 }
 
-// end cancels w, which is behind, for the reason that resp has. Its id stays
+// end cancels w, which is not gone, for the reason that resp has. Its id stays
 // taken until the client cancels it. The caller holds h.mu.
 func (h *Hub) end(w *watcher, resp Response) {
-	h.leaveBehind(w)
-	w.state = gone
-	h.count(w, -1)
+	h.stop(w)
+	delete(w.stream.watchers.future, w)
 	delete(w.stream.watchers.notify, w)
 	resp.WatchID, resp.Canceled = w.id, true
 	w.stream.queue.pushControl(resp)

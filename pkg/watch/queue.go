@@ -55,6 +55,7 @@ type queue struct {
 	loaded   bool // counted in budget.loaded
 	controls int
 	epoch    uint64 // counts the barriers: no event may be put before an earlier one
+	voided   uint64 // progress of the stream up to this barrier is not sent
 	starved  bool   // a watcher is behind, and waits for room
 	ended    bool   // it stays empty
 }
@@ -163,12 +164,12 @@ func (q *queue) pushProgressAll(revision int64) {
 	if q.ended {
 		return
 	}
-	if it := q.items.last(); it != nil && it.w == nil && it.answer == nil {
+	if it := q.items.last(); it != nil && it.w == nil && it.answer == nil && it.epoch > q.voided {
 		it.revision = revision
 		return
 	}
 	q.epoch++
-	q.items.push(&item{revision: revision})
+	q.items.push(&item{revision: revision, epoch: q.epoch})
 }
 
 // pushProgress queues progress for w alone. The next events of w come in an
@@ -200,7 +201,17 @@ func (q *queue) takeQuiet(w *watcher) bool {
 func (q *queue) drop(w *watcher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w.dropped, w.dropAt = true, q.epoch
+	if !w.dropped {
+		w.dropped, w.dropAt = true, q.epoch
+	}
+}
+
+// dropAll makes take pass over all that is queued for w, and over the stream's queued
+// progress, which would tell the client that w has missed nothing.
+func (q *queue) dropAll(w *watcher) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	w.dropped, w.dropAt, q.voided = true, 0, q.epoch
 }
 
 // end empties the queue for good.
@@ -226,15 +237,15 @@ func (q *queue) admits() (admitted, ended bool) {
 type taken struct {
 	run     *run
 	changes []*change
-	prevKV  bool
+	watcher *watcher // nil if there are no events
 }
 
 func (t taken) make() []*mvccpb.Event {
 	switch {
 	case t.run != nil:
-		return t.run.events(t.prevKV)
+		return t.run.events(t.watcher.prevKV)
 	case len(t.changes) > 0:
-		return eventsOf(t.changes, t.prevKV)
+		return eventsOf(t.changes, t.watcher.prevKV)
 	}
 	return nil
 }
@@ -255,7 +266,7 @@ func (q *queue) take() (resp Response, events taken, ok, hungry bool) {
 			q.controls--
 			signal(q.room)
 			resp = *it.answer
-		case it.w != nil && it.w.dropped && it.epoch >= it.w.dropAt:
+		case it.w != nil && it.w.dropped && it.epoch >= it.w.dropAt, it.w == nil && it.epoch <= q.voided:
 			q.items.pop()
 			q.forget(it)
 			ok = false
@@ -292,11 +303,11 @@ func (q *queue) takeEvents(it *item) (Response, taken) {
 		q.events -= len(r.changes)
 		q.bytes -= r.bytes
 		resp.Revision = max(it.revision, r.last())
-		return resp, taken{run: r, prevKV: w.prevKV}
+		return resp, taken{run: r, watcher: w}
 	}
 	changes := q.cut(it)
 	resp.Revision = max(it.revision, changes[len(changes)-1].revision())
-	return resp, taken{changes: changes, prevKV: w.prevKV}
+	return resp, taken{changes: changes, watcher: w}
 }
 
 // cut takes one response's worth of changes off the queue's first item. The

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 )
 
 // The reasons for which a watcher is refused, in etcd's words.
@@ -31,6 +32,12 @@ type Request struct {
 	PrevKV          bool
 	Fragment        bool
 	ProgressNotify  bool
+
+	// Allowed returns why the client may not see the watcher's events, by the newest state
+	// of the source; nil means that it always may. It is called before each response with
+	// events and after [Hub.Recheck], from several goroutines. An error cancels the
+	// watcher, and its text is the reason.
+	Allowed func() error
 }
 
 type watcherState uint8
@@ -52,6 +59,7 @@ type watcher struct {
 	filter   filter
 	prevKV   bool
 	fragment bool
+	allowed  func() error
 
 	// Guarded by Hub.mu.
 	state watcherState
@@ -94,6 +102,8 @@ func (w *watcher) memory() int64 {
 type Stream struct {
 	hub   *Hub
 	queue queue // has a lock of its own
+
+	recheck atomic.Bool // Pop must ask all watchers whether they are still allowed
 
 	// Guarded by Hub.mu.
 	user     string // who made its first watcher
@@ -170,6 +180,10 @@ func (s *Stream) Create(req Request) {
 	if err := s.create(req); err != nil && s.hub.full.Due(req.User) {
 		s.hub.opt.Logger.WithField("user", req.User).WithError(err).Warn("refused a watch")
 	}
+	if req.Allowed != nil && req.Allowed() != nil { // a Recheck may have just missed the watcher
+		s.recheck.Store(true)
+		s.Rouse()
+	}
 }
 
 // create is Create. The error says that the user has no memory for the watcher.
@@ -185,7 +199,7 @@ func (s *Stream) create(req Request) error {
 	now := max(current, h.published)
 	w := &watcher{
 		stream: s, span: newSpan(req.Key, req.End), key: req.Key, end: req.End, start: req.StartRevision,
-		prevKV: req.PrevKV, fragment: req.Fragment, quiet: true,
+		prevKV: req.PrevKV, fragment: req.Fragment, allowed: req.Allowed, quiet: true,
 	}
 	if req.NoPut {
 		w.filter |= noPut
@@ -273,6 +287,11 @@ func (h *Hub) remove(w *watcher) {
 	if user := w.stream.user; user != "" {
 		h.opt.Open.Free(user, w.memory())
 	}
+	h.stop(w)
+}
+
+// stop makes sure that w gets no more events. The caller holds h.mu.
+func (h *Hub) stop(w *watcher) {
 	switch w.state {
 	case gone:
 		return
@@ -341,14 +360,22 @@ func (s *Stream) Close() {
 
 // Pop takes the next response from the queue, false if there is none now.
 func (s *Stream) Pop() (Response, bool) {
-	resp, events, ok, hungry := s.queue.take()
-	if hungry {
-		s.hub.mu.Lock()
-		s.hub.schedule(s)
-		s.hub.mu.Unlock()
+	if s.recheck.Load() && s.recheck.Swap(false) {
+		s.revokeDenied()
 	}
-	resp.Events = events.make()
-	return resp, ok
+	for {
+		resp, events, ok, hungry := s.queue.take()
+		if hungry {
+			s.hub.mu.Lock()
+			s.hub.schedule(s)
+			s.hub.mu.Unlock()
+		}
+		// The check follows the read, so it sees every change of rights that precedes the events.
+		if events.watcher == nil || !s.revokeIfDenied(events.watcher) {
+			resp.Events = events.make()
+			return resp, ok
+		}
+	}
 }
 
 // Admit waits until the client may send its next request: until not too many

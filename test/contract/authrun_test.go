@@ -221,9 +221,17 @@ func runningWatch(e *env) {
 	must(e, err)
 	w := &watcher{e: e, stream: stream}
 	w.create(&pb.WatchCreateRequest{Key: []byte("a")})
-	for _, change := range []string{"root ungrant u r", "root passwd u x", "root deluser u"} {
+	e.transcript("root passwd u x\nroot put a 1")
+	equal(e, "after a new password", string(w.nextEvent().Kv.Key), "a")
+	for i, change := range []string{"root ungrant u r", "root deluser u"} {
 		e.transcript(change + "\nroot put a 1")
-		equal(e, change, string(w.nextEvent().Kv.Key), "a")
+		if e.srv.Backend != harness.Keelson {
+			equal(e, change, string(w.nextEvent().Kv.Key), "a")
+		} else if i == 0 {
+			resp := w.next()
+			equal(e, change, fmt.Sprint(resp.Canceled, len(resp.Events), " ", resp.CancelReason),
+				"true 0 rpc error: code = PermissionDenied desc = etcdserver: permission denied")
+		}
 	}
 	w.ask(&pb.WatchCreateRequest{Key: []byte("a")})
 	equal(e, "a new watch", w.next().CancelReason, "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token")
