@@ -91,7 +91,7 @@ race: ## run the same tests with the race detector
 
 .PHONY: lint
 lint: $(GOLANGCI) ## check formatting and run the linters, on all modules
-	@set -e; for module in . bench image pkg/object/generate test test/apiserver test/harness; do \
+	@set -e; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
 		echo "lint $$module"; (cd $$module && $(GOLANGCI) run ./...); \
 	done
 
@@ -124,6 +124,10 @@ fuzz-short: ## run each fuzz target for FUZZTIME
 				-test.fuzzcachedir "$$(go env GOCACHE)/fuzz/$(MODULE)/$$dir"); \
 		done; \
 	done
+
+.PHONY: test-api
+test-api: ## check that the Go API of the last release still holds
+	cd test/api && go vet . && go test -count=1 .
 
 .PHONY: test-object
 test-object: ## test the output of keelson for all kinds of Kubernetes objects against kubectl's own code
