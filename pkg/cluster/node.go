@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ const (
 type Node struct {
 	set    *settings
 	dir    string
+	cfg    *datastore.Config
 	log    *logrus.Entry
 	server datastore.Server
 	space  *space.Watch
@@ -109,7 +111,7 @@ func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastor
 		return nil, fmt.Errorf("%w: %w", datastore.ErrConfig, err)
 	}
 	n := &Node{
-		set: set, dir: dir, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
+		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: sharedlog.NewAnswers(), trips: newRoundTrips(),
 	}
 	n.waitsFor.Store(new(waitsForLeader))
@@ -124,6 +126,9 @@ func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastor
 		}
 	}
 	if err := n.identify(ctx); err != nil {
+		return nil, err
+	}
+	if err := n.adoptClusterID(ctx); err != nil {
 		return nil, err
 	}
 	n.self.ID = n.id.Node
@@ -204,6 +209,11 @@ func (n *Node) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error)
 		}
 		n.connect(raftlog.Members{Members: n.joined})
 	}
+	id, err := log.StoredClusterID(ctx)
+	if err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	n.cfg.ReportClusterID(cmp.Or(id, n.id.Cluster))
 	if err := etcddir.Mark(n.dir); err != nil {
 		n.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}

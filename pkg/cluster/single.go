@@ -1,12 +1,16 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/clusterid"
 	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -38,4 +42,29 @@ func single(name string, c *datastore.ClusterConfig) (string, error) {
 		all = append(all, name+"="+u.String())
 	}
 	return strings.Join(all, ","), nil
+}
+
+// adoptClusterID settles the ID that clients see when a single server's database becomes
+// that of a new cluster's node; see raftlog.Log.StoredClusterID. A node that begins alone
+// keeps the ID. One that begins with others is empty, and must agree with them.
+func (n *Node) adoptClusterID(ctx context.Context) error {
+	if n.set.known || len(n.first) == 0 || !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+		return nil
+	}
+	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})
+	if err != nil {
+		return err
+	}
+	head, err := log.Head(ctx)
+	switch {
+	case err != nil:
+	case len(n.first) == 1:
+		var id uint64
+		if id, err = log.ClusterID(ctx, n.id.Cluster); err == nil && id == 0 {
+			err = log.SetClusterID(ctx, clusterid.Legacy)
+		}
+	case head == 0:
+		err = log.SetClusterID(ctx, n.id.Cluster)
+	}
+	return errors.Join(err, log.Close())
 }

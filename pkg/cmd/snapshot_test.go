@@ -169,7 +169,7 @@ func TestSnapshotRefused(t *testing.T) {
 		{[]string{"restore", file, "--data-dir", absent, "--bump-revision=3"}, "belong together", exitUsage},
 		{[]string{"restore", file, "--data-dir", absent, "--bump-revision=18446744073709551615", "--mark-compacted"}, "too large", exitUsage},
 		{[]string{"restore", file, "--data-dir", absent, "--bump-revision=9223372036854775807", "--mark-compacted"}, "cannot be raised", exitFailed},
-		{[]string{"restore", file, "--data-dir", absent, "--initial-cluster-token=x"}, "add --initial-cluster", exitUsage},
+		{[]string{"restore", file, "--data-dir", absent, "--initial-advertise-peer-urls=http://a:1"}, "add --initial-cluster", exitUsage},
 		{[]string{"restore", file, "--datastore=postgres://x/y", "--initial-cluster=default=http://a:1"}, "for SQLite", exitUsage},
 		{[]string{"restore", file, "--datastore=mongo://x/y"}, `no driver "mongo`, exitUsage},
 		{[]string{"restore", file, "--data-dir", absent, "--initial-cluster=default=http://a:1", "--initial-advertise-peer-urls=http://b:1"}, "they must be the same", exitUsage},

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/clusterid"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -20,6 +22,7 @@ import (
 // alone is the data directory of a server without a cluster.
 type alone struct {
 	dir    string
+	cfg    *datastore.Config
 	log    *logrus.Entry
 	server datastore.Server
 	space  *space.Watch
@@ -30,7 +33,7 @@ func newAlone(dir string, cfg *datastore.Config, server datastore.Server) *alone
 	if flags := cfg.Cluster.FlagsForNodes(); len(flags) > 0 {
 		cfg.Logger.WithField("flags", strings.Join(flags, ",")).Info("these flags have no effect on a server without a cluster; --listen-peer-urls or --initial-cluster makes it a cluster node")
 	}
-	return &alone{dir: dir, log: cfg.Logger, server: server, space: space.New(dir, cfg.Logger), name: name{dir: dir, log: cfg.Logger}}
+	return &alone{dir: dir, cfg: cfg, log: cfg.Logger, server: server, space: space.New(dir, cfg.Logger), name: name{dir: dir, log: cfg.Logger}}
 }
 
 // Open implements datastore.Store.
@@ -42,6 +45,11 @@ func (a *alone) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error
 	if err != nil {
 		return nil, err
 	}
+	id, err := log.ClusterID(ctx, a.cfg.NewClusterID())
+	if err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	a.cfg.ReportClusterID(cmp.Or(id, clusterid.Legacy))
 	if err := etcddir.Mark(a.dir); err != nil {
 		a.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}

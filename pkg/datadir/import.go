@@ -23,12 +23,15 @@ type target struct {
 	dir     string
 	replace bool
 	cluster *newCluster // nil: the data is that of a server alone
+
+	clusterID uint64 // of a server alone; 0: its first start decides
 }
 
 // Target implements datastore.Offline.
 func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
 	t := &target{dir: string(p), replace: replace}
 	if cfg.Cluster.InitialCluster == "" {
+		t.clusterID = cfg.ImportClusterID()
 		return t, nil
 	}
 	var err error
@@ -50,6 +53,7 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 	}
 	im := &importer{}
 	opt := sqlite.ImportOptions{Dir: t.dir, Replace: t.replace, OnReplace: func() error { return errors.Join(raftlog.Forget(t.dir), archive.Forget(t.dir)) }}
+	opt.ClusterID = t.clusterID
 	if t.cluster != nil {
 		im.digest = sha256.New()
 		opt.OnInstalled = func() error {

@@ -113,7 +113,6 @@ func (c *ClusterConfig) FlagsForNodes() (flags []string) {
 		{"--initial-advertise-peer-urls", len(c.InitialAdvertisePeerURLs) > 0},
 		{"--discovery-srv", c.DiscoverySRV != ""},
 		{"--initial-cluster-state", c.InitialClusterState != ClusterStateNew},
-		{"--initial-cluster-token", c.InitialClusterToken != DefaultClusterToken},
 		{"--wal-dir", c.WALDir != ""},
 		{"--heartbeat-interval", c.HeartbeatInterval != raftlog.DefaultHeartbeatInterval},
 		{"--election-timeout", c.ElectionTimeout != raftlog.DefaultElectionTimeout},

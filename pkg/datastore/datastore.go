@@ -65,6 +65,10 @@ type Config struct {
 
 	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
 	ReusePort              bool // of the peer URLs; see listen.SocketOptions
+
+	// OnClusterID, if set, receives the cluster ID of the data from each Store.Open. The ID
+	// can change with the data: after a restore, or when a new node receives the database.
+	OnClusterID func(uint64)
 }
 
 // Store is a place that a server has opened.

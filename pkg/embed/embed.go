@@ -13,10 +13,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/clusterid"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/gateway"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -26,6 +28,8 @@ import (
 
 // Server is a running keelson.
 type Server struct {
+	clusterID atomic.Uint64 // of the data that was opened last
+
 	set *settings
 	log *logrus.Entry
 
@@ -148,6 +152,8 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.set.takeOver(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
+	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
+	s.set.data.OnClusterID = s.clusterID.Store
 	// The data first: its lock says whether a socket in the data directory
 	// may be replaced.
 	if s.backend, err = openBackend(ctx, s.set); err != nil {

@@ -58,7 +58,6 @@ func (c Config) withPeers(dir string) Config {
 func TestWithoutCluster(t *testing.T) {
 	t.Parallel()
 	for flag, c := range map[string]ClusterConfig{
-		"--initial-cluster-token":      {InitialClusterToken: "mine"},
 		"--wal-dir":                    {WALDir: "/nowhere/wal"},
 		"--heartbeat-interval":         {HeartbeatInterval: 50 * time.Millisecond},
 		"--election-timeout":           {ElectionTimeout: 3 * time.Second},
@@ -69,7 +68,7 @@ func TestWithoutCluster(t *testing.T) {
 		"--peer-trusted-ca-file":       {PeerTLS: TLS{TrustedCAFile: "x"}},
 		"--peer-client-cert-auth":      {PeerTLS: TLS{ClientCertAuth: true}},
 		"--peer-cert-allowed-hostname": {PeerTLS: TLS{AllowedHostnames: []string{"x"}}},
-		"":                             {InitialClusterState: ClusterStateNew, InitialClusterToken: DefaultClusterToken},
+		"":                             {InitialClusterState: ClusterStateNew, InitialClusterToken: "mine"},
 	} {
 		dir := shortDir(t)
 		s, hook := start(t, Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Cluster: c})

@@ -71,6 +71,9 @@ type Config struct {
 	PeerURLs   []string // shown by MemberList
 	ClientURLs []string // shown by MemberList
 
+	// ClientClusterID, if set, returns the ID for response headers instead of ClusterID.
+	ClientClusterID func() uint64
+
 	// Version is the etcd version that clients see, by which they choose features:
 	// version.Etcd.
 	Version string
@@ -325,7 +328,7 @@ func (s healthStream) Context() context.Context { return s.ctx }
 // header returns a response header with the given revision, which may be 0.
 func (s *Server) header(revision int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
-		ClusterId: s.cfg.ClusterID,
+		ClusterId: s.clusterID(),
 		MemberId:  s.cfg.MemberID,
 		RaftTerm:  s.cfg.Term(),
 		Revision:  revision,
@@ -349,7 +352,7 @@ func (s *Server) fencedHeader(ctx context.Context) (*pb.ResponseHeader, error) {
 
 // fill completes the header of a response of the store.
 func (s *Server) fill(h *pb.ResponseHeader) {
-	h.ClusterId = s.cfg.ClusterID
+	h.ClusterId = s.clusterID()
 	h.MemberId = s.cfg.MemberID
 	h.RaftTerm = s.cfg.Term()
 }

@@ -57,6 +57,8 @@ func (Place) Validate(cfg *datastore.Config) error { return cfg.Cluster.CheckSha
 func (p Place) Open(_ context.Context, cfg *datastore.Config, server datastore.Server) (datastore.Store, error) {
 	return &sharedlog.Store[*Log]{
 		First:      func(ctx context.Context) (*Log, error) { return Open(ctx, Options{URL: string(p), Logger: cfg.Logger}) },
+		ClusterID:  (*Log).clusterID,
+		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil
 }

@@ -81,7 +81,10 @@ func (t target) Begin(ctx context.Context) (datalog.Import, error) {
 		return nil, err
 	}
 	im := &importer{log: l}
-	if err := im.begin(ctx, t.replace); err != nil {
+	if err = im.begin(ctx, t.replace); err == nil {
+		err = im.setClusterID(ctx, t.clusterID)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("import into %s: %w", l.set, classify(err)), im.Abort())
 	}
 	return im, nil

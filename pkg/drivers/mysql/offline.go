@@ -71,6 +71,8 @@ type target struct {
 	url     string
 	replace bool // replace existing data, even while instances run on it
 	logger  *logrus.Entry
+
+	clusterID uint64 // 0: the ID stays
 }
 
 // Target implements datastore.Offline.
@@ -78,5 +80,5 @@ func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, erro
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, errors.New("--initial-cluster is for SQLite: several keelson servers on one MySQL database need no cluster of their own: remove the flag")
 	}
-	return target{url: string(p), replace: replace, logger: cfg.Logger}, nil
+	return target{url: string(p), replace: replace, clusterID: cfg.ImportClusterID(), logger: cfg.Logger}, nil
 }

@@ -55,18 +55,51 @@ const (
 	insertName = "INSERT IGNORE INTO keelson_name VALUES (1, ?)"
 
 	// createLive makes a view that shows the keys to people. Some users have no right to
-	// make views.
+	// make views. The second byte of a header is the kind: 1 is a put, 2 a delete. GROUP BY
+	// may compare only the first max_sort_length bytes of a blob, hence the hash. The key
+	// stays binary, since a conversion would lose bytes and compare without case.
 	createLive = "CREATE OR REPLACE SQL SECURITY INVOKER VIEW keelson_live AS " +
-		"SELECT CONVERT(l.`key` USING utf8mb4) AS `key`, l.revision, l.value FROM keelson_log l " +
-		"JOIN (SELECT MAX(seq) AS seq FROM keelson_log WHERE `key` IS NOT NULL GROUP BY `key`) newest ON newest.seq = l.seq " +
-		"WHERE l.value IS NOT NULL ORDER BY l.`key`"
+		"SELECT l.`key`, l.revision, l.value FROM keelson_log l " +
+		"JOIN (SELECT MAX(seq) AS seq FROM keelson_log WHERE ASCII(SUBSTRING(header, 2, 1)) IN (1, 2) GROUP BY UNHEX(SHA2(`key`, 256))) newest " +
+		"ON newest.seq = l.seq WHERE l.value IS NOT NULL ORDER BY l.`key`"
+
+	// selectOldLive finds the view of earlier releases by its text column: reading the
+	// definition would need another privilege.
+	selectOldLive = "SELECT COUNT(*) FROM information_schema.columns " +
+		"WHERE table_schema = DATABASE() AND table_name = 'keelson_live' AND column_name = 'key' AND character_set_name IS NOT NULL"
 )
+
+// updateLive replaces the view of earlier releases, which takes a record of a user or role
+// for a deletion of the key with the same bytes. keelson never reads the view, so this is no
+// new version of the tables, and the server works without it.
+func (l *Log) updateLive(ctx context.Context, c *sql.Conn) {
+	var old int
+	err := c.QueryRowContext(ctx, selectOldLive).Scan(&old)
+	if err == nil && old > 0 {
+		err = l.withOf(ctx, l.beside, func(c *sql.Conn) error {
+			// A reader of the view must not hold up the start.
+			if _, err := c.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil {
+				return err
+			}
+			_, err := c.ExecContext(ctx, createLive)
+			return err
+		})
+	}
+	if err != nil {
+		l.logger.WithError(err).WithField("sql", createLive).
+			Warn("cannot update the SQL view keelson_live, which may omit keys: run this statement in keelson's database as a user who may create and drop views")
+	}
+}
 
 // migrate brings the tables to the newest version.
 func (l *Log) migrate(ctx context.Context, c *sql.Conn) error {
 	from, err := version(ctx, c)
-	if err != nil || from == len(migrations) {
-		return err // needs no right to create anything
+	if err != nil {
+		return err
+	}
+	if from == len(migrations) {
+		l.updateLive(ctx, c)
+		return nil // needs no right to create anything
 	}
 	for i, steps := range migrations[from:] {
 		for _, step := range steps {
@@ -77,6 +110,11 @@ func (l *Log) migrate(ctx context.Context, c *sql.Conn) error {
 	}
 	if _, err := c.ExecContext(ctx, insertName, newName()); err != nil {
 		return err
+	}
+	if from == 0 {
+		if _, err := c.ExecContext(ctx, addClusterID); err != nil {
+			return err
+		}
 	}
 	if _, err := c.ExecContext(ctx, createLive); err != nil {
 		l.logger.WithError(err).Info("cannot create the view keelson_live, which shows the keys to people")

@@ -60,6 +60,9 @@ type ImportOptions struct {
 	// Without it there must be neither data nor instances.
 	Replace bool
 
+	// ClusterID replaces the cluster ID of the schema unless it is 0.
+	ClusterID uint64
+
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
 }
@@ -93,7 +96,10 @@ func NewImporter(ctx context.Context, opt ImportOptions) (*Importer, error) {
 		return nil, err
 	}
 	im := &Importer{log: l}
-	if err := im.begin(ctx, opt.Replace); err != nil {
+	if err = im.begin(ctx, opt.Replace); err == nil {
+		err = im.setClusterID(ctx, opt.ClusterID)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("import into %s: %w", l.set, classify(err)), im.Abort())
 	}
 	return im, nil

@@ -76,7 +76,7 @@ func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, erro
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, cfg.Cluster.CheckShared("PostgreSQL")
 	}
-	return target{ImportOptions{URL: string(p), Replace: replace, Logger: cfg.Logger}}, nil
+	return target{ImportOptions{URL: string(p), Replace: replace, ClusterID: cfg.ImportClusterID(), Logger: cfg.Logger}}, nil
 }
 
 // Check implements datalog.Target.

@@ -87,6 +87,21 @@ var migrations = []string{
 	INSERT INTO keelson.name VALUES (1, substr(replace(gen_random_uuid()::text, '-', ''), 1, 16));`,
 }
 
+// replaceLive corrects the view of the first migration, which takes a record of a user or
+// role for a deletion of the key with the same bytes. The second byte of a header is the
+// kind: 1 is a put, 2 a delete. keelson never reads the view, so this is no new schema
+// version, and older releases still open the schema.
+const (
+	replaceLive = "CREATE OR REPLACE VIEW keelson.live AS SELECT encode(key, 'escape') AS key, revision, value FROM keelson.log " +
+		"WHERE seq IN (SELECT max(seq) FROM keelson.log WHERE get_byte(header, 1) IN (1, 2) GROUP BY key) " +
+		"AND value IS NOT NULL ORDER BY log.key"
+
+	selectOldLive = "SELECT count(*) FROM pg_views WHERE schemaname = $1 AND viewname = 'live' AND definition NOT LIKE '%header%'"
+
+	// Neither a reader of the view nor a missing standby may hold up the start.
+	impatient = "SET LOCAL lock_timeout = '500ms'; SET LOCAL synchronous_commit = local; "
+)
+
 // tuning is tried after the migrations; a database without these settings works, too.
 // Compactions leave many dead rows in the log at once. In head, dead rows appear all the
 // time.
@@ -160,12 +175,14 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 		return err
 	}
 	if version == len(migrations) {
+		l.updateLive(ctx, c)
 		return nil // needs no right to create anything
 	}
 	if err := pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
 		return err
 	}
 	l.tune(ctx, c)
+	l.updateLive(ctx, c)
 	return nil
 }
 
@@ -190,6 +207,22 @@ func (l *Log) tune(ctx context.Context, c *pgx.Conn) {
 	}
 	if _, err := c.Exec(ctx, inSchema(tuning, l.set.schema), pgx.QueryExecModeSimpleProtocol); err != nil {
 		l.logger.WithError(err).Info("cannot set autovacuum for the tables; they keep the database's defaults")
+	}
+}
+
+// updateLive runs replaceLive if the schema has the old view. The server works without it.
+func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
+	var old int
+	sql := inSchema(replaceLive, l.set.schema)
+	err := c.QueryRow(ctx, selectOldLive, l.set.schema).Scan(&old)
+	if err == nil && old > 0 {
+		err = pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, impatient+sql, pgx.QueryExecModeSimpleProtocol)
+			return err
+		})
+	}
+	if err != nil {
+		l.logger.WithError(err).WithField("sql", sql).Warn("cannot update the SQL view live, which may omit keys: run this statement as the owner of the view")
 	}
 }
 
@@ -237,6 +270,11 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 	for i, step := range migrations[version:] {
 		if err := exec(step); err != nil {
 			return fmt.Errorf("migrate from schema version %d: %w", version+i, err)
+		}
+	}
+	if version == 0 {
+		if err := exec(replaceLive + "; " + addClusterID); err != nil {
+			return fmt.Errorf("make the schema: %w", err)
 		}
 	}
 	_, err := tx.Exec(ctx, inSchema(updateVersion, l.set.schema), len(migrations))

@@ -2,6 +2,8 @@ package sharedlog
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,6 +19,11 @@ type Store[L interface {
 
 	First      func(ctx context.Context) (L, error) // opens the first log
 	Collectors []prometheus.Collector
+
+	// ClusterID, if set, returns the cluster ID of the data, and stores initial if the data
+	// is new. Open reports the ID to Config.
+	ClusterID func(log L, ctx context.Context, initial uint64) (uint64, error)
+	Config    *datastore.Config
 }
 
 // Open implements datastore.Store.
@@ -28,6 +35,13 @@ func (s *Store[L]) Open(ctx context.Context, before datastore.Log) (datastore.Lo
 	log, err := open(ctx)
 	if err != nil { // log is a typed nil
 		return nil, err
+	}
+	if s.ClusterID != nil {
+		id, err := s.ClusterID(log, ctx, s.Config.NewClusterID())
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("read the cluster ID: %w", err), log.Close())
+		}
+		s.Config.ReportClusterID(id)
 	}
 	return log, nil
 }

@@ -26,6 +26,9 @@ type ImportOptions struct {
 	// none.
 	Replace bool
 
+	// ClusterID is stored with the data unless it is 0; see Log.ClusterID.
+	ClusterID uint64
+
 	// OnReplace, with Replace, removes what belongs to the old database. It is called
 	// when the old database can no longer be opened, and the new one not yet. After a
 	// crash it is called again.
@@ -199,6 +202,9 @@ func (im *Importer) complete(head eventlog.Head) error {
 		return err
 	}
 	err = writeKept(c, kept{im.floor, head.Seq - im.rows, head.Revision})
+	if err == nil && im.opt.ClusterID != 0 {
+		err = writeClusterID(c, im.opt.ClusterID)
+	}
 	if err == nil {
 		err = c.exec("PRAGMA wal_checkpoint(TRUNCATE)") // close would not report that this failed
 	}

@@ -199,7 +199,7 @@ func createPart(part string) error {
 	}
 	err = migrate(c, migrations)
 	if err == nil {
-		err = inTransaction(c, replaceLive)
+		err = inTransaction(c, replaceLive+createCluster)
 	}
 	if err == nil {
 		err = c.exec("PRAGMA wal_checkpoint(TRUNCATE)")

@@ -1,0 +1,53 @@
+package postgres
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/clusterid"
+)
+
+// The cluster ID is a column of the table name, so existing grants cover it. It is empty
+// until the first server sets it. It is not a migration: a schema without it is from a
+// release that stored no ID, and those releases ignore the column.
+const (
+	addClusterID    = "ALTER TABLE keelson.name ADD COLUMN cluster_id text NOT NULL DEFAULT ''"
+	selectClusterID = "SELECT to_jsonb(n) ->> 'cluster_id' FROM keelson.name n WHERE id = 1" // NULL without the column
+	updateClusterID = "UPDATE keelson.name SET cluster_id = $1 WHERE id = 1"
+	firstClusterID  = "UPDATE keelson.name SET cluster_id = coalesce(nullif(cluster_id, ''), $1) WHERE id = 1 RETURNING cluster_id"
+)
+
+// clusterID returns the cluster ID of the data. New data gets initial, unless another
+// instance is faster.
+func (l *Log) clusterID(ctx context.Context, initial uint64) (uint64, error) {
+	var text *string
+	err := l.tryCommit(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		err := c.QueryRow(ctx, inSchema(selectClusterID, l.set.schema)).Scan(&text)
+		if err != nil || text == nil || *text != "" {
+			return err
+		}
+		return c.QueryRow(ctx, inSchema(firstClusterID, l.set.schema), clusterid.Format(initial)).Scan(&text)
+	})
+	if err != nil || text == nil {
+		return clusterid.Legacy, err
+	}
+	return clusterid.Parse(*text)
+}
+
+// setClusterID makes id the cluster ID when the import commits. With 0 the ID stays.
+func (im *Importer) setClusterID(ctx context.Context, id uint64) error {
+	if id == 0 {
+		return nil
+	}
+	schema := im.log.set.schema
+	var text *string
+	err := im.tx.QueryRow(ctx, inSchema(selectClusterID, schema)).Scan(&text)
+	if err == nil && text == nil {
+		_, err = im.tx.Exec(ctx, inSchema(addClusterID, schema))
+	}
+	if err == nil {
+		_, err = im.tx.Exec(ctx, inSchema(updateClusterID, schema), clusterid.Format(id))
+	}
+	return err
+}
