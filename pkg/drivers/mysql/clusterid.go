@@ -46,6 +46,5 @@ func (im *importer) setClusterID(ctx context.Context, id uint64) error {
 	if id == 0 {
 		return nil
 	}
-	_, err := im.conn.ExecContext(ctx, updateClusterID, clusterid.Format(id))
-	return err
+	return im.conn.Exec(ctx, updateClusterID, clusterid.Format(id))
 }

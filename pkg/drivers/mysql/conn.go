@@ -21,7 +21,6 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second // for all hosts
-	pingTimeout    = time.Second
 
 	// idleTime is shorter than the time after which servers and proxies close idle
 	// connections.
@@ -274,56 +273,6 @@ func (s session) query(ctx context.Context, statement string, fn func([]driver.V
 			return err
 		}
 	}
-}
-
-// drop makes the pool close c when c is returned.
-func drop(c *sql.Conn) { _ = c.Raw(func(any) error { return driver.ErrBadConn }) }
-
-// transaction runs fn in a transaction and commits it. If COMMIT fails, the error is a
-// commitError, and the outcome is unknown.
-func transaction(ctx context.Context, c *sql.Conn, fn func() error) error {
-	if _, err := c.ExecContext(ctx, "START TRANSACTION"); err != nil {
-		return err
-	}
-	if err := fn(); err != nil {
-		rollback(ctx, c)
-		return err
-	}
-	if _, err := c.ExecContext(ctx, "COMMIT"); err != nil {
-		rollback(ctx, c)
-		return &commitError{err}
-	}
-	return nil
-}
-
-func rollback(ctx context.Context, c *sql.Conn) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
-	defer cancel()
-	if _, err := c.ExecContext(ctx, "ROLLBACK"); err != nil {
-		drop(c) // the server rolls back when the connection is gone
-	}
-}
-
-// commitError is the error of a COMMIT.
-type commitError struct{ error }
-
-func (e *commitError) Unwrap() error { return e.error }
-
-// each calls fn for every row, after scanning it into dest.
-func each(rows *sql.Rows, err error, dest []any, fn func() error) error {
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := rows.Scan(dest...); err != nil {
-			return err
-		}
-		if err := fn(); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
 }
 
 // list returns what n times, separated by commas.

@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -33,11 +32,11 @@ const (
 // Defragment waits for this instance's Scans. It fails while another transaction has the
 // table open, for example for a backup, because Append would have to wait for that too.
 func (l *Log) Defragment(ctx context.Context) error {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
+	if err := l.core.Ready(ctx); err != nil {
 		return err
 	}
 	for {
-		for len(l.scanning) > 0 {
+		for l.core.Scanning() {
 			select {
 			case <-time.After(scanPause):
 			case <-l.Done():
@@ -46,29 +45,29 @@ func (l *Log) Defragment(ctx context.Context) error {
 				return ctx.Err()
 			}
 		}
-		err := l.withOf(ctx, l.beside, func(c *sql.Conn) error { return rebuild(ctx, c) })
+		err := l.withOf(ctx, l.beside, func(c *sql.Conn) error { return rebuild(ctx, conn{c, l}) })
 		if err == nil {
-			return l.size.Measure(ctx, l.measure)
+			return l.core.MeasureSize(ctx)
 		}
-		if len(l.scanning) == 0 { // else a Scan has begun meanwhile
+		if !l.core.Scanning() { // else a Scan has begun meanwhile
 			return classify(err)
 		}
 	}
 }
 
 // rebuild rebuilds the table with an algorithm that is safe on this server.
-func rebuild(ctx context.Context, c *sql.Conn) error {
-	if _, err := c.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil { // Append also waits that long
+func rebuild(ctx context.Context, c conn) error {
+	if err := c.Exec(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil { // Append also waits that long
 		return err
 	}
 	var mariaDB bool
-	if err := c.QueryRowContext(ctx, selectMariaDB).Scan(&mariaDB); err != nil {
+	if err := c.QueryRow(ctx, selectMariaDB).Scan(&mariaDB); err != nil {
 		return err
 	}
 	if mariaDB {
 		return optimize(ctx, c)
 	}
-	_, err := c.ExecContext(ctx, copyLog)
+	err := c.Exec(ctx, copyLog)
 	switch {
 	case isCode(err, codeTableDenied):
 		return fmt.Errorf("rebuilding the table needs the ALTER and CREATE privileges on the database: %w", err)
@@ -79,11 +78,10 @@ func rebuild(ctx context.Context, c *sql.Conn) error {
 }
 
 // optimize runs optimizeLog, which reports errors in rows.
-func optimize(ctx context.Context, c *sql.Conn) error {
+func optimize(ctx context.Context, c conn) error {
 	var table, operation, kind, message string
 	var failed error
-	rows, err := c.QueryContext(ctx, optimizeLog)
-	if err := each(rows, err, []any{&table, &operation, &kind, &message}, func() error {
+	if err := c.Each(ctx, optimizeLog, nil, []any{&table, &operation, &kind, &message}, func() error {
 		switch {
 		case failed != nil || !strings.EqualFold(kind, "error"):
 		case strings.Contains(message, "try restarting transaction"): // a lock timeout or a deadlock

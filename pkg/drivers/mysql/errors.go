@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -98,6 +99,21 @@ var damageCodes = map[uint16]bool{
 	1034: true, 1035: true, 1194: true, 1195: true, 1712: true, 1817: true, 1877: true,
 }
 
+// classifier implements sqllog.Errors.
+type classifier struct{}
+
+func (classifier) Class(err error) sqllog.Class {
+	return sqllog.Class{
+		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err), Outdated: isOutdated(err), Unauthorized: isCode(err, codeAccessDenied),
+	}
+}
+
+func (classifier) Wrap(err error) error { return classify(err) }
+
+func (classifier) Unavailable(err error) error {
+	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
+}
+
 // serverError returns the server's own error in err, or nil.
 func serverError(err error) *mysql.MySQLError {
 	var e *mysql.MySQLError
@@ -127,15 +143,7 @@ func isTransient(err error) bool {
 
 // isFinal reports whether err is a sentinel for which a retry cannot help.
 func isFinal(err error) bool {
-	for _, sentinel := range []error{
-		eventlog.ErrCompacted, eventlog.ErrCorrupt, eventlog.ErrFailed, eventlog.ErrClosed, eventlog.ErrStale, eventlog.ErrUnknown,
-		ErrNewer, ErrNotDurable, ErrUnsuited, ErrNotLessor, ErrNoData,
-	} {
-		if errors.Is(err, sentinel) {
-			return true
-		}
-	}
-	return false
+	return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrUnsuited, ErrNotLessor, ErrNoData)
 }
 
 // notDone reports whether err proves that a statement has no effect and never will. The

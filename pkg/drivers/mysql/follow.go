@@ -23,13 +23,13 @@ const (
 func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error {
 	var busy time.Time // when the newest batch of another instance was found
 	p := sharedlog.Poll{Status: l.Status, Logger: l.logger, Head: l.Head, Final: isFinal, Wait: func(head eventlog.Position) time.Duration {
-		if head > l.past().Given.Position {
+		if head > l.core.Seen().Given.Position {
 			busy = time.Now()
 		}
 		switch {
 		case time.Since(busy) < busyTerm:
 			return pollBusy
-		case l.others.Load():
+		case l.core.Others.Load():
 			return pollOthers
 		}
 		return pollAlone

@@ -3,7 +3,6 @@ package mysql
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 
@@ -40,14 +39,14 @@ func (t target) Check(ctx context.Context) error {
 }
 
 // mayImport returns an error if there is data, or if instances run on it.
-func mayImport(ctx context.Context, c *sql.Conn) error {
+func mayImport(ctx context.Context, c conn) error {
 	var head eventlog.Position
 	var size int64
 	var readers int
-	if err := c.QueryRowContext(ctx, selectImported).Scan(&head, &size); err != nil {
+	if err := c.QueryRow(ctx, selectImported).Scan(&head, &size); err != nil {
 		return err
 	}
-	if err := c.QueryRowContext(ctx, selectReaders, readerSeconds, readerSeconds).Scan(&readers); err != nil {
+	if err := c.QueryRow(ctx, selectReaders, readerSeconds, readerSeconds).Scan(&readers); err != nil {
 		return err
 	}
 	switch {
@@ -67,7 +66,7 @@ func mayImport(ctx context.Context, c *sql.Conn) error {
 // record finds a new one in its place.
 type importer struct {
 	log  *Log
-	conn *sql.Conn
+	conn conn
 	base sharedlog.Place // the head before the import
 	size int64           // bytes appended before and by this import
 	rows packer
@@ -80,7 +79,7 @@ func (t target) Begin(ctx context.Context) (datalog.Import, error) {
 	if err != nil {
 		return nil, err
 	}
-	im := &importer{log: l}
+	im := &importer{log: l, conn: conn{l: l}}
 	if err = im.begin(ctx, t.replace); err == nil {
 		err = im.setClusterID(ctx, t.clusterID)
 	}
@@ -91,35 +90,35 @@ func (t target) Begin(ctx context.Context) (datalog.Import, error) {
 }
 
 func (im *importer) begin(ctx context.Context, replace bool) (err error) {
-	if im.conn, err = im.log.beside.Conn(ctx); err != nil {
+	if im.conn.my, err = im.log.beside.Conn(ctx); err != nil {
 		return err
 	}
-	if _, err := im.conn.ExecContext(ctx, "START TRANSACTION"); err != nil {
+	if err := im.conn.Exec(ctx, "START TRANSACTION"); err != nil {
 		return err
 	}
-	var epoch int64
-	if err := im.conn.QueryRowContext(ctx, lockHead).Scan(&im.base.Position, &im.base.Seq, &im.base.Revision, &epoch, &im.last); err != nil {
+	head, err := im.log.core.LockHead(ctx, im.conn)
+	if err != nil {
 		return err
 	}
+	im.base, im.last = head.Place, head.HeadID()
 	if !replace {
 		if err := mayImport(ctx, im.conn); err != nil {
 			return err
 		}
 	}
 	var position int64
-	if err := im.conn.QueryRowContext(ctx, selectImported).Scan(&position, &im.size); err != nil {
+	if err := im.conn.QueryRow(ctx, selectImported).Scan(&position, &im.size); err != nil {
 		return err
 	}
 	for _, remove := range []string{"DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline"} {
-		if _, err := im.conn.ExecContext(ctx, remove); err != nil {
+		if err := im.conn.Exec(ctx, remove); err != nil {
 			return err
 		}
 	}
-	if _, err := im.conn.ExecContext(ctx, "UPDATE keelson_name SET name = ? WHERE id = 1", newName()); err != nil {
+	if err := im.conn.Exec(ctx, "UPDATE keelson_name SET name = ? WHERE id = 1", newName()); err != nil {
 		return err
 	}
-	_, err = im.conn.ExecContext(ctx, updateReplaced, im.base.Seq, im.base.Seq, im.size)
-	return err
+	return im.conn.Exec(ctx, updateReplaced, im.base.Seq, im.base.Seq, im.size)
 }
 
 // Base implements datalog.Import.
@@ -127,12 +126,12 @@ func (im *importer) Base() (eventlog.Position, int64) { return im.base.Position,
 
 // Add implements datalog.Import.
 func (im *importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.BatchID) error {
-	kept := *r
-	kept.Key, kept.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	row, _ := eventlog.AppendRow(nil, r, id)
+	row.Key, row.Value = bytes.Clone(row.Key), bytes.Clone(row.Value)
 	if id != nil {
 		im.last = bytes.Clone(id[:])
 	}
-	if err := im.rows.add(&kept, id, im.log.maxPacket); err != nil {
+	if err := im.rows.add(r, &row, im.log.maxPacket); err != nil {
 		return err
 	}
 	if im.rows.bytes < importBytes {
@@ -144,7 +143,7 @@ func (im *importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.Ba
 // flush sends the pending rows.
 func (im *importer) flush(ctx context.Context) error {
 	for part := range im.rows.statements() {
-		if _, err := im.conn.ExecContext(ctx, insertRecords+list(appendRow, len(part)/rowColumns), part...); err != nil {
+		if err := im.conn.Exec(ctx, insertRecords+list(appendRow, len(part)/rowColumns), part...); err != nil {
 			return classify(err)
 		}
 	}
@@ -157,11 +156,11 @@ func (im *importer) flush(ctx context.Context) error {
 func (im *importer) Finish(ctx context.Context, head eventlog.Head) error {
 	err := im.flush(ctx)
 	if err == nil {
-		_, err = im.conn.ExecContext(ctx, updateImported, int64(head.Position), head.Seq, head.Revision, im.last, im.size)
+		err = im.conn.Exec(ctx, updateImported, int64(head.Position), head.Seq, head.Revision, im.last, im.size)
 	}
 	if err == nil {
 		// This must not be canceled: the outcome would be unknown.
-		_, err = im.conn.ExecContext(context.WithoutCancel(ctx), "COMMIT")
+		err = im.conn.Exec(context.WithoutCancel(ctx), "COMMIT")
 		if err != nil && !notDone(err) {
 			err = fmt.Errorf("%w: the connection was lost during the commit; check whether the data is there: %w", eventlog.ErrUnknown, err)
 		}
@@ -171,10 +170,10 @@ func (im *importer) Finish(ctx context.Context, head eventlog.Head) error {
 
 // Abort implements datalog.Import.
 func (im *importer) Abort() error {
-	if im.conn != nil {
-		rollback(context.Background(), im.conn) // does nothing after a commit
-		_ = im.conn.Close()
-		im.conn = nil
+	if im.conn.my != nil {
+		im.conn.rollback(context.Background()) // does nothing after a commit
+		im.conn.close()
+		im.conn.my = nil
 	}
 	return im.log.Close()
 }

@@ -2,11 +2,8 @@ package mysql
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-
-	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -24,7 +21,7 @@ const (
 // one goroutine.
 type Inspector struct {
 	log  *Log // not open; has only what reading needs
-	conn *sql.Conn
+	conn conn
 }
 
 var _ sharedlog.Inspector = (*Inspector)(nil)
@@ -36,7 +33,7 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := newLog(set, Options{Logger: logrus.NewEntry(logrus.StandardLogger())})
+	l := newLog(set, Options{})
 	l.connector.replicas, l.connector.create = true, false
 	in := &Inspector{log: l}
 	if err := in.begin(ctx); err != nil {
@@ -49,13 +46,10 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 }
 
 func (in *Inspector) begin(ctx context.Context) (err error) {
-	if in.conn, err = in.log.beside.Conn(ctx); err != nil {
+	if in.conn, err = in.log.beginSnapshot(ctx); err != nil {
 		return err
 	}
-	if err := beginSnapshot(ctx, in.conn); err != nil {
-		return err
-	}
-	made, err := version(ctx, in.conn)
+	made, err := version(ctx, in.conn.my)
 	if err == nil && made == 0 {
 		err = ErrNoData
 	}
@@ -64,23 +58,20 @@ func (in *Inspector) begin(ctx context.Context) (err error) {
 
 // Newest implements sharedlog.Inspector.
 func (in *Inspector) Newest(ctx context.Context) (newest int64, err error) {
-	err = in.conn.QueryRowContext(ctx, selectNewest).Scan(&newest)
+	err = in.conn.QueryRow(ctx, selectNewest).Scan(&newest)
 	return newest, err
 }
 
 // Counters implements sharedlog.Inspector.
-func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err error) {
-	err = in.conn.QueryRowContext(ctx, selectState).Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard,
-		&c.Appended, &c.Floor, &c.Deleted, &c.Freed)
-	return c, err
+func (in *Inspector) Counters(ctx context.Context) (sharedlog.Counters, error) {
+	return in.log.core.Counters(ctx, in.conn)
 }
 
 // Rows implements check.Source. Row 0 is the head, not a record.
 func (in *Inspector) Rows(ctx context.Context, from int64, limit int, fn func(*check.Row)) error {
 	var r check.Row
 	var position int64
-	rows, err := in.conn.QueryContext(ctx, selectStored, max(from, 1), limit)
-	return each(rows, err, []any{&r.Seq, &position, &r.Revision, &r.Header, &r.Key, &r.Batch, &r.Value}, func() error {
+	return in.conn.Each(ctx, selectStored, []any{max(from, 1), limit}, []any{&r.Seq, &position, &r.Revision, &r.Header, &r.Key, &r.Batch, &r.Value}, func() error {
 		r.Position = &position
 		fn(&r)
 		return nil
@@ -92,29 +83,25 @@ func (in *Inspector) Damage(err error) bool { return isDamage(err) }
 
 // Load implements sharedlog.Snapshot.
 func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
-	var ld loader
-	if err := ld.load(ctx, in.conn, fn); err != nil {
-		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.set, classify(err))
-	}
-	return ld.Result(), nil
+	return in.log.core.LoadFrom(ctx, in.conn, fn)
 }
 
 // Scan implements sharedlog.Snapshot.
 func (in *Inspector) Scan(through int64) eventlog.Scan {
-	return &scan{log: in.log, through: through, conn: in.conn}
+	return in.log.core.ScanFrom(in.conn, through)
 }
 
 // InUse implements sharedlog.Snapshot.
 func (in *Inspector) InUse(ctx context.Context) bool {
 	var readers int
-	err := in.conn.QueryRowContext(ctx, selectReaders, readerSeconds, readerSeconds).Scan(&readers)
+	err := in.conn.QueryRow(ctx, selectReaders, readerSeconds, readerSeconds).Scan(&readers)
 	return err != nil || readers > 0
 }
 
 // Close ends the transaction.
 func (in *Inspector) Close() error {
-	if in.conn != nil {
-		_ = in.conn.Close() // it has changed nothing
+	if in.conn.my != nil {
+		in.conn.close()
 	}
 	return in.log.Close()
 }

@@ -1,13 +1,13 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
-	"errors"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -55,108 +55,62 @@ const (
 	deleteDeadlines = "DELETE FROM keelson_deadline WHERE lease IN "
 	deleteRenewals  = "DELETE FROM keelson_renewal WHERE lease IN "
 
-	// noteRows is how many leases one statement notes.
-	noteRows = 1000
-
 	// maxTTL, in seconds, is a time that a DATETIME can hold. A lease may have more.
 	maxTTL = int64(sharedlog.MaxLeft / time.Second)
 )
 
-// Lead calls run whenever this instance becomes the lessor, until ctx ends. The context
-// of run ends when the instance loses that role.
-func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
-	lead := sharedlog.Lead{Logger: l.logger, Claim: l.claim, Release: l.release, Status: l.Status}
-	return lead.Run(ctx, run)
-}
-
-// claim takes or keeps the row of keelson_lessor. first says that this instance did not
-// hold it before.
-func (l *Log) claim(ctx context.Context, first bool) (held bool, err error) {
-	err = l.with(ctx, func(c *sql.Conn) error {
-		return transaction(ctx, c, func() error {
-			result, err := c.ExecContext(ctx, claimLessor, l.instance, int(sharedlog.ClaimTerm/time.Second),
-				int((sharedlog.ClaimTerm+sharedlog.ClockSlack)/time.Second), l.instance, first)
-			if held = changed(result, err); !held {
-				return err
-			}
-			for _, remove := range []string{clearRenewals, clearDeadlines} {
-				if _, err := c.ExecContext(ctx, remove, first); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+func (c conn) Claim(ctx context.Context, first bool) (held bool, err error) {
+	err = c.Transaction(ctx, func() (err error) {
+		held, err = c.update(ctx, claimLessor, c.l.core.Instance, int(sharedlog.ClaimTerm/time.Second),
+			int((sharedlog.ClaimTerm+sharedlog.ClockSlack)/time.Second), c.l.core.Instance, first)
+		if !held {
+			return err
+		}
+		if err := c.Exec(ctx, clearRenewals, first); err != nil {
+			return err
+		}
+		return c.Exec(ctx, clearDeadlines, first)
 	})
-	return held && err == nil, err
+	return held, err
 }
 
-// changed reports whether a statement has found a row to change.
-func changed(result sql.Result, err error) bool {
+// update runs a statement and reports whether it has found a row to change.
+func (c conn) update(ctx context.Context, query string, args ...any) (bool, error) {
+	result, err := c.my.ExecContext(ctx, query, args...)
 	if err != nil {
-		return false
-	}
-	n, err := result.RowsAffected()
-	return err == nil && n > 0
-}
-
-// release frees the row at once. If this fails, the row is free after
-// sharedlog.ClaimTerm.
-func (l *Log) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	_ = l.with(ctx, func(c *sql.Conn) error {
-		_, err := c.ExecContext(ctx, releaseLessor, l.instance)
-		return err
-	})
-}
-
-// RenewLease notes that a lease has ttl left from now on, so that the lessor does not
-// expire it. It returns false if the lease has expired already. Calls that come while
-// others are under way share the next statement.
-func (l *Log) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
 		return false, err
 	}
-	call, err := l.renewals.Join(ctx, l.Life, func(r *sharedlog.Renewals) { r.Renew(id, ttl) }, l.renew)
-	return call.Renewed[id], err
+	n, err := result.RowsAffected()
+	return n > 0, err
 }
 
-// renew notes several renewals together. Their rows stay locked until it is known which
-// leases have expired. Otherwise a lease that is forgotten meanwhile would look renewed.
-func (l *Log) renew(r *sharedlog.Renewals) error {
-	ids, seconds := r.Sorted()
+// Renew keeps the rows locked until it knows which leases have expired. Otherwise a lease
+// that is forgotten meanwhile would look renewed.
+func (c conn) Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error) {
 	args := make([]any, 0, 2*len(ids))
 	for i, id := range ids {
 		args = append(args, id, min(seconds[i], maxTTL))
 	}
-	return l.inTransaction(context.Background(), func(ctx context.Context, c *sql.Conn) error {
-		if _, err := c.ExecContext(ctx, insertRenewals+list(renewal, len(ids))+orRenew, args...); err != nil {
+	renewed := make(map[int64]bool, len(ids))
+	return renewed, c.Transaction(ctx, func() error {
+		if err := c.Exec(ctx, insertRenewals+list(renewal, len(ids))+orRenew, args...); err != nil {
 			return err
 		}
-		left, err := leftOf(ctx, c, ids)
-		r.Renewed = make(map[int64]bool, len(ids))
+		left, err := c.timeLeft(ctx, ids)
 		for id := range left {
-			r.Renewed[id] = true
+			renewed[id] = true
 		}
 		return err
 	})
 }
 
-// inTransaction is try for a transaction that has the same effect if it runs again.
-func (l *Log) inTransaction(ctx context.Context, fn func(context.Context, *sql.Conn) error) error {
-	return l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-		return transaction(ctx, c, func() error { return fn(ctx, c) })
-	})
-}
-
-// leftOf returns the remaining time of those leases that were renewed and have not
+// timeLeft returns the remaining time of those leases that were renewed and have not
 // expired.
-func leftOf(ctx context.Context, c *sql.Conn, ids []int64) (map[int64]time.Duration, error) {
+func (c conn) timeLeft(ctx context.Context, ids []int64) (map[int64]time.Duration, error) {
 	left := make(map[int64]time.Duration)
 	var id int64
 	var seconds float64
-	rows, err := c.QueryContext(ctx, selectLeft+"("+numbers(ids)+")")
-	return left, each(rows, err, []any{&id, &seconds}, func() error {
+	return left, c.Each(ctx, selectLeft+"("+numbers(ids)+")", nil, []any{&id, &seconds}, func() error {
 		left[id] = sharedlog.Left(seconds)
 		return nil
 	})
@@ -167,93 +121,56 @@ func leftOf(ctx context.Context, c *sql.Conn, ids []int64) (map[int64]time.Durat
 // Nobody can renew the other leases from now on, even if this instance dies before it has
 // revoked them. ErrNotLessor: this instance is not the lessor any more.
 func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (left map[int64]time.Duration, err error) {
-	ids = slices.Clone(ids)
-	slices.Sort(ids) // so that two instances do not deadlock
-	args := make([]any, len(ids))
-	for i, id := range ids {
-		args[i] = id
-	}
-	err = l.inTransaction(ctx, func(ctx context.Context, c *sql.Conn) error {
-		result, err := c.ExecContext(ctx, holdLessor, l.instance)
-		if err != nil {
+	ids = slices.Sorted(slices.Values(ids)) // so that two instances do not deadlock
+	err = l.try(ctx, func(ctx context.Context, my *sql.Conn) error {
+		c := conn{my, l}
+		return c.Transaction(ctx, func() (err error) {
+			if held, err := c.update(ctx, holdLessor, l.core.Instance); !held {
+				return cmp.Or(err, ErrNotLessor)
+			}
+			if len(ids) == 0 {
+				return nil
+			}
+			if err := c.Exec(ctx, insertRenewals+list(expiry, len(ids))+orExpire, c.List(ids...)...); err != nil {
+				return err
+			}
+			left, err = c.timeLeft(ctx, ids)
 			return err
-		}
-		if !changed(result, nil) {
-			return ErrNotLessor
-		}
-		if len(ids) == 0 {
-			return nil
-		}
-		if _, err := c.ExecContext(ctx, insertRenewals+list(expiry, len(ids))+orExpire, args...); err != nil {
-			return err
-		}
-		left, err = leftOf(ctx, c, ids)
-		return err
+		})
 	})
 	return left, err
 }
 
-// ForgetLeases deletes the notes about leases that are gone.
-func (l *Log) ForgetLeases(ctx context.Context, ids []int64) error {
+func (c conn) Forget(ctx context.Context, ids []int64) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	ids = slices.Clone(ids)
-	slices.Sort(ids)
-	return l.inTransaction(ctx, func(ctx context.Context, c *sql.Conn) error {
-		for _, remove := range []string{deleteRenewals, deleteDeadlines} {
-			if _, err := c.ExecContext(ctx, remove+"("+numbers(ids)+")"); err != nil {
-				return err
-			}
+	in := "(" + numbers(slices.Sorted(slices.Values(ids))) + ")"
+	return c.Transaction(ctx, func() error {
+		if err := c.Exec(ctx, deleteRenewals+in); err != nil {
+			return err
 		}
-		return nil
+		return c.Exec(ctx, deleteDeadlines+in)
 	})
 }
 
-// ExpiredLeases returns the leases that ExpireLeases has expired and that are not
-// forgotten yet. An earlier lessor may have expired them.
-func (l *Log) ExpiredLeases(ctx context.Context) (ids []int64, err error) {
-	err = l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-		ids = nil
-		var id int64
-		rows, err := c.QueryContext(ctx, selectExpired)
-		return each(rows, err, []any{&id}, func() error {
-			ids = append(ids, id)
-			return nil
-		})
+func (c conn) Expired(ctx context.Context) (ids []int64, err error) {
+	var id int64
+	err = c.Each(ctx, selectExpired, nil, []any{&id}, func() error {
+		ids = append(ids, id)
+		return nil
 	})
 	return ids, err
 }
 
-// NoteLeases tells the other instances, if there are any, how much time leases have left,
-// so that they can show it.
-func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) error {
-	if !l.others.Load() {
-		return nil
+func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error {
+	args := make([]any, 0, 2*len(ids))
+	for i, id := range ids {
+		args = append(args, id, left[i].Microseconds())
 	}
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), noteRows) {
-		args := make([]any, 0, 2*len(ids))
-		for _, id := range ids {
-			args = append(args, id, min(left[id], sharedlog.MaxLeft).Microseconds())
-		}
-		if err := l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-			_, err := c.ExecContext(ctx, insertDeadlines+list(deadline, len(ids))+orMove, args...)
-			return err
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.Exec(ctx, insertDeadlines+list(deadline, len(ids))+orMove, args...)
 }
 
-// LeaseLeft returns the time that a lease has left, if any instance has noted it.
-func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error) {
-	var seconds *float64
-	err = l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-		return c.QueryRowContext(ctx, selectNoted, id, id).Scan(&seconds)
-	})
-	if err != nil || seconds == nil {
-		return 0, false, err
-	}
-	return sharedlog.Left(*seconds), true, nil
+func (c conn) SecondsLeft(ctx context.Context, id int64) sqllog.Row {
+	return c.QueryRow(ctx, selectNoted, id, id)
 }

@@ -1,25 +1,23 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // DefaultTimeout is the default of Options.Timeout.
-const DefaultTimeout = 5 * time.Second
+const DefaultTimeout = sqllog.DefaultTimeout
 
 // Options are the options of Open.
 type Options struct {
@@ -34,46 +32,25 @@ type Options struct {
 	Logger *logrus.Entry
 }
 
-// Log is the log in a MySQL or MariaDB database, which instances share.
+// Log is the log in a MySQL or MariaDB database, which instances share. It implements
+// datastore.Log and lease.Notes.
 type Log struct {
 	*sharedlog.Life
 	*sharedlog.Status
+	operations
+
+	core      *sqllog.Log
 	opt       Options
 	set       *settings
 	connector *connector
 	pool      *sql.DB
 	beside    *sql.DB // for calls that use a connection for a long time; keeps no idle ones
 	logger    *logrus.Entry
-	timeout   time.Duration
 
 	maxPacket int // how many bytes the server accepts in a statement; set by Open
-
-	// readers holds a token for each connection that a long read uses. The other
-	// connections are for Append and Head.
-	readers chan struct{}
-	values  *sharedlog.Values
-
-	// scanning has a token for each Scan under way.
-	scanning chan struct{}
-
-	// onAppend, if set, wraps the statement of Append, for tests.
-	onAppend func(send func() error) error
-
-	instance string      // distinguishes this Log from others
-	others   atomic.Bool // there are other instances
-
-	heads    sharedlog.Calls[headRow]
-	renewals sharedlog.Calls[sharedlog.Renewals]
-	size     sharedlog.Size
-
-	before *sharedlog.Past // what the Log before this one has seen, or nil; see Reopen
-
-	mu      sync.Mutex
-	known   sharedlog.Past    // mu
-	guard   int64             // mu; see doc.go
-	doubt   bool              // mu; an Append returned but may still be under way
-	counted eventlog.Position // mu; size.Appended has the bytes of all batches up to here
 }
+
+type operations = sqllog.Operations
 
 var _ eventlog.Log = (*Log)(nil)
 
@@ -81,9 +58,6 @@ var _ eventlog.Log = (*Log)(nil)
 // migrates the tables. The errors are ErrURL, ErrNewer, ErrNotDurable, ErrUnsuited,
 // ErrUnavailable, or the database's.
 func Open(ctx context.Context, opt Options) (*Log, error) {
-	if opt.Logger == nil {
-		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
-	}
 	set, err := parseURL(opt.URL)
 	if err != nil {
 		return nil, err
@@ -94,35 +68,38 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 		err = l.try(ctx, l.migrate)
 	}
 	if err != nil {
-		l.closePools()
+		pool{l}.Close()
 		return nil, fmt.Errorf("open %s: %w", set, err)
 	}
 	return l, nil
 }
 
 func newLog(set *settings, opt Options) *Log {
-	logger := opt.Logger.WithField("database", set.database)
+	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger())).WithField("database", set.database)
 	c := &connector{set: set, logger: logger, create: true, failed: make(map[string]time.Time)}
-	timeout := opt.Timeout
-	if timeout == 0 {
-		timeout = DefaultTimeout
-	}
-	l := &Log{
-		Life:      sharedlog.NewLife(logger),
-		Status:    sharedlog.NewStatus(),
-		opt:       opt,
-		set:       set,
-		connector: c,
-		pool:      c.open(set.conns, set.conns),
-		beside:    c.open(0, -1),
-		logger:    logger,
-		timeout:   timeout,
-		readers:   make(chan struct{}, set.conns-reservedConns),
-		scanning:  make(chan struct{}, maxScans),
-		instance:  rand.Text(),
-	}
-	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
+	l := &Log{opt: opt, set: set, connector: c, pool: c.open(set.conns, set.conns), beside: c.open(0, -1), logger: logger}
+	l.core = sqllog.New(sqllog.Config{
+		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
+		SQL: sqllog.SQL{
+			Counters: selectState, Lineage: selectPast, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateLost, Release: releaseLessor, Leave: deleteReader, Prune: forgetReaders,
+			CatchUp: updateGuard, // a write waits until the server has caught up
+		},
+		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
+		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable,
+	})
+	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l
+}
+
+// Reopen opens the log again after Close, whatever its failure was. If clients have seen
+// more than the database now has, the Load of the new log makes them list again.
+func (l *Log) Reopen(ctx context.Context) (*Log, error) {
+	next, err := Open(ctx, l.opt)
+	if err == nil {
+		next.core.Resume(l.core)
+	}
+	return next, err
 }
 
 const (
@@ -148,8 +125,7 @@ var splitBrain = regexp.MustCompile(`pc\.ignore_(quorum|sb) = (true|yes|on|1)\b`
 // checkServer refuses a database that may lose acknowledged commits.
 func (l *Log) checkServer(ctx context.Context, c *sql.Conn) error {
 	var name, value, risks string
-	rows, err := c.QueryContext(ctx, selectServer)
-	err = each(rows, err, []any{&name, &value}, func() error {
+	err := conn{c, l}.Each(ctx, selectServer, nil, []any{&name, &value}, func() error {
 		switch name {
 		case "wsrep_on":
 			if isOn(value) {
@@ -193,103 +169,4 @@ func (l *Log) checkServer(ctx context.Context, c *sql.Conn) error {
 // notDurable is the error of a database that may lose acknowledged commits.
 func notDurable() error {
 	return fmt.Errorf("%w: a power cut would lose acknowledged writes: SET GLOBAL innodb_flush_log_at_trx_commit = 1, sync_binlog = 1", ErrNotDurable)
-}
-
-// try runs fn with a connection until it succeeds, fails for good, or the timeout is
-// over. fn may run more than once.
-func (l *Log) try(ctx context.Context, fn func(context.Context, *sql.Conn) error) error {
-	return l.tryFor(ctx, l.timeout, func(ctx context.Context) error {
-		return l.with(ctx, func(c *sql.Conn) error { return fn(ctx, c) })
-	})
-}
-
-func (l *Log) tryFor(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
-	err := sharedlog.Try(ctx, timeout, l.Check, fn, func(err error) bool {
-		if !isTransient(err) && !l.mayBeRenewed(err) {
-			return false
-		}
-		if isOutdated(err) {
-			l.reset()
-		}
-		return true
-	})
-	if late := new(sharedlog.LateError); errors.As(err, &late) {
-		return unavailable(late.Cause)
-	}
-	return classify(err)
-}
-
-// unavailable returns an ErrUnavailable with the text of err. It does not wrap err, which
-// may be a deadline that the caller did not set.
-func unavailable(err error) error { return fmt.Errorf("%w: %s", ErrUnavailable, err.Error()) }
-
-// mayBeRenewed reports whether the server has refused a password or certificate, although
-// it accepted this log before. The next try reads the new password, which may reach its
-// file shortly after it reaches the server.
-func (l *Log) mayBeRenewed(err error) bool {
-	return isCode(err, codeAccessDenied) && l.past().Epoch != 0
-}
-
-// reset closes the idle connections of the pool.
-func (l *Log) reset() {
-	l.pool.SetMaxIdleConns(-1)
-	l.pool.SetMaxIdleConns(l.set.conns)
-}
-
-// with runs fn with a connection of the pool.
-func (l *Log) with(ctx context.Context, fn func(*sql.Conn) error) error {
-	return l.withOf(ctx, l.pool, fn)
-}
-
-func (l *Log) withOf(ctx context.Context, pool *sql.DB, fn func(*sql.Conn) error) error {
-	c, err := pool.Conn(ctx)
-	if err != nil {
-		if closed := l.Check(); closed != nil {
-			return closed
-		}
-		return err
-	}
-	defer c.Close()
-	return fn(c)
-}
-
-// reader takes a token for a long read. <-l.readers returns it.
-func (l *Log) reader(ctx context.Context) error {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return err
-	}
-	select {
-	case l.readers <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// learn notes a place of the log. given says that its records were returned to a caller.
-func (l *Log) learn(p sharedlog.Place, given bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.known.Learn(p, given)
-}
-
-// past returns what the log has seen of the database so far.
-func (l *Log) past() sharedlog.Past {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.known
-}
-
-// Close implements eventlog.Log. It waits for calls that are under way.
-func (l *Log) Close() error {
-	if err := l.End(); err != nil {
-		return err
-	}
-	l.closePools()
-	return nil
-}
-
-func (l *Log) closePools() {
-	_ = l.pool.Close() // errors of closing connections do not matter
-	_ = l.beside.Close()
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -62,7 +63,7 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 		return nil, err
 	}
 	c := check.New("mysql", progress)
-	err = sharedlog.Check(ctx, c, in, rowOverhead)
+	err = sharedlog.Check(ctx, c, in, sqllog.RowOverhead)
 	return &c.Report, errors.Join(err, in.Close())
 }
 

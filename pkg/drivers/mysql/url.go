@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/secretfile"
+	"github.com/keelson-io/keelson/internal/sqllog"
 )
 
 // DefaultDatabase is used if the URL names no database.
@@ -20,10 +21,7 @@ const DefaultDatabase = "keelson"
 const (
 	defaultPort  = "3306"
 	defaultConns = 8
-	// reservedConns are only for Append and Head. Without them, a few long reads would
-	// hold up every request.
-	reservedConns = 2
-	minConns      = reservedConns + 1
+	minConns     = sqllog.MinConns
 )
 
 // escapes says how to correct the most frequent cause of errors.

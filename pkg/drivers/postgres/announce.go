@@ -48,7 +48,7 @@ type announcer struct {
 // announce soon tells the other instances how far the log goes. batches were appended
 // since the last call.
 func (l *Log) announce(batches int64) {
-	if !l.notifies || !l.others.Load() {
+	if !l.notifies || !l.core.Others.Load() {
 		return
 	}
 	a := &l.announcer
@@ -78,9 +78,10 @@ func (l *Log) sendAnnouncements() {
 		batches := a.batches
 		a.due, a.batches = false, 0
 		a.mu.Unlock()
+		epoch := l.core.Seen().Epoch
 		l.mu.Lock()
 		// The log is durable up to there, in this epoch. Older versions name no epoch.
-		payload := fmt.Sprintf("%d %s %d", l.durable, l.instance, l.known.Epoch)
+		payload := fmt.Sprintf("%d %s %d", l.durable, l.core.Instance, epoch)
 		l.mu.Unlock()
 		err := l.sendNotification(payload)
 		l.announced(batches, err)
@@ -132,25 +133,22 @@ func (l *Log) announced(batches int64, err error) {
 // another instance's batches, it returns their position.
 func (l *Log) takeNotification(payload string) (eventlog.Position, bool) {
 	if payload == reportRequest {
-		select {
-		case l.reportNow <- struct{}{}:
-		default:
-		}
+		l.core.ReportNow()
 		return 0, false
 	}
 	if strings.HasPrefix(payload, probePrefix) {
 		// An instance that begins to listen may have missed a notification.
-		l.others.Store(true)
+		l.core.Others.Store(true)
 		l.announce(0)
 		return 0, false
 	}
 	fields := strings.Fields(payload)
-	if len(fields) < 2 || fields[1] == l.instance {
+	if len(fields) < 2 || fields[1] == l.core.Instance {
 		return 0, false
 	}
 	number, err := strconv.ParseInt(fields[0], 10, 64)
 	position := eventlog.Position(number)
-	epoch := strconv.FormatInt(l.past().Epoch, 10)
+	epoch := strconv.FormatInt(l.core.Seen().Epoch, 10)
 	if err == nil && len(fields) > 2 && fields[2] == epoch {
 		l.learnDurable(position)
 	}

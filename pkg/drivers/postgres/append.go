@@ -2,13 +2,9 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -43,175 +39,48 @@ const (
 			CASE WHEN EXISTS (SELECT 1 FROM moved) THEN ` + hearWarnings + ` ELSE ` + unawaited + ` END`
 )
 
-// guardTries is how often an Append takes over a new guard before it gives up.
-const guardTries = 3
-
-// slowestNetwork, in bytes per second, gives large batches more time.
-const slowestNetwork = 4 << 20
-
-// Append implements eventlog.Log.
-//
-// If the connection is lost, the outcome of the batch is unknown. The statement may even
-// still be on its way to the server: see settle.
-func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return err
-	}
-	// The server may still work on the previous append. Without this, each unanswered
-	// append would leave another waiting connection on the server.
-	if err := l.settle(ctx); err != nil {
-		return err
-	}
-	base, err := l.base(ctx, batch.Base)
-	if err != nil {
-		return err
-	}
-	if err := batch.Check(base.Seq); err != nil {
-		return err
-	}
-	a := newAppend(batch, base)
-	l.mu.Lock()
-	guard := l.guard
-	l.mu.Unlock()
-	for range guardTries {
-		a.args[2] = guard
-		moved, err := l.sendAppend(ctx, a)
-		if err != nil {
-			return err
-		}
-		if moved {
-			l.learn(a.place, true)
-			l.learnDurable(a.place.Position)
-			l.mu.Lock()
-			l.guard = guard // a failover may have lowered it
-			l.mu.Unlock()
-			l.announce(1)
-			return nil
-		}
-		h, err := l.queryHead(ctx)
-		if err != nil {
-			return err
-		}
-		if h.Position != batch.Base || h.guard == guard {
-			return staleError(h.Position, batch.Base)
-		}
-		guard = h.guard
-	}
-	return fmt.Errorf("%w: other instances keep raising the guard, to learn the outcome of their appends", ErrUnavailable)
-}
-
-func staleError(head, base eventlog.Position) error {
-	return fmt.Errorf("%w: it is at %d, the batch is based on %d", eventlog.ErrStale, head, base)
-}
-
-// base returns the place of the batch at position, which must be the head.
-func (l *Log) base(ctx context.Context, position eventlog.Position) (sharedlog.Place, error) {
-	seen := l.past().Seen
-	if seen.Position < position {
-		if _, err := l.queryHead(ctx); err != nil {
-			return sharedlog.Place{}, err
-		}
-		seen = l.past().Seen
-	}
-	if seen.Position != position {
-		return sharedlog.Place{}, staleError(seen.Position, position)
-	}
-	return seen, nil
-}
-
-// appending is a batch, as the arguments of appendBatch.
-type appending struct {
-	place sharedlog.Place
-	bytes int64
-	args  []any
-}
-
-func newAppend(batch *eventlog.Batch, base sharedlog.Place) *appending {
-	n := len(batch.Records)
+func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
+	n := len(a.Rows)
 	seqs, revisions := make([]int64, n), make([]int64, n)
 	headers, keys, values := make([][]byte, n), make([][]byte, n), make([][]byte, n)
-	buf := make([]byte, 0, 64*n) // the headers have about this size
-	var bytes int64
-	for i := range batch.Records {
-		var row eventlog.Row
-		row, buf = eventlog.AppendRow(buf, &batch.Records[i], nil)
-		seqs[i], revisions[i], headers[i], keys[i], values[i] = row.Seq, batch.Records[i].Revision.Main, row.Header, row.Key, row.Value
-		bytes += rowOverhead + row.Bytes()
+	for i, row := range a.Rows {
+		seqs[i], revisions[i], headers[i], keys[i], values[i] = row.Seq, a.Records[i].Revision.Main, row.Header, row.Key, row.Value
 	}
-	last := sharedlog.PlaceOf(batch)
-	return &appending{place: last, bytes: bytes, args: []any{
-		int64(batch.Base), base.HeadID(), int64(0), last.Seq, last.Revision, batch.ID[:], bytes,
-		seqs[0], eventlog.EncodeBatchID(seqs[0], batch.ID), seqs, revisions, headers, keys, values,
-	}}
-}
-
-// sendAppend sends a until the database answers. moved says whether the batch was
-// appended.
-func (l *Log) sendAppend(ctx context.Context, a *appending) (moved bool, err error) {
-	send := func(ctx context.Context, c *pgx.Conn) error {
-		var bytes *int64
-		if err := c.QueryRow(ctx, l.sql.append, a.args...).Scan(&bytes, nil); err != nil {
-			return err
+	var total *int64
+	err := commitAppend(c.pg, func() error {
+		err := c.QueryRow(ctx, c.l.sql.append, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
+			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values).Scan(&total, nil)
+		if err == nil && total != nil && *total < 0 {
+			return c.l.notDurable()
 		}
-		if bytes != nil && *bytes < 0 {
-			return l.notDurable()
-		}
-		if moved = bytes != nil; moved {
-			l.size.Appended.Store(*bytes)
-		}
-		return nil
-	}
-	timeout := l.timeout + time.Duration(a.bytes)*time.Second/slowestNetwork
-	renewed := false
-	err = l.tryFor(ctx, timeout, func(ctx context.Context) error {
-		sent, begun := false, time.Time{}
-		err := l.with(ctx, func(c *pgx.Conn) error {
-			sent, begun = true, time.Now()
-			return commitAppend(c, func() error {
-				if l.onAppend != nil {
-					return l.onAppend(func() error { return send(ctx, c) })
-				}
-				return send(ctx, c)
-			})
-		})
-		switch {
-		case err == nil || !sent:
-			return err
-		case errors.Is(err, ErrNotDurable):
-			// New connections have the role's new settings.
-			l.pool.Reset()
-			if renewed {
-				return err
-			}
-			renewed = true
-			return errors.New(err.Error())
-		case isCode(err, codeSerializationFailure):
-			return fmt.Errorf("%w: %w", eventlog.ErrStale, err)
-		case isCode(err, codeQueryCanceled):
-			// The statement took longer than the server allows, and would do so again. If
-			// our own timeout ended the next try, its outcome would be unknown.
-			return unavailable(err)
-		case notDone(err):
-			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < sharedlog.LastPause+4*time.Since(begun) { // the next try would end in the same way
-				return unavailable(err)
-			}
-			return err
-		}
-		l.mu.Lock()
-		l.doubt = true
-		l.mu.Unlock()
-		return &unknownError{err}
+		return err
 	})
-	return moved, err
+	switch {
+	case isCode(err, codeSerializationFailure):
+		return 0, fmt.Errorf("%w: %w", eventlog.ErrStale, err)
+	case isCode(err, codeQueryCanceled):
+		// The statement took longer than the server allows, and would do so again. If our
+		// own timeout ended the next try, its outcome would be unknown.
+		return 0, classifier{}.Unavailable(err)
+	case err != nil:
+		return 0, err
+	case total == nil:
+		return 0, sqllog.ErrRefused
+	}
+	return *total, nil
 }
 
-// unknownError is an ErrUnknown. It does not unwrap to its cause, which may be a deadline
-// that the caller did not set.
-type unknownError struct{ cause error }
+// commits implements sqllog.Commits.
+type commits struct{ l *Log }
 
-func (e *unknownError) Error() string        { return fmt.Sprintf("%v: %v", eventlog.ErrUnknown, e.cause) }
-func (e *unknownError) Is(target error) bool { return target == eventlog.ErrUnknown }
+func (c commits) Appended(position eventlog.Position) {
+	c.l.learnDurable(position)
+	c.l.announce(1)
+}
 
-// rowOverhead is about the size of a row without header, key and value: seq, position,
-// revision and batch id, the row's own header, and its index entries.
-const rowOverhead = 96
+func (commits) Refused(_ context.Context, a *sqllog.Append, h sqllog.Head) error {
+	if h.Position != a.Base.Position || h.Guard == a.Guard {
+		return sqllog.Stale(h.Position, a.Base.Position)
+	}
+	return sqllog.Retry("other instances keep raising the guard, to learn the outcome of their appends")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -16,6 +17,6 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 		return nil, err
 	}
 	c := check.New("postgres", progress)
-	err = sharedlog.Check(ctx, c, in, rowOverhead)
+	err = sharedlog.Check(ctx, c, in, sqllog.RowOverhead)
 	return &c.Report, errors.Join(err, in.Close())
 }

@@ -182,32 +182,30 @@ func (l *Log) hearDurable(position eventlog.Position) bool {
 	}
 }
 
-// waitDurable returns when the log is durable up to p, which was read.
-func (l *Log) waitDurable(ctx context.Context, p sharedlog.Place) error {
-	if l.hearDurable(p.Position) {
+func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
+	if c.l.hearDurable(p.Position) {
 		return nil
 	}
-	if err := l.proveDurable(ctx, p); err != nil {
+	if err := c.ProveDurable(ctx, p); err != nil {
 		return fmt.Errorf("batch %d may not be on the synchronous standby: %w", p.Position, err)
 	}
 	return nil
 }
 
-// proveDurable makes sure that the log is durable up to p, which was read. It commits,
-// and then reads again: after a failover the commit may be on another server, which may
-// lack p.
-func (l *Log) proveDurable(ctx context.Context, p sharedlog.Place) error {
-	if err := l.report(ctx, true); err != nil {
+// ProveDurable commits, and then reads again: after a failover the commit may be on another
+// server, which may lack p.
+func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
+	if err := c.l.core.Report(ctx, true); err != nil {
 		return err
 	}
-	now, err := l.tailPage(ctx, &sharedlog.Tail{After: p.Position})
+	now, _, err := c.l.core.TailPage(ctx, &sharedlog.Tail{After: p.Position})
 	if err != nil {
 		return err
 	}
 	if now.Head < p.Position || (&sharedlog.Past{Given: p}).Other(now.Previous, now.Epoch) != nil {
 		return fmt.Errorf("%w: a failover has lost batch %d", ErrUnavailable, p.Position)
 	}
-	l.learnDurable(p.Position)
+	c.l.learnDurable(p.Position)
 	return nil
 }
 

@@ -3,9 +3,10 @@ package postgres
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
 )
 
 const (
@@ -21,38 +22,12 @@ const (
 		SET floor = greatest(floor, counted.seq), deleted = deleted + counted.records, freed = freed + counted.bytes
 		FROM counted WHERE id = 1 AND counted.records > 0
 		RETURNING freed`
-
-	// deleteRows is how many rows one transaction deletes. It holds up an Append only
-	// where both change the same row.
-	deleteRows = 1000
 )
 
-// Compact implements eventlog.Log.
-func (l *Log) Compact(ctx context.Context, seqs []int64) error {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return err
+func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error) {
+	err = c.QueryRow(ctx, c.l.sql.compact, seqs, int64(sqllog.RowOverhead)).Scan(&freed)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return 0, nil
 	}
-	// In order, so that two instances that delete the same rows do not deadlock.
-	seqs = slices.Clone(seqs)
-	slices.Sort(seqs)
-	for part := range slices.Chunk(seqs, deleteRows) {
-		if err := l.waitForReaders(ctx, part[len(part)-1]); err != nil {
-			return err
-		}
-		err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			var freed int64
-			err := c.QueryRow(ctx, l.sql.compact, part, int64(rowOverhead)).Scan(&freed)
-			if errors.Is(err, pgx.ErrNoRows) {
-				return nil
-			}
-			if err == nil {
-				l.size.Freed.Store(freed)
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return freed, err
 }

@@ -30,14 +30,14 @@ const (
 // system only from the end of the table. VACUUM FULL could return more, but it would lock
 // everybody out.
 func (l *Log) Defragment(ctx context.Context) error {
-	if err := l.reader(ctx); err != nil {
+	if err := l.core.AcquireReader(ctx); err != nil {
 		return err
 	}
-	defer func() { <-l.readers }()
+	defer l.core.ReleaseReader()
 	if err := l.with(ctx, func(c *pgx.Conn) error { return l.vacuum(ctx, c) }); err != nil {
 		return classify(err)
 	}
-	return l.size.Measure(ctx, l.measure)
+	return l.core.MeasureSize(ctx)
 }
 
 // vacuum closes c if it has changed its settings, so that the pool discards it.
@@ -58,11 +58,4 @@ func (l *Log) vacuum(ctx context.Context, c *pgx.Conn) error {
 		return fmt.Errorf("%s: %w", l.sql.vacuum, err)
 	}
 	return nil
-}
-
-// disconnect closes a connection that has nothing to commit.
-func disconnect(c *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
-	defer cancel()
-	_ = c.Close(ctx)
 }

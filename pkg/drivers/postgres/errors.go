@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -66,6 +67,27 @@ const (
 	classDamage        = "XX"
 )
 
+// classifier implements sqllog.Errors.
+type classifier struct{}
+
+func (classifier) Class(err error) sqllog.Class {
+	e := serverError(err)
+	return sqllog.Class{
+		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
+		Outdated:     e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
+		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),
+	}
+}
+
+func (classifier) Wrap(err error) error { return classify(err) }
+
+func (classifier) Unavailable(err error) error {
+	if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
+		return fmt.Errorf("%w: %s; if there is a connection pooler, add default_query_exec_mode=exec to the URL", ErrUnavailable, err.Error())
+	}
+	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
+}
+
 // serverError returns the server's own error in err, or nil.
 func serverError(err error) *pgconn.PgError {
 	var e *pgconn.PgError
@@ -105,17 +127,7 @@ func isTransient(err error) bool {
 }
 
 // isFinal reports whether err is a sentinel for which a retry cannot help.
-func isFinal(err error) bool {
-	for _, sentinel := range []error{
-		eventlog.ErrCompacted, eventlog.ErrCorrupt, eventlog.ErrFailed, eventlog.ErrClosed, eventlog.ErrStale, eventlog.ErrUnknown,
-		ErrNewer, ErrNotDurable, ErrNotLessor,
-	} {
-		if errors.Is(err, sentinel) {
-			return true
-		}
-	}
-	return false
-}
+func isFinal(err error) bool { return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrNotLessor) }
 
 // notDone reports whether err proves that a statement has no effect and never will. The
 // statement was its own transaction.
@@ -132,13 +144,6 @@ func notDone(err error) bool {
 		return severity == "ERROR" && e.Code != codeCompletionUnknown && !strings.HasPrefix(e.Code, classConnection)
 	}
 	return pgconn.SafeToRetry(err)
-}
-
-// isOutdated reports whether the pool's other connections probably fail like the one that
-// returned err: the server has become a standby, or it does not answer.
-func isOutdated(err error) bool {
-	e := serverError(err)
-	return e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err)
 }
 
 // classify adds the sentinel that says what a server's error means for the data.

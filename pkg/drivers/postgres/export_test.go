@@ -2,40 +2,16 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// FailAppend makes the next Append fail. If persisted is set, the batch is appended
-// first.
-func (l *Log) FailAppend(persisted bool) {
-	l.onAppend = func(send func() error) error {
-		l.onAppend = nil
-		if persisted {
-			if err := send(); err != nil {
-				return err
-			}
-		}
-		return errors.New("injected fault")
-	}
-}
+func (l *Log) FailAppend(persisted bool) { l.core.FailAppend(persisted) }
 
-// DelayAppend is an Append whose connection breaks before its statement has reached the
-// server. deliver lets the statement arrive.
-func (l *Log) DelayAppend(batch *eventlog.Batch) (deliver func() (appended bool, err error), err error) {
-	base, err := l.base(context.Background(), batch.Base)
-	if err != nil {
-		return nil, err
-	}
-	a := newAppend(batch, base)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	a.args[2] = l.guard
-	l.doubt = true
-	return func() (bool, error) { return l.sendAppend(context.Background(), a) }, nil
+func (l *Log) DelayAppend(b *eventlog.Batch) (func() (bool, error), error) {
+	return l.core.DelayAppend(b)
 }
 
 // ConnectTimeout returns how long a connection may wait for each host of a URL.
@@ -48,19 +24,21 @@ func ConnectTimeout(url string) (time.Duration, error) {
 }
 
 // Report tells the other instances how far this one has read.
-func (l *Log) Report() error { return l.report(context.Background(), false) }
+func (l *Log) Report() error { return l.core.Report(context.Background(), false) }
 
 // ReaderTerm is how long other instances wait for a silent one.
 const ReaderTerm = sharedlog.ReaderTerm
 
 // Claim makes this instance the lessor.
-func (l *Log) Claim() (bool, error) { return l.claim(context.Background(), true) }
+func (l *Log) Claim() (bool, error) { return l.core.Claim(context.Background(), true) }
 
 // KeepClaim lets this instance, which is the lessor, keep that role.
-func (l *Log) KeepClaim() (bool, error) { return l.claim(context.Background(), false) }
+func (l *Log) KeepClaim() (bool, error) { return l.core.Claim(context.Background(), false) }
 
 // Behind returns how far all other instances have read.
-func (l *Log) Behind(patient bool) (int64, error) { return l.behind(context.Background(), patient) }
+func (l *Log) Behind(patient bool) (int64, error) {
+	return l.core.Behind(context.Background(), patient)
+}
 
 // Mute sets whether batches are appended without notifications.
 func (l *Log) Mute(on bool) {

@@ -85,17 +85,13 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 var errNoProbe = fmt.Errorf("%w: a notification was not delivered", ErrUnavailable)
 
 func (l *Log) listenOnce(ctx context.Context, notify func(eventlog.Position)) error {
-	start, cancel := context.WithTimeout(ctx, l.timeout)
+	start, cancel := context.WithTimeout(ctx, l.core.Timeout)
 	defer cancel()
 	c, err := l.set.connect(start)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
-		defer cancel()
-		_ = c.Close(closing) // nothing on it can be lost
-	}()
+	defer disconnect(c)
 	if _, err := c.Exec(start, "LISTEN "+pgx.Identifier{l.set.channel}.Sanitize()); err != nil {
 		return err
 	}
@@ -133,7 +129,7 @@ func (l *Log) listenOnce(ctx context.Context, notify func(eventlog.Position)) er
 // probe makes sure that a notification sent over the pool arrives at c. A pooler in
 // transaction mode accepts LISTEN and forgets it.
 func (l *Log) probe(ctx context.Context, c *pgx.Conn) error {
-	payload := probePrefix + l.instance
+	payload := probePrefix + l.core.Instance
 	if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, notify, l.set.channel, payload)
 		return err

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -16,105 +14,44 @@ const (
 		FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1`
 
 	updateGuard = "UPDATE keelson.head SET fence = fence + 1 WHERE id = 1 RETURNING fence, position, " + awaited
-)
 
-// headRow is the row of head.
-type headRow struct {
-	sharedlog.Place
-	epoch, guard    int64
-	appended, freed int64 // bytes
-	replicated      bool  // commits wait for a standby, which may lack this head
-}
+	lockHead   = "SELECT position, seq, revision, epoch, batch FROM keelson.head WHERE id = 1 FOR UPDATE"
+	updateLost = `UPDATE keelson.head
+		SET position = $1, seq = $2, revision = $3, batch = $4, bytes = bytes + $5, epoch = epoch + 1, fence = fence + 1 WHERE id = 1`
+	insertMark = "INSERT INTO keelson.log (seq, position, revision, batch, header) VALUES ($1, $2, 0, $3, $4)"
+
+	selectBatches = "SELECT position, batch FROM keelson.log WHERE position = ANY($1) AND batch IS NOT NULL"
+)
 
 // errReadOnly is the error of a standby, or of a primary that became one.
 var errReadOnly = errors.New("the database is read-only")
 
-// queryHead asks the database for the head.
-func (l *Log) queryHead(ctx context.Context) (headRow, error) {
-	var h headRow
-	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		// Before the query: the answer cannot be older than what was seen until now.
-		past := l.past()
-		var id []byte
-		var readOnly, risks string
-		err := c.QueryRow(ctx, l.sql.head).Scan(&h.Position, &h.Seq, &h.Revision, &id, &h.epoch, &h.guard, &h.appended, &h.freed, &readOnly, &risks, &h.replicated)
-		if err != nil {
-			return err
-		}
-		if readOnly != "off" {
-			l.pool.Reset()
-			return errReadOnly
-		}
-		l.warnOf(risks)
-		copy(h.ID[:], id)
-		if cause := past.Lost(h.Place, h.epoch); cause != nil {
-			return l.lost(cause)
-		}
-		return nil
-	})
+func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
+	var readOnly, risks string
+	var replicated bool // commits wait for a standby, which may lack this head
+	h, err := sqllog.ScanHead(c.QueryRow(ctx, c.l.sql.head), &readOnly, &risks, &replicated)
 	if err != nil {
 		return h, err
 	}
-	l.learnHead(h)
+	if readOnly != "off" {
+		c.l.pool.Reset()
+		return h, errReadOnly
+	}
+	c.l.warnOf(risks)
+	h.Provisional = replicated && !c.l.isDurable(h.Position)
 	return h, nil
 }
 
-func (l *Log) learnHead(h headRow) {
-	l.size.Appended.Store(h.appended)
-	l.size.Freed.Store(h.freed)
-	l.mu.Lock()
-	known := !h.replicated || h.Position <= l.durable
-	l.mu.Unlock()
-	if known { // else a failover may lose it, and nobody was shown it
-		l.learn(h.Place, false)
-	}
-	l.mu.Lock()
-	l.guard = max(l.guard, h.guard)
-	l.mu.Unlock()
-}
-
-// settle waits until an Append with an unknown outcome is either durable, or can never be
-// done. Its statement may still be under way, and could otherwise change what Tail has
-// reported. Raising the guard waits for a statement that has the lock of the head row; a
-// statement that comes later finds another guard.
-func (l *Log) settle(ctx context.Context) error {
-	l.mu.Lock()
-	doubt := l.doubt
-	l.mu.Unlock()
-	if !doubt {
-		return nil
-	}
-	return l.raiseGuard(ctx)
-}
-
-// raiseGuard raises the guard. Afterwards everything that was committed before is
-// durable.
-func (l *Log) raiseGuard(ctx context.Context) error {
-	var guard int64
+func (c conn) RaiseGuard(ctx context.Context) (guard int64, err error) {
 	var position eventlog.Position
-	err := l.tryCommit(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, l.sql.raiseGuard).Scan(&guard, &position, nil)
-	})
-	if err != nil {
-		return err
+	err = commit(c.pg, func() error { return c.QueryRow(ctx, c.l.sql.raiseGuard).Scan(&guard, &position, nil) })
+	if err == nil {
+		c.l.learnDurable(position)
+		c.l.announce(0)
 	}
-	l.learnDurable(position)
-	l.announce(0)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.guard, l.doubt = max(l.guard, guard), false
-	return nil
+	return guard, err
 }
 
-// Head implements eventlog.Log. Callers that come while a query is under way share the
-// next one.
-func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return 0, err
-	}
-	h, err := l.heads.Join(ctx, l.Life, func(*headRow) {}, func(h *headRow) (err error) {
-		*h, err = l.queryHead(context.Background())
-		return err
-	})
-	return h.Position, err
+func (c conn) InsertMark(ctx context.Context, a *sqllog.Append) error {
+	return c.Exec(ctx, c.l.sql.insert, a.Place.Seq, int64(a.Place.Position), a.Rows[0].Batch, a.Rows[0].Header)
 }

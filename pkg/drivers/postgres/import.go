@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -125,9 +126,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 			}
 			return mayImport(ctx, tx, inSchema(selectReaders, set.schema), head)
 		})
-		bounded, cancel := context.WithTimeout(context.Background(), pingTimeout)
-		defer cancel()
-		_ = c.Close(bounded) // it has changed nothing
+		disconnect(c)
 	}
 	if err != nil {
 		return fmt.Errorf("import into %s: %w", set, classify(err))
@@ -159,10 +158,11 @@ func (im *Importer) begin(ctx context.Context, replace bool) (err error) {
 		return err
 	}
 	sql := im.log.sql
-	var epoch int64
-	if err := im.tx.QueryRow(ctx, sql.lockHead).Scan(&im.base.Position, &im.base.Seq, &im.base.Revision, &epoch, &im.last); err != nil {
+	head, err := im.log.core.LockHead(ctx, conn{im.conn.Conn(), im.log})
+	if err != nil {
 		return err
 	}
+	im.base, im.last = head.Place, head.HeadID()
 	if !replace {
 		if err := mayImport(ctx, im.tx, sql.readers, im.base.Position); err != nil {
 			return err
@@ -217,7 +217,7 @@ func (im *Importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.Ba
 	var row eventlog.Row
 	row, im.arena = eventlog.AppendRow(im.arena, r, id)
 	im.rows = append(im.rows, []any{r.Seq, int64(r.Position), r.Revision.Main, row.Batch, row.Header, im.keep(row.Key), im.keep(row.Value)})
-	bytes := rowOverhead + row.Bytes()
+	bytes := sqllog.RowOverhead + row.Bytes()
 	im.size += bytes
 	if im.pending += bytes; im.pending < importBytes && len(im.rows) < importRows {
 		return nil
@@ -257,7 +257,7 @@ func (im *Importer) Finish(ctx context.Context, head eventlog.Head) error {
 		// This must not be canceled: the outcome would be unknown.
 		err = commit(im.conn.Conn(), func() error { return im.tx.Commit(context.WithoutCancel(ctx)) })
 		if warned := new(warnedError); errors.As(err, &warned) {
-			if err = im.log.raiseGuard(ctx); err != nil {
+			if err = im.log.core.RaiseGuard(ctx); err != nil {
 				err = fmt.Errorf("%w: the data is there, but may not be on the synchronous standby: %w", eventlog.ErrUnknown, err)
 			}
 		} else if err != nil && !notDone(err) {

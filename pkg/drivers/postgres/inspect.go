@@ -30,7 +30,7 @@ const (
 // looks for damage. It sees one state of the data, while instances may run, and changes
 // nothing. It is used by one goroutine.
 type Inspector struct {
-	set  *settings
+	log  *Log // has no pool
 	conn *pgx.Conn
 	tx   pgx.Tx
 }
@@ -43,7 +43,7 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 		return nil, err
 	}
 	set.pool.ConnConfig.ValidateConnect = nil // a standby is good enough
-	in := &Inspector{set: set}
+	in := &Inspector{log: newLog(set, Options{})}
 	if in.conn, err = set.connect(ctx); err != nil {
 		return nil, fmt.Errorf("inspect %s: %w", set, err)
 	}
@@ -54,7 +54,7 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 }
 
 func (in *Inspector) begin(ctx context.Context) (err error) {
-	in.tx, err = in.conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
+	in.tx, err = in.conn.BeginTx(ctx, snapshotTx)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (in *Inspector) begin(ctx context.Context) (err error) {
 			}
 		}
 	}
-	version, err := (&Log{set: in.set}).version(ctx, in.tx)
+	version, err := in.log.version(ctx, in.tx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (in *Inspector) begin(ctx context.Context) (err error) {
 // Newest returns the seq of the last row; 0 if there is none.
 func (in *Inspector) Newest(ctx context.Context) (newest int64, err error) {
 	err = in.try(ctx, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, inSchema(selectNewest, in.set.schema)).Scan(&newest)
+		return tx.QueryRow(ctx, inSchema(selectNewest, in.log.set.schema)).Scan(&newest)
 	})
 	return newest, err
 }
@@ -86,9 +86,9 @@ func (in *Inspector) Newest(ctx context.Context) (newest int64, err error) {
 // Counters returns the rows of head and kept. The error is pgx.ErrNoRows if one of them
 // is missing.
 func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err error) {
-	err = in.try(ctx, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, inSchema(selectState, in.set.schema)).Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard,
-			&c.Appended, &c.Floor, &c.Deleted, &c.Freed)
+	err = in.try(ctx, func(pgx.Tx) (err error) {
+		c, err = in.log.core.Counters(ctx, conn{in.conn, in.log})
+		return err
 	})
 	return c, err
 }
@@ -96,7 +96,7 @@ func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err er
 // Rows implements check.Source.
 func (in *Inspector) Rows(ctx context.Context, from int64, limit int, fn func(*check.Row)) error {
 	return in.try(ctx, func(tx pgx.Tx) error {
-		rows, err := tx.Query(ctx, inSchema(selectStored, in.set.schema), from, limit)
+		rows, err := tx.Query(ctx, inSchema(selectStored, in.log.set.schema), from, limit)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -79,63 +80,25 @@ const (
 		DELETE FROM keelson.renewal WHERE lease = ANY($1)`
 )
 
-// Lead calls run whenever this instance becomes the lessor, until ctx ends. The context
-// of run ends when the instance loses that role.
-func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
-	lead := sharedlog.Lead{Logger: l.logger, Claim: l.claim, Release: l.release, Status: l.Status}
-	return lead.Run(ctx, run)
-}
-
-// claim takes or keeps the row of lessor. first says that this instance did not hold it
-// before.
-func (l *Log) claim(ctx context.Context, first bool) (held bool, err error) {
+func (c conn) Claim(ctx context.Context, first bool) (bool, error) {
 	var claimed int
-	err = l.with(ctx, func(c *pgx.Conn) error {
-		return c.QueryRow(ctx, l.sql.claim, l.instance, sharedlog.ClaimTerm.Seconds(), first, (sharedlog.ClaimTerm+sharedlog.ClockSlack).Seconds()).Scan(&claimed, nil)
-	})
+	err := c.QueryRow(ctx, c.l.sql.claim, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, (sharedlog.ClaimTerm+sharedlog.ClockSlack).Seconds()).Scan(&claimed, nil)
 	return claimed > 0, err
 }
 
-// release frees the row at once. If this fails, the row is free after
-// sharedlog.ClaimTerm.
-func (l *Log) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	_ = l.with(ctx, func(c *pgx.Conn) error {
-		_, err := c.Exec(ctx, l.sql.release, l.instance)
-		return err
-	})
+func (c conn) Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error) {
+	return c.leaseIDs(ctx, c.l.sql.renew, ids, seconds)
 }
 
-// RenewLease notes that a lease has ttl left from now on, so that the lessor does not
-// expire it. It returns false if the lease has expired already. Calls that come while
-// others are under way share the next statement.
-func (l *Log) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
-	if err := errors.Join(l.Check(), ctx.Err()); err != nil {
-		return false, err
-	}
-	call, err := l.renewals.Join(ctx, l.Life, func(r *sharedlog.Renewals) { r.Renew(id, ttl) }, func(r *sharedlog.Renewals) error {
-		ids, ttls := r.Sorted()
-		r.Renewed = make(map[int64]bool)
-		return l.leaseIDs(context.Background(), r.Renewed, l.sql.renew, ids, ttls)
-	})
-	return call.Renewed[id], err
-}
-
-// leaseIDs collects the ids that a statement returns in the first of its two columns.
-func (l *Log) leaseIDs(ctx context.Context, into map[int64]bool, sql string, args ...any) error {
-	return l.tryCommit(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		clear(into) // an earlier try that was not committed may have filled it
-		rows, err := c.Query(ctx, sql, args...)
-		if err != nil {
-			return err
-		}
-		var id int64
-		_, err = pgx.ForEachRow(rows, []any{&id, nil}, func() error {
-			into[id] = true
+// leaseIDs commits a statement and returns the ids in the first of its two columns.
+func (c conn) leaseIDs(ctx context.Context, query string, args ...any) (map[int64]bool, error) {
+	ids := make(map[int64]bool)
+	var id int64
+	return ids, commit(c.pg, func() error {
+		return c.Each(ctx, query, args, []any{&id, nil}, func() error {
+			ids[id] = true
 			return nil
 		})
-		return err
 	})
 }
 
@@ -146,8 +109,11 @@ func (l *Log) leaseIDs(ctx context.Context, into map[int64]bool, sql string, arg
 func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (map[int64]time.Duration, error) {
 	ids = slices.Clone(ids)
 	slices.Sort(ids)
-	expired := make(map[int64]bool, len(ids))
-	if err := l.leaseIDs(ctx, expired, l.sql.expire, ids, l.instance); err != nil {
+	var expired map[int64]bool
+	if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
+		expired, err = conn{c, l}.leaseIDs(ctx, l.sql.expire, ids, l.core.Instance)
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	left := make(map[int64]time.Duration)
@@ -161,72 +127,34 @@ func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (map[int64]time.Dur
 	}
 	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		var holds bool
-		if err := c.QueryRow(ctx, l.sql.holds, l.instance).Scan(&holds); err != nil || !holds {
+		if err := c.QueryRow(ctx, l.sql.holds, l.core.Instance).Scan(&holds); err != nil || !holds {
 			return errors.Join(err, ErrNotLessor)
-		}
-		rows, err := c.Query(ctx, l.sql.left, ids)
-		if err != nil {
-			return err
 		}
 		var id int64
 		var seconds float64
-		_, err = pgx.ForEachRow(rows, []any{&id, &seconds}, func() error {
+		return conn{c, l}.Each(ctx, l.sql.left, []any{ids}, []any{&id, &seconds}, func() error {
 			left[id] = sharedlog.Left(seconds)
 			return nil
 		})
-		return err
 	})
 	return left, err
 }
 
-// ForgetLeases deletes the notes about leases that are gone.
-func (l *Log) ForgetLeases(ctx context.Context, ids []int64) error {
-	return l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		_, err := c.Exec(ctx, l.sql.forget, ids)
-		return err
-	})
-}
+func (c conn) Forget(ctx context.Context, ids []int64) error { return c.Exec(ctx, c.l.sql.forget, ids) }
 
-// ExpiredLeases returns the leases that ExpireLeases has expired and that are not
-// forgotten yet. An earlier lessor may have expired them.
-func (l *Log) ExpiredLeases(ctx context.Context) ([]int64, error) {
-	ids := make(map[int64]bool)
-	err := l.leaseIDs(ctx, ids, l.sql.expired)
+func (c conn) Expired(ctx context.Context) ([]int64, error) {
+	ids, err := c.leaseIDs(ctx, c.l.sql.expired)
 	return slices.Sorted(maps.Keys(ids)), err
 }
 
-// noteRows is how many leases one statement notes.
-const noteRows = 1000
-
-// NoteLeases tells the other instances, if there are any, how much time leases have left,
-// so that they can show it.
-func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) error {
-	if !l.others.Load() {
-		return nil
+func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error {
+	seconds := make([]float64, len(left))
+	for i, d := range left {
+		seconds[i] = d.Seconds()
 	}
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), noteRows) {
-		seconds := make([]float64, len(ids))
-		for i, id := range ids {
-			seconds[i] = min(left[id], sharedlog.MaxLeft).Seconds()
-		}
-		if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			_, err := c.Exec(ctx, l.sql.note, ids, seconds)
-			return err
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.Exec(ctx, c.l.sql.note, ids, seconds)
 }
 
-// LeaseLeft returns the time that a lease has left, if any instance has noted it.
-func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error) {
-	var seconds *float64
-	err = l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, l.sql.noted, id).Scan(&seconds)
-	})
-	if err != nil || seconds == nil {
-		return 0, false, err
-	}
-	return sharedlog.Left(*seconds), true, nil
+func (c conn) SecondsLeft(ctx context.Context, id int64) sqllog.Row {
+	return c.QueryRow(ctx, c.l.sql.noted, id)
 }

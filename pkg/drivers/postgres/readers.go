@@ -2,9 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -36,50 +33,14 @@ const (
 	reportRequest = "report"
 )
 
-// report says how far this instance has read. With awaited, everything that was committed
-// before is durable when report returns nil.
-func (l *Log) report(ctx context.Context, awaited bool) error {
-	seq := l.past().Given.Seq
-	var others int
-	err := l.tryCommit(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, l.sql.report, l.instance, seq, sharedlog.ReaderTerm.Seconds(), awaited).Scan(&others, nil)
+func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {
+	err = commit(c.pg, func() error {
+		return c.QueryRow(ctx, c.l.sql.report, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
 	})
-	if err == nil {
-		l.others.Store(others > 0)
-	}
-	return err
+	return others, err
 }
 
-// keepReporting reports regularly until Close.
-func (l *Log) keepReporting() {
-	l.KeepReporting(l.reportNow, func() {
-		if err := l.report(context.Background(), false); err != nil && l.Check() == nil && !errors.Is(err, ErrUnavailable) {
-			l.logger.WithError(err).Warn("cannot tell other instances how far this one has read")
-		}
-	}, func() {
-		ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
-		defer cancel()
-		_ = l.with(ctx, func(c *pgx.Conn) error { // if this fails, the row soon counts as too old
-			_, err := c.Exec(ctx, l.sql.leave, l.instance)
-			return err
-		})
-	})
-}
-
-// behind returns how far all other instances have read. patient says whether reports with
-// a future time count.
-func (l *Log) behind(ctx context.Context, patient bool) (seq int64, err error) {
-	err = l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, l.sql.behind, l.instance, sharedlog.ReaderTerm.Seconds(), patient).Scan(&seq)
-	})
+func (c conn) Behind(ctx context.Context, patient bool) (seq int64, err error) {
+	err = c.QueryRow(ctx, c.l.sql.behind, c.l.core.Instance, sharedlog.ReaderTerm.Seconds(), patient).Scan(&seq)
 	return seq, err
-}
-
-// waitForReaders returns when all other instances have read record seq.
-func (l *Log) waitForReaders(ctx context.Context, seq int64) error {
-	return l.WaitForReaders(ctx, seq, l.behind, func() {
-		if l.notifies {
-			_ = l.sendNotification(reportRequest)
-		}
-	})
 }

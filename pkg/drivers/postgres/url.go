@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -22,13 +22,10 @@ const DefaultSchema = "keelson"
 
 const (
 	defaultConns = 8
-	// reservedConns are only for Append and Head. Without them, a few long reads would
-	// hold up every request.
-	reservedConns = 2
-	minConns      = reservedConns + 1
+	minConns     = sqllog.MinConns
 
 	connectTimeout = 5 * time.Second // for all hosts
-	pingTimeout    = time.Second
+	pingTimeout    = sqllog.PingTimeout
 )
 
 // schemaName allows names that need no escape anywhere. With the prefix, the channel's
@@ -136,16 +133,6 @@ func (s *settings) beforeConnect(_ context.Context, c *pgx.ConnConfig) error {
 	c.User, c.Password = fresh.User, fresh.Password
 	c.LookupFunc, c.DialFunc, c.AfterNetConnect = fresh.LookupFunc, fresh.DialFunc, fresh.AfterNetConnect
 	return nil
-}
-
-// mayBeRenewed reports whether the server has refused a password or certificate, although
-// it accepted this log before. The next try reads the new password, which may reach its
-// file shortly after it reaches the server.
-func (l *Log) mayBeRenewed(err error) bool {
-	if e := serverError(err); e == nil || !strings.HasPrefix(e.Code, classAuthorization) {
-		return false
-	}
-	return l.past().Epoch != 0
 }
 
 // afterConnect prepares each new connection, before anything else uses it.

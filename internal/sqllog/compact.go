@@ -1,0 +1,72 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"slices"
+)
+
+// Compact implements eventlog.Log.
+func (l *Log) Compact(ctx context.Context, seqs []int64) error {
+	if err := l.Ready(ctx); err != nil {
+		return err
+	}
+	// In order, so that two instances that delete the same rows do not deadlock.
+	for part := range slices.Chunk(slices.Sorted(slices.Values(seqs)), l.DeleteRows) {
+		if err := l.WaitForReaders(ctx, part[len(part)-1], l.Behind, l.Pool.RequestReports); err != nil {
+			return err
+		}
+		if err := l.try(ctx, func(ctx context.Context, c Conn) error {
+			freed, err := c.Delete(ctx, part)
+			if err == nil && freed > 0 {
+				l.size.Freed.Store(freed)
+			}
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Behind returns how far all other instances have read; see Progress.
+func (l *Log) Behind(ctx context.Context, patient bool) (seq int64, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		seq, err = c.Behind(ctx, patient)
+		return err
+	})
+	return seq, err
+}
+
+// Report stores how far this instance has read; see Progress.
+func (l *Log) Report(ctx context.Context, durable bool) error {
+	seq := l.Seen().Given.Seq
+	return l.try(ctx, func(ctx context.Context, c Conn) error {
+		others, err := c.Report(ctx, seq, durable)
+		if err == nil {
+			l.Others.Store(others > 0)
+		}
+		return err
+	})
+}
+
+// ReportNow triggers a report without waiting for it.
+func (l *Log) ReportNow() {
+	select {
+	case l.reportNow <- struct{}{}:
+	default:
+	}
+}
+
+// reportLoop reports regularly until Close.
+func (l *Log) reportLoop() {
+	ctx := context.Background()
+	if l.SQL.Prune != "" {
+		l.bestEffort(ctx, l.SQL.Prune) // else the next instance does it
+	}
+	l.KeepReporting(l.reportNow, func() {
+		if err := l.Report(ctx, false); err != nil && l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
+			l.Logger.WithError(err).Warn("cannot tell other instances how far this one has read")
+		}
+	}, func() { l.bestEffort(ctx, l.SQL.Leave, l.Instance) }) // else the report soon expires
+}

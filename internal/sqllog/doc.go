@@ -1,0 +1,56 @@
+// Package sqllog is the algorithm of a log in a SQL database that several instances share.
+// The database replicates and fails over; keelson adds no consensus on top of it. A driver
+// supplies its SQL, its connections and its error classes (driver.go). Both drivers have
+// these tables:
+//
+//	log       one row for each record, by seq
+//	head      the newest position, seq, revision and batch id, the epoch and the guard
+//	kept      what compaction has deleted
+//	lessor    which instance expires leases
+//	renewal   leases that other instances have renewed, and leases that have expired
+//	deadline  the deadlines that the lessor knows, for other instances to show
+//	reader    how far each instance has read
+//	name      a name that identifies the data, for its backups
+//	version   the version of the schema
+//
+// # Append
+//
+// One statement compares and appends. It updates the head and inserts the records only if
+// position, batch id and guard (a fencing token, in the column fence) are those that the
+// batch was evaluated with. The statement is its own transaction, so one round trip makes a
+// batch durable. The lock on the head row orders the appenders of all instances, so
+// positions and seqs have no gaps in commit order.
+//
+// # An unknown commit
+//
+// When the connection breaks, the statement may be committed, lost, or still in flight. Tail
+// must not report a batch as missing if it can arrive later, so the next Tail or Append
+// first raises the guard (settle). That waits for a statement that holds the lock; one that
+// arrives later finds another guard and does nothing. Other instances adopt the new guard.
+//
+// # Lost commits
+//
+// A failover loses acknowledged commits if the replica was behind. Every read compares its
+// result with what this process has seen. If the head is behind that, or has another batch
+// id at the same position, the log fails with ErrLost. It first raises the revision above
+// everything that clients can have seen and marks older revisions as compacted, so that
+// clients list again. A new epoch in the head fails the logs of the other instances. If
+// that write fails, the next log repeats it in Load (Resume).
+//
+// # Leases
+//
+// The instance named in the lessor row keeps the deadlines. Another may take the row when
+// its term is over. ExpireLeases locks the row while it decides, so the next lessor and
+// every renewal see the decision, and an instance that wakes up late can decide nothing.
+//
+// # Compaction
+//
+// Every instance deletes the records that its store has freed; the first to delete a record
+// counts it. No instance deletes a record that another has not read, as long as that one
+// reports its progress.
+//
+// # Timeouts
+//
+// Every call retries until Config.Timeout, across lost connections and server restarts, and
+// then returns ErrUnavailable. Append retries only if the batch was certainly not appended.
+package sqllog

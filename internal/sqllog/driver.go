@@ -1,0 +1,169 @@
+package sqllog
+
+import (
+	"context"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Config is what a driver supplies.
+type Config struct {
+	Pool    Pool
+	Errors  Errors
+	Commits Commits
+	SQL     SQL
+
+	Database string // names the database in errors; contains no secret
+	Logger   *logrus.Entry
+	Timeout  time.Duration // of a call, including retries; DefaultTimeout if 0
+
+	Conns      int // size of the pool; at least MinConns
+	ScanStarts int // how many Scans may be in Pool.HoldCompaction at once
+	DeleteRows int // how many records one transaction deletes
+
+	ErrUnavailable, ErrLost, ErrNotDurable error // the driver's sentinels
+}
+
+// SQL has the statements whose parameters and columns are the same in every database.
+type SQL struct {
+	Counters string // -> the fields of sharedlog.Counters
+	Lineage  string // position -> epoch, batch id at that position
+	Load     string // after seq, limit -> seq, header, key
+	Scan     string // from seq, through seq, rows, bytes -> seq, header, key, value
+	Missing  string // List of a seq -> floor, newest seq, number of rows with that seq
+	Batches  string // List of two positions -> position, batch id
+	Size     string // -> bytes on disk
+	LockHead string // -> position, seq, revision, epoch, batch id
+	NewEpoch string // position, seq, revision, batch id, added bytes; also raises the guard
+	Release  string // instance; frees the lessor row
+	Leave    string // instance; deletes its report
+	Prune    string // deletes old reports; empty if Conn.Report does
+	CatchUp  string // returns once the server has applied all commits; empty if it never lags
+}
+
+// Pool has the connections to the primary. Its methods are safe for concurrent use, and do
+// not retry.
+type Pool interface {
+	// With runs fn on a pooled connection.
+	With(ctx context.Context, fn func(Conn) error) error
+	// WithSnapshot runs fn in a read-only transaction that sees one state of the database.
+	WithSnapshot(ctx context.Context, fn func(Querier) error) error
+	// OpenSnapshot begins such a transaction on a connection that Close does not wait for.
+	OpenSnapshot(ctx context.Context) (q Querier, end func(), err error)
+	// HoldCompaction calls fn with the head while no instance can delete records.
+	HoldCompaction(ctx context.Context, fn func(head eventlog.Position) error) error
+	// RequestReports asks other instances to report now, if the database can notify them.
+	RequestReports()
+	// Reset discards the pooled connections.
+	Reset()
+	Close()
+}
+
+// Errors interprets the errors of a database.
+type Errors interface {
+	Class(err error) Class
+	// Wrap adds the sentinel or the advice that applies to err, which may be nil.
+	Wrap(err error) error
+	// Unavailable returns an ErrUnavailable with the text of err. It must not wrap err, which
+	// may be a deadline that the caller did not set.
+	Unavailable(err error) error
+}
+
+// Class says how to react to an error.
+type Class struct {
+	Final        bool // a sentinel: no retry can help
+	Transient    bool // the same call may succeed soon
+	Outdated     bool // the other pooled connections probably fail in the same way
+	Unauthorized bool // the server rejected a password or certificate
+	NotDone      bool // the statement has no effect and never will
+}
+
+// Commits covers the differences in how databases commit and replicate.
+type Commits interface {
+	// Appended is called once a batch of this instance is durable. It must not block.
+	Appended(position eventlog.Position)
+	// Refused explains an ErrRefused from the head that was read after it. It returns nil if
+	// a is in the log after all, a Retry to send a again with the head's guard, or the
+	// result of the Append.
+	Refused(ctx context.Context, a *Append, head Head) error
+	// AwaitDurable returns once a failover cannot lose the provisional batch that Tail read.
+	AwaitDurable(ctx context.Context, batch sharedlog.Place) error
+	// ProveDurable is AwaitDurable for the head that Load read, provisional or not.
+	ProveDurable(ctx context.Context, head sharedlog.Place) error
+}
+
+// Querier runs statements. It is for one goroutine at a time.
+type Querier interface {
+	Exec(ctx context.Context, sql string, args ...any) error
+	QueryRow(ctx context.Context, sql string, args ...any) Row
+	// Each scans every row into dest and calls fn. A *sql.RawBytes is filled without a copy.
+	Each(ctx context.Context, sql string, args, dest []any, fn func() error) error
+	// List returns the arguments for a list of numbers.
+	List(numbers ...int64) []any
+	// Transaction runs fn in a transaction, which it commits unless fn fails.
+	Transaction(ctx context.Context, fn func() error) error
+}
+
+// Row is the result of a query for one row.
+type Row interface{ Scan(dest ...any) error }
+
+// Conn is a pooled connection with the operations whose SQL differs in shape between
+// databases. None of them retries; all except Append and InsertMark are safe to repeat.
+type Conn interface {
+	Querier
+	Reader
+	Writer
+	Progress
+	Leases
+}
+
+// Reader reads the log.
+type Reader interface {
+	// Head fails on a read-only server, which may have old data.
+	Head(ctx context.Context) (Head, error)
+	// Tail reads the next page for t. Provisional means that a failover may still lose it.
+	Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error)
+	// Fetch adds rows to f, and fills in lineage from the same state if there are any.
+	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error
+}
+
+// Writer changes the log.
+type Writer interface {
+	// Append commits a durably, or returns ErrRefused if the head is not a's base and guard.
+	// total is the number of bytes ever appended, or 0 if the database does not return it.
+	// Unless an error is Final, NotDone or ErrUnavailable, the outcome is unknown.
+	Append(ctx context.Context, a *Append) (total int64, err error)
+	// RaiseGuard raises the guard durably. It returns the new one, or 0 if it is not known.
+	RaiseGuard(ctx context.Context) (guard int64, err error)
+	// InsertMark inserts the only record of a, in the caller's transaction.
+	InsertMark(ctx context.Context, a *Append) error
+	// Delete deletes records, and returns the number of bytes ever freed, or 0 if not known.
+	Delete(ctx context.Context, seqs []int64) (freed int64, err error)
+}
+
+// Progress exchanges how far the instances have read.
+type Progress interface {
+	// Report stores seq for this instance and counts the others. With durable, all earlier
+	// commits are durable when it returns.
+	Report(ctx context.Context, seq int64, durable bool) (others int, err error)
+	// Behind returns the lowest seq of the others. Reports dated in the future count if
+	// patient is set, and are deleted otherwise.
+	Behind(ctx context.Context, patient bool) (seq int64, err error)
+}
+
+// Leases reads and writes the lease tables; see lease.Notes.
+type Leases interface {
+	// Claim takes (first) or keeps the lessor row.
+	Claim(ctx context.Context, first bool) (held bool, err error)
+	// Renew durably extends the leases that have not expired, and returns those.
+	Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error)
+	Expired(ctx context.Context) ([]int64, error)
+	Forget(ctx context.Context, ids []int64) error
+	SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error
+	// SecondsLeft has one column, which is NULL if the lease has no deadline.
+	SecondsLeft(ctx context.Context, id int64) Row
+}

@@ -1,0 +1,120 @@
+package sqllog
+
+import (
+	"context"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Head is the head row.
+type Head struct {
+	sharedlog.Place
+	Epoch, Guard    int64
+	Appended, Freed int64 // bytes
+
+	Provisional bool // a failover may still lose it
+	Unsynced    bool // the server does not sync commits; for Commits.Refused
+}
+
+// ScanHead reads position, seq, revision, batch id, epoch, guard, appended and freed bytes
+// from row, and further columns into more.
+func ScanHead(row Row, more ...any) (h Head, err error) {
+	var id []byte
+	err = row.Scan(append([]any{&h.Position, &h.Seq, &h.Revision, &id, &h.Epoch, &h.Guard, &h.Appended, &h.Freed}, more...)...)
+	copy(h.ID[:], id)
+	return h, err
+}
+
+// Head implements eventlog.Log. Callers that arrive during a query share the next one.
+func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
+	if err := l.Ready(ctx); err != nil {
+		return 0, err
+	}
+	h, err := l.heads.Join(ctx, l.Life, func(*Head) {}, func(h *Head) (err error) {
+		*h, err = l.queryHead(context.Background())
+		return err
+	})
+	return h.Position, err
+}
+
+// queryHead reads the head and checks it for lost commits.
+func (l *Log) queryHead(ctx context.Context) (h Head, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		seen := l.Seen() // before the query, so that the answer cannot be older
+		h, err = c.Head(ctx)
+		if err == nil && l.SQL.CatchUp != "" && seen.Lost(h.Place, h.Epoch) != nil {
+			// A server that lags looks as if it had lost commits.
+			if err = c.Exec(ctx, l.SQL.CatchUp); err == nil {
+				h, err = c.Head(ctx)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return l.failIfLost(seen.Lost(h.Place, h.Epoch))
+	})
+	if err == nil {
+		l.observeHead(h)
+	}
+	return h, err
+}
+
+func (l *Log) observeHead(h Head) {
+	l.size.Freed.Store(h.Freed)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h.Position >= l.counted {
+		l.counted = h.Position
+		l.size.Appended.Store(h.Appended)
+	}
+	if !h.Provisional { // else nobody has been shown it, so losing it is harmless
+		l.seen.Learn(h.Place, false)
+	}
+	l.guard = max(l.guard, h.Guard)
+}
+
+// delivered records that a caller has received the records up to p.
+func (l *Log) delivered(p sharedlog.Place) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.seen.Learn(p, true)
+}
+
+// Seen returns what the log has seen of the database so far.
+func (l *Log) Seen() sharedlog.Past {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.seen
+}
+
+// settle waits until an Append with an unknown outcome is either durable or can never
+// commit. Otherwise it could change what Tail has reported.
+func (l *Log) settle(ctx context.Context) error {
+	l.mu.Lock()
+	inDoubt := l.inDoubt
+	l.mu.Unlock()
+	if !inDoubt {
+		return nil
+	}
+	return l.RaiseGuard(ctx)
+}
+
+// RaiseGuard fences off appends in flight. Afterwards all earlier commits are durable.
+func (l *Log) RaiseGuard(ctx context.Context) error {
+	var guard int64
+	err := l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		guard, err = c.RaiseGuard(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	l.guard, l.inDoubt = max(l.guard, guard), false
+	l.mu.Unlock()
+	if guard == 0 {
+		_, err = l.queryHead(ctx)
+	}
+	return err
+}

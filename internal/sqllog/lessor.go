@@ -1,0 +1,86 @@
+package sqllog
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// deadlineRows is how many deadlines one statement writes.
+const deadlineRows = 1000
+
+// Lead implements datastore.Log.
+func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
+	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: l.Claim, Release: func(ctx context.Context) {
+		l.bestEffort(ctx, l.SQL.Release, l.Instance) // else the claim soon expires
+	}}
+	return lead.Run(ctx, run)
+}
+
+// Claim makes one attempt to take (first) or keep the lessor's role.
+func (l *Log) Claim(ctx context.Context, first bool) (held bool, err error) {
+	err = l.Pool.With(ctx, func(c Conn) (err error) {
+		held, err = c.Claim(ctx, first)
+		return err
+	})
+	return held && err == nil, err
+}
+
+// RenewLease implements lease.Notes. Calls that arrive during a statement share the next one.
+func (l *Log) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
+	if err := l.Ready(ctx); err != nil {
+		return false, err
+	}
+	call, err := l.renewals.Join(ctx, l.Life, func(r *sharedlog.Renewals) { r.Renew(id, ttl) }, func(r *sharedlog.Renewals) error {
+		ids, seconds := r.Sorted()
+		return l.try(context.Background(), func(ctx context.Context, c Conn) (err error) {
+			r.Renewed, err = c.Renew(ctx, ids, seconds)
+			return err
+		})
+	})
+	return call.Renewed[id], err
+}
+
+// ExpiredLeases implements lease.Notes.
+func (l *Log) ExpiredLeases(ctx context.Context) (ids []int64, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		ids, err = c.Expired(ctx)
+		return err
+	})
+	return ids, err
+}
+
+// ForgetLeases implements lease.Notes.
+func (l *Log) ForgetLeases(ctx context.Context, ids []int64) error {
+	return l.try(ctx, func(ctx context.Context, c Conn) error { return c.Forget(ctx, ids) })
+}
+
+// NoteLeases implements lease.Notes. It does nothing unless there are other instances.
+func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) error {
+	if !l.Others.Load() {
+		return nil
+	}
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), deadlineRows) {
+		times := make([]time.Duration, len(ids))
+		for i, id := range ids {
+			times[i] = min(left[id], sharedlog.MaxLeft)
+		}
+		if err := l.try(ctx, func(ctx context.Context, c Conn) error { return c.SetDeadlines(ctx, ids, times) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// LeaseLeft implements lease.Notes.
+func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error) {
+	var seconds *float64
+	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.SecondsLeft(ctx, id).Scan(&seconds) })
+	if err != nil || seconds == nil {
+		return 0, false, err
+	}
+	return sharedlog.Left(*seconds), true, nil
+}

@@ -1,0 +1,99 @@
+package sqllog
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const (
+	loadRows = 10_000 // per page
+
+	// pageTimeout limits a page of Load or Scan. It is generous, since a database that has
+	// just started reads from disk.
+	pageTimeout = time.Minute
+)
+
+// Load implements eventlog.Log. It does not read values. All records come from one state of
+// the database, whatever is appended or deleted meanwhile.
+func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
+	if err := l.Ready(ctx); err != nil {
+		return eventlog.Head{}, err
+	}
+	if l.previous != nil {
+		if err := l.try(ctx, func(ctx context.Context, c Conn) error { return l.newEpoch(ctx, c, l.previous, false) }); err != nil {
+			return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, err)
+		}
+	}
+	// Report before the snapshot: from then on no instance deletes later records.
+	if err := l.Report(ctx, false); err != nil {
+		return eventlog.Head{}, err
+	}
+	var ld loader
+	if err := l.Pool.WithSnapshot(ctx, func(q Querier) error { return l.load(ctx, q, &ld, fn) }); err != nil {
+		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
+	}
+	l.observeHead(ld.head)
+	l.delivered(ld.Head)
+	if err := l.Commits.ProveDurable(ctx, ld.Head); err != nil {
+		return eventlog.Head{}, err
+	}
+	l.mu.Lock()
+	l.seen.Epoch = ld.head.Epoch
+	l.mu.Unlock()
+	l.Spawn(l.reportLoop)
+	return ld.Result(), nil
+}
+
+// LoadFrom is Load in the caller's snapshot. It writes nothing and needs no Pool.
+func (l *Log) LoadFrom(ctx context.Context, q Querier, fn func(*eventlog.Record) error) (eventlog.Head, error) {
+	var ld loader
+	if err := l.load(ctx, q, &ld, fn); err != nil {
+		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
+	}
+	return ld.Result(), nil
+}
+
+// Counters reads the head and what compaction has deleted.
+func (l *Log) Counters(ctx context.Context, q Querier) (c sharedlog.Counters, err error) {
+	err = q.QueryRow(ctx, l.SQL.Counters).Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)
+	return c, err
+}
+
+// loader is the state of one Load.
+type loader struct {
+	sharedlog.Loader
+	head Head
+}
+
+func (l *Log) load(ctx context.Context, q Querier, ld *loader, fn func(*eventlog.Record) error) error {
+	c, err := l.Counters(ctx, q)
+	if err != nil {
+		return err
+	}
+	ld.Head = sharedlog.Place{Position: eventlog.Position(c.Position), Seq: c.Seq, Revision: c.Revision}
+	copy(ld.Head.ID[:], c.Batch)
+	ld.head = Head{Place: ld.Head, Epoch: c.Epoch, Guard: c.Guard, Appended: c.Appended, Freed: c.Freed}
+	ld.Floor, ld.Deleted = c.Floor, c.Deleted
+	var row eventlog.Row
+	for rows := loadRows; rows == loadRows; {
+		rows = 0
+		page, cancel := context.WithTimeout(ctx, pageTimeout)
+		err := q.Each(page, l.SQL.Load, []any{ld.Last(), loadRows}, []any{&row.Seq, &row.Header, &row.Key}, func() error {
+			rows++
+			r, err := ld.Row(row.Seq, row.Header, row.Key)
+			if err != nil {
+				return err
+			}
+			return fn(r)
+		})
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return ld.Finish()
+}

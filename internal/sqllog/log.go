@@ -1,0 +1,168 @@
+package sqllog
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const (
+	// DefaultTimeout is the default of Config.Timeout.
+	DefaultTimeout = 5 * time.Second
+	// PingTimeout limits a statement whose failure does no harm.
+	PingTimeout = time.Second
+
+	// MinConns is the smallest pool. Two connections are reserved for Append and Head;
+	// otherwise a few long reads would block every request.
+	MinConns      = reservedConns + 1
+	reservedConns = 2
+)
+
+// Operations are the methods of Log that a driver exports, by embedding this interface.
+type Operations interface {
+	Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error)
+	Append(ctx context.Context, batch *eventlog.Batch) error
+	Head(ctx context.Context) (eventlog.Position, error)
+	Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error)
+	Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error)
+	Records(ctx context.Context, seqs []int64) (records []eventlog.Record, rest []int64, err error)
+	Scan(ctx context.Context, begin func(eventlog.Position) (int64, error)) (eventlog.Scan, error)
+	Compact(ctx context.Context, seqs []int64) error
+	Size() eventlog.Size
+	Close() error
+
+	Lead(ctx context.Context, run func(context.Context) error) error
+	RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error)
+	ExpiredLeases(ctx context.Context) ([]int64, error)
+	ForgetLeases(ctx context.Context, ids []int64) error
+	NoteLeases(ctx context.Context, left map[int64]time.Duration) error
+	LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error)
+}
+
+// Log is one instance's view of a shared log.
+type Log struct {
+	*sharedlog.Life
+	*sharedlog.Status
+	Config
+
+	Instance string      // identifies this Log among the instances
+	Others   atomic.Bool // there are other instances
+
+	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
+	readers, scans, scanStarts chan struct{}
+
+	values    *sharedlog.Values
+	heads     sharedlog.Calls[Head]
+	renewals  sharedlog.Calls[sharedlog.Renewals]
+	size      sharedlog.Size
+	reportNow chan struct{}                 // buffered
+	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
+	onAppend  func(send func() error) error // for tests
+
+	mu      sync.Mutex
+	seen    sharedlog.Past    // mu
+	guard   int64             // mu
+	inDoubt bool              // mu; an Append has returned but may still be in flight
+	counted eventlog.Position // mu; size.Appended includes the batches up to here
+}
+
+// New returns a Log. It does not use the database yet.
+func New(cfg Config) *Log {
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	l := &Log{
+		Life: sharedlog.NewLife(cfg.Logger), Status: sharedlog.NewStatus(), Config: cfg,
+		Instance:   rand.Text(),
+		readers:    make(chan struct{}, cfg.Conns-reservedConns),
+		scans:      make(chan struct{}, MaxScans),
+		scanStarts: make(chan struct{}, cfg.ScanStarts),
+		reportNow:  make(chan struct{}, 1),
+	}
+	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
+	return l
+}
+
+// Ready returns why a call cannot start, or nil.
+func (l *Log) Ready(ctx context.Context) error { return errors.Join(l.Check(), ctx.Err()) }
+
+// try is Retry with a pooled connection for each attempt.
+func (l *Log) try(ctx context.Context, fn func(context.Context, Conn) error) error {
+	return l.Retry(ctx, l.Timeout, func(ctx context.Context) error {
+		return l.Pool.With(ctx, func(c Conn) error { return fn(ctx, c) })
+	})
+}
+
+// Retry runs fn until it succeeds, fails permanently, or the timeout expires.
+func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	err := sharedlog.Try(ctx, timeout, l.Check, fn, func(err error) bool {
+		class := l.Errors.Class(err)
+		// Credentials that worked before are probably being rotated. The next attempt reads
+		// the file again, which may change shortly after the server does.
+		retry := class.Transient || class.Unauthorized && l.Seen().Epoch != 0
+		if retry && class.Outdated {
+			l.Pool.Reset()
+		}
+		return retry
+	})
+	if late := new(sharedlog.LateError); errors.As(err, &late) {
+		return l.Errors.Unavailable(late.Cause)
+	}
+	return l.Errors.Wrap(err)
+}
+
+// IsFinal reports whether err is one of sentinels, or a sentinel that no driver retries.
+func IsFinal(err error, sentinels ...error) bool {
+	return slices.ContainsFunc(append(sentinels,
+		eventlog.ErrCompacted, eventlog.ErrCorrupt, eventlog.ErrFailed, eventlog.ErrClosed, eventlog.ErrStale, eventlog.ErrUnknown, ErrRefused,
+	), func(sentinel error) bool { return errors.Is(err, sentinel) })
+}
+
+// bestEffort runs a statement once and ignores its result.
+func (l *Log) bestEffort(ctx context.Context, sql string, args ...any) {
+	ctx, cancel := context.WithTimeout(ctx, PingTimeout)
+	defer cancel()
+	_ = l.Pool.With(ctx, func(c Conn) error { return c.Exec(ctx, sql, args...) })
+}
+
+// AcquireReader reserves a connection for a long read, until ReleaseReader.
+func (l *Log) AcquireReader(ctx context.Context) error {
+	if err := l.Ready(ctx); err != nil {
+		return err
+	}
+	select {
+	case l.readers <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// ReleaseReader undoes AcquireReader.
+func (l *Log) ReleaseReader() { <-l.readers }
+
+// Size implements eventlog.Log.
+func (l *Log) Size() eventlog.Size { return l.size.Get(l.Life, l.diskSize) }
+
+// MeasureSize refreshes the size on disk.
+func (l *Log) MeasureSize(ctx context.Context) error { return l.size.Measure(ctx, l.diskSize) }
+
+func (l *Log) diskSize(ctx context.Context) (total int64, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Size).Scan(&total) })
+	return total, err
+}
+
+// Close implements eventlog.Log. It waits for calls in flight.
+func (l *Log) Close() error {
+	if err := l.End(); err != nil {
+		return err
+	}
+	l.Pool.Close()
+	return nil
+}

@@ -1,0 +1,78 @@
+package sqllog
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Lineage identifies the history of a database: its epoch, and the batch at a position.
+type Lineage struct {
+	Position int64
+	Epoch    int64
+	Batch    []byte // nil if it is compacted
+}
+
+// failIfLost fails the log if cause, which says what the database has lost, is not nil.
+// It first tries to start a new epoch; if that fails, the Load after Resume does.
+func (l *Log) failIfLost(cause error) error {
+	if cause == nil {
+		return nil
+	}
+	err := fmt.Errorf("%w: %w", l.ErrLost, cause)
+	if l.Check() == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), l.Timeout)
+		defer cancel()
+		seen := l.Seen()
+		if failed := l.Pool.With(ctx, func(c Conn) error { return l.newEpoch(ctx, c, &seen, true) }); failed != nil {
+			err = fmt.Errorf("%w; the revision could not be raised above what clients have seen: %w", err, failed)
+		}
+	}
+	return l.Fail(err)
+}
+
+// newEpoch raises the revision above everything in seen if the database has lost part of
+// it, unless another instance already has. proven means that the loss is certain.
+func (l *Log) newEpoch(ctx context.Context, c Conn, seen *sharedlog.Past, proven bool) error {
+	return c.Transaction(ctx, func() error {
+		h, err := l.LockHead(ctx, c)
+		if err != nil {
+			return err
+		}
+		batch, err := seen.Restart(h.Place, h.Epoch, proven, func(at ...eventlog.Position) (map[eventlog.Position][]byte, error) {
+			ids := make(map[eventlog.Position][]byte)
+			var position eventlog.Position
+			var id []byte
+			return ids, c.Each(ctx, l.SQL.Batches, c.List(int64(at[0]), int64(at[1])), []any{&position, &id}, func() error {
+				ids[position] = id
+				return nil
+			})
+		})
+		if err != nil || batch == nil {
+			return err
+		}
+		a, mark := encode(batch, h.Place), &batch.Records[0]
+		if err := c.Exec(ctx, l.SQL.NewEpoch, int64(mark.Position), mark.Seq, mark.Revision.Main, batch.ID[:], a.Bytes); err != nil {
+			return err
+		}
+		return c.InsertMark(ctx, a)
+	})
+}
+
+// LockHead locks the head until q's transaction ends, and returns its place and epoch.
+func (l *Log) LockHead(ctx context.Context, q Querier) (h Head, err error) {
+	var id []byte
+	err = q.QueryRow(ctx, l.SQL.LockHead).Scan(&h.Position, &h.Seq, &h.Revision, &h.Epoch, &id)
+	copy(h.ID[:], id)
+	return h, err
+}
+
+// Resume makes Load compare the database with what previous has seen.
+func (l *Log) Resume(previous *Log) {
+	l.previous = previous.previous // in case previous was never loaded
+	if seen := previous.Seen(); seen.Epoch != 0 {
+		l.previous = &seen
+	}
+}

@@ -1,0 +1,95 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Tail implements eventlog.Log. It returns fewer batches than requested if they have
+// several megabytes.
+func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
+	if err := l.AcquireReader(ctx); err != nil {
+		return nil, err
+	}
+	defer l.ReleaseReader()
+	if err := l.settle(ctx); err != nil {
+		return nil, err
+	}
+	provisional := false
+	t := sharedlog.Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
+	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, err error) {
+		p, provisional, err = l.TailPage(ctx, t)
+		return p, err
+	})
+	if lost := new(sharedlog.LostError); errors.As(err, &lost) {
+		err = l.failIfLost(lost.Cause)
+	}
+	if err != nil || len(batches) == 0 {
+		return nil, err
+	}
+	newest := sharedlog.PlaceOf(&batches[len(batches)-1])
+	if provisional {
+		if err := l.Commits.AwaitDurable(ctx, newest); err != nil {
+			return nil, err
+		}
+	}
+	l.delivered(newest)
+	return batches, nil
+}
+
+// TailPage is Conn.Tail with retries.
+func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		p, provisional, err = c.Tail(ctx, t)
+		return err
+	})
+	return p, provisional, err
+}
+
+// Values implements eventlog.Log.
+func (l *Log) Values(ctx context.Context, seqs []int64, _ *eventlog.Loan) ([][]byte, error) {
+	return l.values.Read(ctx, seqs)
+}
+
+// Records implements eventlog.Log.
+func (l *Log) Records(ctx context.Context, seqs []int64) (records []eventlog.Record, rest []int64, err error) {
+	if err := l.AcquireReader(ctx); err != nil {
+		return nil, nil, err
+	}
+	defer l.ReleaseReader()
+	f := sharedlog.Fetch{Seqs: seqs, Limit: eventlog.ScanBytes, Gaps: true}
+	if err := l.fetch(ctx, &f); err != nil {
+		return nil, nil, err
+	}
+	return f.Records, f.Rest(), nil
+}
+
+func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
+	seen := l.Seen()
+	lineage := Lineage{Position: int64(seen.Given.Position)}
+	err := l.try(ctx, func(ctx context.Context, c Conn) error {
+		f.Begin()
+		err := c.Fetch(ctx, f, &lineage)
+		if err == nil {
+			err = f.End()
+		}
+		if !errors.Is(err, sharedlog.ErrGap) {
+			return err
+		}
+		var floor, newest, found int64
+		if err := c.QueryRow(ctx, l.SQL.Missing, c.List(f.Missing())...).Scan(&floor, &newest, &found); err != nil {
+			return err
+		}
+		return sharedlog.Missing(f.Missing(), floor, newest, found > 0)
+	})
+	if lineage.Epoch != 0 { // 0: there were no rows
+		// If the log has lost batches, a record may belong to another key.
+		if lost := l.failIfLost(seen.Other(lineage.Batch, lineage.Epoch)); lost != nil {
+			return lost
+		}
+	}
+	return err
+}

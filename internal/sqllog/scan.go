@@ -1,0 +1,144 @@
+package sqllog
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const (
+	// MaxScans may be open at once, such as a client's snapshot and a backup.
+	MaxScans = 4
+
+	scanRows = 1000 // per page
+)
+
+// scan is an eventlog.Scan: a transaction that sees one state of the database, whatever is
+// deleted meanwhile. Each page is a separate statement, so that none runs for long.
+type scan struct {
+	log      *Log
+	through  int64   // seq
+	snapshot Querier // nil after Close
+	end      func()  // ends the snapshot; nil if it belongs to the caller
+}
+
+// Scan implements eventlog.Log. Compaction is held off until the snapshot has begun, so that
+// nothing that begin relies on is deleted.
+func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, error)) (_ eventlog.Scan, err error) {
+	if err := l.Ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := l.acquire(ctx, l.scans); err != nil {
+		return nil, err
+	}
+	s := &scan{log: l, end: func() { <-l.scans }}
+	defer func() {
+		if err != nil {
+			_ = s.Close() // never fails
+		}
+	}()
+	if err := l.acquire(ctx, l.scanStarts); err != nil {
+		return nil, err
+	}
+	defer func() { <-l.scanStarts }()
+	bounded, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	var refused error
+	err = l.Pool.HoldCompaction(bounded, func(head eventlog.Position) error {
+		if s.through, refused = begin(head); refused != nil {
+			return refused
+		}
+		return s.begin(bounded)
+	})
+	switch {
+	case refused != nil:
+		return nil, refused
+	case err != nil:
+		return nil, l.scanError(ctx, err)
+	}
+	return s, nil
+}
+
+// ScanFrom is Scan in the caller's snapshot. It needs no Pool.
+func (l *Log) ScanFrom(q Querier, through int64) eventlog.Scan {
+	return &scan{log: l, through: through, snapshot: q}
+}
+
+// Scanning reports whether a Scan is open.
+func (l *Log) Scanning() bool { return len(l.scans) > 0 }
+
+func (l *Log) acquire(ctx context.Context, semaphore chan<- struct{}) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-l.Done():
+		return eventlog.ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// begin opens the snapshot and checks it for lost commits.
+func (s *scan) begin(ctx context.Context) error {
+	l := s.log
+	q, end, err := l.Pool.OpenSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	s.snapshot, s.end = q, func() { end(); <-l.scans }
+	seen := l.Seen()
+	var lineage Lineage
+	if err := q.QueryRow(ctx, l.SQL.Lineage, int64(seen.Given.Position)).Scan(&lineage.Epoch, &lineage.Batch); err != nil {
+		return err
+	}
+	return l.failIfLost(seen.Other(lineage.Batch, lineage.Epoch))
+}
+
+// scanError classifies the error of a Scan. It cannot be retried: the snapshot is gone.
+func (l *Log) scanError(ctx context.Context, err error) error {
+	if !l.Errors.Class(err).Transient {
+		err = l.Errors.Wrap(err)
+	} else if ended := l.Ready(ctx); ended != nil {
+		err = ended
+	} else {
+		err = l.Errors.Unavailable(err)
+	}
+	return fmt.Errorf("scan %s: %w", l.Database, err)
+}
+
+// Records implements eventlog.Scan.
+func (s *scan) Records(ctx context.Context, fn func([]eventlog.Record) error) error {
+	if s.snapshot == nil {
+		return eventlog.ErrClosed
+	}
+	return eventlog.EachPage(ctx, s.through, s.page, func() bool { return true }, fn)
+}
+
+// page fills p with records, starting at seq from.
+func (s *scan) page(ctx context.Context, p *eventlog.Page, from int64) error {
+	if err := s.log.Ready(ctx); err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	var seq int64
+	var header, key, value sql.RawBytes                                         // p.Add copies them
+	args := []any{max(from, 1), s.through, scanRows, int64(eventlog.ScanBytes)} // seq 0 is not a record
+	if err := s.snapshot.Each(bounded, s.log.SQL.Scan, args, []any{&seq, &header, &key, &value}, func() error {
+		return p.Add(seq, header, key, value)
+	}); err != nil {
+		return s.log.scanError(ctx, err)
+	}
+	return nil
+}
+
+// Close implements eventlog.Scan.
+func (s *scan) Close() error {
+	if s.end != nil {
+		s.end()
+	}
+	s.snapshot, s.end = nil, nil
+	return nil
+}

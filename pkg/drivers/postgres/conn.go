@@ -1,0 +1,133 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// try runs fn with a connection until it succeeds, fails permanently, or times out.
+func (l *Log) try(ctx context.Context, fn func(context.Context, *pgx.Conn) error) error {
+	return l.core.Retry(ctx, l.core.Timeout, func(ctx context.Context) error {
+		return l.with(ctx, func(c *pgx.Conn) error { return fn(ctx, c) })
+	})
+}
+
+// with runs fn with a connection of the pool.
+func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
+	c, err := l.pool.Acquire(ctx)
+	if err != nil {
+		return cmp.Or(l.Check(), err)
+	}
+	defer c.Release()
+	return fn(c.Conn())
+}
+
+// disconnect closes a connection that has nothing to commit.
+func disconnect(c *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
+	defer cancel()
+	_ = c.Close(ctx)
+}
+
+// snapshotTx sees one state of the database.
+var snapshotTx = pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
+
+// pool implements sqllog.Pool.
+type pool struct{ l *Log }
+
+func (p pool) With(ctx context.Context, fn func(sqllog.Conn) error) error {
+	return p.l.with(ctx, func(c *pgx.Conn) error { return fn(conn{c, p.l}) })
+}
+
+func (p pool) WithSnapshot(ctx context.Context, fn func(sqllog.Querier) error) error {
+	return p.l.with(ctx, func(c *pgx.Conn) error {
+		return pgx.BeginTxFunc(ctx, c, snapshotTx, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, libpq.SetPatience); err != nil {
+				return err
+			}
+			return fn(conn{c, p.l})
+		})
+	})
+}
+
+func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) {
+	pooled, err := p.l.pool.Acquire(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	c := pooled.Hijack()
+	if _, err = c.BeginTx(ctx, snapshotTx); err == nil {
+		_, err = c.Exec(ctx, libpq.SetPatience)
+	}
+	if err != nil {
+		disconnect(c)
+		return nil, nil, err
+	}
+	return conn{c, p.l}, func() { disconnect(c) }, nil
+}
+
+func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) error) error {
+	return p.With(ctx, func(c sqllog.Conn) error {
+		return c.Transaction(ctx, func() error {
+			if err := c.Exec(ctx, libpq.SetPatience); err != nil {
+				return err
+			}
+			var head eventlog.Position
+			if err := c.QueryRow(ctx, p.l.sql.holdKept).Scan(&head); err != nil {
+				return err
+			}
+			return fn(head)
+		})
+	})
+}
+
+func (p pool) RequestReports() {
+	if p.l.notifies {
+		_ = p.l.sendNotification(reportRequest)
+	}
+}
+
+func (p pool) Reset() { p.l.pool.Reset() }
+func (p pool) Close() { p.l.pool.Close() }
+
+// conn implements sqllog.Conn.
+type conn struct {
+	pg *pgx.Conn
+	l  *Log
+}
+
+func (c conn) Exec(ctx context.Context, query string, args ...any) error {
+	_, err := c.pg.Exec(ctx, query, args...)
+	return err
+}
+
+func (c conn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {
+	return c.pg.QueryRow(ctx, query, args...)
+}
+
+func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func() error) error {
+	for i := range dest {
+		if raw, ok := dest[i].(*sql.RawBytes); ok {
+			dest[i] = (*pgtype.DriverBytes)(raw)
+		}
+	}
+	rows, err := c.pg.Query(ctx, query, args...)
+	if err == nil {
+		_, err = pgx.ForEachRow(rows, dest, fn)
+	}
+	return err
+}
+
+func (conn) List(numbers ...int64) []any { return []any{numbers} }
+
+func (c conn) Transaction(ctx context.Context, fn func() error) error {
+	return pgx.BeginFunc(ctx, c.pg, func(pgx.Tx) error { return fn() })
+}
