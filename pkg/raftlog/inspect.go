@@ -43,7 +43,8 @@ func (in *Inspection) LeadsTo(from eventlog.Position) (eventlog.Position, error)
 // Inspect reads the Raft log in data directory dir, which no server has open;
 // it changes nothing, not even a torn end. An eventlog.ErrCorrupt says what is
 // damaged.
-func Inspect(dir string) (*Inspection, error) {
+func Inspect(dir string) (_ *Inspection, err error) {
+	defer recovered(&err)
 	id, known, err := Identify(dir)
 	if err != nil {
 		return nil, err
@@ -60,6 +61,9 @@ func Inspect(dir string) (*Inspection, error) {
 	if _, err := paired(d.dir, at); err != nil {
 		return nil, damaged(err)
 	}
+	if err := checkEnd(d.walDir()); err != nil {
+		return nil, damaged(err)
+	}
 	mark, err := d.newestMark()
 	if err != nil {
 		return nil, damaged(err)
@@ -70,9 +74,6 @@ func Inspect(dir string) (*Inspection, error) {
 	}
 	metadata, state, entries, err := w.ReadAll()
 	_ = w.Close() // opened for reading it has nothing to close, and says so
-	if err == nil {
-		err = checkEnd(d.walDir())
-	}
 	if err != nil {
 		return nil, damaged(err)
 	}

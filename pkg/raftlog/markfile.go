@@ -90,12 +90,10 @@ func removeMarks(dir string, index uint64) error {
 }
 
 // reach returns the position of a database at from once entries are applied, as
-// far as they will be; nil if from is not known.
+// far as they will be. If from is not known, it is the highest position that they can
+// lead to; nil if they have no batch.
 func reach(from *eventlog.Position, entries []*raftpb.Entry) (*eventlog.Position, error) {
-	if from == nil {
-		return nil, nil
-	}
-	at := *from
+	at := from
 	for _, e := range entries {
 		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
 			continue
@@ -104,11 +102,11 @@ func reach(from *eventlog.Position, entries []*raftpb.Entry) (*eventlog.Position
 		if err != nil {
 			return nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 		}
-		if batch.Base == at { // else it changes nothing
-			at = batch.Position()
+		if at == nil || batch.Base == *at || from == nil && batch.Position() > *at { // else it changes nothing
+			at = new(batch.Position())
 		}
 	}
-	return &at, nil
+	return at, nil
 }
 
 // leadsTo makes sure that the database, which is at head, and the WAL belong
