@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -34,4 +36,13 @@ func memberStatus(err error) error {
 		}
 	}
 	return err
+}
+
+// withRescue adds the advice for a damaged node to err. Replacing the node is right only
+// while other nodes have the data.
+func withRescue(err error) error {
+	if !errors.Is(err, eventlog.ErrCorrupt) {
+		return err
+	}
+	return fmt.Errorf(`%w. Keep this data directory. Replace the node if the others have a majority; if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`, err)
 }

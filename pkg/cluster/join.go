@@ -38,7 +38,7 @@ func (n *Node) identify(ctx context.Context) error {
 // errUsed: the member has been up before. Without its data it could break promises that
 // it made then.
 func (n *Node) errUsed() error {
-	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, add)", datastore.ErrConfig, n.self.PeerURLs)
+	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, add), and start it with --initial-cluster-state=existing", datastore.ErrConfig, n.self.PeerURLs)
 }
 
 // checkUnused makes sure that this node is new, as far as the running nodes know: a

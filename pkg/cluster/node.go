@@ -45,10 +45,6 @@ const (
 	unusedTimeout = 2 * time.Second
 
 	peerConns = 256
-
-	// publishPause is between the tries to make this node's name and URLs known:
-	// without it a node counts as one that has never been up.
-	publishPause = 100 * time.Millisecond
 )
 
 // Node is a data directory that is a node's of a cluster: SQLite, replicated by a
@@ -67,7 +63,8 @@ type Node struct {
 	joined []raftlog.Member // the members, for a node that has no data yet
 	peers  *raftlog.Peers
 	trips  roundTrips
-	forced bool // ForceNewCluster is done
+	opened bool // the log was opened before
+	gate   gate
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
@@ -172,7 +169,7 @@ func (n *Node) credentials() credentials.TransportCredentials {
 	if n.certs == nil {
 		return nil
 	}
-	return n.certs.Credentials()
+	return &noting{TransportCredentials: n.certs.Credentials(), gate: &n.gate}
 }
 
 // Open implements datastore.Store.
@@ -191,15 +188,15 @@ func (n *Node) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error)
 		Space:             n.space,
 		Logger:            n.log,
 	}
-	if n.set.ForceNewCluster && !n.forced {
-		if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
-			return nil, fmt.Errorf("--force-new-cluster: %w", err)
+	if !n.opened {
+		if err := n.force(ctx, opt); err != nil {
+			return nil, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
 		}
-		n.forced = true
+		n.opened = true
 	}
 	log, err := onceThereIsRoom(ctx, n.log, func() (*raftlog.Log, error) { return raftlog.Open(ctx, opt) })
 	if err != nil {
-		return nil, err
+		return nil, withRescue(err)
 	}
 	if len(log.Members().Members) == 0 {
 		if n.joined == nil {
@@ -247,7 +244,7 @@ func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 // Serve implements datastore.Node.
 func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), failed func(error)) {
 	n.self.ClientURLs = clientURLs
-	n.grpc = grpc.NewServer(slices.Concat(api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions())...)
+	n.grpc = grpc.NewServer(slices.Concat(api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
 	n.api = api
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
@@ -266,7 +263,6 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.cancel = cancel
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
-	n.running.Go(func() { n.publish(ctx) })
 	n.running.Go(func() {
 		n.awaitReady(ctx, ready)
 		if n.set.InitialCorruptCheck {
@@ -280,37 +276,6 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 
 // newest is the log that was opened last.
 func (n *Node) newest() *raftlog.Log { return n.server.Now().Log.(*nodeLog).Log }
-
-// publish makes this node's name and URLs known, once it is a member.
-func (n *Node) publish(ctx context.Context) {
-	said, begin := "", time.Now() // since when there has been a leader
-	for {
-		if n.newest().Status().Leader == 0 {
-			begin = time.Now()
-		}
-		m, member := n.newest().Members().Member(n.id.Node)
-		self := n.self
-		self.Learner = m.Learner
-		self.PeerURLs = m.PeerURLs // member update changes these
-		if member {
-			if m.Name == self.Name && slices.Equal(m.ClientURLs, self.ClientURLs) {
-				return
-			}
-			trying, cancel := context.WithTimeout(ctx, joinTimeout)
-			err := n.peers.Publish(trying, self)
-			cancel()
-			if err != nil && ctx.Err() == nil && time.Since(begin) > n.set.ElectionTimeout && err.Error() != said { // the first come around an election
-				said = err.Error()
-				n.log.WithError(err).Info("this node's URLs could not be sent to the cluster; trying again")
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(publishPause):
-		}
-	}
-}
 
 // Close implements datastore.Store.
 func (n *Node) Close() error {

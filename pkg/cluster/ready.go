@@ -2,7 +2,11 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/pkg/raftlog"
+	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // What a node of a cluster waits for before it is ready.
@@ -10,13 +14,14 @@ const (
 	waitsForLeader = "a leader, which needs a majority of the cluster's nodes"
 	waitsForData   = "the cluster's data, from its leader"
 	waitsForRest   = "committed entries that this node does not have yet"
+	waitsForURLs   = "the member list to have this node's name and client URLs"
 )
 
 // maxPatience is how long awaitReady waits for an answer before it asks again.
 const maxPatience = 10 * time.Second
 
-// awaitReady calls ready when this node answers linearizable reads for the first
-// time, and logs what it waits for until then.
+// awaitReady calls ready when this node answers linearizable reads for the first time and
+// is published, and logs what it waits for until then.
 func (n *Node) awaitReady(ctx context.Context, ready func()) {
 	said := ""
 	for patience := n.set.ElectionTimeout; ; patience = min(2*patience, maxPatience) {
@@ -25,13 +30,19 @@ func (n *Node) awaitReady(ctx context.Context, ready func()) {
 		if err == nil {
 			err = st.Fence(trying)
 		}
+		missing := waitsForURLs
+		if err == nil {
+			err = n.publish(trying, st)
+		} else {
+			missing = n.missing()
+		}
 		cancel()
 		if err == nil {
 			n.waitsFor.Store(new(string))
 			ready()
 			return
 		}
-		if missing := n.missing(); missing != said && ctx.Err() == nil {
+		if missing != said && ctx.Err() == nil {
 			n.waitsFor.Store(&missing)
 			n.log.Info("not ready yet: waiting for " + missing)
 			said = missing
@@ -42,6 +53,24 @@ func (n *Node) awaitReady(ctx context.Context, ready func()) {
 		case <-time.After(n.set.HeartbeatInterval):
 		}
 	}
+}
+
+// publish puts this node's name and client URLs into the member list, from which clients
+// take their endpoints. The node has caught up, so its own list is current. A member
+// without client URLs counts as one that has never been up.
+func (n *Node) publish(ctx context.Context, st *store.Store) error {
+	m, member := n.newest().Members().Member(n.id.Node)
+	if !member {
+		return raftlog.ErrMemberNotFound
+	}
+	if m.Name == n.self.Name && slices.Equal(m.ClientURLs, n.self.ClientURLs) {
+		return nil
+	}
+	m.Name, m.ClientURLs = n.self.Name, n.self.ClientURLs
+	if err := n.peers.Publish(ctx, m); err != nil {
+		return err
+	}
+	return st.Fence(ctx)
 }
 
 // missing returns what this node waits for before it is ready.

@@ -36,7 +36,7 @@ func resolve(dir string, cfg *datastore.Config) (*settings, error) {
 		return nil, durable.Explain(err, dir)
 	}
 	if c.ForceNewCluster && !c.known {
-		return nil, errors.New("--force-new-cluster is for a surviving node of a cluster, and this data directory has no node: remove the flag")
+		return nil, errors.New("--force-new-cluster is for a surviving node of a cluster, and this data directory has no node: check --data-dir, and that its disk is mounted; for a new node, remove the flag")
 	}
 	if c.DiscoverySRV != "" && c.InitialCluster != "" {
 		return nil, errors.New("--discovery-srv and --initial-cluster both name the cluster's nodes: remove one of them")

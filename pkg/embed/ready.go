@@ -2,13 +2,15 @@ package embed
 
 import (
 	"strings"
+	"sync"
 
 	"github.com/sirupsen/logrus"
 )
 
 // Ready is closed once the server answers all requests: when Start returns, or, on
-// a node of a cluster, when it has a leader and everything that is committed.
-// Until then /health and /readyz fail. It stays open if the server ends before.
+// a node of a cluster, when it has a leader and everything that is committed, and the member
+// list has its client URLs. Until then /health and /readyz fail.
+// It stays open if the server ends before.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // WaitsFor says, in words for people, what the server waits for before it is ready. It
@@ -28,4 +30,26 @@ func (s *Server) becomeReady() {
 		"data-dir":  s.set.DataDir,
 	}).Info("ready to serve client requests")
 	close(s.ready)
+}
+
+// readiness is what the health checks say: the data is served, and a node has been ready.
+type readiness struct {
+	report func(bool)
+
+	mu              sync.Mutex
+	serving, joined bool // mu
+}
+
+func (r *readiness) serve(serving bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.serving = serving
+	r.report(r.serving && r.joined)
+}
+
+func (r *readiness) join() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.joined = true
+	r.report(r.serving)
 }

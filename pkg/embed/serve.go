@@ -122,8 +122,10 @@ func grpcOr(g *grpc.Server, rest http.Handler) http.Handler {
 
 // serve starts every goroutine.
 func (s *Server) serve() {
+	ready := &readiness{report: s.api.SetReady, joined: s.backend.node == nil}
 	if n := s.backend.node; n != nil { // first: it registers the services once more
-		n.Serve(s.api, s.advertise, s.becomeReady, s.fail)
+		n.Serve(s.api, s.advertise, func() { ready.join(); s.becomeReady() }, s.fail)
+		s.serving.Go(s.warnOfPeers)
 	}
 	s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.grpc.Serve(s.mux.GRPC()))) })
 	if s.gateway != nil {
@@ -145,8 +147,8 @@ func (s *Server) serve() {
 		}
 	}
 	s.serving.Go(s.watchCertificates)
-	s.api.SetReady(true)
-	s.backend.run(s.api.SetReady, s.fail)
+	ready.serve(true)
+	s.backend.run(ready.serve, s.fail)
 	s.backups.start()
 }
 

@@ -254,6 +254,21 @@ func (c *Certs) ValidFor(host string) bool {
 	return c.newest().Certificates[0].Leaf.VerifyHostname(host) == nil
 }
 
+// SharesCA reports whether a certificate may be trusted both by c and by other: a CA of one
+// is a CA of the other, or has signed it.
+func (c *Certs) SharesCA(other *Certs) bool {
+	ours, _ := c.look()
+	theirs, _ := other.look()
+	for _, a := range ours.authorities {
+		for _, b := range theirs.authorities {
+			if bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) || a.CheckSignatureFrom(b) == nil || b.CheckSignatureFrom(a) == nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Client returns the configuration for connections to servers with such certificates. The
 // client shows its own certificate. The server's must come from the trusted CA, or from one
 // that the system trusts if no CA is set.

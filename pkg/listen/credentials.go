@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // Credentials are those of gRPC connections to others that have certificates of
@@ -54,3 +55,21 @@ func awaitFirst(ctx context.Context, conn net.Conn) ([]byte, error) {
 	}
 	return nil, err
 }
+
+// Accepted are the credentials of a gRPC server behind a Mux, which has done the handshakes:
+// they tell gRPC the TLS state of each connection.
+func Accepted() credentials.TransportCredentials { return accepted{insecure.NewCredentials()} }
+
+type accepted struct {
+	credentials.TransportCredentials
+}
+
+func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	state := TLSState(withTLS(context.Background(), conn))
+	if state == nil {
+		return a.TransportCredentials.ServerHandshake(conn)
+	}
+	return conn, credentials.TLSInfo{State: *state, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+}
+
+func (a accepted) Clone() credentials.TransportCredentials { return a }

@@ -29,35 +29,15 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err := opt.complete(); err != nil {
 		return err
 	}
-	id, known, err := Identify(opt.Dir)
+	s, err := readStored(opt)
 	if err != nil {
 		return err
 	}
-	if !known {
-		return fmt.Errorf("%s is not the data directory of a node of a cluster", opt.Dir)
-	}
-	dir := filepath.Join(opt.Dir, raftDir)
-	if err := findWAL(opt, id); err != nil {
-		return err
-	}
-	if err := installSnapshot(opt.Dir, id); err != nil {
-		return err
-	}
-	d, err := openDisk(dir, id, Members{})
+	head, err := applyAlone(ctx, opt, s.disk, s.entries)
 	if err != nil {
 		return err
 	}
-	state, entries, last, err := d.everything()
-	if err == nil && last == 0 {
-		err = errors.New("this node has joined and has no data yet")
-	}
-	if err = errors.Join(err, d.close()); err != nil {
-		return err
-	}
-	members, err := applyAlone(ctx, opt, d, entries)
-	if err != nil {
-		return err
-	}
+	id, members, last := s.id, s.members, s.last
 	if known, ok := members.Member(id.Node); ok { // else it was removed
 		self = known
 	}
@@ -70,16 +50,71 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 			left = append(left, formatID(m.ID))
 		}
 	}
-	term, err := d.mem.Term(last)
+	term, err := s.disk.mem.Term(last)
 	if err != nil {
 		return err
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
 		Warn("this node is now the only member of its cluster; never start the other nodes again with their data")
-	return renewWAL(dir, id, state, snapshotMeta{
-		Index: last, Term: term, Members: alone,
+	return renewWAL(s.disk.dir, id, s.state, snapshotMeta{
+		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),
 	})
+}
+
+// StoredMembers returns the members that ForceNewCluster would find in the Raft log of the
+// node of opt, which nobody has open.
+func StoredMembers(opt Options) (Members, error) {
+	s, err := readStored(opt)
+	return s.members, err
+}
+
+// stored is the content of a closed Raft log.
+type stored struct {
+	id      Identity
+	disk    *disk
+	state   *raftpb.HardState
+	entries []*raftpb.Entry // after the newest mark
+	last    uint64          // index of the last entry
+	members Members         // after all entries
+}
+
+func readStored(opt Options) (s stored, err error) {
+	var known bool
+	if s.id, known, err = Identify(opt.Dir); err != nil {
+		return s, err
+	}
+	if !known {
+		return s, fmt.Errorf("%s is not the data directory of a node of a cluster", opt.Dir)
+	}
+	if err := findWAL(opt, s.id); err != nil {
+		return s, err
+	}
+	if err := installSnapshot(opt.Dir, s.id); err != nil {
+		return s, err
+	}
+	if s.disk, err = openDisk(filepath.Join(opt.Dir, raftDir), s.id, Members{}); err != nil {
+		return s, err
+	}
+	s.state, s.entries, s.last, err = s.disk.everything()
+	if err == nil && s.last == 0 {
+		err = errors.New("this node has joined and has no data yet")
+	}
+	if err = errors.Join(err, s.disk.close()); err != nil {
+		return s, err
+	}
+	s.members = s.disk.members
+	for _, e := range s.entries {
+		if e.GetType() != raftpb.EntryConfChange {
+			continue
+		}
+		cc, c, err := decodeChange(e)
+		if err != nil {
+			return s, fmt.Errorf("entry %d of the Raft log: %w", e.GetIndex(), err)
+		}
+		s.members, _ = s.members.with(cc.GetType(), c.Member) // refused then as now
+	}
+	return s, nil
 }
 
 // everything returns the entries after the newest mark, the index of the last
@@ -99,13 +134,11 @@ func (d *disk) everything() (state *raftpb.HardState, entries []*raftpb.Entry, l
 	return state, entries, last, err
 }
 
-// applyAlone brings entries, those of d, to the database, durably, and returns the
-// members after them.
-func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Entry) (Members, error) {
-	members := d.members
+// applyAlone writes entries, those of d, to the database, durably, and returns its head.
+func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Entry) (eventlog.Head, error) {
 	local, err := sqlite.Open(ctx, sqlite.Options{Dir: opt.Dir, Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, Logger: opt.Logger})
 	if err != nil {
-		return members, err
+		return eventlog.Head{}, err
 	}
 	behind := writebehind.New(local, eventlog.Head{})
 	head, err := behind.Load(ctx, func(*eventlog.Record) error { return nil })
@@ -116,14 +149,7 @@ func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Ent
 		if err != nil {
 			break
 		}
-		switch {
-		case e.GetType() == raftpb.EntryConfChange:
-			var cc *raftpb.ConfChange
-			var c change
-			if cc, c, err = decodeChange(e); err == nil {
-				members, _ = members.with(cc.GetType(), c.Member) // refused then as now
-			}
-		case len(e.Data) > 0:
+		if e.GetType() != raftpb.EntryConfChange && len(e.Data) > 0 {
 			var batch *eventlog.Batch
 			if batch, err = eventlog.DecodeBatch(e.Data); err == nil {
 				_, err = behind.Add(e.Data, batch, false) // stale then as now
@@ -139,5 +165,5 @@ func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Ent
 	if err == nil { // the only other copy goes
 		err = local.Checkpoint(ctx)
 	}
-	return members, errors.Join(err, local.Close())
+	return behind.Now(), errors.Join(err, local.Close())
 }

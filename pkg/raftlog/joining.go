@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
@@ -100,4 +102,15 @@ func (ps *Peers) answerPublish(ctx context.Context, decode func(any) error) (any
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return new(wrapperspb.BytesValue), nil
+}
+
+// Refusal returns the status for a request with these headers that is turned away before it
+// reaches ps. A removed node must still learn of its removal: with other removed nodes it
+// might otherwise continue the cluster that ForceNewCluster has left.
+func (ps *Peers) Refusal(headers metadata.MD, why error) error {
+	from, err := ps.check(metadata.NewIncomingContext(context.Background(), headers))
+	if err == nil && slices.Contains(ps.log.Load().Members().Removed, from) {
+		return status.Error(removedCode, ErrRemoved.Error())
+	}
+	return status.Error(codes.PermissionDenied, why.Error())
 }

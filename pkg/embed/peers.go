@@ -1,0 +1,39 @@
+package embed
+
+import "time"
+
+// usersInterval is how soon after auth enable the log warns of an open peer port.
+const usersInterval = 500 * time.Millisecond
+
+// warnOfPeers warns, once users are enabled, if a client may get around them on the peer port.
+func (s *Server) warnOfPeers() {
+	warning := s.peerWarning()
+	if warning == "" {
+		return
+	}
+	for !s.backend.newest().store.Auth().Enabled() {
+		select {
+		case <-time.After(usersInterval):
+		case <-s.closing:
+			return
+		}
+	}
+	s.log.Warn(warning)
+}
+
+func (s *Server) peerWarning() string {
+	const advice = "use https:// peer URLs, and a --peer-trusted-ca-file whose CA signs only nodes"
+	if s.set.anyPeer() {
+		for _, u := range s.backend.node.PeerURLs() {
+			if u.Network() != "unix" { // a socket's mode keeps others out
+				return "users are enabled, but whoever reaches " + u.String() + " can act as a node, and read and write every key: " + advice
+			}
+		}
+		return ""
+	}
+	t := s.set.Cluster.PeerTLS
+	if s.certs == nil || len(t.AllowedCNs)+len(t.AllowedHostnames) > 0 || !s.certs.SharesCA(s.peerCerts()) {
+		return ""
+	}
+	return "users are enabled, and the nodes' CA also signs clients, so a client whose certificate is valid for a peer URL may act as a node: give the nodes a separate CA, or name them with --peer-cert-allowed-cn"
+}
