@@ -3,10 +3,11 @@ package raftlog
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -323,7 +324,9 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, m Member) (*openChange, 
 	if _, err := l.Members().with(kind, m); err != nil {
 		return nil, err
 	}
-	open := &openChange{request: rand.Uint64(), outcome: make(chan error, 1)}
+	var request [8]byte
+	_, _ = rand.Read(request[:]) // never fails
+	open := &openChange{request: binary.BigEndian.Uint64(request[:]), outcome: make(chan error, 1)}
 	data, err := json.Marshal(change{Request: open.request, Member: m})
 	if err != nil {
 		return nil, err
