@@ -91,9 +91,12 @@ func newCheck(environ []string) *cobra.Command {
 func checkPlace(cmd *cobra.Command, at place) (*check.Report, error) {
 	ctx, stop := interruptible(cmd)
 	defer stop()
+	opening := at.await(ctx)
+	defer opening.End()
 	var bar *progress
 	report := func(records, of int64) {
 		if bar == nil {
+			opening.End()
 			bar = startProgress(cmd.ErrOrStderr(), "checking", of)
 		}
 		bar.set(records)

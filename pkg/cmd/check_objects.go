@@ -1,12 +1,16 @@
 package cmd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v2"
 
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -16,15 +20,18 @@ import (
 // kindObject is a finding about an object of Kubernetes.
 const kindObject check.Kind = "object"
 
-// checkObjects reads all objects at a place, and finds those that kube-apiserver cannot
-// read: a single one makes every list of its resource fail.
+// objectAdvice never says to delete: only kube-apiserver knows what it can read.
+const objectAdvice = "list the resource with kubectl get: if that works, leave the key alone; if it fails, see docs/objects.md#a-damaged-object"
+
+// checkObjects reads all objects at a place, and finds those that kube-apiserver probably
+// cannot read: a single one makes every list of its resource fail.
 func checkObjects(ctx context.Context, all *objects) (*check.Report, error) {
 	c := check.New("objects", nil)
-	c.Advice = func(check.Kind) string {
-		return "kube-apiserver cannot list this resource; save the value with keelson get --raw, then delete the key with etcdctl del and restore an older version with keelson undelete"
-	}
+	c.Advice = func(check.Kind) string { return objectAdvice }
 	c.Revision, c.Compacted = all.Revisions()
-	encrypted := 0
+	var encrypted, renamed int
+	var example string
+	foreign := make(map[string]int)
 	err := all.Live(ctx, past.In(past.Prefix(all.prefix)), 0, func(v *past.Version) error {
 		e := all.entryOf(v)
 		if e.resource.Name == "" {
@@ -35,17 +42,43 @@ func checkObjects(ctx context.Context, all *objects) (*check.Report, error) {
 		switch {
 		case errors.Is(e.err, object.ErrEncrypted):
 			encrypted++
+		case errors.Is(e.err, object.ErrNotObject) && foreignFormat(v.Value) != "":
+			foreign[foreignFormat(v.Value)]++
 		case e.err != nil:
 			c.Found(kindObject, escape(e.key), "it cannot be decoded: %s", escape(e.err.Error()))
 		case e.object.Name() != e.name || e.object.Namespace() != e.namespace:
-			c.Found(kindObject, escape(e.key), "the object has another name: %s", escape(e.object.Namespace()+"/"+e.object.Name()))
+			renamed, example = renamed+1, e.key
 		}
 		return nil
 	})
 	if encrypted > 0 {
 		c.Note("%d objects are encrypted and were not checked; use --encryption-provider-config", encrypted)
 	}
+	for _, format := range slices.Sorted(maps.Keys(foreign)) {
+		c.Note("%d objects are %s and were not checked; kube-apiserver reads this format, keelson does not", foreign[format], format)
+	}
+	if renamed > 0 {
+		c.Note("%d objects have a name that differs from their key, such as %s; this is normal for other key layouts, such as kcp's", renamed, escape(example))
+	}
 	return &c.Report, err
+}
+
+// foreignFormat names the format of a value that kube-apiserver can store but keelson cannot
+// decode; empty for any other value.
+func foreignFormat(value []byte) string {
+	var typed struct {
+		APIVersion string `yaml:"apiVersion"`
+		Kind       string
+	}
+	switch {
+	case bytes.HasPrefix(value, []byte("\x00k8s")):
+		return "compressed"
+	case bytes.HasPrefix(value, []byte("\xd9\xd9\xf7")): // the tag of self-described CBOR
+		return "stored as CBOR"
+	case yaml.Unmarshal(value, &typed) == nil && typed.APIVersion != "" && typed.Kind != "":
+		return "stored as YAML"
+	}
+	return ""
 }
 
 // runObjects runs check with --objects. It reads the data at the place in the server's
@@ -87,6 +120,9 @@ func summary(at place, r *check.Report) string {
 		verdict = fmt.Sprintf("%d things are wrong", n)
 	}
 	if r.Driver == "objects" {
+		if r.Clean() && len(r.Notes) > 0 {
+			verdict = "no damage found, but see the notes"
+		}
 		return fmt.Sprintf("%s: %d objects, revision %d: %s\n", at, r.Keys, r.Revision, verdict)
 	}
 	return fmt.Sprintf("%s (%s): %d records, %d keys, %d leases, revision %d, compacted %d: %s\n",

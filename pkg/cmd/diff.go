@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/rogpeppe/go-internal/diff"
@@ -55,7 +56,7 @@ func newDiff(environ []string) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&m.to, "to", "", "second `place` (default the same as the first)")
 	f.Int64Var(&m.revision[0], "revision", 0, "first `revision`")
-	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: 2026-01-02T03:04:05Z, or 10m for ten minutes ago")
+	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeForms)
 	f.Int64Var(&m.revision[1], "to-revision", 0, "second `revision` (default the newest)")
 	f.StringVar(&m.at[1], "to-at", "", "second `time`, instead of --to-revision")
 	flags.access.addSecond(f)
@@ -136,7 +137,11 @@ func (m *moments) fix(ctx context.Context) (err error) {
 		if m.revision[i] != 0 {
 			return config.Usagef("both a revision and a time are given for one side; use only one of them")
 		}
-		if m.revision[i], err = o.revisionAt(ctx, m.at[i]); err != nil {
+		until, err := parseTime(m.at[i], time.Now())
+		if err != nil {
+			return err
+		}
+		if m.revision[i], err = o.revisionAt(ctx, until); err != nil {
 			return err
 		}
 	}

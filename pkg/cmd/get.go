@@ -33,8 +33,9 @@ const getExamples = `  # From the keelson or etcd on this machine
   keelson get pods -A --from=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
     --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key
 
-  # What was there at an earlier revision; and a plain key
+  # What was there at an earlier revision or time; and a plain key
   keelson get deploy/web -n shop --revision=48211
+  keelson get deploy/web -n shop --at=10:15
   keelson get /config/app`
 
 const lsHelp = `Ls lists the objects of a namespace, of every kind. With -A it lists those of the whole
@@ -76,23 +77,26 @@ func newLs(environ []string) *cobra.Command {
 func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
 	flags := addObjectFlags(cmd)
 	var (
-		format   string
-		revision int64
-		managed  bool
+		format  string
+		managed bool
 	)
 	cmd.Flags().StringVarP(&format, "output", "o", "", "`format`: yaml, json, name or wide")
-	cmd.Flags().Int64Var(&revision, "revision", 0, "print the objects at this `revision`, unless it is compacted")
+	moment := addMomentFlags(cmd)
 	cmd.Flags().BoolVar(&managed, "show-managed-fields", false, "print managedFields in YAML and JSON")
 	listing := cmd.Args == nil
 	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		if _, ok := objectFormats[format]; !ok {
 			return config.Usagef("--output %s: use yaml, json, name or wide", format)
 		}
-		all, err := flags.open(ctx, cmd, environ, revision != 0)
+		all, err := flags.open(ctx, cmd, environ, *moment != momentFlags{})
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, all.Close()) }()
+		revision, err := moment.resolve(ctx, cmd, all)
+		if err != nil {
+			return err
+		}
 		all.short = !managed
 		if len(args) == 0 {
 			args = []string{everything}

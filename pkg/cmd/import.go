@@ -86,7 +86,7 @@ func newImport(environ []string) *cobra.Command {
 		sink := datalog.NewSink(target, datalog.Options{})
 		var refused error
 		if target != nil { // before reading, which may take long
-			if refused = to.explain(sink.Check(ctx)); refused != nil && !between.dryRun {
+			if refused = to.check(ctx, sink); refused != nil && !between.dryRun {
 				return refused
 			}
 		}

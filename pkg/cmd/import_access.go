@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -73,13 +72,6 @@ func (a *accessFlags) addSecond(f *pflag.FlagSet) {
 	f.StringVar(&a.to.user, "to-user", "", "as --user, for the second of two servers, which never gets --user; its password is in KEELSON_TO_PASSWORD")
 }
 
-// dial returns a client of the server at p, after the server has answered.
-func (a *accessFlags) dial(ctx context.Context, p place, second bool) (*clientv3.Client, error) {
-	c := a.reach(second)
-	c.Endpoints = strings.Split(p.at, ",")
-	return remote.Dial(ctx, c)
-}
-
 // reach returns the configuration for a client of the first or the second server.
 func (a *accessFlags) reach(second bool) remote.Config {
 	c := a.Config
@@ -107,8 +99,10 @@ func (a *accessFlags) open(ctx context.Context, cmd *cobra.Command, p place, sec
 func (a *accessFlags) openPlace(ctx context.Context, cmd *cobra.Command, p place, second bool) (snapshot.Source, error) {
 	switch p.kind {
 	case placeData:
+		defer p.await(ctx).End()
 		return p.data.Source(ctx, a.aside, quietLogger(cmd))
 	case placeKine:
+		defer p.await(ctx).End()
 		return a.openKine(ctx, p)
 	case placeServer:
 		return a.openServer(ctx, cmd, p, second)
@@ -161,6 +155,8 @@ func s3Options() backup.S3Options {
 // openS3 copies a snapshot from S3 to a temporary file.
 func (a *accessFlags) openS3(ctx context.Context, cmd *cobra.Command, p place) (snapshot.Source, error) {
 	bar := startBytes(cmd.ErrOrStderr(), "reading "+p.String())
+	bar.wait.End()
+	bar.wait = p.await(ctx)
 	defer bar.end()
 	var file *os.File
 	err := backup.Fetch(ctx, p.at, s3Options(), func(size int64) (io.Writer, error) {
@@ -201,6 +197,7 @@ func (a *accessFlags) openServer(ctx context.Context, cmd *cobra.Command, p plac
 		}
 	}
 	bar := startBytes(cmd.ErrOrStderr(), "reading "+p.String())
+	bar.wait.End() // the client reports its waits
 	defer bar.end()
 	if a.noSnapshot {
 		return remote.Open(ctx, client, a.aside, bar.report)
@@ -210,7 +207,7 @@ func (a *accessFlags) openServer(ctx context.Context, cmd *cobra.Command, p plac
 		return verifyFile(ctx, cmd, p.String(), file)
 	}, bar.of)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; for a server without snapshots, such as kine or a proxy, use --no-snapshot", p, err)
+		return nil, fmt.Errorf("%s: %w; for a server without snapshots, such as kine or a proxy, use --no-snapshot, which leaves out the history", p, err)
 	}
 	return src, nil
 }
@@ -247,6 +244,9 @@ func (b *betweenFlags) places(cmd *cobra.Command, environ []string) (from, to pl
 	from, err = readPlace(cmd, "from", b.from, environ)
 	if named := b.to != "" || lookupEnviron(environ, config.EnvPrefix+"TO") != ""; err == nil && (named || !b.dryRun) {
 		to, err = readPlace(cmd, "to", b.to, environ)
+	}
+	if err == nil {
+		warnOfNodeData(cmd, from)
 	}
 	return from, to, err
 }

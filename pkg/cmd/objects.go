@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 // objectFlags select a place and the objects to read from it.
@@ -32,6 +35,25 @@ type objectFlags struct {
 	prefix     string
 	encryption string
 	secrets    bool
+
+	arguments func() []string // of the command
+	noticed   sync.Map        // the notices that were printed
+}
+
+// keyPrefix returns the prefix of kube-apiserver's keys, with a slash at its end.
+func (o *objectFlags) keyPrefix() string { return strings.TrimSuffix(o.prefix, "/") + "/" }
+
+// isKey reports whether an argument names keys, not objects.
+func (o *objectFlags) isKey(arg string) bool { return o.raw || strings.HasPrefix(arg, "/") }
+
+// namedKeys returns the keys among the command's arguments.
+func (o *objectFlags) namedKeys() (ranges []past.Range) {
+	for _, arg := range o.arguments() {
+		if o.isKey(arg) {
+			ranges = append(ranges, keyTarget(arg).Range)
+		}
+	}
+	return ranges
 }
 
 // defaultServer is read if no place is given.
@@ -41,7 +63,7 @@ const defaultServer = "http://127.0.0.1:2379"
 func addPlaceFlags(cmd *cobra.Command) *objectFlags {
 	o := &objectFlags{access: accessFlags{whileRunning: true, withoutAuth: true, skipHashCheck: true}} // the command only reads
 	f := cmd.Flags()
-	f.SortFlags = false
+	f.SortFlags, o.arguments = false, f.Args
 	f.StringArrayVar(&o.from, "from", nil, "`place` to read: a server, data directory, database or backup, or a directory of backups; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
 	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys")
 	f.StringVar(&o.encryption, "encryption-provider-config", "", "kube-apiserver's `file` with its encryption keys")
@@ -74,6 +96,10 @@ type objects struct {
 	short  bool // managedFields are not needed
 	labels selector
 
+	patience time.Duration // how long to wait for a server's leader
+	stale    bool          // a server had none
+	notices  []string      // why the data may be stale or incomplete
+
 	custom []object.Resource
 	asked  bool // custom was read
 
@@ -101,7 +127,7 @@ func (o *objectFlags) openPlace(ctx context.Context, cmd *cobra.Command, at plac
 		return nil, err
 	}
 	all.Reader, err = all.openReader(ctx, cmd, at, second)
-	if err != nil && len(o.from) == 0 {
+	if err != nil && len(o.from) == 0 && !errors.Is(err, remote.ErrNoLeader) {
 		err = fmt.Errorf("%w; to read another server, a data directory or a backup, use --from", err)
 	}
 	if err != nil {
@@ -112,7 +138,7 @@ func (o *objectFlags) openPlace(ctx context.Context, cmd *cobra.Command, at plac
 
 // prepare returns the objects of a place that is not open yet.
 func (o *objectFlags) prepare(at place) (*objects, error) {
-	all := &objects{at: at, from: []string{at.String()}, flags: o, prefix: strings.TrimSuffix(o.prefix, "/") + "/"}
+	all := &objects{at: at, from: []string{at.String()}, flags: o, prefix: o.keyPrefix(), patience: electionPatience}
 	var err error
 	if all.labels, err = parseSelector(o.selector); err != nil {
 		return nil, err
@@ -131,27 +157,23 @@ func (o *objectFlags) prepare(at place) (*objects, error) {
 
 // openReader opens one of the places.
 func (o *objects) openReader(ctx context.Context, cmd *cobra.Command, at place, second bool) (past.Reader, error) {
-	if at.kind != placeServer {
-		src, err := o.flags.access.open(ctx, cmd, at, second)
-		if errors.Is(err, eventlog.ErrLocked) || errors.Is(err, kine.ErrRunning) {
-			err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, defaultServer)
-		}
-		if err != nil {
-			return nil, err
-		}
-		o.live = o.live || src.State().InUse
-		r := showProgress(cmd.ErrOrStderr(), at, src)
-		if at.kind != placeData {
-			return r, nil
-		}
-		return past.WithArchive(ctx, r, at.data.History(), snapshot.Aside{})
+	if at.kind == placeServer {
+		return o.openServer(ctx, cmd, at, second)
 	}
-	client, err := o.flags.access.dial(ctx, at, second)
+	src, err := o.flags.access.open(ctx, cmd, at, second)
+	if errors.Is(err, eventlog.ErrLocked) || errors.Is(err, kine.ErrRunning) {
+		err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, defaultServer)
+	}
 	if err != nil {
 		return nil, err
 	}
-	o.live = true
-	return past.OfServer(ctx, client)
+	o.live = o.live || src.State().InUse
+	r := showProgress(cmd.ErrOrStderr(), at, src)
+	if at.kind != placeData {
+		return r, nil
+	}
+	defer at.await(ctx).End()
+	return past.WithArchive(ctx, r, at.data.History(), snapshot.Aside{})
 }
 
 // sourceReader shows a progress bar, which ends before the command prints anything.
@@ -333,7 +355,7 @@ func (o *objects) find(ctx context.Context, args []string) (targets, error) {
 		var found []target
 		kind, name, slash := strings.Cut(arg, "/")
 		switch {
-		case o.flags.raw || strings.HasPrefix(arg, "/"):
+		case o.flags.isKey(arg):
 			found = []target{keyTarget(arg)}
 		case slash && (kind == "" || name == "" || strings.Contains(name, "/")):
 			err = config.Usagef("%q is not the name of an object: write TYPE/NAME, or a key that begins with /, or use --raw", arg)

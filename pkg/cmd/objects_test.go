@@ -431,8 +431,8 @@ func TestCheckObjects(t *testing.T) {
 	check := func(from string) {
 		code, stdout, stderr := outcome(t, t.TempDir(), "check", "--objects", "--from="+from)
 		for _, want := range []string{
-			"object: /registry/pods/shop/bad: it cannot be decoded: ", "object: /registry/configmaps/shop/b: the object has another name: shop/c; ",
-			"note: 1 objects are encrypted and were not checked; use --encryption-provider-config\n", ": 4 objects, revision 6: 2 things are wrong\n",
+			"object: /registry/pods/shop/bad: it cannot be decoded: ", "differs from their key, such as /registry/configmaps/shop/b; ",
+			"note: 1 objects are encrypted and were not checked; use --encryption-provider-config\n", ": 4 objects, revision 6: 1 thing is wrong\n",
 		} {
 			if !strings.Contains(stdout, want) || code != exitFailed || stderr != "" {
 				t.Errorf("%s: exit code %d, and nothing says %q:\n%s%s", from, code, want, stdout, stderr)
@@ -442,7 +442,7 @@ func TestCheckObjects(t *testing.T) {
 	check(s.endpoint)
 	s.stop()
 	check(s.dir)
-	if code, stdout, _ := outcome(t, t.TempDir(), "check", "--objects", "--data-dir="+s.dir); code != exitFailed || !strings.Contains(stdout, "2 things are wrong") {
+	if code, stdout, _ := outcome(t, t.TempDir(), "check", "--objects", "--data-dir="+s.dir); code != exitFailed || !strings.Contains(stdout, "1 thing is wrong") {
 		t.Errorf("--data-dir: exit code %d, %s", code, stdout)
 	}
 	says(t, exitUsage, "--from works only with --objects", "check", "--from="+s.dir)

@@ -167,6 +167,7 @@ func backupsInS3(ctx context.Context, text string) ([]origin, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, config.Usagef("%s: %s", text, err)
 	}
+	defer place{kind: placeS3, at: dir}.await(ctx).End()
 	objects, err := backup.List(ctx, dir, s3Options())
 	switch {
 	case err != nil && dir == text:

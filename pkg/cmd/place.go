@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -147,6 +148,24 @@ func (p place) String() string {
 		return kine.Redact(p.at)
 	}
 	return p.at
+}
+
+// await begins a wait for a place other than a server, whose client reports its waits itself.
+func (p place) await(ctx context.Context) *waiting.Wait {
+	why := "the database is slow or does not answer, or another session holds a lock"
+	switch {
+	case p.kind == placeS3:
+		why = "the S3 endpoint is slow or does not answer"
+	case p.directory() != "" || p.kind == placeKine && !strings.Contains(p.at, "://"):
+		why = "the data is large, its disk is slow, or another process holds a lock"
+	}
+	return waiting.For(ctx, p.String()+": "+why)
+}
+
+// check returns an error if sink, which writes to p, would be refused.
+func (p place) check(ctx context.Context, sink *datalog.Sink) error {
+	defer p.await(ctx).End()
+	return p.explain(sink.Check(ctx))
 }
 
 // directory returns the directory of a place on disk; empty for other places.
@@ -285,7 +304,7 @@ func (p place) explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, datalog.ErrExists):
-		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it", p)
+		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it for good, so save it first with keelson snapshot save", p)
 	case errors.Is(err, datalog.ErrInUse):
 		return fmt.Errorf("%s: nothing was changed: %w", p, err)
 	case errors.Is(err, snapshot.ErrInvalid), errors.Is(err, eventlog.ErrUnknown):

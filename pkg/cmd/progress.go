@@ -10,6 +10,7 @@ import (
 	"github.com/mattn/go-isatty"
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -29,6 +30,7 @@ type progress struct {
 
 	bar  *progressbar.ProgressBar // nil if the output is not a terminal
 	said time.Time
+	wait *waiting.Wait // reports a task that stalls
 }
 
 // startProgress shows the progress of a task on w, which is the command's stderr. verb
@@ -45,6 +47,7 @@ func startBytes(w io.Writer, verb string) *progress {
 
 func newProgress(w io.Writer, verb string, total int64, bytes bool) *progress {
 	p := &progress{w: w, verb: verb, total: total, bytes: bytes, said: time.Now()}
+	p.wait = waiting.NewReporter(w).For("progress in " + verb + ": a disk, database or server is slow or does not answer, or another process holds a lock")
 	if f, ok := w.(*os.File); ok && isatty.IsTerminal(f.Fd()) {
 		length := total
 		if length == 0 {
@@ -70,6 +73,7 @@ func (p *progress) report(done snapshot.Progress) {
 
 // set sets how much of the total is done.
 func (p *progress) set(n int64) {
+	p.wait.Progress()
 	switch {
 	case p.bar != nil:
 		if p.total > 0 {
@@ -106,6 +110,7 @@ func (p *progress) amount(n int64) string {
 
 // end ends the display and removes the bar, even if the task has failed.
 func (p *progress) end() {
+	p.wait.End()
 	if p.bar != nil {
 		_ = p.bar.Finish()
 		p.bar = nil

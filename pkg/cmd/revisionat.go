@@ -3,28 +3,92 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/units"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
+// timeForms describes the values of --at.
+const timeForms = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04:05Z, or how long ago, such as 10m or 1d"
+
+// parseTime parses the value of --at. A time of day means its latest occurrence.
+func parseTime(text string, now time.Time) (time.Time, error) {
+	text = strings.TrimSpace(text)
+	dated := strings.Replace(text, "T", " ", 1)
+	for _, clock := range []string{"15:04:05", "15:04"} {
+		if t, err := time.Parse(clock, text); err == nil {
+			day := now.Day()
+			if time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()).After(now) {
+				day--
+			}
+			return time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()), nil
+		}
+		for _, zone := range []string{"", "Z07:00", " Z07:00", " -0700"} {
+			if t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, dated, now.Location()); err == nil {
+				return t, nil
+			}
+		}
+	}
+	if t, err := time.ParseInLocation(time.DateOnly, text, now.Location()); err == nil {
+		return t, nil
+	}
+	if ago, err := units.ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, timeForms)
+}
+
+// momentFlags select a past state by its revision or its time.
+type momentFlags struct {
+	revision int64
+	at       string
+}
+
+func addMomentFlags(cmd *cobra.Command) *momentFlags {
+	m := &momentFlags{}
+	cmd.Flags().Int64Var(&m.revision, "revision", 0, "print the objects at this `revision`, unless it is compacted")
+	cmd.Flags().StringVar(&m.at, "at", "", "print the objects at this `time`: "+timeForms)
+	return m
+}
+
+// resolve returns the selected revision; 0 if none is.
+func (m *momentFlags) resolve(ctx context.Context, cmd *cobra.Command, all *objects) (int64, error) {
+	if m.at == "" {
+		return m.revision, nil
+	}
+	if m.revision != 0 {
+		warn(cmd, "--revision is ignored, since --at is set")
+	}
+	until, err := parseTime(m.at, time.Now())
+	if err != nil {
+		return 0, err
+	}
+	revision, err := all.revisionAt(ctx, until)
+	if err == nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: using revision %d, the newest one known to be from %s or earlier\n", revision, until.Format(time.RFC3339))
+	}
+	return revision, err
+}
+
 // revisionAt returns the newest revision that is known to be from a time or earlier. If
 // the place has no times, it uses the creation times of objects and the renewal times of
 // leases.
-func (o *objects) revisionAt(ctx context.Context, text string) (int64, error) {
-	until, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		ago, err := time.ParseDuration(text)
-		if err != nil || ago < 0 {
-			return 0, config.Usagef("--at %q: write a time such as 2026-01-02T03:04:05Z, or how long ago, such as 10m", text)
-		}
-		until = time.Now().Add(-ago)
+func (o *objects) revisionAt(ctx context.Context, until time.Time) (int64, error) {
+	dated := past.In(past.Prefix(o.prefix))
+	if r, ok := o.Reader.(*restricted); ok {
+		dated = past.In(r.readable...)
+	} else if o.flags.raw || len(o.flags.namedKeys()) > 0 {
+		dated = past.In(past.Prefix(""))
 	}
 	_, compacted := o.Revisions()
 	var newest int64
 	over, renewed := false, make(map[string]time.Time)
-	err = o.Versions(ctx, past.In(past.Prefix(o.prefix)), func(v *past.Version) error {
+	err := o.Versions(ctx, dated, func(v *past.Version) error {
 		if over {
 			return nil
 		}

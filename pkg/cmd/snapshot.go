@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -46,9 +47,9 @@ func oneFile(cmd *cobra.Command, args []string) error {
 
 // interruptible returns a context that ends with the first signal. A second signal ends
 // the process at once. Ending the context does not wait for the goroutine that receives
-// signals; signal.Stop would.
+// signals; signal.Stop would. Long waits in the context are reported on stderr.
 func interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(cmd.Context())
+	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, interruptions()...)
 	go func() {

@@ -109,7 +109,7 @@ func (r *restoring) check() error {
 
 func (r *restoring) run(ctx context.Context, cmd *cobra.Command, file string, to place, target datalog.Target) (err error) {
 	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
-	refused := to.explain(sink.Check(ctx)) // before reading the file, which may be large
+	refused := to.check(ctx, sink) // before reading the file, which may be large
 	if refused != nil && !r.dryRun {
 		return refused
 	}

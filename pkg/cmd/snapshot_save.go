@@ -123,14 +123,21 @@ func (s *saving) fromServer(ctx context.Context, cmd *cobra.Command, environ []s
 	began := time.Now()
 	version := ""
 	size, err := s.write(file, func(part *os.File) error {
-		client, err := remote.Dial(ctx, s.server.Config)
+		client, leader, err := remote.Connect(ctx, s.server.Config, electionPatience)
+		if errors.Is(err, remote.ErrNoLeader) {
+			err = fmt.Errorf("%w; to save this node's data anyway, use a client certificate that names root, or stop the node and use --data-dir", err)
+		}
 		if err != nil {
 			return err
+		}
+		if !leader {
+			warn(cmd, "%s has %s: the snapshot has its local data, which may be stale", s.server.Endpoints[0], remote.ErrNoLeader)
 		}
 		status, err := client.Status(ctx, s.server.Endpoints[0])
 		if err == nil {
 			version = status.Version
 			p := startBytes(cmd.ErrOrStderr(), "saving")
+			p.wait.End() // the client reports its waits
 			err = remote.Fetch(ctx, client, func(size int64) (io.Writer, error) {
 				return part, durable.CheckRoom(filepath.Dir(file), size, 0)
 			}, p.of)
@@ -149,7 +156,9 @@ func (s *saving) fromServer(ctx context.Context, cmd *cobra.Command, environ []s
 func (s *saving) fromData(ctx context.Context, cmd *cobra.Command, from place, file string) error {
 	var count *tally
 	size, err := s.write(file, func(part *os.File) (err error) {
+		wait := from.await(ctx)
 		src, err := from.data.Source(ctx, snapshot.Aside{}, quietLogger(cmd))
+		wait.End()
 		if err != nil {
 			return err
 		}

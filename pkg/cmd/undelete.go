@@ -55,8 +55,7 @@ func newUndelete(environ []string) *cobra.Command {
 		},
 	}
 	flags := addObjectFlags(cmd)
-	revision := cmd.Flags().Int64("revision", 0, "print the objects at this `revision`")
-	at := cmd.Flags().String("at", "", "print the objects at this `time`: 2026-01-02T03:04:05Z, or 10m for ten minutes ago")
+	moment := addMomentFlags(cmd)
 	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		all, err := flags.open(ctx, cmd, environ, true)
 		if err != nil {
@@ -66,15 +65,13 @@ func newUndelete(environ []string) *cobra.Command {
 		if flags.raw {
 			return config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
 		}
-		if *at != "" {
-			if *revision, err = all.revisionAt(ctx, *at); err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "keelson: using revision %d, the newest one known to be from %s or earlier\n", *revision, *at)
+		revision, err := moment.resolve(ctx, cmd, all)
+		if err != nil {
+			return err
 		}
 		u := &undeletion{objects: all, out: bufio.NewWriter(cmd.OutOrStdout()), left: make(map[string]map[string]int)}
 		u.Lives = func(owner manifest.Owner) bool { return u.lives(ctx, owner) }
-		err = u.print(ctx, args, *revision)
+		err = u.print(ctx, args, revision)
 		if err = errors.Join(err, u.out.Flush()); err != nil {
 			return err
 		}
@@ -92,7 +89,8 @@ type undeletion struct {
 	printed, secrets int
 	left             map[string]map[string]int // by reason and kind
 	unreadable       []string
-	namespace        string // of the object whose manifest is being made
+	current          *entry // the object whose manifest is being made
+	revision         int64  // at which a namespace or definition is being printed; else 0
 	notes            []string
 	lost             int // number of deleted objects whose versions are compacted
 }
@@ -102,8 +100,16 @@ func (u *undeletion) print(ctx context.Context, args []string, revision int64) e
 	if err != nil {
 		return err
 	}
-	if err := u.readVolumes(ctx); err != nil {
+	volumes, err := u.readVolumes(ctx)
+	if err != nil {
 		return err
+	}
+	u.Retained = func(volume string) bool {
+		keeps, note := volumes.keeps(volume, u.current)
+		if note != "" {
+			u.notes = append(u.notes, note)
+		}
+		return keeps
 	}
 	// A namespace or a definition is always a single target.
 	var others targets
@@ -120,6 +126,7 @@ func (u *undeletion) print(ctx context.Context, args []string, revision int64) e
 	if len(others) == 0 {
 		return nil
 	}
+	u.revision = 0
 	slices.SortStableFunc(others, func(a, b target) int { return manifest.Compare(u.resourceOf(a), u.resourceOf(b)) })
 	return u.printOthers(ctx, others, revision)
 }
@@ -189,6 +196,7 @@ func (u *undeletion) printWhole(ctx context.Context, t target, within past.Selec
 			revision = began - 1
 		}
 	}
+	u.revision = revision
 	return u.Live(ctx, within, revision, u.add)
 }
 
@@ -301,7 +309,7 @@ func (u *undeletion) add(v *past.Version) error {
 	if unknown := e.object.DropUnknown(); len(unknown) > 0 {
 		u.notes = append(u.notes, fmt.Sprintf("%s is printed without fields that Kubernetes %s does not have: %s", escape(e.title()), object.Kubernetes(), strings.Join(unknown, ", ")))
 	}
-	u.namespace = e.namespace
+	u.current = e
 	made, left := u.Make(e.object)
 	if left != "" {
 		if u.left[left] == nil {
@@ -314,7 +322,9 @@ func (u *undeletion) add(v *past.Version) error {
 	case "Secret":
 		u.secrets++
 	case "CustomResourceDefinition":
-		u.notes = append(u.notes, "an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again")
+		if u.revision != 0 { // its resources follow; once it exists again, it no longer counts as deleted
+			u.notes = append(u.notes, fmt.Sprintf("an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again with --revision=%d", u.revision))
+		}
 	case "ServiceAccount":
 		if made.Name() == "default" {
 			u.notes = append(u.notes, fmt.Sprintf("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use kubectl apply", escape(e.namespace)))
@@ -329,28 +339,6 @@ func (u *undeletion) add(v *past.Version) error {
 	}
 	_, err = u.out.Write(text)
 	return err
-}
-
-// readVolumes finds the persistent volumes that keep their data when their claim is
-// deleted.
-func (u *undeletion) readVolumes(ctx context.Context) error {
-	volumes, err := u.resource(ctx, "persistentvolumes")
-	if err != nil {
-		return err
-	}
-	retained := make(map[string]bool)
-	u.Retained = func(volume string) bool {
-		if retained[volume] {
-			u.notes = append(u.notes, fmt.Sprintf(`volume %[1]s still has the data of its claim; to release it for the new claim, run kubectl patch pv %[1]s -p '{"spec":{"claimRef":null}}'`, escape(volume)))
-		}
-		return retained[volume]
-	}
-	return u.Live(ctx, past.In(past.Prefix(u.prefix+volumes.Prefix+"/")), 0, func(v *past.Version) error {
-		e := u.entryOf(v)
-		spec, _ := e.object.Fields["spec"].(map[string]any)
-		retained[e.name] = spec["persistentVolumeReclaimPolicy"] == "Retain"
-		return nil
-	})
 }
 
 // lives reports whether an owner still exists, and is the same object. Only a server is
@@ -370,7 +358,7 @@ func (u *undeletion) lives(ctx context.Context, owner manifest.Owner) bool {
 	}
 	key := u.prefix + r.Prefix + "/" + owner.Name
 	if r.Namespaced {
-		key = u.prefix + r.Prefix + "/" + u.namespace + "/" + owner.Name
+		key = u.prefix + r.Prefix + "/" + u.current.namespace + "/" + owner.Name
 	}
 	there := false
 	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {

@@ -12,15 +12,19 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -69,11 +73,12 @@ func newWeb(environ []string) *cobra.Command {
 			return err
 		}
 		defer func() { err = errors.Join(err, shown.close()) }()
-		page, err := web.New(ctx, shown, web.Options{Name: shown.all.at.String(), Live: shown.live, Host: host})
+		page, err := web.New(ctx, shown, web.Options{Name: shown.all.at.String(), Live: shown.live, Host: host, Notice: &shown.notice})
 		if err != nil {
 			return err
 		}
-		return servePage(ctx, cmd, listener, host, page)
+		// From here on, the page itself says when the server does not answer.
+		return servePage(waiting.With(ctx, nil), cmd, listener, host, page)
 	})
 	return cmd
 }
@@ -115,6 +120,10 @@ type shownPlace struct {
 	flags *objectFlags
 	live  bool     // it is a running server
 	all   *objects // the data; for a server, only how to read it
+
+	notice  atomic.Pointer[string]       // why the loaded data may be stale or incomplete
+	stale   atomic.Bool                  // the server had no leader when the page was last loaded
+	members atomic.Pointer[[]*pb.Member] // the newest member list
 }
 
 var _ web.Place = (*shownPlace)(nil)
@@ -124,6 +133,7 @@ func (s *shownPlace) open(ctx context.Context, environ []string) error {
 	if err != nil {
 		return err
 	}
+	s.stale.Store(all.stale)
 	if s.all, s.live = all, all.at.kind == placeServer && !all.joined; s.live {
 		return all.Close()
 	}
@@ -146,21 +156,38 @@ func (s *shownPlace) use(ctx context.Context, fn func(*objects) error) error {
 	if !s.live {
 		return fn(s.all)
 	}
-	all, err := s.flags.openPlace(ctx, s.cmd, s.all.at, false)
+	all, err := s.flags.prepare(s.all.at)
 	if err != nil {
 		return err
 	}
+	all.patience = s.patience()
+	if all.Reader, err = all.openServer(ctx, s.cmd, all.at, false); err != nil {
+		return err
+	}
 	return errors.Join(fn(all), all.Close())
+}
+
+// patience is how long to wait for a leader: not at all, once it is known to be missing.
+func (s *shownPlace) patience() time.Duration {
+	if s.stale.Load() {
+		return 0
+	}
+	return electionPatience
 }
 
 // Load implements web.Place.
 func (s *shownPlace) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
 	err = s.use(ctx, func(all *objects) error {
 		revision, _ = all.Revisions()
-		return all.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
+		err := all.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
 			fn(all.writeOf(all.named(v)))
 			return nil
 		})
+		if err == nil {
+			s.stale.Store(all.stale)
+			s.notice.Store(new(strings.Join(all.notices, "; ")))
+		}
+		return err
 	})
 	return revision, err
 }
@@ -368,111 +395,99 @@ func (s *shownPlace) undeletes(versions []*entry, shown int) string {
 	return command + " | kubectl replace -f -"
 }
 
-// stillThere is how often the page checks that the server answers, since a watch does not
-// show this.
+// stillThere is how often the page checks that the server answers and has a leader, since a
+// watch does not show this.
 const stillThere = 5 * time.Second
 
-// Follow implements web.Place.
+// Follow implements web.Place. It also ends when the server loses or regains its leader.
 func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Change)) (err error) {
-	client, err := s.flags.access.dial(ctx, s.all.at, false)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, client.Close()) }()
-	keys, err := remote.NewReader(ctx, client)
-	if err != nil {
-		return err
-	}
-	from, end := keys.Bounds("", "")
-	events := client.Watch(ctx, from, clientv3.WithRange(end), clientv3.WithRev(revision+1), clientv3.WithPrevKV(), clientv3.WithFragment())
-	ask := time.NewTicker(stillThere)
-	defer ask.Stop()
-	for {
-		select {
-		case resp, ok := <-events:
-			if !ok {
-				return errors.Join(ctx.Err(), errors.New("the server has closed the watch"))
-			}
-			if err := resp.Err(); err != nil {
-				return err
-			}
-			for _, ev := range resp.Events {
-				v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
-				if !v.Deleted {
-					v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
-				}
-				if ev.PrevKv != nil {
-					v.Before = ev.PrevKv.Value
-				}
-				e := s.all.named(&v)
-				if w := s.all.writeOf(e); w.Quiet {
-					fn(web.Change{Write: w})
-				} else {
-					c := s.all.shownChange(e)
-					if c.At.IsZero() {
-						c.At = time.Now() // it has just happened
-					}
-					fn(c)
-				}
-			}
-		case <-ask.C:
-			if err := answers(ctx, client); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-func answers(ctx context.Context, client *clientv3.Client) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, stillThere, fmt.Errorf("the server has not answered within %v", stillThere))
+	stale := s.stale.Load()
+	// Nothing watches the server yet, and the client would wait for a lost leader for minutes.
+	opening, cancel := context.WithTimeout(ctx, s.flags.access.DialTimeout+stillThere)
 	defer cancel()
-	_, err := client.Get(ctx, "\x00")
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
-}
-
-// Nodes implements web.Place.
-func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
-	var nodes []web.Node
-	for endpoint := range strings.SplitSeq(s.all.at.at, ",") {
-		node := web.Node{Endpoint: endpoint}
-		if err := s.ask(ctx, &node); err != nil {
-			node.Problems = append(node.Problems, err.Error())
-		}
-		nodes = append(nodes, node)
-	}
-	return nodes
-}
-
-func (s *shownPlace) ask(ctx context.Context, node *web.Node) (err error) {
-	at := s.all.at
-	at.at = node.Endpoint
-	client, err := s.flags.access.dial(ctx, at, false)
+	server, err := s.flags.openSession(opening, s.all.at, false, s.patience())
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, client.Close()) }()
+	defer func() { err = errors.Join(err, server.Close()) }()
+	keys, err := remote.OpenReader(opening, server.Client, server.ReadOptions)
+	if err != nil {
+		return err
+	}
+	ranges := server.readable
+	if ranges == nil {
+		ranges = []past.Range{past.Prefix("")}
+	}
+	parts, ctx := errgroup.WithContext(ctx)
+	var one sync.Mutex // calls fn one at a time
+	for _, r := range ranges {
+		from, end := keys.Bounds(r.From, r.End)
+		events := server.Watch(ctx, from, clientv3.WithRange(end), clientv3.WithRev(revision+1), clientv3.WithPrevKV(), clientv3.WithFragment())
+		parts.Go(func() error {
+			for resp := range events {
+				if err := resp.Err(); err != nil {
+					return err
+				}
+				one.Lock()
+				for _, ev := range resp.Events {
+					fn(s.all.watchedChange(ev))
+				}
+				one.Unlock()
+			}
+			return errors.Join(ctx.Err(), errors.New("the server has closed the watch"))
+		})
+	}
+	parts.Go(func() error {
+		for {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(stillThere):
+			}
+			if err := s.unchanged(ctx, server, stale); err != nil {
+				return err
+			}
+		}
+	})
+	return parts.Wait()
+}
+
+// unchanged returns an error if the page must be loaded again: the server does not answer
+// or has lost its leader, or after a stale load, an endpoint has a leader.
+func (s *shownPlace) unchanged(ctx context.Context, server *session, stale bool) error {
+	if stale {
+		client, leader, err := s.flags.access.connect(ctx, s.all.at, false, 0)
+		if err != nil {
+			return err
+		}
+		if leader {
+			err = errors.New("it has a leader again, and the page is being reloaded")
+		}
+		return errors.Join(err, client.Close())
+	}
 	ctx, cancel := context.WithTimeout(ctx, stillThere)
 	defer cancel()
-	status, err := client.Status(ctx, node.Endpoint)
-	if err != nil {
-		return err
+	if err := remote.Confirm(ctx, server.Client); err != nil {
+		return fmt.Errorf("it is down, or has %w", err)
 	}
-	node.Version, node.Size, node.InUse, node.Problems = status.Version, status.DbSize, status.DbSizeInUse, status.Errors
-	node.Leader = status.Leader != 0 && status.Leader == status.Header.MemberId
-	if members, err := client.MemberList(ctx); err == nil { // kine has no members
-		for _, m := range members.Members {
-			if m.ID == status.Header.MemberId {
-				node.Name = m.Name
-			}
-		}
-	}
-	began := time.Now()
-	if err := answers(ctx, client); err != nil {
-		return fmt.Errorf("the datastore or the majority of the cluster does not answer: %w", err)
-	}
-	node.Answers = time.Since(began).Round(10 * time.Microsecond)
 	return nil
+}
+
+func (o *objects) watchedChange(ev *clientv3.Event) web.Change {
+	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
+	if !v.Deleted {
+		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
+	}
+	if ev.PrevKv != nil {
+		v.Before = ev.PrevKv.Value
+	}
+	e := o.named(&v)
+	if w := o.writeOf(e); w.Quiet {
+		return web.Change{Write: w}
+	}
+	c := o.shownChange(e)
+	if c.At.IsZero() {
+		c.At = time.Now() // it has just happened
+	}
+	return c
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
@@ -114,13 +115,16 @@ func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snaps
 		return r, nil
 	}
 	return &lasting{Reader: r, compacted: compacted, oldest: view.Oldest(), aside: aside, everything: func(ctx context.Context, sel Selection, fn func(*Version) error) error {
+		wait := waiting.For(ctx, "the retained history: its disk or database is slow or does not answer")
 		err := view.Records(ctx, func(r *eventlog.Record) error {
+			wait.Progress()
 			if _, ok := sel.find(r.Key); !ok {
 				return nil
 			}
 			v := versionOf(r)
 			return fn(&v)
 		})
+		wait.End()
 		if err != nil {
 			return err
 		}

@@ -1,10 +1,12 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -26,10 +29,18 @@ type server struct {
 // OfServer returns a Reader of the server that client is connected to. The Reader shows what
 // is there now, not what is written later. Closing it closes the client.
 func OfServer(ctx context.Context, client *clientv3.Client) (Reader, error) {
+	return OpenServer(ctx, client, remote.ReadOptions{})
+}
+
+// OpenServer is OfServer with options. A serializable Reader lacks the times of versions and
+// the retained history, which a server shows only while it has a leader.
+func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOptions) (Reader, error) {
 	s := &server{client: client}
-	err := s.open(ctx)
-	if err != nil {
+	if err := s.open(ctx, opt); err != nil {
 		return nil, errors.Join(err, client.Close())
+	}
+	if opt.Serializable {
+		return s, nil
 	}
 	r, err := historyOf(ctx, s)
 	if err != nil {
@@ -38,12 +49,12 @@ func OfServer(ctx context.Context, client *clientv3.Client) (Reader, error) {
 	return r, nil
 }
 
-func (s *server) open(ctx context.Context) (err error) {
-	if s.keys, err = remote.NewReader(ctx, s.client); err != nil {
+func (s *server) open(ctx context.Context, opt remote.ReadOptions) (err error) {
+	if s.keys, err = remote.OpenReader(ctx, s.client, opt); err != nil {
 		return err
 	}
 	// Nothing but a watch that asks for too much tells the compact revision.
-	err = s.changes(ctx, In(Key("\x00")), 1, func(*mvccpb.Event) error { return nil })
+	err = s.changes(ctx, In(Key(cmp.Or(opt.Key, "\x00"))), 1, func(*mvccpb.Event) error { return nil })
 	var compacted *compactedError
 	if errors.As(err, &compacted) {
 		s.compacted = compacted.revision
@@ -198,8 +209,11 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 		askProgress(ctx, stream, created)
 	}()
 	defer func() { cancel(nil); <-asked }()
+	awaited := remote.Awaited(strings.Join(s.client.Endpoints(), ","))
 	for {
+		wait := waiting.For(ctx, awaited)
 		resp, err := stream.Recv()
+		wait.End()
 		if err != nil {
 			if cause := context.Cause(ctx); cause != nil {
 				return cause

@@ -49,6 +49,7 @@ type view struct {
 	Page         string // which of the templates
 	Live         bool
 	Lost         string // why changes do not come
+	Notice       string
 	Revision     int64
 	Watched      string // the key whose changes change the page; empty if it is any
 	Query        query
@@ -59,6 +60,9 @@ func (p *Page) show(w http.ResponseWriter, code int, v view) {
 	v.Place, v.Live = p.opt.Name, p.opt.Live
 	if lost := p.lost.Load(); lost != nil {
 		v.Lost = *lost
+	}
+	if p.opt.Notice != nil && p.opt.Notice.Load() != nil {
+		v.Notice = *p.opt.Notice.Load()
 	}
 	if v.Revision == 0 {
 		v.Revision = p.index.Load().of("")
@@ -87,6 +91,7 @@ type overview struct {
 	MoreNamespaces        int
 	Changes, Deletions    []Change
 	Nodes                 []Node
+	Members, Answering    int
 }
 
 func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
@@ -100,6 +105,14 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 	o.Deletions = x.last(true, fewLines)
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
+	}
+	for _, n := range o.Nodes {
+		if n.Uncounted {
+			continue
+		}
+		if o.Members++; !n.Down {
+			o.Answering++
+		}
 	}
 	p.show(w, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
 }

@@ -69,6 +69,8 @@ type Node struct {
 	Size, InUse             int64         // of its database
 	Answers                 time.Duration // what a read took that the datastore, or a quorum, confirms
 	Problems                []string
+	Down                    bool // it does not answer
+	Uncounted               bool // it is an address that belongs to no known member, or to one that is listed already
 }
 
 // Place is what the page shows. Its methods may be called concurrently.
@@ -96,6 +98,10 @@ type Options struct {
 	Name string // of the place
 	Live bool   // the place is a server: Follow and Nodes are called
 	Host string // that people may use beside localhost and addresses
+
+	// Notice, unless it is nil or empty, has a warning for every page, such as that the
+	// data may be stale.
+	Notice *atomic.Pointer[string]
 }
 
 // Page is the page of a place.
@@ -113,6 +119,9 @@ func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 	p := &Page{place: place, opt: opt, guard: newGuard(opt.Host)}
 	if err := p.load(ctx); err != nil {
 		return nil, err
+	}
+	if opt.Live {
+		p.nodes.Store(new(place.Nodes(ctx)))
 	}
 	return p, nil
 }
@@ -144,10 +153,8 @@ func (p *Page) Run(ctx context.Context) {
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
 	nodes.Go(func() {
-		for ctx.Err() == nil {
-			found := p.place.Nodes(ctx)
-			p.nodes.Store(&found)
-			wait(ctx, askEvery)
+		for wait(ctx, askEvery); ctx.Err() == nil; wait(ctx, askEvery) {
+			p.nodes.Store(new(p.place.Nodes(ctx)))
 		}
 	})
 	for {

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -21,6 +22,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -46,40 +48,57 @@ const defaultDialTimeout = 5 * time.Second
 // Dial returns a client of the server, after the server has answered. The answer needs no
 // quorum: this may be the last server of its cluster.
 func Dial(ctx context.Context, c Config) (*clientv3.Client, error) {
-	if c.DialTimeout == 0 {
-		c.DialTimeout = defaultDialTimeout
+	client, _, err := c.reach(ctx)
+	if err == nil {
+		err = client.Close()
 	}
-	client, err := c.dial(ctx)
+	if err == nil {
+		client, err = c.login(ctx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", strings.Join(c.Endpoints, ","), err)
 	}
 	return client, nil
 }
 
-func (c Config) dial(ctx context.Context) (*clientv3.Client, error) {
-	config := clientv3.Config{
+func (c Config) dialTimeout() time.Duration { return cmp.Or(c.DialTimeout, defaultDialTimeout) }
+
+// clientConfig returns the configuration of a client that does not log in.
+func (c Config) clientConfig() (config clientv3.Config, err error) {
+	config = clientv3.Config{
 		Endpoints: c.Endpoints, Logger: zap.NewNop(),
-		DialTimeout: c.DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
+		DialTimeout: c.dialTimeout(), DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
 	}
-	var err error
-	if config.TLS, err = c.TLS(); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
-	defer cancel()
-	if err := c.reach(ctx, config); err != nil {
-		return nil, err
-	}
-	config.Username, config.Password = c.User, c.Password
-	client, err := clientv3.New(config)
+	config.TLS, err = c.TLS()
+	return config, err
+}
+
+// login returns a client of a server that was reached, after the server has accepted the
+// user. The user may lack the right to any particular key.
+func (c Config) login(ctx context.Context) (*clientv3.Client, error) {
+	config, err := c.clientConfig()
 	if err != nil {
 		return nil, err
 	}
+	server := strings.Join(c.Endpoints, ",")
+	config.Username, config.Password = c.User, c.Password
+	config.DialOptions = (&waits{server: server}).options()
+	wait := waiting.For(ctx, "the login at "+server+", which needs a leader")
+	client, err := clientv3.New(config)
+	wait.End()
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("the login has no answer within %v: the server is busy, or has no leader", c.dialTimeout())
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.dialTimeout())
+	defer cancel()
 	_, err = client.Get(ctx, "\x00", clientv3.WithSerializable())
 	if status.Code(err) == codes.Unimplemented { // kine
 		_, err = client.Get(ctx, "\x00")
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, errors.Join(err, client.Close())
 	}
 	return client, nil

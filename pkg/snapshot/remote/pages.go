@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -38,16 +39,41 @@ type Reader struct {
 	kine     bool // the server is kine, not etcd or keelson
 	revision int64
 	limit    int64
+	always   []clientv3.OpOption // of every request
+}
+
+// ReadOptions say how a server is read.
+type ReadOptions struct {
+	// Serializable reads the server's local data, which needs no leader and may be stale.
+	Serializable bool
+
+	// Key is a key that the user may read, if that does not hold for all keys. It need not
+	// exist.
+	Key string
 }
 
 // NewReader returns a reader for the present revision.
 func NewReader(ctx context.Context, client *clientv3.Client) (*Reader, error) {
-	resp, err := client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithLimit(1), clientv3.WithKeysOnly())
+	return OpenReader(ctx, client, ReadOptions{})
+}
+
+// OpenReader is NewReader with options.
+func OpenReader(ctx context.Context, client *clientv3.Client, opt ReadOptions) (*Reader, error) {
+	r := &Reader{client: client, limit: firstPage}
+	if opt.Serializable {
+		r.always = []clientv3.OpOption{clientv3.WithSerializable()}
+	}
+	key, first := opt.Key, []clientv3.OpOption{clientv3.WithLimit(1), clientv3.WithKeysOnly()}
+	if key == "" {
+		key, first = "\x00", append(first, clientv3.WithFromKey())
+	}
+	resp, err := client.Get(ctx, key, append(first, r.always...)...)
 	if err != nil {
 		return nil, err
 	}
 	// Only kine's responses have no cluster id.
-	return &Reader{client: client, kine: resp.Header.ClusterId == 0, revision: resp.Header.Revision, limit: firstPage}, nil
+	r.kine, r.revision = resp.Header.ClusterId == 0, resp.Header.Revision
+	return r, nil
 }
 
 // Revision returns the revision that is read.
@@ -81,7 +107,7 @@ func (r *Reader) Each(ctx context.Context, from, end string, fn func(*mvccpb.Key
 	from, end = r.Bounds(from, end)
 	compactSeen := false
 	for {
-		page := append([]clientv3.OpOption{clientv3.WithRange(end), clientv3.WithLimit(r.limit), clientv3.WithRev(r.revision)}, opts...)
+		page := slices.Concat([]clientv3.OpOption{clientv3.WithRange(end), clientv3.WithLimit(r.limit), clientv3.WithRev(r.revision)}, r.always, opts)
 		resp, err := r.client.Get(ctx, from, page...)
 		if status.Code(err) == codes.ResourceExhausted && r.limit > 1 {
 			r.limit /= 2 // these keys are larger than those before

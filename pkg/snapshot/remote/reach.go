@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/waiting"
 )
 
 // retryEvery is the pause between tries while a server may soon answer. Unlike gRPC's own
@@ -24,39 +26,53 @@ var steadily = grpc.WithConnectParams(grpc.ConnectParams{
 	Backoff: backoff.Config{BaseDelay: retryEvery, Multiplier: 1, MaxDelay: retryEvery}, MinConnectTimeout: defaultDialTimeout,
 })
 
-// reach waits until a server has answered anything. The server may be starting, so reach
-// tries until ctx ends. It uses neither the calls of clientv3 nor a user, for whom a new
-// client logs in at once: these calls wait silently, and only gRPC itself says why it
-// cannot connect.
-func (c Config) reach(ctx context.Context, config clientv3.Config) (err error) {
-	config.DialOptions = []grpc.DialOption{steadily}
-	client, err := clientv3.New(config)
+// reach returns a client without a login once a server has answered anything, and the
+// server's revision if it tells that. The server may be starting, so reach tries for the
+// whole dial timeout.
+func (c Config) reach(ctx context.Context) (client *clientv3.Client, revision int64, err error) {
+	config, err := c.clientConfig()
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
-	defer func() { err = errors.Join(err, client.Close()) }()
-	kv := pb.NewKVClient(client.ActiveConnection())
+	config.DialOptions = []grpc.DialOption{steadily}
+	if client, err = clientv3.New(config); err != nil {
+		return nil, 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.dialTimeout())
+	defer cancel()
+	if c.dialTimeout() > defaultDialTimeout { // otherwise the error comes soon enough
+		defer waiting.For(ctx, "a connection to "+strings.Join(c.Endpoints, ",")+": the server is down, paused or unreachable").End()
+	}
+	if revision, err = c.firstAnswer(ctx, pb.NewKVClient(client.ActiveConnection())); err != nil {
+		return nil, 0, errors.Join(err, client.Close())
+	}
+	return client, revision, nil
+}
+
+// firstAnswer does not use the calls of clientv3: they wait silently, and only gRPC itself
+// says why it cannot connect.
+func (c Config) firstAnswer(ctx context.Context, kv pb.KVClient) (revision int64, err error) {
 	var last error
 	for {
-		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}, Serializable: true})
+		resp, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}, Serializable: true})
 		switch {
 		case status.Code(err) == codes.Unavailable:
 			var passes bool
 			if passes, last = c.explain(status.Convert(err).Message()); !passes {
-				return last
+				return 0, last
 			}
-		case ctx.Err() == nil:
-			return nil
+		case ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded:
+			return resp.GetHeader().GetRevision(), nil
 		}
 		select {
 		case <-ctx.Done():
 			switch {
 			case !errors.Is(ctx.Err(), context.DeadlineExceeded):
-				return ctx.Err()
+				return 0, ctx.Err()
 			case last == nil:
-				return fmt.Errorf("cannot be reached: no answer within %v", c.DialTimeout)
+				return 0, fmt.Errorf("cannot be reached: no answer within %v", c.dialTimeout())
 			}
-			return last
+			return 0, last
 		case <-time.After(retryEvery):
 		}
 	}
