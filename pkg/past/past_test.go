@@ -63,7 +63,7 @@ func readers(t *testing.T, connect func() *clientv3.Client) map[string]Reader {
 	copied, err := Copy(t.Context(), again, snapshot.Aside{})
 	check(t, err)
 	other := &server{client: connect()} // as of a server without a History service
-	check(t, other.open(t.Context()))
+	check(t, other.open(t.Context(), remote.ReadOptions{}))
 	all := map[string]Reader{"server": live, "other server": other, "snapshot": OfSource(src, snapshot.Aside{}, nil), "copy": copied}
 	t.Cleanup(func() {
 		for _, r := range all {
