@@ -1,16 +1,18 @@
 // Package archive keeps versions of keys that a compaction deletes from the log.
 //
-// They are in segments, each of which is durable before the log deletes what it has. The
-// oldest segments are dropped, by age, by size, and when the disk is nearly full.
+// They are in segments, which are written before the log deletes their records. The oldest
+// segments are dropped, by age, by size, and when the disk is nearly full.
 //
-//	dropped │ segment 7 │ segment 8 │ segment 9 │ log
-//	        └ oldest                            └ compact revision
+//	dropped │ segment 4 │ gap │ segment 7 │ segment 8 │ log
+//	                          └ oldest                └ compact revision
 //
-// Segments that follow on each other and the log together have what the log would have if
-// the compaction at revision oldest had been the last. After a crash some versions may be in
-// two segments, or in a segment and in the log.
+// Consecutive segments and the log together have what the log would have if the compaction at
+// revision oldest had been the last. After a crash some versions may be in two segments, or in
+// a segment and in the log.
 //
-// Nothing waits long for an archive. If something cannot be kept, the history begins anew.
+// Invariant: if the log has deleted a version that no segment has, the next segment skips a
+// number, and no View reaches back across that gap. Errors never delete segments: those before
+// a gap expire like all others.
 package archive
 
 import (
@@ -18,13 +20,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
-
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -54,286 +54,301 @@ var ErrDropped = errors.New("the oldest history was dropped while it was read: t
 
 // Options of an Archive.
 type Options struct {
-	Retention time.Duration // how long versions are kept after their compaction
-	MaxBytes  int64         // of all segments
+	// Retention is how long versions are kept after their compaction. With 0, an existing
+	// history continues with its recorded settings until it expires, and no new one begins.
+	Retention time.Duration
+	MaxBytes  int64 // of all segments
 	// Events: versions of Kubernetes' events and leases are kept, too.
 	Events bool
 	Logger *logrus.Entry
+
+	// Shared: other servers write to the same Blobs.
+	Shared bool
+	// Replicated: after a crash the data may be older than the history, until Raft has
+	// replayed its log.
+	Replicated bool
 }
 
 // Archive keeps what the log of one store deletes.
 type Archive struct {
 	blobs Blobs
 	opt   Options
-	stats atomic.Pointer[Stats]
 
-	// These belong to the goroutine that deletes.
-	base int64  // compact revision: what is freed after it is in segments, or in the log
-	gap  bool   // the next segment does not follow on the newest one
-	said string // the error that was logged last
+	stats   atomic.Pointer[Stats]
+	visible atomic.Pointer[progress] // a copy of progress, for readers
+	damaged atomic.Int64             // number of the newest segment that a reader found damaged
+
+	mu sync.Mutex // guards the rest, and is held while blobs are changed
+	progress
+	base     int64           // compact revision: what is freed after it is in segments, or in the log
+	finished int64           // number of the segment that completed the last compaction
+	said     map[string]bool // the problems that were logged
+}
+
+// progress is what an Archive knows beyond its blobs.
+type progress struct {
+	active  bool      // a history is being kept
+	opened  *Opened   // data that has not been compared with the segments yet
+	gap     bool      // the next segment does not follow the last one
+	last    segment   // the newest one, even if it has disappeared
+	unsaved []unsaved // in order
+}
+
+// unsaved is a segment that waits in memory because it could not be written.
+type unsaved struct {
+	segment
+	data []byte
 }
 
 // Stats are figures for metrics.
 type Stats struct {
 	Bytes  int64     // of all segments
-	Oldest time.Time // when the oldest segment was written; zero if there is none
+	Oldest time.Time // when the oldest readable segment was written; zero if there is none
 }
 
 // New returns the archive whose segments are in blobs.
 func New(blobs Blobs, opt Options) *Archive {
-	a := &Archive{blobs: blobs, opt: opt}
+	a := &Archive{blobs: blobs, opt: opt, said: make(map[string]bool)}
+	a.active = opt.Retention > 0
 	a.stats.Store(&Stats{})
+	a.publish()
 	return a
 }
 
 // Stats returns the current figures.
 func (a *Archive) Stats() Stats { return *a.stats.Load() }
 
-// Begin is called before Keep for data that was opened at revision, with its compact revision.
-// done says that the log has nothing left of what this compaction frees.
+// Active reports whether a history is being kept.
+func (a *Archive) Active() bool { return a.visible.Load().active }
+
+func (a *Archive) publish() {
+	p := a.progress
+	a.visible.Store(&p)
+}
+
+func (a *Archive) unlock() {
+	a.publish()
+	a.mu.Unlock()
+}
+
+// once reports whether a problem has not been logged yet.
+func (a *Archive) once(problem string) bool {
+	first := !a.said[problem]
+	a.said[problem] = true
+	return first
+}
+
+// Opened describes data as it was loaded.
+type Opened struct {
+	Revision, Compacted int64
+
+	// Done: the log has nothing left of what the last compaction frees.
+	Done bool
+
+	// Intact reports whether the log still has every version that a compaction at an earlier
+	// revision would have left.
+	Intact func(revision int64) bool
+}
+
+// Begin is Open for a caller that knows that the log has deleted nothing of an unfinished
+// compaction.
 func (a *Archive) Begin(ctx context.Context, revision, compacted int64, done bool) {
-	a.base = max(compacted, 0)
-	segments, err := list(ctx, a.blobs)
-	if err != nil {
-		a.fail(err, compacted)
-		return
-	}
-	if len(segments) == 0 {
-		return
-	}
-	switch newest := segments[len(segments)-1]; {
-	case newest.through > revision:
-		a.opt.Logger.Warn("the history belongs to other data, as after a restore: it is dropped")
-		a.drop(ctx, segments)
-	case newest.through < compacted && done:
-		a.opt.Logger.WithField("compacted", compacted).Warn("a server without --history-retention has compacted the data: the history begins anew")
-		a.gap = true
+	a.Open(ctx, Opened{revision, compacted, done, func(int64) bool { return true }})
+}
+
+// Open is called before Save, each time the data is loaded.
+func (a *Archive) Open(ctx context.Context, data Opened) {
+	a.mu.Lock()
+	defer a.unlock()
+	a.opened, a.base = &data, max(data.Compacted, 0)
+	if _, err := a.look(ctx); err != nil && a.active {
+		a.opt.Logger.WithError(err).Warn("the history cannot be read; trying again")
 	}
 }
 
-// Discard drops everything, for a server that keeps no history: nobody is to find deleted
+// look lists the blobs, and updates what depends on them.
+func (a *Archive) look(ctx context.Context) (contents, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	c, err := read(ctx, a.blobs)
+	if err != nil {
+		return c, err
+	}
+	c = c.with(a.unsaved)
+	a.adopt(&c)
+	if a.opened != nil && a.opt.Shared {
+		a.last, a.finished = segment{}, 0 // the database may have been restored, with its history
+	}
+	newest := c.newest()
+	if newest.number > a.last.number || a.opt.Shared && newest.number == a.last.number && newest.through > a.last.through {
+		a.last = newest
+	}
+	if a.opened != nil {
+		a.compare(c, *a.opened)
+		a.opened = nil
+	}
+	return c, nil
+}
+
+// compare looks for a gap between the segments and data that was just loaded.
+func (a *Archive) compare(c contents, data Opened) {
+	newest, finished := c.newest(), max(c.finished(), a.finished)
+	if len(c.notes) == 0 { // older releases write none
+		finished = newest.number
+	}
+	a.finished, a.last.number = finished, max(a.last.number, finished)
+	why := ""
+	switch {
+	case len(c.segments) == 0:
+	case newest.through > data.Revision && !a.opt.Replicated && !a.opt.Shared:
+		why = "the data is older than the history, as after a restore"
+		a.last.through = 0 // of other data
+	case newest.number < finished:
+		why = "its newest segments are missing"
+	case newest.through < data.Compacted && (data.Done || !data.Intact(newest.through)),
+		newest.through == data.Compacted && data.Done && newest.number > finished && !a.opt.Shared:
+		why = "it lacks versions that the data no longer has: the node received the leader's database, the revision was raised, or a compaction was not recorded"
+	case !a.gap:
+		a.base = min(a.base, newest.through) // the log still has the rest
+	}
+	if why != "" {
+		a.gap = true
+		a.opt.Logger.WithField("revision", a.base).Warn("the history restarts at this revision: " + why)
+	}
+}
+
+// Discard drops everything, for a server whose history is turned off: nobody is to find deleted
 // Secrets there.
 func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
-	segments, err := list(ctx, blobs)
-	if err == nil && len(segments) == 0 {
+	c, err := read(ctx, blobs)
+	if err == nil && len(c.segments)+len(c.notes) == 0 {
 		return
 	}
 	if err == nil {
-		err = remove(ctx, blobs, segments)
+		err = remove(ctx, blobs, c.segments, c.notes)
 	}
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		log.WithError(err).Warn("the history that was kept with --history-retention cannot be deleted")
+		log.WithError(err).Warn("--history-retention is 0, but the existing history cannot be deleted; the next start tries again")
 	default:
-		log.Info("the history that was kept with --history-retention is deleted, since the flag is not set")
+		log.Warn("the existing history was deleted, because --history-retention is 0")
 	}
 }
 
-// Log is what Keep reads.
-type Log interface {
-	Records(ctx context.Context, seqs []int64) (records []eventlog.Record, rest []int64, err error)
-}
-
-// Keep stores the versions of keys among the records with these seqs, which the compaction at
-// revision compacted frees. On return they are durable, or ctx has ended, or the log says why
-// the history begins anew. Records that are not there were kept by another server: each calls
-// done once the log has deleted the records.
-func (a *Archive) Keep(ctx context.Context, log Log, seqs []int64, compacted int64) (done func()) {
-	done = a.blobs.Lock(ctx)
-	if err := a.keep(ctx, log, seqs, compacted); err != nil && ctx.Err() == nil {
-		a.fail(err, compacted)
-	}
-	return done
-}
-
-// fail notes that something could not be kept that the compaction at revision compacted frees.
-func (a *Archive) fail(err error, compacted int64) {
-	a.gap, a.base = true, max(a.base, compacted)
-	if a.said != err.Error() {
-		a.said = err.Error()
-		a.opt.Logger.WithError(err).Error("the history cannot be kept, and begins anew after this compaction; clients are not affected. Look whether the disk or database has room")
-	}
-}
-
-func (a *Archive) keep(ctx context.Context, log Log, seqs []int64, compacted int64) error {
-	var payload []byte
-	for len(seqs) > 0 {
-		records, rest, err := log.Records(ctx, seqs[:min(len(seqs), recordsPerRead)])
-		if err != nil {
-			return err
-		}
-		seqs = seqs[min(len(seqs), recordsPerRead)-len(rest):]
-		for i := range records {
-			if r := &records[i]; a.wants(r) {
-				payload = appendRecord(payload, r)
-			}
-		}
-		if len(payload) >= segmentBytes || len(payload) > 0 && len(seqs) == 0 {
-			if err := a.put(ctx, payload, compacted); err != nil {
-				return err
-			}
-			payload = payload[:0]
-		}
-	}
-	return a.mark(ctx, compacted)
-}
-
-// mark stores a segment without records if none says yet that the compaction at revision
-// compacted was kept. Begin would take it for another server's, once the log has nothing left
-// of it.
-func (a *Archive) mark(ctx context.Context, compacted int64) error {
-	segments, err := list(ctx, a.blobs)
-	if err == nil && (a.gap || len(segments) == 0 || segments[len(segments)-1].through < compacted) {
-		err = a.put(ctx, nil, compacted)
-	}
-	return err
-}
-
-// recordsPerRead bounds one call of Log.Records.
-const recordsPerRead = 1000
-
-// Finish is called when the log has nothing left of what the compaction at revision compacted
-// frees.
-func (a *Archive) Finish(ctx context.Context, compacted int64) {
-	if err := a.mark(ctx, compacted); err != nil && ctx.Err() == nil {
-		a.fail(err, compacted)
-	}
-	a.base = max(a.base, compacted)
-	a.tidy(ctx)
-}
-
-// How often a segment is written again after an error, and how long after it.
-const (
-	putTries = 3
-	putPause = time.Second
-	putTime  = 10 * time.Second
-)
-
-// put stores a segment.
-func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) error {
-	data, err := seal(payload)
-	for try := 1; err == nil; try++ {
-		var segments []segment
-		if segments, err = list(ctx, a.blobs); err == nil {
-			s := a.next(segments, compacted)
-			bounded, cancel := context.WithTimeout(ctx, putTime)
-			err = a.blobs.Put(bounded, s.name(), data)
-			cancel()
-			if err == nil {
-				a.gap, a.said, a.base = false, "", s.through
-				return nil
-			}
-		}
-		switch {
-		case space.IsFull(err) && len(segments) > 0:
-			a.drop(ctx, segments[:(len(segments)+1)/2])
-		case try >= putTries:
-			return err
-		default:
-			select {
-			case <-time.After(putPause):
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-		err = nil
-	}
-	return err
-}
-
-// next is the segment after those that there are.
-func (a *Archive) next(segments []segment, compacted int64) segment {
-	s := segment{number: 1, after: a.base, through: compacted, written: time.Now().Unix()}
-	if len(segments) == 0 {
-		return s
-	}
-	newest := segments[len(segments)-1]
-	if s.number = newest.number + 1; a.gap {
-		s.number++
-		return s
-	}
-	s.after = newest.through
-	s.through = max(compacted, newest.through)
-	return s
-}
-
-// Run drops what is not to be kept, until ctx ends.
+// Run writes what could not be written earlier, and drops what has expired, until ctx ends.
 func (a *Archive) Run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for seconds := 0; ; seconds++ {
-		if seconds%60 == 0 || a.Stats().Bytes > 0 && a.blobs.Scarce() {
+	for seconds := 0; ctx.Err() == nil; seconds++ {
+		p := a.visible.Load()
+		due := seconds == 0 || seconds%60 == 0 && (p.active || p.opened != nil)
+		if due || len(p.unsaved) > 0 || a.Stats().Bytes > 0 && a.blobs.Scarce() {
 			a.tidy(ctx)
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return
 		}
+	}
+	if len(a.visible.Load().unsaved) > 0 {
+		a.tidy(context.WithoutCancel(ctx))
 	}
 }
 
-// tidy drops segments that are too old or too much, or that do not lead to the newest one.
-// While the disk is nearly full it drops half of them each time.
 func (a *Archive) tidy(ctx context.Context) {
-	segments, err := list(ctx, a.blobs)
-	if err != nil {
-		return // the next put says why
+	a.mu.Lock()
+	defer a.unlock()
+	if a.flush(ctx) != nil {
+		return // it was logged when the segment was queued
 	}
-	kept := chain(segments)
+	c, err := a.look(ctx)
+	if err != nil {
+		return // the next Save says why
+	}
+	// A gap must be on disk before the revision has caught up with the history of other data.
+	if a.active && a.gap && len(c.segments) > 0 && !a.opt.Shared && a.put(ctx, nil, a.base) == nil {
+		a.finished = a.last.number
+		if c, err = a.look(ctx); err != nil {
+			return
+		}
+	}
+	a.expire(ctx, c)
+}
+
+// expire updates the notes, and drops segments that are too old or too large. While the disk
+// is nearly full it drops half of them each time.
+func (a *Archive) expire(ctx context.Context, c contents) {
+	kept := c.segments
 	if a.blobs.Scarce() {
 		kept = kept[(len(kept)+1)/2:]
 	}
+	notes := a.inForce(c)
 	var bytes int64
 	for i := len(kept) - 1; i >= 0; i-- {
-		bytes += kept[i].bytes
-		if bytes > a.opt.MaxBytes || time.Since(time.Unix(kept[i].written, 0)) > a.opt.Retention {
-			bytes -= kept[i].bytes
+		if !slices.ContainsFunc(notes, func(n note) bool { return n.keeps(kept[i], bytes+kept[i].bytes) }) {
 			kept = kept[i+1:]
 			break
 		}
+		bytes += kept[i].bytes
 	}
-	a.drop(ctx, segments[:len(segments)-len(kept)])
+	a.drop(ctx, c.segments[:len(c.segments)-len(kept)], a.renew(ctx, c))
 	stats := Stats{Bytes: bytes}
-	if len(kept) > 0 {
+	if kept = chain(kept); len(kept) > 0 {
 		stats.Oldest = time.Unix(kept[0].written, 0)
 	}
 	a.stats.Store(&stats)
 }
 
-// drop removes segments.
-func (a *Archive) drop(ctx context.Context, segments []segment) {
-	if err := remove(ctx, a.blobs, segments); err != nil && ctx.Err() == nil {
+func (a *Archive) drop(ctx context.Context, segments []segment, notes []note) {
+	if err := remove(ctx, a.blobs, segments, notes); err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
 	}
 }
 
-func remove(ctx context.Context, blobs Blobs, segments []segment) error {
-	if len(segments) == 0 {
-		return nil
+// remove deletes the oldest segments first and the notes last, so that an interruption leaves
+// a valid history.
+func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note) error {
+	var names []string
+	for _, s := range segments {
+		names = append(names, s.name())
 	}
-	names := make([]string, len(segments))
-	for i, s := range segments {
-		names[i] = s.name()
+	for _, n := range notes {
+		names = append(names, n.name())
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	return blobs.Delete(ctx, names...)
 }
 
 // View returns what is kept for data with this compact revision.
 func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
-	return NewView(ctx, a.blobs, compacted)
+	if a.visible.Load().opened != nil {
+		a.tidy(ctx)
+	}
+	p := a.visible.Load()
+	c, err := read(ctx, a.blobs)
+	if err != nil {
+		return nil, err
+	}
+	c = c.with(p.unsaved)
+	if p.gap || p.opened != nil || c.newest().number < p.last.number {
+		return &View{oldest: compacted}, nil
+	}
+	c.segments = slices.DeleteFunc(c.segments, func(s segment) bool { return s.number <= a.damaged.Load() })
+	v := c.view(a.blobs, compacted)
+	v.unsaved = p.unsaved
+	return v, nil
 }
 
-// Damaged drops what cannot be reached any more if err says that a segment is damaged.
-func (a *Archive) Damaged(ctx context.Context, err error) {
+// Damaged makes later views begin after the segment if err says that one is damaged. The
+// segment stays: the read may have been at fault, and a restart tries it again.
+func (a *Archive) Damaged(_ context.Context, err error) {
 	var damaged *DamagedError
-	if !errors.As(err, &damaged) {
-		return
-	}
-	a.opt.Logger.WithError(err).Error("a part of the history is damaged: it is dropped, with what is before it")
-	if segments, err := list(ctx, a.blobs); err == nil {
-		a.drop(ctx, slices.DeleteFunc(segments, func(s segment) bool { return s.number > damaged.segment.number }))
+	if errors.As(err, &damaged) {
+		a.opt.Logger.WithError(err).Error("a part of the history is damaged")
+		a.damaged.Store(max(a.damaged.Load(), damaged.segment.number))
 	}
 }
 
@@ -344,7 +359,7 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("segment %s is damaged: %s", e.segment.name(), e.cause)
+	return fmt.Sprintf("segment %s is damaged: %s; only the history after revision %d is complete. To read it, run the command again; without a server, first move that segment out of the history", e.segment.name(), e.cause, e.segment.through)
 }
 
 func (e *DamagedError) Unwrap() error { return e.cause }

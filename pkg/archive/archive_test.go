@@ -225,7 +225,11 @@ func TestDamage(t *testing.T) {
 		}
 	}
 	a.Damaged(ctx, errors.New("another"))
+	begins(t, a, 20, 0)
 	a.Damaged(ctx, damage)
+	begins(t, a, 20, 10)
+	// It is still there, and a reader without a server moves it away, as the error says.
+	must(t, os.Rename(paths[0], filepath.Join(dir, "damaged")))
 	expect(t, blobs, 20, 10, seqs(11, 20))
 }
 
@@ -237,7 +241,7 @@ func TestNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, err := list(t.Context(), blobs); err != nil || !reflect.DeepEqual(got, []segment{want}) {
+	if got, err := read(t.Context(), blobs); err != nil || !reflect.DeepEqual(got.segments, []segment{want}) {
 		t.Errorf("%+v, %v, want %+v", got, err, want)
 	}
 }

@@ -59,7 +59,11 @@ func (d *directory) List(context.Context) (map[string]int64, error) {
 	sizes := make(map[string]int64, len(entries))
 	for _, e := range entries {
 		info, infoErr := e.Info()
-		if infoErr == nil && info.Mode().IsRegular() {
+		switch {
+		case errors.Is(infoErr, fs.ErrNotExist): // dropped meanwhile
+		case infoErr != nil:
+			return nil, infoErr // leaving it out would look like a gap
+		case info.Mode().IsRegular():
 			sizes[e.Name()] = info.Size()
 		}
 	}

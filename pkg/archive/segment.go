@@ -43,23 +43,53 @@ func (s segment) name() string {
 	return fmt.Sprintf("%012x-%x-%x-%x", s.number, s.after, s.through, s.written)
 }
 
-// list returns the segments in order.
-func list(ctx context.Context, blobs Blobs) ([]segment, error) {
+// contents is a listing of blobs.
+type contents struct {
+	segments []segment // in order
+	notes    []note
+	assumed  bool // notes has one that is not stored yet
+}
+
+func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 	names, err := blobs.List(ctx)
 	if err != nil {
-		return nil, err
+		return c, err
 	}
-	segments := make([]segment, 0, len(names))
 	for name, size := range names {
 		s := segment{bytes: size}
 		if _, err := fmt.Sscanf(name, "%x-%x-%x-%x", &s.number, &s.after, &s.through, &s.written); err == nil && s.name() == name {
-			segments = append(segments, s)
+			c.segments = append(c.segments, s)
+		} else if n, ok := parseNote(name); ok {
+			c.notes = append(c.notes, n)
 		}
 	}
+	sortSegments(c.segments)
+	return c, nil
+}
+
+// with adds segments that are in memory.
+func (c contents) with(more []unsaved) contents {
+	for _, u := range more {
+		if !slices.Contains(c.segments, u.segment) {
+			c.segments = append(c.segments, u.segment)
+		}
+	}
+	sortSegments(c.segments)
+	return c
+}
+
+// newest returns the last segment, or the zero value.
+func (c contents) newest() segment {
+	if len(c.segments) == 0 {
+		return segment{}
+	}
+	return c.segments[len(c.segments)-1]
+}
+
+func sortSegments(segments []segment) {
 	slices.SortFunc(segments, func(a, b segment) int {
 		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.through, b.through), cmp.Compare(a.written, b.written))
 	})
-	return segments, nil
 }
 
 // chain returns the newest segments, between which nothing is missing.
@@ -111,32 +141,48 @@ func IsNoise(key []byte) bool {
 	return slices.ContainsFunc(noise, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
-// wants reports whether r is to be kept.
-func (a *Archive) wants(r *eventlog.Record) bool {
+// wanted reports whether r is to be kept.
+func wanted(r *eventlog.Record, events bool) bool {
 	if r.Kind != eventlog.KindPut && r.Kind != eventlog.KindDelete {
 		return false
 	}
-	return a.opt.Events || !IsNoise(r.Key)
+	return events || !IsNoise(r.Key)
 }
 
 // View is what an archive has at one moment.
 type View struct {
-	blobs    Blobs
-	segments []segment
-	oldest   int64
+	blobs     Blobs
+	segments  []segment
+	unsaved   []unsaved
+	oldest    int64
+	compacted int64
 }
 
 // NewView returns what blobs has for data with this compact revision. It changes nothing.
 func NewView(ctx context.Context, blobs Blobs, compacted int64) (*View, error) {
-	segments, err := list(ctx, blobs)
+	c, err := read(ctx, blobs)
 	if err != nil {
 		return nil, err
 	}
-	segments = chain(segments)
-	if len(segments) == 0 || segments[len(segments)-1].through < compacted {
-		return &View{oldest: compacted}, nil
+	return c.view(blobs, compacted), nil
+}
+
+func (c contents) view(blobs Blobs, compacted int64) *View {
+	if newest := c.newest(); len(c.segments) == 0 || newest.through < compacted || newest.number < c.finished() {
+		return &View{oldest: compacted}
 	}
-	return &View{blobs, segments, min(segments[0].after, compacted)}, nil
+	segments := chain(c.segments)
+	if segments[0].after > compacted { // the data is older than all of them
+		return &View{oldest: compacted}
+	}
+	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted}
+}
+
+func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
+	if i := slices.IndexFunc(v.unsaved, func(u unsaved) bool { return u.segment == s }); i >= 0 {
+		return v.unsaved[i].data, nil
+	}
+	return v.blobs.Get(ctx, s.name())
 }
 
 // Oldest is the compact revision that the data has together with the view.
@@ -155,7 +201,7 @@ func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) err
 	defer decoder.Close()
 	var payload []byte
 	for _, s := range v.segments {
-		data, err := v.blobs.Get(ctx, s.name())
+		data, err := v.get(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -172,10 +218,12 @@ func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) err
 			if err != nil {
 				return &DamagedError{s, err}
 			}
+			if rest = after; r.Revision.Main > v.compacted {
+				continue // the data is behind its history: the log has the record, or will have it
+			}
 			if err := fn(&r); err != nil {
 				return err
 			}
-			rest = after
 		}
 	}
 	return nil

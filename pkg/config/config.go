@@ -110,6 +110,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	c.zeroIsOff()
+	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
 	c.warnOfSmallSizes(fs)
 	if err := c.applyEtcd(); err != nil {
 		return err

@@ -139,7 +139,7 @@ func (c *Config) compactionFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode`: periodic (by time) or revision (by number)")
 	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of the history to keep: 5m or a number of hours for periodic, a number for revision; 0 is off, as kube-apiserver needs it, which does its own compaction")
-	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` for which keelson log, diff, undelete and web find versions that were compacted, deleted Secrets included; clients do not see them; 0 keeps none")
+	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` for which keelson log, diff, undelete and web find versions that were compacted, deleted Secrets included; clients do not see them; 0 deletes them (default: none are kept, but an existing history continues until it expires)")
 	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` that these versions may take on disk, compressed; the oldest are dropped first, also when the disk is nearly full")
 	f.BoolVar(&s.HistoryEvents, "history-events", false, "keep versions of Kubernetes' events and leases, too")
 }

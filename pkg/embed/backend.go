@@ -35,7 +35,7 @@ type backend struct {
 	data datastore.Store
 	node datastore.Node // data, if it is a node of a cluster; else nil
 
-	history *archive.Archive // nil: none is kept
+	history *archive.Archive // nil: it is turned off, or the datastore has none
 
 	commits     *commitMetrics
 	compactions *compactionMetrics
@@ -83,11 +83,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		b.node = node
 		_, b.memberID = node.IDs()
 	}
-	if set.HistoryRetention > 0 {
-		b.history = archive.New(set.place.History(), archive.Options{
-			Retention: set.HistoryRetention, MaxBytes: set.HistoryMaxBytes, Events: set.HistoryEvents, Logger: b.log,
-		})
-	}
+	b.history = b.newHistory()
 	log, err := b.data.Open(ctx, nil)
 	if err != nil {
 		return nil, errors.Join(err, b.data.Close())
@@ -167,8 +163,8 @@ func (b *backend) run(ready func(bool), failed func(error)) {
 	b.workers.Go(func() error {
 		if b.history != nil {
 			b.history.Run(workers)
-		} else if b.set.place.Directory() != "" { // in a database, other servers may keep it
-			archive.Discard(workers, b.set.place.History(), b.log)
+		} else if blobs := b.set.place.History(); blobs != nil {
+			archive.Discard(workers, blobs, b.log)
 		}
 		return nil
 	})

@@ -88,12 +88,15 @@ type Config struct {
 	AutoCompactionRetention string // --auto-compaction-retention: "0" is off
 
 	// HistoryRetention is how long versions of keys are kept after their compaction, for
-	// keelson's own commands (--history-retention); 0 is not at all. They may take
+	// keelson's own commands (--history-retention). They may take
 	// HistoryMaxBytes (--history-max-bytes), and Kubernetes' events and leases are among them
 	// only with HistoryEvents (--history-events).
 	HistoryRetention time.Duration
 	HistoryMaxBytes  int64
 	HistoryEvents    bool
+	// Without a HistoryRetention, an existing history continues until it expires. DiscardHistory
+	// deletes it instead (--history-retention=0).
+	DiscardHistory bool
 
 	WatchProgressNotifyInterval time.Duration // --watch-progress-notify-interval
 

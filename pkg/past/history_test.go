@@ -134,7 +134,7 @@ func verify(t *testing.T, r Reader, deleted int64) {
 }
 
 // TestHistory finds what was compacted in a server, in its data directory, and not in that
-// of a server without the flag.
+// of a server that has turned it off.
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	cfg := withHistory(shortDir(t), "s")
@@ -163,7 +163,7 @@ func TestHistory(t *testing.T) {
 	verify(t, live, deleted)
 	check(t, s.Close())
 
-	cfg.HistoryRetention = 0
+	cfg.HistoryRetention, cfg.DiscardHistory = 0, true
 	s = begin(t, cfg)
 	for names := []string{""}; len(names) > 0; time.Sleep(time.Millisecond) {
 		names, err = filepath.Glob(filepath.Join(cfg.DataDir, "history", "*"))
@@ -172,7 +172,7 @@ func TestHistory(t *testing.T) {
 	check(t, s.Close())
 	r := offline()
 	if newest, compacted := r.Revisions(); compacted != newest-1 {
-		t.Errorf("without the flag the history begins at %d of %d", compacted, newest)
+		t.Errorf("with the history turned off, it begins at %d of %d", compacted, newest)
 	}
 	check(t, r.Close())
 }

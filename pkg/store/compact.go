@@ -23,6 +23,14 @@ func (s *Store) trim() {
 	}
 	next := st.edit()
 	freed, of := next.trim(trimSlice)
+	var corpses []corpse
+	switch {
+	case s.opt.Archive == nil:
+	case of == stageSuperseded:
+		corpses = st.garbage.superseded[:len(freed)]
+	case of == stageTombstones:
+		corpses = st.garbage.tombstones[:len(freed)]
+	}
 	through := int64(-1)
 	if next.trimmed() {
 		through = next.compacted
@@ -33,6 +41,7 @@ func (s *Store) trim() {
 		s.values.cache.drop(seq)
 	}
 	close(s.install(next))
+	s.deleter.addVersions(corpses, next.compacted)
 	s.deleter.add(freed, of, through)
 }
 
@@ -50,8 +59,8 @@ type deleter struct {
 
 	onCompact func(records int, took time.Duration) // Options.OnCompact
 
-	archive   *archive.Archive // keeps what is deleted; nil: nobody does
-	compacted func() int64     // the compact revision, for archive
+	archive *archive.Archive // keeps what is deleted; nil: nobody does
+	saved   int64            // archive has all that the compaction at this revision frees; run's
 
 	mu      sync.Mutex
 	pending [stages][]int64 // seqs to delete, an earlier stage before a later one
@@ -60,12 +69,13 @@ type deleter struct {
 	reached int64           // everything that the compaction at this revision frees is deleted
 	changed chan struct{}   // closed when reached changes or the deleter stops
 	stopped bool
+	unsaved archive.Freed // the versions among pending that archive has not got yet
 }
 
 func newDeleter(log eventlog.Log, logger *logrus.Entry) *deleter {
 	return &deleter{
 		log: log, logger: logger, onCompact: func(int, time.Duration) {},
-		wake: make(chan struct{}, 1), through: -1, reached: -1, changed: make(chan struct{}),
+		wake: make(chan struct{}, 1), through: -1, reached: -1, saved: -1, changed: make(chan struct{}),
 	}
 }
 
@@ -86,6 +96,39 @@ func (d *deleter) add(seqs []int64, of stage, through int64) {
 	case d.wake <- struct{}{}:
 	default:
 	}
+}
+
+// addVersions queues versions for the archive, before add queues them for deletion.
+func (d *deleter) addVersions(corpses []corpse, compacted int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unsaved.Compacted = compacted
+	for _, c := range corpses {
+		if archive.IsNoise([]byte(c.key)) {
+			d.unsaved.Noise = append(d.unsaved.Noise, c.seq)
+		} else {
+			d.unsaved.Seqs = append(d.unsaved.Seqs, c.seq)
+		}
+	}
+}
+
+// save passes the versions of all stages to the archive at once. So after a crash the log has
+// deleted either nothing of a compaction, or only what the archive has. The caller calls done
+// after its deletion.
+func (d *deleter) save(ctx context.Context) (done func()) {
+	d.mu.Lock()
+	freed := d.unsaved
+	d.unsaved.Seqs, d.unsaved.Noise = nil, nil
+	freed.Complete = !d.partial && d.through >= freed.Compacted
+	freed.Compacted = max(freed.Compacted, d.through)
+	d.mu.Unlock()
+	if d.archive == nil || len(freed.Seqs)+len(freed.Noise) == 0 && (!freed.Complete || freed.Compacted <= d.saved) {
+		return func() {}
+	}
+	if freed.Complete {
+		d.saved = freed.Compacted
+	}
+	return d.archive.Save(ctx, d.log, freed)
 }
 
 // enoughPending is how many pending records make the deleter begin, with the older
@@ -163,9 +206,6 @@ func (d *deleter) run(ctx context.Context) error {
 			if more = len(seqs) > 0; more {
 				continue
 			}
-			if through >= 0 && d.archive != nil {
-				d.archive.Finish(ctx, through)
-			}
 			if through > logged && deleted > 0 {
 				took := time.Since(start)
 				d.onCompact(deleted, took)
@@ -183,9 +223,7 @@ func (d *deleter) run(ctx context.Context) error {
 
 // delete deletes seqs. It tries again until it succeeds, ctx ends, or the log fails.
 func (d *deleter) delete(ctx context.Context, seqs []int64) error {
-	if d.archive != nil && len(seqs) > 0 {
-		defer d.archive.Keep(ctx, d.log, seqs, d.compacted())()
-	}
+	defer d.save(ctx)()
 	for said := false; len(seqs) > 0 && ctx.Err() == nil; said = true {
 		err := d.log.Compact(ctx, seqs)
 		switch {

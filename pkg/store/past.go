@@ -84,7 +84,7 @@ func (s *Store) Versions(ctx context.Context, keys []Keys, begin func(Past) erro
 // archived returns what is kept of what the compactions up to that of st have freed; nil
 // without an archive. It waits until the deleter has come so far.
 func (s *Store) archived(ctx context.Context, st *state) (*archive.View, error) {
-	if s.opt.Archive == nil || st.compacted < 0 {
+	if s.opt.Archive == nil || !s.opt.Archive.Active() || st.compacted < 0 {
 		return nil, nil
 	}
 	if err := s.deleter.wait(ctx, st.compacted); err != nil {

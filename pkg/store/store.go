@@ -202,9 +202,8 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact
 	if opt.Archive != nil {
-		opt.Archive.Begin(ctx, st.revision, st.compacted, st.trimmed())
+		opt.Archive.Open(ctx, st.opened())
 		s.deleter.archive = opt.Archive
-		s.deleter.compacted = func() int64 { return s.now().compacted }
 	}
 	told := make(chan struct{})
 	close(told) // listeners begin with this state

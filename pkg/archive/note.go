@@ -1,0 +1,127 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sirupsen/logrus"
+)
+
+// note records the settings of a server that keeps the history, for servers that have other
+// settings or none. Everything is in the blob's name, which older releases ignore.
+type note struct {
+	settings
+	renewed  int64 // when a server last had these settings, in Unix seconds
+	finished int64 // number of the segment that completed the last compaction
+}
+
+type settings struct {
+	retention time.Duration
+	maxBytes  int64
+	events    bool
+}
+
+const noteFormat = "settings-%x-%x-%x-%x-%t"
+
+func (n note) name() string {
+	return fmt.Sprintf(noteFormat, n.finished, n.renewed, int64(n.retention), n.maxBytes, n.events)
+}
+
+func parseNote(name string) (n note, ok bool) {
+	_, err := fmt.Sscanf(name, noteFormat, &n.finished, &n.renewed, &n.retention, &n.maxBytes, &n.events)
+	return n, err == nil && n.name() == name
+}
+
+// expires is when the last segment expires that was written with these settings.
+func (n note) expires() time.Time { return time.Unix(n.renewed, 0).Add(n.retention) }
+
+// keeps reports whether s stays, if it takes bytes together with all later segments.
+func (n note) keeps(s segment, bytes int64) bool {
+	return bytes <= n.maxBytes && time.Since(time.Unix(s.written, 0)) <= n.retention
+}
+
+func (c contents) finished() (number int64) {
+	for _, n := range c.notes {
+		number = max(number, n.finished)
+	}
+	return number
+}
+
+func (a *Archive) own() note {
+	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, time.Now().Unix(), a.finished}
+}
+
+// inForce returns the settings that apply, this server's first. A segment stays while one of
+// them keeps it.
+func (a *Archive) inForce(c contents) (notes []note) {
+	if a.opt.Retention != 0 {
+		if notes = append(notes, a.own()); !a.opt.Shared {
+			return notes
+		}
+	}
+	for _, n := range c.notes {
+		if time.Now().Before(n.expires()) {
+			notes = append(notes, n)
+		}
+	}
+	return notes
+}
+
+// assumedRetention is added to the time span of a history whose settings are unknown.
+const assumedRetention = 7 * 24 * time.Hour
+
+// adopt decides whether a history is kept, and warns if that is not by this server's settings.
+func (a *Archive) adopt(c *contents) {
+	if a.opt.Retention == 0 && len(c.notes) == 0 && len(c.segments) > 0 {
+		newest, assumed := c.newest(), settings{maxBytes: a.opt.MaxBytes}
+		assumed.retention = time.Duration(max(newest.written-c.segments[0].written, 0))*time.Second + assumedRetention
+		for _, s := range c.segments {
+			assumed.maxBytes += s.bytes
+		}
+		c.notes = append(c.notes, note{assumed, newest.written, newest.number})
+		c.assumed = true
+	}
+	notes := a.inForce(*c)
+	a.active = len(notes) > 0
+	for _, n := range notes {
+		if n.settings == a.own().settings || !a.once(fmt.Sprint(n.settings)) {
+			continue
+		}
+		log := a.opt.Logger.WithFields(logrus.Fields{"retention": n.retention.String(), "max-bytes": n.maxBytes, "events": n.events, "until": n.expires().UTC().Format(time.RFC3339)})
+		if a.opt.Retention == 0 {
+			log.Warn("--history-retention is not set, but the data has a history, which includes deleted Secrets. It continues with its recorded settings until it expires. Set --history-retention to keep it, or --history-retention=0 to delete it now")
+		} else {
+			log.Warn("the history was also written with other settings, and the higher limits apply until they expire: give all servers the same --history-retention, --history-max-bytes and --history-events")
+		}
+	}
+}
+
+// renew writes a note if the present ones are out of date, and returns those that are obsolete.
+func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
+	notes := a.inForce(c)
+	if len(notes) == 0 {
+		return c.notes
+	}
+	next := slices.MaxFunc(notes, func(a, b note) int { return a.expires().Compare(b.expires()) })
+	if a.opt.Retention != 0 {
+		next = notes[0]
+	}
+	next.finished = max(a.finished, c.finished())
+	current := slices.IndexFunc(c.notes, func(n note) bool {
+		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && time.Since(time.Unix(n.renewed, 0)) < n.retention/4
+		return n.settings == next.settings && n.finished == next.finished && fresh
+	})
+	if current >= 0 && !c.assumed {
+		next = c.notes[current]
+	} else if err := a.write(ctx, next.name(), []byte("\n")); err != nil {
+		if ctx.Err() == nil && a.once("note") {
+			a.opt.Logger.WithError(err).Warn("the settings of the history cannot be recorded; trying again")
+		}
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.notes), func(n note) bool {
+		return n == next || n.settings != next.settings && slices.Contains(notes, n)
+	})
+}

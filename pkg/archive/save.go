@@ -1,0 +1,282 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/space"
+)
+
+// Log is what Save reads.
+type Log interface {
+	Records(ctx context.Context, seqs []int64) (records []eventlog.Record, rest []int64, err error)
+}
+
+// Freed lists versions of keys that the log is about to delete.
+type Freed struct {
+	Compacted int64   // the compaction that frees them
+	Seqs      []int64 // if the log has lost one of these and no segment has it, that is a gap
+	Noise     []int64 // records that may be missing: see IsNoise
+	Complete  bool    // the compaction frees no further versions
+}
+
+const (
+	recordsPerRead = 1000
+	callTime       = 10 * time.Second // for one call of Blobs
+
+	// After an error the deletion waits while Save tries again: for patience, or for
+	// outagePatience if a shared database cannot be read. In a data directory, up to maxUnsaved
+	// bytes of segments wait in memory instead.
+	patience       = 2 * time.Second
+	outagePatience = 5 * time.Minute
+	retryPause     = time.Second
+	maxUnsaved     = 32 << 20
+)
+
+// errNotKept: the log has deleted versions that no segment has.
+var errNotKept = errors.New("another server deleted compacted versions without recording them; check that all servers have the same --history-retention")
+
+// errWrite: the blobs can be listed, but not written.
+var errWrite = errors.New("write a segment")
+
+// Keep is Save for a part of a compaction, whose records another server may have deleted.
+func (a *Archive) Keep(ctx context.Context, log Log, seqs []int64, compacted int64) (done func()) {
+	return a.Save(ctx, log, Freed{Compacted: compacted, Noise: seqs})
+}
+
+// Finish is Save for the end of a compaction.
+func (a *Archive) Finish(ctx context.Context, compacted int64) {
+	a.Save(ctx, nil, Freed{Compacted: compacted, Complete: true})()
+}
+
+// Save stores versions. On return the log may delete them, unless ctx has ended: they are kept,
+// or the history has a gap. The caller calls done once the log has deleted them, so that other
+// servers do not store them again.
+func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) {
+	if !a.Active() {
+		a.tidy(ctx) // another server may have begun a history
+	}
+	if !a.Active() {
+		a.skip(freed.Compacted)
+		return func() {}
+	}
+	done = a.blobs.Lock(ctx)
+	for start := time.Now(); a.try(ctx, log, freed, time.Since(start)) != nil; {
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return done
+		}
+	}
+	return done
+}
+
+// skip notes that a compaction is not kept.
+func (a *Archive) skip(compacted int64) {
+	a.mu.Lock()
+	defer a.unlock()
+	a.base = max(a.base, compacted)
+	if a.opened != nil { // a history may turn up once the blobs can be listed
+		a.opened = &Opened{Revision: max(a.opened.Revision, compacted), Compacted: a.base, Done: true}
+	}
+}
+
+// try is one attempt of Save. It returns an error if another attempt should follow.
+func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Duration) error {
+	a.mu.Lock()
+	defer a.unlock()
+	c, err := a.look(ctx)
+	switch {
+	case !a.active:
+		a.base = max(a.base, freed.Compacted)
+		return nil
+	case err == nil, !a.opt.Shared && a.opened == nil: // the only writer knows the last segment
+		err = a.save(ctx, log, freed, c)
+	}
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+	if err != nil {
+		// While the history is already interrupted, waiting would delay every compaction.
+		final := a.said["gap"] || space.IsFull(err) || errors.Is(err, errNotKept) || errors.Is(err, eventlog.ErrCorrupt)
+		if !final && (waited < patience || waited < outagePatience && a.opt.Shared && !errors.Is(err, errWrite)) {
+			if a.once("retry") {
+				a.opt.Logger.WithError(err).Warn("the history cannot be written; compacted versions stay in the datastore while keelson tries again")
+			}
+			return err
+		}
+		if a.once("gap") {
+			a.opt.Logger.WithError(err).WithField("revision", freed.Compacted).Error("compacted versions could not be kept, so the history restarts at this revision; clients are not affected")
+		}
+		a.gap, a.base = true, max(a.base, freed.Compacted)
+		if a.opened != nil || a.put(ctx, nil, freed.Compacted) != nil {
+			return nil // the next segment records the gap
+		}
+	}
+	if freed.Complete {
+		a.base, a.finished = max(a.base, freed.Compacted), a.last.number
+		if c, err := a.look(ctx); err == nil && len(a.unsaved) == 0 {
+			a.expire(ctx, c)
+		}
+	}
+	return nil
+}
+
+func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) error {
+	events := a.opt.Events || slices.ContainsFunc(a.inForce(c), func(n note) bool { return n.events })
+	seqs := slices.Concat(freed.Seqs, freed.Noise)
+	slices.Sort(seqs)
+	missing := make(map[int64]bool)
+	if a.opt.Shared {
+		for _, seq := range freed.Seqs {
+			missing[seq] = true
+		}
+	}
+	var payload []byte
+	for len(seqs) > 0 {
+		records, rest, err := log.Records(ctx, seqs[:min(len(seqs), recordsPerRead)])
+		if err != nil {
+			return err
+		}
+		seqs = seqs[min(len(seqs), recordsPerRead)-len(rest):]
+		for i := range records {
+			r := &records[i]
+			if delete(missing, r.Seq); wanted(r, events) {
+				payload = appendRecord(payload, r)
+			}
+		}
+		if len(seqs) == 0 { // before a segment says that this compaction was kept
+			if err := a.verify(ctx, missing, freed.Compacted); err != nil {
+				return err
+			}
+		}
+		if len(payload) >= segmentBytes || len(payload) > 0 && len(seqs) == 0 {
+			if err := a.put(ctx, payload, freed.Compacted); err != nil {
+				return err
+			}
+			payload = payload[:0]
+		}
+	}
+	// Even a compaction that frees nothing needs a segment, or it would look like a gap.
+	if a.gap || a.last.number == 0 || a.last.through < freed.Compacted {
+		return a.put(ctx, nil, freed.Compacted)
+	}
+	return nil
+}
+
+// verify checks that the servers which deleted the missing records have kept them.
+func (a *Archive) verify(ctx context.Context, missing map[int64]bool, compacted int64) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	c, err := a.look(ctx)
+	if err != nil {
+		return err
+	}
+	if kept := chain(c.segments); len(kept) > 0 && kept[0].after >= compacted {
+		return nil // the history does not claim them
+	}
+	for _, s := range slices.Backward(c.segments) {
+		v := View{blobs: a.blobs, segments: []segment{s}, compacted: math.MaxInt64}
+		err := v.Records(ctx, func(r *eventlog.Record) error {
+			delete(missing, r.Seq)
+			return nil
+		})
+		if err != nil || len(missing) == 0 {
+			return err
+		}
+	}
+	return errNotKept
+}
+
+// put adds a segment.
+func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) error {
+	data, err := seal(payload)
+	if err != nil {
+		return err
+	}
+	if a.opt.Shared { // a server whose wait for the lock timed out may have added one
+		if _, err := a.look(ctx); err != nil {
+			return err
+		}
+	}
+	s := segment{number: a.last.number + 1, after: a.last.through, written: time.Now().Unix(), bytes: int64(len(data))}
+	if a.gap || a.last.through < a.base {
+		s.number, s.after = s.number+1, max(s.after, a.base)
+	}
+	s.through = max(s.after, compacted)
+	if err = a.flush(ctx); err == nil {
+		err = a.write(ctx, s.name(), data)
+	}
+	switch {
+	case err == nil && len(payload) > 0:
+		delete(a.said, "gap")
+		delete(a.said, "retry")
+	case err == nil:
+	case a.opt.Shared || ctx.Err() != nil || space.IsFull(err):
+		return fmt.Errorf("%w: %w", errWrite, err)
+	default:
+		if err := a.queue(unsaved{s, data}, err); err != nil {
+			return err
+		}
+	}
+	a.gap, a.last = false, s
+	return nil
+}
+
+// queue keeps a segment in memory that could not be written.
+func (a *Archive) queue(u unsaved, cause error) error {
+	bytes := u.bytes
+	for _, earlier := range a.unsaved {
+		bytes += earlier.bytes
+	}
+	if bytes > maxUnsaved {
+		return fmt.Errorf("more than %d MiB are waiting to be written: %w", maxUnsaved>>20, cause)
+	}
+	if len(a.unsaved) == 0 {
+		a.opt.Logger.WithError(cause).Error("the history cannot be written; new parts wait in memory, and are lost if keelson stops before the error is fixed")
+	}
+	a.unsaved = append(slices.Clip(a.unsaved), u)
+	return nil
+}
+
+// flush writes the segments that wait in memory.
+func (a *Archive) flush(ctx context.Context) error {
+	for len(a.unsaved) > 0 {
+		if err := a.write(ctx, a.unsaved[0].name(), a.unsaved[0].data); err != nil {
+			return err
+		}
+		if a.unsaved = a.unsaved[1:]; len(a.unsaved) == 0 {
+			a.unsaved = nil
+			a.opt.Logger.Info("the history can be written again")
+		}
+	}
+	return nil
+}
+
+// write stores a blob. On a full disk, the oldest segments give way.
+func (a *Archive) write(ctx context.Context, name string, data []byte) error {
+	for {
+		bounded, cancel := context.WithTimeout(ctx, callTime)
+		err := a.blobs.Put(bounded, name, data)
+		cancel()
+		if !space.IsFull(err) {
+			return err
+		}
+		c, listErr := read(ctx, a.blobs)
+		if listErr != nil || len(c.segments) == 0 {
+			return err
+		}
+		if len(c.segments) > 1 {
+			c.notes = nil // they go with the last segment
+		}
+		if remove(ctx, a.blobs, c.segments[:(len(c.segments)+1)/2], c.notes) != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package cmd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// TestHistoryWithoutFlag follows both pieces of advice of a start without --history-retention.
+func TestHistoryWithoutFlag(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	endpoint := "unix://" + dir + "/k.sock"
+	must(t, os.WriteFile(filepath.Join(dir, "off.yaml"), []byte("history-retention: 0\n"), 0o600))
+	// run overwrites a key and compacts, and reports whether the first value can still be read.
+	run := func(warning string, env []string, args ...string) bool {
+		t.Helper()
+		server := startProcess(t, dir, env, append(args, "--data-dir=data", "--listen-client-urls="+endpoint)...)
+		server.says(warning)
+		s := &kubeStore{t: t, Client: connect(t, endpoint)}
+		s.put("/k", "precious")
+		last, err := s.Put(t.Context(), "/k", "later")
+		must(t, err)
+		_, err = s.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())
+		must(t, err)
+		_, stdout, _ := outcome(t, dir, "get", "/k", "--revision=2", "--from="+endpoint)
+		server.signal(syscall.SIGTERM)
+		server.ends()
+		return strings.Contains(stdout, "precious")
+	}
+	if !run(ready, nil, "--history-retention=1h") || !run("--history-retention=0 to delete it", nil) ||
+		!run("no effect without --history-retention", nil, "--history-events") || !run(ready, nil, "--history-retention=1h") {
+		t.Error("a start without the flag loses history")
+	}
+	const deleted = "the existing history was deleted"
+	for _, off := range []func() bool{
+		func() bool { return run(deleted, nil, "--history-retention=0") },
+		func() bool { return run(deleted, []string{"KEELSON_HISTORY_RETENTION=0"}) },
+		func() bool { return run(deleted, nil, "--config-file=off.yaml") },
+	} {
+		found := off()
+		if files, err := os.ReadDir(filepath.Join(dir, "data", "history")); found || err != nil || len(files) > 0 {
+			t.Errorf("a history that is turned off has %v, %v", files, err)
+		}
+		run(ready, nil, "--history-retention=1h")
+	}
+}

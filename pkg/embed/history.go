@@ -1,0 +1,21 @@
+package embed
+
+import "github.com/keelson-io/keelson/pkg/archive"
+
+// newHistory returns the archive of compacted versions, or nil if there must be none. A server
+// without --history-retention has one too, since the data may already have a history.
+func (b *backend) newHistory() *archive.Archive {
+	set, blobs := b.set, b.set.place.History()
+	if set.HistoryRetention == 0 && (set.HistoryEvents || set.HistoryMaxBytes != DefaultHistoryBytes) {
+		b.log.Warn("--history-events and --history-max-bytes have no effect without --history-retention: set it to a time such as 24h, or remove them")
+	}
+	if blobs == nil || set.HistoryRetention == 0 && set.DiscardHistory {
+		return nil
+	}
+	return archive.New(blobs, archive.Options{
+		Retention: set.HistoryRetention, MaxBytes: set.HistoryMaxBytes, Events: set.HistoryEvents, Logger: b.log,
+		Shared: set.place.Directory() == "",
+		// A forced cluster may continue from older data, with other writes at the same revisions.
+		Replicated: b.node != nil && !set.Cluster.ForceNewCluster,
+	})
+}
