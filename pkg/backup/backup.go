@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -69,7 +70,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but FirstPause and Reserve must be set.
+// Options of Backups. All but Origin, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -98,6 +99,9 @@ type Options struct {
 	// Doubt returns the reason if older backups may be better than a new one, so that
 	// they must stay; else an empty text.
 	Doubt func() string
+
+	// Origin, if set, protects the backups of data that the server has lost.
+	Origin *Origin
 
 	Metrics *Metrics
 	Log     *logrus.Entry
@@ -140,6 +144,8 @@ type Backups struct {
 	recalls bool      // last is known, as far as possible
 	doubted bool      // it was logged that last is unknown
 
+	origin origin
+
 	// failed has the names for which Keep has failed. Files or objects with these names
 	// are removed, and until then do not count as backups.
 	failed map[string]bool
@@ -161,6 +167,7 @@ func New(opt Options) *Backups {
 // made it, Run makes it later. It skips a backup that was due while it made another.
 func (b *Backups) Run(ctx context.Context) error {
 	b.prepare(ctx)
+	_ = b.checkOrigin(ctx) // wait tries again
 	b.recall(ctx)
 	next := b.first()
 	now := wallClock()
@@ -243,7 +250,7 @@ func (b *Backups) recall(ctx context.Context) {
 			future++
 		case n.at.After(b.last) || b.last.After(limit):
 			b.last = n.at
-			b.opt.Metrics.setLast(b.last)
+			b.reportLast()
 		}
 	}
 	b.opt.Metrics.future.Set(float64(future))
@@ -252,10 +259,21 @@ func (b *Backups) recall(ctx context.Context) {
 	}
 }
 
+// reportLast updates the age of the newest backup. An unconfirmed one protects nothing.
+func (b *Backups) reportLast() {
+	if !b.origin.unconfirmed() {
+		b.opt.Metrics.setLast(b.last)
+	}
+}
+
 // wait waits until next, which may become earlier if the clock is set back. It
 // returns false when ctx has ended.
 func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 	for {
+		pause := lookAgain
+		if (!b.origin.checked || b.origin.unconfirmed()) && b.checkOrigin(ctx) != nil {
+			pause = originPause
+		}
 		if !b.recalls {
 			if b.recall(ctx); b.recalls {
 				if first := b.first(); first.Before(next) {
@@ -272,7 +290,7 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if left <= 0 {
 			return next, ctx.Err() == nil
 		}
-		if !b.sleep(ctx, min(left, lookAgain)) {
+		if !b.sleep(ctx, min(left, pause)) {
 			return next, false
 		}
 	}
@@ -319,6 +337,9 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			continue
 		}
 		if err == nil {
+			err = b.checkOrigin(ctx)
+		}
+		if err == nil {
 			if b.recall(ctx); !b.last.Before(at) && !b.last.After(wallClock().Add(skew)) {
 				return // another server has made it
 			}
@@ -355,6 +376,11 @@ func (b *Backups) list(ctx context.Context) ([]backupName, error) {
 		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return b.failed[name] })
+	if b.origin.unconfirmed() {
+		for i, name := range names {
+			names[i] = strings.TrimSuffix(name[1:], unconfirmedSuffix)
+		}
+	}
 	return parseNames(names, b.id), nil
 }
 
@@ -372,4 +398,9 @@ func (b *Backups) identify(ctx context.Context) error {
 }
 
 // prefix returns the prefix of the names of this data's backups.
-func (b *Backups) prefix() string { return namePrefix + b.id + "-" }
+func (b *Backups) prefix() string {
+	if b.origin.unconfirmed() {
+		return "." + namePrefix + b.id + "-"
+	}
+	return namePrefix + b.id + "-"
+}

@@ -23,12 +23,16 @@ func (b *Backups) backup(ctx context.Context) error {
 	}
 	took := time.Since(start)
 	b.last = newest.at
-	b.opt.Metrics.succeeded(b.last, size, took)
+	b.reportLast()
+	b.opt.Metrics.succeeded(size, took)
 	removed := b.expire(ctx, newest)
 	b.log.WithFields(logrus.Fields{
-		"name": newest.String(), "revision": contents.Revision, "records": contents.Records, "bytes": size,
+		"name": b.stored(newest), "revision": contents.Revision, "records": contents.Records, "bytes": size,
 		"took": took.Round(time.Millisecond).String(), "removed": removed,
 	}).Info("backup done")
+	if b.origin.unconfirmed() {
+		b.warnOfNewData()
+	}
 	return nil
 }
 
@@ -69,7 +73,7 @@ func (b *Backups) make(ctx context.Context) (made backupName, c Contents, size i
 		return made, c, 0, err
 	}
 	made = backupName{id: b.id, revision: c.Revision, at: wallClock().UTC().Truncate(time.Second)}
-	name := made.String()
+	name := b.stored(made)
 	if err := b.opt.Place.Keep(ctx, path, name); err != nil {
 		b.failed[name] = true
 		return made, c, 0, fmt.Errorf("keep the backup: %w", err)
@@ -106,11 +110,11 @@ func (b *Backups) expire(ctx context.Context, newest backupName) (removed int) {
 	b.opt.Metrics.ahead.Set(float64(len(ahead)))
 	if len(ahead) > 0 {
 		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.revision}).
-			Warn("some backups have later revisions than the data: the data was replaced by other or older data, or has lost writes. These backups are not removed: move them elsewhere, or remove them if you do not need them")
+			Warn("some backups have later revisions than the data: the data was replaced by other or older data, or has lost writes. They may be the only copy of those writes, and are kept only until the data reaches their revisions: move them elsewhere")
 	}
 	for _, n := range old {
-		if err := b.opt.Place.Remove(ctx, n.String()); err != nil {
-			b.removalFailed(ctx, "an old backup could not be removed; trying again after the next backup: "+n.String(), err)
+		if err := b.opt.Place.Remove(ctx, b.stored(n)); err != nil {
+			b.removalFailed(ctx, "an old backup could not be removed; trying again after the next backup: "+b.stored(n), err)
 			return removed
 		}
 		removed++

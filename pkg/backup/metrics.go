@@ -13,6 +13,7 @@ type Metrics struct {
 	last atomic.Int64 // Unix seconds; 0: none
 
 	lastSuccess, size, duration, next, active, ahead, future prometheus.Gauge
+	unconfirmed                                              prometheus.Gauge
 	successes, failures, removalFailures                     prometheus.Counter
 }
 
@@ -36,6 +37,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		active:          gauge("active", "Whether it was this server's turn when a backup was last due."),
 		ahead:           gauge("ahead", "Backups with later revisions than the newest backup: of other or lost data. They are not removed."),
 		future:          gauge("future", "Backups whose names have a date in the future."),
+		unconfirmed:     gauge("unconfirmed", "1 if the server started with new, empty data beside backups of earlier data, until these are restored or moved away."),
 		successes:       counter("successes_total", "Backups made."),
 		failures:        counter("failures_total", "Failed attempts to make a backup."),
 		removalFailures: counter("removal_failures_total", "How often old backups, or the remains of failed ones, could not be removed."),
@@ -61,8 +63,13 @@ func (m *Metrics) setLast(at time.Time) {
 	m.lastSuccess.Set(seconds(at))
 }
 
-func (m *Metrics) succeeded(at time.Time, size int64, took time.Duration) {
-	m.setLast(at)
+// setUnconfirmed also forgets the newest backup, which no longer counts.
+func (m *Metrics) setUnconfirmed(is bool) {
+	m.setLast(time.Unix(0, 0))
+	m.unconfirmed.Set(truth(is))
+}
+
+func (m *Metrics) succeeded(size int64, took time.Duration) {
 	m.size.Set(float64(size))
 	m.duration.Set(took.Seconds())
 	m.successes.Inc()

@@ -60,7 +60,7 @@ func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ [
 		if err != nil {
 			return nil, err
 		}
-		if found == nil {
+		if found = withoutEmpty(found); found == nil {
 			at, err := parsePlace(text)
 			if err != nil {
 				return nil, err
@@ -75,6 +75,17 @@ func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ [
 	}
 	return all, nil
 }
+
+// withoutEmpty leaves out backups of a store that was never written to, unless there are no
+// others. After a disk loss they would be the newest, and hide the real ones.
+func withoutEmpty(found []origin) []origin {
+	if others := slices.DeleteFunc(slices.Clone(found), func(o origin) bool { return o.revision == 1 }); len(others) > 0 {
+		return others
+	}
+	return found
+}
+
+func isAuxiliary(file string) bool { return backup.IsAuxiliary(filepath.Base(file)) }
 
 // backupAt returns the origin for a backup. If its name does not say when it was made, it
 // is only known that it existed at the time modified.
@@ -110,7 +121,10 @@ func backupsAt(ctx context.Context, text string) ([]origin, error) {
 	var files []string
 	switch {
 	case err != nil && isPattern(text):
-		if files, err = filepath.Glob(text); err != nil || len(files) == 0 {
+		if files, err = filepath.Glob(text); !isAuxiliary(text) {
+			files = slices.DeleteFunc(files, isAuxiliary)
+		}
+		if err != nil || len(files) == 0 {
 			return nil, config.Usagef("no file matches %s", text)
 		}
 	case err == nil && info.IsDir():
@@ -148,7 +162,7 @@ func backupsIn(dir string) (files []string, err error) {
 		if _, whole := drivers.OfFile(file).(datastore.Place); whole {
 			return nil, nil
 		}
-		if etcdfile.IsFile(file) {
+		if !isAuxiliary(file) && etcdfile.IsFile(file) {
 			files = append(files, file)
 		}
 	}
@@ -179,7 +193,7 @@ func backupsInS3(ctx context.Context, text string) ([]origin, error) {
 	}
 	var all []origin
 	for _, object := range objects {
-		if ok, _ := path.Match(pattern, object.Name); !ok {
+		if ok, _ := path.Match(pattern, object.Name); !ok || isAuxiliary(object.Name) && !isAuxiliary(pattern) {
 			continue
 		}
 		one := backupAt(place{kind: placeS3, at: strings.TrimSuffix(dir, "/") + "/" + object.Name}, object.Modified)

@@ -123,6 +123,7 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 			Size:    func() int64 { return b.newest().store.Size().InUse },
 			Mine:    b.makesBackups,
 			Doubt:   b.doubt,
+			Origin:  b.origin(),
 			Reserve: space.Spare(set.dir),
 			Metrics: backup.NewMetrics(registry),
 			Log:     b.log,

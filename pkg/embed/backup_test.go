@@ -179,8 +179,8 @@ func TestBackupsOfOtherData(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, all = run(0); len(all) != 3 {
-		t.Errorf("after the database was gone: %q", all)
+	if _, later := run(0); !slices.Equal(later, all) {
+		t.Errorf("after the database was gone: %q", later)
 	}
 }
 
@@ -266,7 +266,7 @@ func TestBackupsToS3(t *testing.T) {
 		t.Error(err)
 	}
 	list, err := backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
-	if err != nil || len(list.Contents) != 2 {
+	if err != nil || len(list.Contents) != 3 { // with the marker of the owner
 		t.Errorf("%+v, %v", list, err)
 	}
 	if countLog(hook, "correct-horse") > 0 || countLog(hook, "backups, with all data, are sent unencrypted") != 1 {

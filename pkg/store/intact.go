@@ -1,6 +1,13 @@
 package store
 
-import "github.com/keelson-io/keelson/pkg/archive"
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
 
 // opened describes a state that was just loaded, and not trimmed yet, to the archive.
 func (st *state) opened() archive.Opened {
@@ -29,4 +36,34 @@ func (st *state) intact(since int64) bool {
 		return whole
 	})
 	return whole && int64(len(revisions)) >= st.compacted-max(since, 1) // revision 1 has no record
+}
+
+// Oldest returns the revision and time of the oldest version of any key that the log has. The
+// revision is 0 if there is none, and the time is zero if it was not recorded. There is no fence.
+func (s *Store) Oldest(ctx context.Context) (revision int64, at time.Time, err error) {
+	var oldest version
+	s.now().ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
+		v := e.last
+		if len(e.older) > 0 {
+			v = e.older[0]
+		}
+		if oldest.seq == 0 || v.seq < oldest.seq {
+			oldest = v
+		}
+		return true
+	})
+	if oldest.seq == 0 {
+		return 0, at, nil
+	}
+	records, _, err := s.log.Records(ctx, []int64{oldest.seq})
+	switch {
+	case errors.Is(err, eventlog.ErrCorrupt): // reads of the key report it
+	case err != nil:
+		return 0, at, logError(err)
+	case len(records) == 0:
+		return 0, at, ErrCompacted
+	case records[0].Time != 0:
+		at = time.Unix(records[0].Time, 0)
+	}
+	return oldest.main, at, nil
 }

@@ -1,0 +1,115 @@
+package cmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+// TestLostDataBesideBackups loses a server's data, and runs the restore command that it prints.
+func TestLostDataBesideBackups(t *testing.T) {
+	t.Parallel()
+	t.Run("directory", func(t *testing.T) {
+		t.Parallel()
+		loseAndRestore(t, nil, nil, "--snapshot-dir=the backups")
+	})
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		loseAndRestore(t, nil, nil, "--snapshot-dir=the backups", "--name=a", "--initial-cluster=a=unix://"+shortDir(t)+"/peer")
+	})
+	t.Run("S3", func(t *testing.T) {
+		t.Parallel()
+		backend := s3mem.New()
+		must(t, backend.CreateBucket("backups"))
+		storage := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
+		t.Cleanup(storage.Close)
+		loseAndRestore(t, []string{"AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"}, nil,
+			"--snapshot-dir=s3://backups/production", "--snapshot-s3-endpoint="+storage.URL)
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		t.Parallel()
+		url := pgtest.ForTest(t).URL("postgres")
+		loseAndRestore(t, []string{"KEELSON_DATASTORE=" + url}, func() {
+			db, err := pgx.Connect(t.Context(), url)
+			must(t, err)
+			_, err = db.Exec(t.Context(), "DROP SCHEMA keelson CASCADE")
+			must(t, errors.Join(err, db.Close(t.Context())))
+		}, "--snapshot-dir=the backups")
+	})
+}
+
+func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
+	dir := shortDir(t)
+	endpoint := "unix://" + dir + "/k.sock"
+	serve := func() (*process, *kubeStore) {
+		p := startProcess(t, dir, env, append(args, "--data-dir=data", "--listen-client-urls="+endpoint, "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)
+		return p, &kubeStore{t: t, Client: connect(t, endpoint)}
+	}
+	stop := func(p *process) {
+		p.signal(syscall.SIGTERM)
+		p.ends()
+	}
+	server, s := serve()
+	s.put("/k", "precious")
+	server.says(`-2-20`) // the backup of revision 2
+	stop(server)
+	must(t, os.RemoveAll(filepath.Join(dir, "data")))
+	if lose != nil {
+		lose()
+	}
+
+	const warning = "started with new, empty data"
+	server, s = serve()
+	for range 3 {
+		s.put("/bootstrap", "x")
+	}
+	server.says(warning)
+	_, err := s.Compact(t.Context(), 4, clientv3.WithCompactPhysical())
+	must(t, err)
+	stop(server)
+	server, _ = serve()
+	var line struct{ Backup, Restore string }
+	must(t, json.Unmarshal([]byte(server.says(warning)), &line))
+	server.says("backup done")
+	stop(server)
+	if filepath.IsAbs(line.Backup) {
+		finds(t, filepath.Dir(line.Backup), "precious\n", "get", "/k")
+		finds(t, filepath.Dir(line.Backup)+"/*", "precious\n", "get", "/k", "--revision=2")
+	}
+
+	shell := exec.Command("sh", "-c", fmt.Sprintf("keelson() { \"$0\" \"$@\"; }; %s", line.Restore), os.Args[0])
+	shell.Dir, shell.Env = t.TempDir(), append(command(dir).Env, env...)
+	if out, err := shell.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", line.Restore, err, out)
+	}
+	server, _ = serve()
+	if done := server.says("backup done"); strings.Contains(done, "unconfirmed") {
+		t.Errorf("after the restore: %s", done)
+	}
+	finds(t, endpoint, "precious\n", "get", "/k")
+	stop(server)
+}
+
+// TestEmptyBackupIsNotTheNewest: older releases made regular backups of an empty store.
+func TestEmptyBackupIsNotTheNewest(t *testing.T) {
+	t.Parallel()
+	s, dir := newKubeStore(t), t.TempDir()
+	s.save(dir, 1, 12)
+	s.put("/k", "precious")
+	s.save(dir, 2, 6)
+	finds(t, dir, "precious\n", "get", "/k")
+}

@@ -1,0 +1,91 @@
+package embed
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+)
+
+// origin lets the backups notice that the server has started with new data after a loss.
+func (b *backend) origin() *backup.Origin {
+	server := b.set.place.String()
+	switch {
+	case b.set.Backup.Dir == "": // the backups are in the data directory
+		server = ""
+	case b.set.place.Directory() != "": // the instances of a database come and go, so their names do not count
+		server = b.set.Name + "\x00" + server
+	}
+	return &backup.Origin{
+		Server: server,
+		Oldest: func(ctx context.Context) (int64, time.Time, error) {
+			s, err := b.Serving(ctx)
+			if err == nil {
+				err = s.Fence(ctx) // a node that joins is empty until it has caught up
+			}
+			if err != nil {
+				return 0, time.Time{}, err
+			}
+			return s.Oldest(ctx)
+		},
+		Revision: func() int64 {
+			current, _ := b.newest().store.Revision()
+			return current
+		},
+		Restore: b.set.restoreCommand,
+	}
+}
+
+// restoreCommand returns the shell command that replaces this server's data with a backup.
+func (s *settings) restoreCommand(file string) string {
+	var words []string
+	add := func(name, value string) {
+		if value != "" {
+			words = append(words, name+"="+shellquote.Word(value))
+		}
+	}
+	add("AWS_ENDPOINT_URL_S3", s.Backup.S3Endpoint)
+	add("AWS_REGION", s.Backup.S3Region)
+	add("AWS_CA_BUNDLE", absolute(s.Backup.S3CAFile))
+	words = append(words, "keelson snapshot restore", shellquote.Word(file))
+	dir, walDir := s.place.Directory(), ""
+	switch {
+	case dir != "":
+		add("--datastore", "sqlite")
+		add("--data-dir", dir)
+	case drivers.Find(s.Datastore).HasSecret(s.Datastore):
+		words = append(words, `--datastore="${KEELSON_DATASTORE:?set it to the URL of the database}"`)
+	default:
+		add("--datastore", s.Datastore)
+	}
+	if c := s.Cluster; c.InitialCluster != "" {
+		walDir = absolute(c.WALDir)
+		add("--name", s.Name)
+		add("--initial-cluster", c.InitialCluster)
+		add("--wal-dir", walDir)
+		if c.InitialClusterToken != datastore.DefaultClusterToken {
+			add("--initial-cluster-token", c.InitialClusterToken)
+		}
+	}
+	command := strings.Join(words, " ") + " --force --bump-revision=1000000000 --mark-compacted"
+	for _, path := range []string{dir, walDir} {
+		if path != "" && os.Getuid() > 0 { // root may run the command
+			command += fmt.Sprintf(" && chown -R %d:%d %s", os.Getuid(), os.Getgid(), shellquote.Word(path+"/"))
+		}
+	}
+	return command
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}
