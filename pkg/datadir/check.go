@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -40,7 +42,7 @@ func noDatabase(dir string) error {
 }
 
 func inspect(ctx context.Context, dir string, progress check.Progress) (*check.Report, error) {
-	c := checker{Checker: check.New("sqlite", progress)}
+	c := checker{Checker: check.New("sqlite", progress), path: filepath.Join(dir, sqlite.FileName)}
 	_, node, idErr := raftlog.Identify(dir)
 	c.node = node || idErr != nil
 	c.Advice = c.advice
@@ -63,19 +65,25 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 // checker checks a data directory.
 type checker struct {
 	*check.Checker
-	node bool // of a cluster
+	path string // of the database
+	node bool   // of a cluster
 }
 
 // advice returns what to do about a finding. It covers cluster nodes, whose data other
-// nodes also have, and the kinds of this package.
+// nodes also have, and what keelson repair handles.
 func (c *checker) advice(kind check.Kind) string {
+	repair := sqlitefile.RepairCommand(c.path)
 	switch {
-	case c.node && kind != check.KindColumn && kind != check.KindAlarm:
-		return "remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; if these have the same damage, restore a backup"
-	case kind == KindWAL:
-		return "keelson does not start on this data: restore a backup, or shorten the file as described, which loses all later writes"
-	case kind == KindJournal:
-		return "keelson does not start on this data: restore a backup, or remove the file, which loses the writes of the last moment before the server ended"
+	case kind == check.KindAlarm, c.node && kind == check.KindColumn:
+		return ""
+	case c.node:
+		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
+	case kind == check.KindLease, kind == check.KindAuth:
+		return ""
+	case kind == check.KindValue:
+		return "reading this version fails: write or delete the key if it is the newest one, or run: " + repair
+	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindHeader, kind == check.KindColumn, kind == check.KindBatch:
+		return "to recover what is intact, run: " + repair
 	}
 	return ""
 }
@@ -83,9 +91,14 @@ func (c *checker) advice(kind check.Kind) string {
 // database returns the position of the newest record.
 func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.Position, error) {
 	if !c.node { // a node's may be torn: the Raft log has what is missing
-		if err := in.CheckWAL(); errors.Is(err, eventlog.ErrCorrupt) {
+		err := in.CheckWAL()
+		if errors.Is(err, eventlog.ErrCorrupt) {
+			// SQLite would show old pages of the WAL over newer ones of the database.
 			c.Damaged(KindWAL, sqlite.FileName+"-wal", err)
-		} else if err != nil {
+			c.Note("the records were not read, because they depend on the write-ahead log; repair with --dry-run shows what can be recovered")
+			return 0, nil
+		}
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -23,8 +25,14 @@ import (
 func (p Place) History() archive.Blobs { return archive.InDirectory(string(p)) }
 
 // Source implements datastore.Offline.
-func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
+func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	dir := string(p)
+	if err := missingFile(dir); err != nil {
+		// Opening the directory would remove the evidence, and the server would not notice.
+		path := filepath.Join(dir, sqlite.FileName)
+		logger.Warnf("%v: the newest writes may be lost; before a server uses this data, run: %s", err, sqlitefile.RepairCommand(path))
+		return databaseCopy(path).Source(ctx, aside, logger)
+	}
 	log, err := open(ctx, dir, logger)
 	if err != nil {
 		return nil, durable.Explain(err, dir)
@@ -41,6 +49,26 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 		return nil, errors.Join(err, src.Close())
 	}
 	return src, nil
+}
+
+// missingFile returns a sqlitefile.ErrMissing if a single server's directory has lost its WAL
+// or its journal. It leaves all other errors to open.
+func missingFile(dir string) error {
+	if _, node, err := raftlog.Identify(dir); err != nil || node {
+		return nil //nolint:nilerr // open reports it
+	}
+	in, err := sqlite.Inspect(dir)
+	if err != nil {
+		return nil //nolint:nilerr // open reports it
+	}
+	defer in.Close()
+	if err = in.CheckWAL(); err == nil {
+		_, err = in.Journal(math.MaxInt64)
+	}
+	if !errors.Is(err, sqlitefile.ErrMissing) {
+		return nil
+	}
+	return err
 }
 
 func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, error) {

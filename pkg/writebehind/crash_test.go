@@ -186,28 +186,27 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestDamagedJournal: damage before the newest entry is an error that says what to do.
+// TestDamagedJournal: damage to an entry that the database lacks is an error that says what
+// to do.
 func TestDamagedJournal(t *testing.T) {
 	t.Parallel()
 	h := begin(t, 1)
 	for range 20 {
 		h.append(1, 100)
 	}
-	path := filepath.Join(h.dir, sqlite.JournalName)
-	file, err := os.ReadFile(path)
+	file, err := os.ReadFile(filepath.Join(h.dir, sqlite.JournalName))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for what, c := range map[string]struct {
 		offset  int
-		lost    int
 		refused string
 	}{
-		"the header":       {3, 0, "the header is damaged"},
-		"the salt":         {20, 0, "the header is damaged"},
-		"an entry":         {10*4096 + 60, 0, "is missing"},
-		"an entry's start": {10 * 4096, 0, "is missing"},
-		"the newest entry": {20*4096 + 60, 1, ""},
+		"the header":       {3, "the header is damaged"},
+		"the salt":         {20, "the header is damaged"},
+		"an entry":         {10*4096 + 60, "is damaged"},
+		"an entry's start": {10 * 4096, "is damaged"},
+		"the newest entry": {20*4096 + 60, "is damaged"},
 	} {
 		dir := h.crashed()
 		damaged := bytes.Clone(file)
@@ -215,19 +214,9 @@ func TestDamagedJournal(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, sqlite.JournalName), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		got, err := read(t, dir)
-		if c.refused != "" {
-			if !errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), c.refused) || !strings.Contains(err.Error(), "remove this file") {
-				t.Errorf("%s is damaged: %v", what, err)
-			}
-			if err := os.Remove(filepath.Join(dir, sqlite.JournalName)); err != nil {
-				t.Fatal(err)
-			}
-			if got, err := read(t, dir); err != nil || len(got) > 1 {
-				t.Errorf("without the file there are %d batches, %v", len(got), err)
-			}
-		} else if err != nil || len(got) != 20-c.lost {
-			t.Errorf("%s is damaged: %d batches, %v", what, len(got), err)
+		_, err := read(t, dir)
+		if !errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), c.refused) || !strings.Contains(err.Error(), "keelson repair --data-dir="+dir) {
+			t.Errorf("%s is damaged: %v", what, err)
 		}
 	}
 }

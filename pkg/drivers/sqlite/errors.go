@@ -6,6 +6,7 @@ import (
 
 	codes "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -27,6 +28,23 @@ var (
 
 // errHeader: the file is keelson's, but its header is damaged.
 var errHeader = fmt.Errorf("%w: the header of the file is damaged", eventlog.ErrCorrupt)
+
+// advise adds what to do to an error about the WAL or the journal. A missing file only
+// causes a warning, and not even that for a copy.
+func (l *Log) advise(err error, copied bool) error {
+	switch {
+	case errors.Is(err, sqlitefile.ErrMissing):
+		if !copied {
+			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, sqlitefile.BumpCommand(l.path))
+		}
+		return nil
+	case !errors.Is(err, eventlog.ErrCorrupt):
+		return err
+	case copied: // l.path is temporary
+		return fmt.Errorf("%w; to recover this copy, put its files into a directory under their original names, and run keelson repair on that directory", err)
+	}
+	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(l.path))
+}
 
 // full returns the error of a write that has found no space.
 func full(err error) error {

@@ -7,7 +7,9 @@ import (
 	"io"
 	"math/bits"
 	"os"
+	"strings"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -44,6 +46,8 @@ func checkFile(path string) error {
 		return err
 	case string(header[:n]) == cutOff, string(header[:n]) == begun:
 		return fmt.Errorf("%w: an import or restore into this directory was cut off: run it again", eventlog.ErrCorrupt)
+	case strings.HasPrefix(string(header[:n]), sqlitefile.Repairing):
+		return fmt.Errorf("%w: a repair was interrupted; to finish it, run: %s", eventlog.ErrCorrupt, sqlitefile.RepairCommand(path))
 	case !isSQLite && id != applicationID:
 		return fmt.Errorf("%w: it is not an SQLite file", ErrForeign)
 	case !isSQLite:

@@ -222,6 +222,12 @@ func (im *Importer) install() error {
 	dir := filepath.Dir(im.path)
 	steps := []func() error{
 		func() error { return remove(filepath.Join(dir, NameFile)) },
+		func() error {
+			if im.opt.Replace {
+				return nil // the old database still needs them
+			}
+			return remove(im.path+"-shm", im.path+journalSuffix)
+		},
 		func() error { return durable.Sync(dir) },
 	}
 	if im.opt.Replace {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -27,6 +28,8 @@ type Inspector struct {
 	lock *fileLock // nil: there is no lock file, so no server can have it open
 	conn *conn
 	made bool // the -shm file did not exist before
+
+	index sqlitefile.Index
 }
 
 // Inspect opens the database in dir. Nobody else can open it meanwhile. The errors are
@@ -53,38 +56,50 @@ func (in *Inspector) open() error {
 	if err := checkFile(in.path); err != nil {
 		return err
 	}
+	var err error
+	if in.index, err = sqlitefile.ReadIndex(in.path); err != nil {
+		return err
+	}
 	// If the WAL is empty, SQLite need not open or create it.
 	mode := "ro&immutable=1"
 	if info, err := os.Stat(in.path + "-wal"); err == nil && info.Size() > 0 {
 		mode = "ro"
-		_, err := os.Stat(in.path + "-shm")
-		in.made = errors.Is(err, fs.ErrNotExist)
+		if in.made = absent(in.path + "-shm"); !in.made {
+			mode = "ro&readonly_shm=1" // the index is evidence of what the WAL has lost
+		}
 	}
-	var err error
 	in.conn, err = openMode(mode, in.path, "PRAGMA cell_size_check=1", "PRAGMA query_only=1")
 	return err
 }
 
-// CheckWAL returns an eventlog.ErrCorrupt if the WAL is damaged: SQLite shows only what
-// is before the damage. Do not use it for a database under a Raft log, whose WAL may be
+// CheckWAL returns an eventlog.ErrCorrupt if the WAL is damaged or missing: SQLite shows only
+// what is before the damage. Do not use it for a database under a Raft log, whose WAL may be
 // torn.
-func (in *Inspector) CheckWAL() error { return checkWAL(in.path + "-wal") }
+func (in *Inspector) CheckWAL() error { return asDamage(checkWAL(in.path, in.index)) }
+
+// asDamage makes an ErrCorrupt of a missing file.
+func asDamage(err error) error {
+	if errors.Is(err, sqlitefile.ErrMissing) {
+		return fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
+	}
+	return err
+}
 
 // CheckVacuum returns an ErrForeign if Open refuses the file for its auto_vacuum.
 func (in *Inspector) CheckVacuum() error { return checkVacuum(in.conn) }
 
 // Journal returns how many batches the journal has after position, where the database
-// ends. An eventlog.ErrCorrupt means that the journal is damaged.
+// ends. An eventlog.ErrCorrupt means that the journal is damaged or missing.
 func (in *Inspector) Journal(position eventlog.Position) (batches int, err error) {
 	version, err := in.conn.int("PRAGMA user_version")
-	if err != nil || version < journaledVersion {
+	if err != nil {
 		return 0, classify(err)
 	}
-	newest, err := readJournal(in.path+journalSuffix, int64(position))
-	if errors.Is(err, fs.ErrNotExist) { // Open says so
-		err = nil
+	j, err := readJournal(in.path+journalSuffix, version, int64(position))
+	if err != nil {
+		return 0, asDamage(err)
 	}
-	return len(newest), err
+	return len(j.Batches), nil
 }
 
 // Integrity calls fn with each problem that SQLite finds in the file, up to limit.

@@ -1,22 +1,20 @@
 package sqlite
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -25,10 +23,8 @@ import (
 // A transaction for each small batch costs several times what the batch itself does. While
 // batches follow each other quickly, they go to a journal first (Log.Journal), and to the
 // database a little later, many in one transaction (package writebehind). The journal is
-// a small file, and an entry is one write of whole pages:
-//
-//	page 0    magic, salt, checksum
-//	page 1 …  entries: salt, position, length, checksum, the encoded batch
+// a small file, and an entry is one write of whole pages. Package sqlitefile has the format,
+// and tells damage from a power cut.
 //
 // Pages whose batches the database has are used again. The file does not say which these
 // are, nor where the newest entry is: Open reads all pages and takes the batches that
@@ -48,16 +44,10 @@ import (
 // like one can be taken for a new one.
 //
 // Each entry is durable before the next one is written, and no page of an entry that is
-// still needed is written again. So a power cut can only tear the newest entry, which
-// nobody has acknowledged. If an entry is missing before another one, the file is damaged.
-// As in the WAL, damage to the newest entry looks like a power cut.
-//
-// All numbers are big-endian.
+// still needed is written again.
 const (
 	journalSuffix = "-batches"
-	journalMagic  = "keelson batches1"
-	journalHeader = len(journalMagic) + 8 + 4
-	entryHeader   = 8 + 8 + 4 + 4
+	entryHeader   = sqlitefile.EntryHeader
 
 	// journalPages is the largest number of pages, on disks that are not small. Larger
 	// transactions would save nothing more.
@@ -112,10 +102,7 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 	if page == 0 {
 		return nil, nil
 	}
-	binary.BigEndian.PutUint64(entry, j.salt)
-	binary.BigEndian.PutUint64(entry[8:], uint64(batch.Position()))
-	binary.BigEndian.PutUint32(entry[16:], uint32(len(data)))
-	binary.BigEndian.PutUint32(entry[20:], entrySum(entry, len(data)))
+	sqlitefile.SealEntry(entry, j.salt, batch.Position(), len(data))
 	n, err := j.file.WriteAt(entry, page*pageSize)
 	if n == 0 && space.IsFull(err) { // the database has a reserve
 		return nil, nil
@@ -130,12 +117,6 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 	j.next = page + int64(len(entry))/pageSize
 	l.writer.noteCommit(time.Now())
 	return data, nil
-}
-
-// entrySum returns the checksum of an entry with n bytes of data.
-func entrySum(entry []byte, n int) uint32 {
-	sum := crc32.Update(0, castagnoli, entry[:20])
-	return crc32.Update(sum, castagnoli, entry[entryHeader:entryHeader+n])
 }
 
 // wholePages returns n, rounded up to pages.
@@ -198,6 +179,9 @@ func (l *Log) beginJournal() error {
 	_, _ = rand.Read(random[:]) // never fails
 	salt := binary.BigEndian.Uint64(random[:])
 	if err == nil {
+		err = j.file.Truncate(j.pages * pageSize) // sparse; a shorter file is then known to be damaged
+	}
+	if err == nil {
 		err = j.writeHeader(salt)
 	}
 	if space.IsFull(err) {
@@ -217,10 +201,7 @@ func (l *Log) beginJournal() error {
 
 // writeHeader makes a header with this salt durable. The caller holds mu.
 func (j *journal) writeHeader(salt uint64) error {
-	var page [pageSize]byte
-	binary.BigEndian.PutUint64(page[copy(page[:], journalMagic):], salt)
-	binary.BigEndian.PutUint32(page[journalHeader-4:], crc32.Checksum(page[:journalHeader-4], castagnoli))
-	if _, err := j.file.WriteAt(page[:], 0); err != nil {
+	if _, err := j.file.WriteAt(sqlitefile.JournalHeader(salt, j.pages), 0); err != nil {
 		return err
 	}
 	return fileutil.Fdatasync(j.file)
@@ -274,25 +255,25 @@ func (l *Log) setJournaled(journaled bool) error {
 // Nobody else has the Log yet.
 func (l *Log) takeJournal(copied bool) error {
 	version, err := l.writer.int("PRAGMA user_version")
-	if err != nil || version < journaledVersion {
+	if err != nil {
 		return err
 	}
 	path := l.path + journalSuffix
-	batches, err := readJournal(path, l.head.position.Load())
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && copied:
-	case errors.Is(err, fs.ErrNotExist):
-		l.logger.Warn("this database was copied while keelson wrote to it, or " + path + " was removed: the writes of the last moment before that may be missing")
-	case err != nil:
+	j, err := readJournal(path, version, l.head.position.Load())
+	if err := l.advise(err, copied); err != nil || version < journaledVersion {
 		return err
-	case len(batches) > 0:
-		if err := l.head.check(batches); err != nil {
-			return fmt.Errorf("%w: %s does not go on where the database ends: %w", eventlog.ErrCorrupt, path, err)
+	}
+	if len(j.Batches) > 0 {
+		if err := l.head.check(j.Batches); err != nil {
+			return l.advise(fmt.Errorf("%w: %s does not continue where the database ends: %w", eventlog.ErrCorrupt, path, err), copied)
 		}
-		if err := l.appendAll(batches); err != nil {
+		if err := l.appendAll(j.Batches); err != nil {
 			return err
 		}
-		l.logger.WithField("batches", len(batches)).Info("took the newest writes from the journal")
+		l.logger.WithField("batches", len(j.Batches)).Info("took the newest writes from the journal")
+	}
+	if j.Corrected {
+		l.logger.Warn("corrected one byte in the newest entry of the journal, and lost nothing; the cause is a power cut or a failing disk")
 	}
 	if err := l.setJournaled(false); err != nil {
 		return err
@@ -306,56 +287,29 @@ func (l *Log) takeJournal(copied bool) error {
 	return remove(path)
 }
 
-// readJournal returns the batches after position after, in order. An ErrCorrupt means that
-// there is a gap, and an fs.ErrNotExist that there is no journal in use.
-func readJournal(path string, after int64) ([]*eventlog.Batch, error) {
+// readJournal returns what the journal has after position after, where the database with
+// this schema version ends. The errors are ErrCorrupt, sqlitefile.ErrMissing, or those of
+// the file system.
+func readJournal(path string, version, after int64) (j sqlitefile.Journal, err error) {
 	file, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		j = sqlitefile.ParseJournal(file, eventlog.Position(after))
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return j, err
 	}
-	damaged := func(what string) error {
-		return fmt.Errorf("%w: %s: %s; restore a backup, or go on without the writes of the last moment: remove this file", eventlog.ErrCorrupt, path, what)
+	switch expected := version >= journaledVersion; {
+	case !expected && len(j.Batches)+len(j.Beyond) > 0:
+		return j, fmt.Errorf("%w: %s has writes that the database does not expect: the database has lost its WAL, or is an older copy", eventlog.ErrCorrupt, path)
+	case !expected:
+		return sqlitefile.Journal{}, nil
+	case !j.InUse:
+		return j, fmt.Errorf("%s: %w, or the database was copied while keelson wrote to it", path, sqlitefile.ErrMissing)
+	case j.Damage != "":
+		return j, fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, path, j.Damage)
 	}
-	if len(file) < pageSize || string(file[:len(journalMagic)]) != journalMagic ||
-		binary.BigEndian.Uint32(file[journalHeader-4:]) != crc32.Checksum(file[:journalHeader-4], castagnoli) {
-		return nil, damaged("the header is damaged")
-	}
-	salt := file[len(journalMagic):][:8]
-	if allZeros(salt) {
-		return nil, fs.ErrNotExist
-	}
-	var batches []*eventlog.Batch
-	for rest := file[pageSize:]; len(rest) >= pageSize; {
-		data := entryOf(rest, salt)
-		if data == nil {
-			rest = rest[pageSize:]
-			continue
-		}
-		if position := int64(binary.BigEndian.Uint64(rest[8:])); position > after {
-			b, err := eventlog.DecodeBatch(data)
-			if err != nil || int64(b.Position()) != position {
-				return nil, damaged(fmt.Sprintf("the batch at position %d cannot be read", position))
-			}
-			batches = append(batches, b)
-		}
-		rest = rest[wholePages(int64(entryHeader+len(data))):]
-	}
-	slices.SortFunc(batches, func(a, b *eventlog.Batch) int { return cmp.Compare(a.Base, b.Base) })
-	for i, b := range batches {
-		if want := after + int64(i) + 1; int64(b.Position()) != want {
-			return nil, damaged(fmt.Sprintf("the batch at position %d is missing, and there is one at %d", want, b.Position()))
-		}
-	}
-	return batches, nil
+	return j, nil
 }
 
 // entryOf returns the data of the entry that pages begins with, or nil if it begins with
 // none.
-func entryOf(pages, salt []byte) []byte {
-	n := int64(binary.BigEndian.Uint32(pages[16:]))
-	if string(pages[:8]) != string(salt) || wholePages(int64(entryHeader)+n) > int64(len(pages)) ||
-		binary.BigEndian.Uint32(pages[20:]) != entrySum(pages, int(n)) {
-		return nil
-	}
-	return pages[entryHeader:][:n]
-}
+func entryOf(pages, salt []byte) []byte { return sqlitefile.EntryData(pages, salt) }

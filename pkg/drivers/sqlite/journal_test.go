@@ -54,7 +54,8 @@ func TestJournalBesideIdle(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Fatal(err)
 		}
-		batches, err := readJournal(l.path+journalSuffix, position)
+		j, err := readJournal(l.path+journalSuffix, journaledVersion, position)
+		batches := j.Batches
 		if err != nil || len(batches) != 1 {
 			t.Fatalf("after batch %d the journal has %d, %v", position+1, len(batches), err)
 		}

@@ -190,13 +190,15 @@ func (l *Log) open(copied bool) error {
 		if _, statErr := os.Stat(l.path + "-wal"); !errors.Is(statErr, fs.ErrNotExist) {
 			return fmt.Errorf("%w: the database is missing but its -wal file is there", eventlog.ErrCorrupt)
 		}
-		err = create(l.path)
+		if err = removeDatabase(l.path); err == nil { // a journal or index would be taken for the new database's
+			err = create(l.path)
+		}
 	}
 	if err == nil {
 		err = checkWritable(l.path)
 	}
 	if err == nil && l.sync == SynchronousFull {
-		err = checkWAL(l.path + "-wal")
+		err = l.openWAL(copied)
 	}
 	if err == nil {
 		// This also makes sure that a removed -wal file does not come back after a crash.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -29,7 +30,7 @@ func (l *Log) CheckPages() error {
 		return nil
 	}
 	return fmt.Errorf(`%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes: stop keelson and rebuild the pages with "sqlite3 %s '.filectrl reserve_bytes 0' 'PRAGMA journal_mode=DELETE' 'PRAGMA page_size=%d' VACUUM 'PRAGMA journal_mode=WAL'"`,
-		ErrForeign, size, reserved, pageSize, l.path, pageSize)
+		ErrForeign, size, reserved, pageSize, shellquote.Word(l.path), pageSize)
 }
 
 const selectRoot = "SELECT rootpage FROM sqlite_schema WHERE name = 'log'"

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -63,7 +64,7 @@ func openImage(dir string) (int64, error) {
 // readers returns the state of a walReader before each frame, and the offsets after the
 // commit frames that SQLite sees.
 func readers(wal []byte) (before []walReader, ends []int) {
-	w := walReader{salts: [8]byte(wal[16:]), prev: storedSum(wal[24:])}
+	w := walReader{salts: [8]byte(wal[16:]), prev: sqlitefile.StoredSum(wal[24:])}
 	for at := walHeader; at+frameSize <= len(wal); at += frameSize {
 		before = append(before, w)
 		w.next(wal[at:at+frameSize], int64(at))
@@ -76,7 +77,7 @@ func readers(wal []byte) (before []walReader, ends []int) {
 
 func damageOf(t testing.TB, wal []byte) (string, int64) {
 	t.Helper()
-	what, offset, err := walDamage(bytes.NewReader(wal))
+	what, offset, err := walDamage(bytes.NewReader(wal), sqlitefile.Index{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -491,30 +492,8 @@ func TestWALDamage(t *testing.T) {
 		if now, err := os.ReadFile(path + "-wal"); err != nil || !bytes.Equal(now, wal) {
 			t.Fatalf("the file was changed (%v)", err)
 		}
-		// The second solution that the message names.
-		_, advice, _ := strings.Cut(err.Error(), "truncate -s ")
-		var size int64
-		if _, scanErr := fmt.Sscanf(advice, "%d", &size); scanErr != nil || !strings.Contains(advice, path+"-wal") {
+		if !strings.HasSuffix(err.Error(), "run: keelson repair --data-dir="+dir) {
 			t.Fatalf("the message: %v", err)
-		}
-		if err := os.Truncate(path+"-wal", size); err != nil {
-			t.Fatal(err)
-		}
-		before := int64(0) // the ends of the complete transactions
-		for _, end := range ends {
-			if end <= at {
-				before = int64(end)
-			}
-		}
-		if size < before || size > int64(at) {
-			t.Fatalf("byte %d changed: truncate to %d, and what is before %d is whole", at, size, before)
-		}
-		want, err := im.open(t, im.wal[:before])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n, err := openImage(dir); err != nil || n != want {
-			t.Fatalf("truncated to %d: %d batches, %v, want %d", size, n, err, want)
 		}
 	}
 }
@@ -539,18 +518,18 @@ func TestWALUnsynced(t *testing.T) {
 
 // chain gives the frames of wal correct salts and checksums.
 func chain(wal []byte, bigEndian bool) {
-	w := walReader{bigEndian: bigEndian}
-	magic := uint32(walMagic)
+	w := sqlitefile.Summer{BigEndian: bigEndian}
+	magic := uint32(sqlitefile.WALMagic)
 	if bigEndian {
 		magic |= 1
 	}
 	binary.BigEndian.PutUint32(wal, magic)
-	sum := w.add(walSum{}, wal[:24])
-	copy(wal[24:], sum.bytes())
+	sum := w.Add(sqlitefile.Sum{}, wal[:24])
+	copy(wal[24:], sum.Bytes())
 	for at := walHeader; at+frameSize <= len(wal); at += frameSize {
 		copy(wal[at+8:], wal[16:24])
-		sum = w.addFrame(sum, wal[at:at+frameSize])
-		copy(wal[at+16:], sum.bytes())
+		sum = w.AddFrame(sum, wal[at:at+frameSize])
+		copy(wal[at+16:], sum.Bytes())
 	}
 }
 
@@ -613,12 +592,12 @@ func BenchmarkCheckWAL(b *testing.B) {
 	binary.BigEndian.PutUint32(wal[8:], pageSize)
 	chain(wal, false)
 	path := filepath.Join(b.TempDir(), "wal")
-	if err := os.WriteFile(path, wal, 0o600); err != nil {
+	if err := os.WriteFile(path+"-wal", wal, 0o600); err != nil {
 		b.Fatal(err)
 	}
 	b.SetBytes(int64(len(wal)))
 	for b.Loop() {
-		if err := checkWAL(path); err != nil {
+		if err := checkWAL(path, sqlitefile.Index{}); err != nil {
 			b.Fatal(err)
 		}
 	}

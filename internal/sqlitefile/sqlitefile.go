@@ -1,0 +1,81 @@
+// Package sqlitefile reads the files beside keelson.db without SQLite: the write-ahead log,
+// its index, and keelson's journal. The driver uses it to detect damage, and keelson repair
+// to recover from it.
+package sqlitefile
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/shellquote"
+)
+
+const (
+	// PageSize is the size of the pages of the database and of the journal.
+	PageSize = 4096
+
+	// SectorSize is the unit that a disk writes atomically.
+	SectorSize = 512
+
+	// JournaledVersion is added to the schema version while the journal is in use.
+	JournaledVersion = 100
+
+	// DefaultBump exceeds the number of revisions that a server can have lost.
+	DefaultBump = 1_000_000_000
+
+	// Repairing begins the file that takes the database's place while a repair installs its
+	// result. The name of the directory with the original files follows.
+	Repairing = "keelson repair was interrupted. Run it again. The original files are in "
+)
+
+// ErrMissing means that a file with acknowledged writes is gone. A server still starts,
+// because a copy of the database alone looks the same.
+var ErrMissing = errors.New("the file is missing")
+
+// RepairCommand returns the command that repairs the database at path.
+func RepairCommand(path string) string {
+	return "keelson repair --data-dir=" + shellquote.Word(filepath.Dir(path))
+}
+
+// BumpCommand is RepairCommand for a loss that has left no trace in the files.
+func BumpCommand(path string) string {
+	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), DefaultBump)
+}
+
+// Differ returns in how many bytes a and b differ. They have the same length.
+func Differ(a, b []byte) int {
+	n := 0
+	for i := range a {
+		if a[i] != b[i] {
+			n++
+		}
+	}
+	return n
+}
+
+// crcPolynomial is Castagnoli's, with its bits reversed as in package crc32.
+const crcPolynomial = 0x82f63b78
+
+// ByteErrors yields the changes of a single byte that explain why n bytes have the CRC-32C
+// got instead of want: the byte's offset, and the bits to flip. Other damage also yields a
+// change, with a probability of about n/2^24.
+func ByteErrors(n int, got, want uint32) func(yield func(int, byte) bool) {
+	return func(yield func(int, byte) bool) {
+		// A CRC is linear, so got^want is the CRC of the error alone. Running the register
+		// backwards leaves just the wrong bits when it reaches their byte.
+		r := got ^ want
+		for at := n - 1; at >= 0 && r != 0; at-- {
+			for range 8 {
+				if r>>31 == 1 {
+					r = (r^crcPolynomial)<<1 | 1
+				} else {
+					r <<= 1
+				}
+			}
+			if r < 256 && !yield(at, byte(r)) {
+				return
+			}
+		}
+	}
+}
