@@ -120,7 +120,7 @@ func newRoot(args, environ []string) *cobra.Command {
 		return printUsage(cmd.OutOrStderr(), c.Groups())
 	})
 	root.AddCommand(newSnapshot(environ))
-	root.AddCommand(newImport(environ), newExport(environ), newVerify(environ), newCheck(environ))
+	root.AddCommand(newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ))
 	root.AddCommand(newGet(environ), newLs(environ), newTop(environ), newLog(environ), newUndelete(environ), newDiff(environ), newWeb(environ))
 	root.AddCommand(&cobra.Command{
 		Use:   "version",

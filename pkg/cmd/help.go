@@ -64,6 +64,7 @@ Commands:
   keelson export                  write the data to a snapshot, or into an etcd
   keelson verify PLACE PLACE      compare the data of two places
   keelson check                   check all data for damage
+  keelson repair                  recover a damaged data directory
   keelson get TYPE/NAME           print objects without an API server, also from a backup
   keelson ls                      list all objects of a namespace, or keys
   keelson log                     print what was changed, when, and by which program
