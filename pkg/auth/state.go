@@ -81,6 +81,13 @@ func (r *Role) Weight() cowtree.Weight { return cowtree.Weight{Count: 1} }
 // Enabled reports whether authentication is on.
 func (s *State) Enabled() bool { return s.enabled }
 
+// IfEnabled returns a copy of s with authentication on.
+func (s *State) IfEnabled() *State {
+	on := *s
+	on.enabled = true
+	return &on
+}
+
 // Revision returns etcd's auth revision, which begins at 1 and grows by one with each
 // change.
 func (s *State) Revision() int64 { return max(s.revision, 1) }

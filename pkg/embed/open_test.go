@@ -24,10 +24,11 @@ func TestConnectionsOfOneUser(t *testing.T) {
 	ca.Write(t, path("ca.crt"))
 	ca.Issue(t, dir, "server")
 	s, logs := start(t, Config{
-		DataDir:          path("data"),
-		ListenClientURLs: []string{"unixs://" + path("server"), "unix://" + path("plain")}, // clients verify the certificate against the file name
-		MemoryBytes:      48 << 20,
-		TLS:              TLS{CertFile: path("server.crt"), KeyFile: path("server.key"), TrustedCAFile: path("ca.crt"), ClientCertAuth: true},
+		DataDir:           path("data"),
+		ListenClientURLs:  []string{"unixs://" + path("server"), "unix://" + path("plain")}, // clients verify the certificate against the file name
+		ListenMetricsURLs: []string{"unix://" + path("metrics")},
+		MemoryBytes:       48 << 20,
+		TLS:               TLS{CertFile: path("server.crt"), KeyFile: path("server.key"), TrustedCAFile: path("ca.crt"), ClientCertAuth: true},
 	})
 	ctx := timeout(t)
 	admin := connect(t, clientv3.Config{Endpoints: s.Endpoints()[1:]})
@@ -84,7 +85,7 @@ func TestConnectionsOfOneUser(t *testing.T) {
 			t.Fatalf("after they have ended: %v", err)
 		}
 	}
-	if _, metrics := fetch(t, s.Endpoints()[1], "/metrics"); !strings.Contains(metrics, `keelson_user_open_bytes{user="other"}`) {
+	if _, metrics := fetch(t, "unix://"+path("metrics"), "/metrics"); !strings.Contains(metrics, `keelson_user_open_bytes{user="other"}`) {
 		t.Error("the metrics do not show what a user has open")
 	}
 }

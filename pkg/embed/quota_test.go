@@ -3,6 +3,7 @@ package embed
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 func TestUserQuota(t *testing.T) {
 	t.Parallel()
 	limited := func(cfg Config) Config {
+		cfg.ListenMetricsURLs = []string{"unix://" + filepath.Join(shortDir(t), "metrics")}
 		cfg.QuotaUserBytes, cfg.MaxRequestBytes, cfg.BcryptCost = 1<<20, 256<<10, 4
 		return cfg
 	}
@@ -71,7 +73,7 @@ func TestUserQuota(t *testing.T) {
 			if created := <-two.Watch(ctx, "/two/", clientv3.WithPrefix(), clientv3.WithCreatedNotify()); !created.Created {
 				t.Fatalf("watch: %v", created)
 			}
-			metrics := metricsOf(t, s)
+			_, metrics := fetch(t, s.set.ListenMetricsURLs[0], "/metrics")
 			for _, want := range []string{
 				fmt.Sprintf(`keelson_user_used_bytes{key="/two/",user="two"} %d`, 256+len("/two/keyv")),
 				`keelson_user_quota_bytes{key="/one/",user="one"} 1.048576e+06`,

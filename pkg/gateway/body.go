@@ -8,9 +8,10 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/pkg/share"
 )
 
 const (
@@ -39,23 +40,27 @@ var (
 
 // readBody reads the body of r, at most one byte more than limit, and puts
 // what was read in its place. release is to be called when r is answered.
-func readBody(w http.ResponseWriter, r *http.Request, limit int64, room *semaphore.Weighted) (release func(), err error) {
+func readBody(w http.ResponseWriter, r *http.Request, limit int64, room *share.Room, address string) (release func(), err error) {
 	// Where a deadline cannot be set there is no connection to wait for.
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	var (
 		body bytes.Buffer
-		held int64
+		held int // chunks
 		from = io.LimitReader(r.Body, limit+1)
 	)
-	release = func() { room.Release(held) }
+	release = func() {
+		for range held {
+			room.Free(address, bodyChunk)
+		}
+	}
 	for err == nil {
 		_, err = io.CopyN(&body, from, bodyChunk)
-		if err == nil && !room.TryAcquire(bodyChunk) {
+		if err == nil && !room.TryTake(address, bodyChunk) {
 			err = errBodyRoom
 			break
 		} else if err == nil {
-			held += bodyChunk
+			held++
 		}
 	}
 	switch {

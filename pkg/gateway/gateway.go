@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -23,12 +22,12 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/keelson-io/keelson/pkg/share"
 )
 
 // jsonFactor is the largest JSON value that is read, as a multiple of the
@@ -42,8 +41,13 @@ type Config struct {
 	MessageBytes int // the largest message that the gRPC server receives
 
 	// What the requests under way hold together: their bodies 64 MiB, large
-	// responses 512 MiB.
+	// responses 512 MiB. The clients of one address get half of each.
 	BodyBytes, ReplyBytes int64
+
+	// StreamsLimited means that the gRPC server limits the streams of a connection. Streams
+	// and calls that wait then get connections of their own: on the shared one, a single
+	// client could use up the limit.
+	StreamsLimited bool
 
 	Origins *http.CrossOriginProtection // whose web pages are answered; nil: the server's own
 
@@ -62,11 +66,11 @@ type Gateway struct {
 	pipe        *pipe
 	origins     *http.CrossOriginProtection
 	ignoresName func(context.Context) bool
-	limit       int64               // of one JSON value
-	room        *semaphore.Weighted // of Config.BodyBytes
+	limited     bool        // Config.StreamsLimited
+	limit       int64       // of one JSON value
+	room        *share.Room // of Config.BodyBytes
 
-	replies      *semaphore.Weighted // of maxReplies
-	maxReplies   int64
+	replies      *share.Room // of Config.ReplyBytes
 	replyTimeout time.Duration
 
 	mu     sync.Mutex // guards what follows
@@ -82,13 +86,13 @@ func New(cfg Config) *Gateway {
 		pipe:    newPipe(),
 		origins: cmp.Or(cfg.Origins, http.NewCrossOriginProtection()),
 		limit:   jsonFactor * int64(cfg.MessageBytes),
-		// One request of the largest size always fits: base64 makes it longer by a third.
-		room: semaphore.NewWeighted(max(cmp.Or(cfg.BodyBytes, maxBodyBytes), 2*int64(cfg.MessageBytes))),
+		// One request of the largest size always fits in a half: base64 makes it longer by a third.
+		room: share.NewRoom(max(cmp.Or(cfg.BodyBytes, maxBodyBytes), 4*int64(cfg.MessageBytes))),
 
 		ignoresName: cfg.IgnoresName,
+		limited:     cfg.StreamsLimited,
 
-		replies:      semaphore.NewWeighted(replies),
-		maxReplies:   replies,
+		replies:      share.NewRoom(replies),
 		replyTimeout: replyTimeout,
 	}
 }
@@ -130,18 +134,19 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(status.Error(codes.PermissionDenied, "keelson: "+err.Error()))
 		return
 	}
+	r, address := identify(r)
 	if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
 		r.URL.Path = "/v3/" + rest
 	}
 	if !streamPaths[r.URL.Path] {
-		release, err := readBody(w, r, g.limit, g.room)
+		release, err := readBody(w, r, g.limit, g.room, address)
 		defer release()
 		if err != nil {
 			w.Header().Set("Connection", "close")
 			refuse(err)
 			return
 		}
-		answer := &reply{w: w, room: g.replies}
+		answer := &reply{w: w, room: g.replies, address: address}
 		defer answer.end()
 		r = r.WithContext(context.WithValue(r.Context(), replyKey{}, answer))
 	}
@@ -160,11 +165,11 @@ func (g *Gateway) open() (*runtime.ServeMux, error) {
 	if g.mux != nil {
 		return g.mux, nil
 	}
-	conn, err := grpc.NewClient("passthrough:///keelson",
-		grpc.WithContextDialer(g.pipe.dial),
-		grpc.WithUnaryInterceptor(g.holdReply),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
+	opts := []grpc.DialOption{grpc.WithUnaryInterceptor(g.holdReply)}
+	if g.limited {
+		opts = append(opts, grpc.WithChainUnaryInterceptor(g.waitAlone), grpc.WithStreamInterceptor(g.streamAlone))
+	}
+	conn, err := g.connect(opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -189,13 +189,13 @@ func TestGatewayMemory(t *testing.T) {
 	g.want(t, "/v3/kv/txn", objects(maxObjects), 400, `{"code":3,"message":"etcdserver: too many operations in txn request"}`)
 	g.want(t, "/v3/kv/txn", objects(maxObjects+1), 400, `{"code":3,"message":"keelson: the JSON value has more than 65536 objects"}`)
 
-	if !g.room.TryAcquire(maxBodyBytes) {
+	if !g.room.TryTake("", maxBodyBytes) {
 		t.Fatal("requests that were answered still hold room")
 	}
 	large := `{"key":"YQ==","value":"` + strings.Repeat("A", bodyChunk) + `"}`
 	g.want(t, "/v3/kv/put", large, 429, `{"code":8,"message":"keelson: too many large requests"}`)
 	g.want(t, "/v3/kv/range", `{"key":"YQ==","count_only":true}`, 200, `{`+header(1)+`}`)
-	g.room.Release(maxBodyBytes)
+	g.room.Free("", maxBodyBytes)
 	if resp := g.post(t, "/v3/kv/put", large); resp.code != 200 {
 		t.Errorf("with room again: %d", resp.code)
 	}
@@ -206,7 +206,7 @@ func TestGatewayLittleMemory(t *testing.T) {
 	const largest = 2 << 20
 	g := New(Config{MessageBytes: largest, BodyBytes: 1})
 	body := strings.NewReader(base64.StdEncoding.EncodeToString(make([]byte, largest)))
-	release, err := readBody(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v3/kv/put", body), g.limit, g.room)
+	release, err := readBody(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v3/kv/put", body), g.limit, g.room, "client")
 	if err != nil {
 		t.Error(err)
 	}
@@ -227,14 +227,14 @@ func TestGatewayReplies(t *testing.T) {
 		list  = `{"key":"YQ==","range_end":"Yw=="}`
 		small = `{"key":"YQ==","keys_only":true}`
 	)
-	if !g.replies.TryAcquire(maxReplyBytes) {
+	if !g.replies.TryTake("", maxReplyBytes) {
 		t.Fatal("responses that were read still hold room")
 	}
 	g.want(t, "/v3/kv/range", list, 429, `{"code":8,"message":"etcdserver: too many requests"}`)
 	if resp := g.post(t, "/v3/kv/range", small); resp.code != 200 {
 		t.Errorf("a small response: %d", resp.code)
 	}
-	g.replies.Release(maxReplyBytes)
+	g.replies.Free("", maxReplyBytes)
 
 	conn, err := net.Dial("tcp", g.http.Listener.Addr().String())
 	if err != nil {
@@ -254,10 +254,10 @@ func TestGatewayReplies(t *testing.T) {
 	if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil {
 		t.Fatalf("the first response: %v", err)
 	}
-	if err := g.replies.Acquire(g.ctx, maxReplyBytes); err != nil {
+	if err := g.replies.Take(g.ctx, "", maxReplyBytes); err != nil {
 		t.Fatalf("the room of a client that does not read: %v", err)
 	}
-	g.replies.Release(maxReplyBytes)
+	g.replies.Free("", maxReplyBytes)
 	if resp := g.post(t, "/v3/kv/range", list); resp.code != 200 {
 		t.Errorf("with room again: %d", resp.code)
 	}
@@ -351,4 +351,26 @@ func FuzzGateway(f *testing.F) {
 			}
 		}
 	})
+}
+
+// The clients of one address get half of the memory for bodies and for responses.
+func TestGatewayShares(t *testing.T) {
+	g := newClient(t, 0)
+	post := func(from, path, body string) int {
+		r, w := httptest.NewRequest(http.MethodPost, path, strings.NewReader(body)), httptest.NewRecorder()
+		r.RemoteAddr = from + ":1"
+		g.ServeHTTP(w, r)
+		return w.Code
+	}
+	const greedy, other = "192.0.2.1", "192.0.2.2"
+	if !g.room.TryTake(greedy, maxBodyBytes/2) || !g.replies.TryTake(greedy, maxReplyBytes/2) {
+		t.Fatal("the memory is in use")
+	}
+	for _, r := range [][2]string{
+		{"/v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 2*largeReply) + `"}`}, {"/v3/kv/range", `{"key":"YQ=="}`},
+	} {
+		if refused, served := post(greedy, r[0], r[1]), post(other, r[0], r[1]); refused != 429 || served != 200 {
+			t.Errorf("%s: %d for the address that has its half, %d for another", r[0], refused, served)
+		}
+	}
 }

@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/pkg/share"
 )
 
 const (
@@ -33,9 +34,10 @@ const (
 
 // reply is the answer to a JSON request that is not a stream.
 type reply struct {
-	w    http.ResponseWriter
-	room *semaphore.Weighted
-	held int64
+	w       http.ResponseWriter
+	room    *share.Room
+	address string // of the client
+	held    int64
 }
 
 type replyKey struct{}
@@ -55,8 +57,8 @@ func (g *Gateway) holdReply(ctx context.Context, method string, req, resp any, c
 	if size < largeReply {
 		return nil
 	}
-	n := min(size*replyFactor, g.maxReplies)
-	if !r.room.TryAcquire(n) {
+	n := size * replyFactor
+	if !r.room.TryTake(r.address, n) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	r.held = n
@@ -68,7 +70,7 @@ func (g *Gateway) holdReply(ctx context.Context, method string, req, resp any, c
 // end is called when the response was written, or could not be.
 func (r *reply) end() {
 	if r.held > 0 {
-		r.room.Release(r.held)
+		r.room.Free(r.address, r.held)
 		_ = http.NewResponseController(r.w).SetWriteDeadline(time.Time{})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -96,13 +97,11 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	}
 	for try := 1; ; try++ {
 		st := s.data.Newest().Store.Auth()
-		revision, err := s.logins.passwords.Compare(ctx, st, r.Name, r.Password, addressOf(ctx))
+		if !st.Enabled() && len(metadata.ValueFromIncomingContext(ctx, dryRunKey)) > 0 {
+			return s.tryLogin(ctx, st, r)
+		}
+		revision, err := s.comparePassword(ctx, st, r.Name, r.Password)
 		if err != nil {
-			// Each compared password gets a log line: these are few. The refused attempts may be
-			// thousands a second.
-			if !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (!errors.Is(err, auth.ErrTooManyAttempts) || s.refused.come(refusalLines)) {
-				s.log.WithError(err).WithField("user", r.Name).WithField("remote-addr", addressOf(ctx)).Warn("invalid authentication was requested")
-			}
 			return nil, toStatus(ctx, err)
 		}
 		resp, err := s.token(ctx, r.Name, revision)
@@ -113,6 +112,37 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			return nil, err
 		}
 	}
+}
+
+// dryRunKey is the metadata with which a client tries its password while authentication is
+// off. Without it a login is refused then, whatever the password, as in etcd.
+const dryRunKey = "keelson-dry-run"
+
+// tryLogin answers as if authentication were on, but without a token.
+func (s *authServer) tryLogin(ctx context.Context, st *auth.State, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	if !hasPassword(r) || s.logins.kind == auth.NoTokens { // etcd's clients do not log in with an empty password
+		return nil, toStatus(ctx, auth.ErrFailed)
+	}
+	if _, err := s.comparePassword(ctx, st.IfEnabled(), r.Name, r.Password); err != nil {
+		return nil, toStatus(ctx, err)
+	}
+	if s.logins.kind == auth.JWT {
+		if _, err := s.logins.signer.Sign(r.Name, st.Revision()); err != nil {
+			return nil, toStatus(ctx, err)
+		}
+	}
+	return &pb.AuthenticateResponse{Header: s.currentHeader()}, nil
+}
+
+// comparePassword is Passwords.Compare for the client of ctx. It logs failures.
+func (s *Server) comparePassword(ctx context.Context, st *auth.State, user, password string) (revision int64, err error) {
+	revision, err = s.logins.passwords.Compare(ctx, st, user, password, addressOf(ctx))
+	// Each compared password gets a log line: these are few. The refused attempts may be
+	// thousands a second.
+	if err != nil && !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (errors.Is(err, auth.ErrFailed) || s.refused.come(refusalLines)) {
+		s.log.WithError(err).WithField("user", logged(user)).WithField("remote-addr", addressOf(ctx)).Warn("invalid authentication was requested")
+	}
+	return revision, err
 }
 
 // token makes a token for a user whose password was right at that auth revision.

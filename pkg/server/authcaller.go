@@ -162,15 +162,23 @@ func (s *Server) IgnoresName(state *tls.ConnectionState) bool {
 	return name != ""
 }
 
-// addressOf returns the client's address without the port.
+const (
+	gatewayNetwork = "pipe" // of the JSON API's connections, which nobody else can open
+	unixAddress    = "unix" // of all clients on unix sockets
+)
+
+// addressOf returns the client's address without the port. The client cannot choose it.
 func addressOf(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok || p.Addr == nil {
 		return ""
 	}
+	if p.LocalAddr != nil && p.LocalAddr.Network() == "unix" { // the client can bind its end to any name
+		return unixAddress
+	}
 	address := p.Addr.String()
-	// The JSON API puts its client's address behind what the client itself has sent.
-	if via := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == "pipe" && len(via) > 0 {
+	// The JSON API puts its client's address last.
+	if via := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == gatewayNetwork && len(via) > 0 {
 		all := strings.Split(via[len(via)-1], ",")
 		return strings.TrimSpace(all[len(all)-1])
 	}

@@ -67,7 +67,7 @@ var statuses = []struct {
 }
 
 // errTooManyKeys is keelson's own: etcd would execute the transaction.
-var errTooManyKeys = status.Error(codes.ResourceExhausted, "keelson: the ranges of the transaction go through too many keys: send them one by one")
+var errTooManyKeys = status.Error(codes.ResourceExhausted, "keelson: the ranges of the transaction go through too many keys: narrow them, or split the transaction if it need not be atomic")
 
 // errTooManyLeases is keelson's own: etcd has no limit.
 var errTooManyLeases = status.Error(codes.ResourceExhausted, "keelson: this user has too many leases: revoke those that are not used, or give the server more memory")

@@ -1,11 +1,19 @@
 package server
 
 import (
+	"context"
+	"sync/atomic"
+	"time"
+
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
+	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -15,11 +23,56 @@ type historyServer struct {
 	historypb.UnsafeHistoryServer
 }
 
+// maxHistories is how many history streams are sent at a time. It is the store's own limit,
+// so that streams wait here, where users have shares.
+const maxHistories = 4
+
+// errHistoryStalled ends the history stream of a client that reads too slowly.
+var errHistoryStalled = status.Error(codes.DeadlineExceeded, "keelson: the client reads the history too slowly: write it to a file instead of a pager")
+
+// histories controls the history streams.
+type histories struct {
+	slots    *share.Room
+	waiting  atomic.Int64  // streams without a slot
+	patience time.Duration // streamPatience; tests use another one
+}
+
+// crowdedPatience divides the patience while other streams wait.
+const crowdedPatience = 6
+
 func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.History_VersionsServer) error {
 	ctx := stream.Context()
 	if err := checkVersions(r); err != nil {
 		return err
 	}
+	h, user := &s.histories, auth.UserOf(ctx)
+	h.waiting.Add(1)
+	err := h.slots.Take(ctx, user, 1)
+	h.waiting.Add(-1)
+	if err != nil {
+		return toStatus(ctx, err)
+	}
+	sendUncompressed(ctx)
+	clock, patience := newSendClock(), h.patience
+	return s.unlessStalled(func() error {
+		defer h.slots.Free(user, 1)
+		return s.sendVersions(ctx, r, func(resp *historypb.VersionsResponse) error {
+			return clock.measure(proto.Size(resp), func() error { return stream.Send(resp) })
+		})
+	}, patience/crowdedPatience/5, func() error {
+		base := patience
+		if h.waiting.Load() > 0 {
+			base /= crowdedPatience
+		}
+		if !clock.exceeds(base, patience) {
+			return nil
+		}
+		s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx)).Warn("a history stream is stopped: its client reads too slowly")
+		return errHistoryStalled
+	})
+}
+
+func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsRequest, send func(*historypb.VersionsResponse) error) error {
 	if err := s.fence(ctx); err != nil {
 		return err
 	}
@@ -31,9 +84,8 @@ func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.
 	for i, k := range r.Ranges {
 		keys[i] = store.Keys{Key: k.Key, End: k.RangeEnd}
 	}
-	sendUncompressed(ctx)
 	begin := func(p store.Past) error {
-		return stream.Send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest}})
+		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest}})
 	}
 	return toStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
 		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, len(records))}
@@ -44,7 +96,7 @@ func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.
 				Deleted: r.Kind == eventlog.KindDelete, Time: r.Time,
 			}
 		}
-		return stream.Send(resp)
+		return send(resp)
 	}))
 }
 

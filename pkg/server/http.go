@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	etcdversion "go.etcd.io/etcd/api/v3/version"
@@ -22,8 +21,14 @@ import (
 
 // Handler returns the HTTP endpoints of etcd's client port: /health, /livez and /readyz
 // with their sub-checks, /version, /metrics and /debug/vars. gRPC requests are not for
-// it.
-func (s *Server) Handler() http.Handler {
+// it. While authentication is on, only the role root gets metrics that name users or keys.
+func (s *Server) Handler() http.Handler { return s.routes(http.HandlerFunc(s.serveClientMetrics)) }
+
+// MetricsHandler is Handler for an address that only monitoring can reach: everybody gets
+// all metrics.
+func (s *Server) MetricsHandler() http.Handler { return s.routes(s.metricsOf(s.cfg.Registry)) }
+
+func (s *Server) routes(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", s.serveHealth)
 	s.install(mux, "livez", []check{
@@ -37,7 +42,7 @@ func (s *Server) Handler() http.Handler {
 	})
 	mux.HandleFunc("/version", s.serveVersion)
 	mux.HandleFunc("/debug/vars", s.serveDebugVars)
-	mux.Handle("/metrics", promhttp.HandlerFor(s.cfg.Registry, promhttp.HandlerOpts{Registry: s.cfg.Registry}))
+	mux.Handle("/metrics", metrics)
 	return mux
 }
 

@@ -290,7 +290,7 @@ func TestMetricsLint(t *testing.T) {
 	}
 }
 
-// TestSlowRequestIsLogged: slow requests are logged without keys and values, and if
+// TestSlowRequestIsLogged: slow requests are logged without values, and if
 // there are thousands, not all of them.
 func TestSlowRequestIsLogged(t *testing.T) {
 	var out bytes.Buffer
@@ -302,7 +302,7 @@ func TestSlowRequestIsLogged(t *testing.T) {
 	}})
 	begun := time.Now()
 	for range 1000 {
-		if _, err := m.kv.Put(short(t), &pb.PutRequest{Key: []byte("secretkey"), Value: []byte("secretvalue")}); err != nil {
+		if _, err := m.kv.Put(short(t), &pb.PutRequest{Key: []byte("key"), Value: []byte("secretvalue")}); err != nil {
 			t.Fatal(err)
 		}
 	}

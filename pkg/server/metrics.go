@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -17,7 +16,6 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
 	"github.com/keelson-io/keelson/pkg/version"
 )
@@ -182,15 +180,6 @@ func (r *rpcMethod) done(err error, took time.Duration) {
 	if r.seconds != nil {
 		r.seconds.Observe(took.Seconds())
 	}
-}
-
-// logSlow logs a slow request without keys and values, which may be secrets.
-func (s *Server) logSlow(ctx context.Context, r *rpcMethod, took time.Duration, err error) {
-	entry := s.log.WithField("method", r.method).WithField("took", took.Round(time.Millisecond).String()).WithField("code", codeOf(err).String())
-	if p, ok := peer.FromContext(ctx); ok && p.Addr.Network() != "unix" { // clients on unix sockets have no name
-		entry = entry.WithField("client", p.Addr.String())
-	}
-	entry.Warn("slow request")
 }
 
 // countingStream counts the messages of a stream.

@@ -195,6 +195,7 @@ type Server struct {
 	rpcs      *rpcMetrics
 	checks    *checkMetrics
 	snapshots *snapshots
+	histories histories
 	defrags   *defrags
 	traffic   traffic
 	reads     readMetrics
@@ -206,6 +207,7 @@ type Server struct {
 	slow      logTurn       // of slow requests
 	fullUsers share.Notices // about users without memory for another connection
 	failing   failing       // of failed checks
+	withheld  sync.Once     // the log says that /metrics leaves out users
 
 	ready    atomic.Bool
 	stopOnce sync.Once
@@ -226,6 +228,7 @@ func New(cfg Config) (*Server, error) {
 		rpcs:      newRPCMetrics(cfg.ExtensiveMetrics),
 		checks:    newCheckMetrics(),
 		snapshots: newSnapshots(),
+		histories: histories{slots: share.NewRoom(maxHistories), patience: streamPatience},
 		defrags:   newDefrags(),
 		large:     share.NewRoom(cfg.LargeBytes),
 		stopping:  make(chan struct{}),

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"hash"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,31 +19,23 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-const (
-	// blobBytes is the number of bytes in each message of a snapshot, as in etcd.
-	blobBytes = 32 << 10
-
-	// A client may keep a snapshot waiting for snapshotPatience, and again as long for each
-	// patientBytes that it has read. Meanwhile the snapshot holds up compaction and the
-	// next snapshot.
-	snapshotPatience = 30 * time.Second
-	patientBytes     = 8 << 20
-)
+// blobBytes is the number of bytes in each message of a snapshot, as in etcd.
+const blobBytes = 32 << 10
 
 // errSnapshotStalled ends the snapshot of a client that reads too slowly.
-var errSnapshotStalled = status.Errorf(codes.DeadlineExceeded, "keelson: the client reads the snapshot too slowly: it may keep the server waiting for %v, and as long again for each %d MiB", snapshotPatience, patientBytes>>20)
+var errSnapshotStalled = status.Errorf(codes.DeadlineExceeded, "keelson: the client reads the snapshot too slowly: it may keep the server waiting for %v, and as long again for each %d MiB", streamPatience, patientBytes>>20)
 
 // snapshots controls the snapshots for clients: one is sent at a time.
 type snapshots struct {
 	turn     chan struct{}
-	patience time.Duration // snapshotPatience; tests use another one
+	patience time.Duration // streamPatience; tests use another one
 	seconds  prometheus.Histogram
 }
 
 func newSnapshots() *snapshots {
 	return &snapshots{
 		turn:     make(chan struct{}, 1),
-		patience: snapshotPatience,
+		patience: streamPatience,
 		seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "etcd_disk_backend_snapshot_duration_seconds",
 			Help:    "How long snapshots took until they were sent.",
@@ -65,31 +56,17 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 		return rpctypes.ErrGRPCStopped
 	}
 	limit := s.snapshots.patience
-	out := &blobStream{stream: stream, sha: sha256.New(), blob: newBlob(), begun: time.Now()}
-	done := make(chan error, 1)
-	go func() {
-		err := s.sendSnapshot(ctx, out)
-		<-s.snapshots.turn
-		done <- err
-	}()
-	// If Send waits for its client, only the end of the call ends it.
-	look := time.NewTicker(limit / 10)
-	defer look.Stop()
-	for {
-		select {
-		case err := <-done:
-			return toStatus(ctx, err)
-		case <-s.stopping:
-			return rpctypes.ErrGRPCStopped
-		case <-look.C:
-			waited := out.waited()
-			if float64(waited) <= float64(limit)*(1+float64(out.messages.Load()*blobBytes)/patientBytes) {
-				continue
-			}
-			s.log.Warnf("a snapshot is stopped: its client reads too slowly, and has kept the server waiting for %v", waited.Round(time.Millisecond))
-			return errSnapshotStalled
+	out := &blobStream{stream: stream, sha: sha256.New(), blob: newBlob(), clock: newSendClock()}
+	return toStatus(ctx, s.unlessStalled(func() error {
+		defer func() { <-s.snapshots.turn }()
+		return s.sendSnapshot(ctx, out)
+	}, limit/10, func() error {
+		if !out.clock.exceeds(limit, limit) {
+			return nil
 		}
-	}
+		s.log.Warnf("a snapshot is stopped: its client reads too slowly, and has kept the server waiting for %v", out.clock.waited().Round(time.Millisecond))
+		return errSnapshotStalled
+	}))
 }
 
 // sendSnapshot sends a whole snapshot.
@@ -143,23 +120,11 @@ func (s *maintenanceServer) fileOptions() etcdfile.Options {
 
 // blobStream sends what is written to it in messages of blobBytes.
 type blobStream struct {
-	stream   pb.Maintenance_SnapshotServer
-	sha      hash.Hash
-	left     int64   // number of bytes that are not sent yet
-	blob     *[]byte // for the next message
-	messages atomic.Int64
-	blocked  atomic.Int64 // duration of all finished sends, in nanoseconds
-	since    atomic.Int64 // when the current send began, in nanoseconds after begun; 0 if there is none
-	begun    time.Time
-}
-
-// waited returns how long the client has kept the server waiting.
-func (b *blobStream) waited() time.Duration {
-	waited := b.blocked.Load()
-	if since := b.since.Load(); since > 0 {
-		waited += int64(time.Since(b.begun)) - since
-	}
-	return time.Duration(waited)
+	stream pb.Maintenance_SnapshotServer
+	sha    hash.Hash
+	left   int64   // number of bytes that are not sent yet
+	blob   *[]byte // for the next message
+	clock  *sendClock
 }
 
 // Write implements io.Writer.
@@ -194,13 +159,7 @@ func (b *blobStream) message() error {
 	tail.string(4, storageVersion)
 	message := encodedMessage{mem.SliceBuffer(head.buf), mem.NewBuffer(b.blob, &blobs), mem.SliceBuffer(tail.buf)}
 	b.blob = newBlob()
-	since := max(1, int64(time.Since(b.begun)))
-	b.since.Store(since)
-	err := b.stream.SendMsg(message)
-	b.since.Store(0)
-	b.blocked.Add(int64(time.Since(b.begun)) - since)
-	b.messages.Add(1)
-	return err
+	return b.clock.measure(blobBytes, func() error { return b.stream.SendMsg(message) })
 }
 
 // finish sends the rest, and the checksum of all data.

@@ -11,6 +11,7 @@ import (
 // The sections of docs/auth.md.
 const (
 	authSwitch  = "Switch it on"
+	authApp     = "Add an application"
 	authLost    = "If the password of root is lost"
 	authTokens  = "Tokens"
 	authGateway = "The JSON gateway"
@@ -26,31 +27,39 @@ func TestAuthPage(t *testing.T) {
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/", " /tenant-a/", " tenant-a/")
 	m.Mkdir("/etc/keelson", "/var/lib", "/run/keelson", "/backup")
-	for name, password := range map[string]string{"root": "secret of root", "app": "secret"} {
-		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte(strings.ReplaceAll(password, " ", "-")+"\n"), 0o600))
+	for name, password := range map[string]string{"root": `correct "horse" battery\staple`, "app": "secret of app"} {
+		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte(password+"\n"), 0o600))
 	}
 	const socket = " --listen-client-urls=unix:///run/keelson/keelson.sock"
 	server := m.Serve("keelson --data-dir=/var/lib/keelson" + socket)
 	m.Export(page.Take(t, authSwitch, "export ETCDCTL_ENDPOINTS="))
 	m.Run("etcdctl put a 1")
-	for _, command := range []string{"etcdctl user add root", "etcdctl user grant-role root", "etcdctl auth enable"} {
-		m.Run(page.Take(t, authSwitch, command))
-	}
+	m.Export(page.Take(t, authSwitch, "account()"))
+	m.Export(page.Take(t, authSwitch, "auth()"))
+	add, grant := page.Take(t, authSwitch, "account root | auth user/add"), page.Take(t, authSwitch, "etcdctl user grant-role root")
+	enable := page.Take(t, authSwitch, "account root | auth authenticate")
 	refused := func(command, said string) {
 		t.Helper()
 		if out, err := m.Try(command); err == nil || !strings.Contains(out, said) {
 			t.Errorf("%s: %v, %s", command, err, out)
 		}
 	}
+	// The mistake that the page warns of does not lock root out.
+	m.Run("etcdctl user add root --interactive=false < /etc/keelson/root-password")
+	m.Run(grant)
+	refused(enable, "authentication failed")
+	m.Run(page.Take(t, authSwitch, "account root | auth user/changepw"))
+	m.Run(enable)
 	refused("etcdctl get a", "user name is empty")
 	m.Export(page.Take(t, authSwitch, "export ETCDCTL_USER="))
-	for _, command := range []string{"etcdctl role add", "etcdctl role grant-permission", "etcdctl user add app", "etcdctl user grant-role app"} {
-		m.Run(page.Take(t, authSwitch, command))
+	m.Export(page.Take(t, authApp, "token()"))
+	for _, command := range []string{"etcdctl role add", "etcdctl role grant-permission", "account app", "etcdctl user grant-role app"} {
+		m.Run(page.Take(t, authApp, command))
 	}
-	const asApp = "ETCDCTL_USER=app ETCDCTL_PASSWORD=secret etcdctl "
+	const asApp = "ETCDCTL_USER=app ETCDCTL_PASSWORD='secret of app' etcdctl "
 	m.Run(asApp + "put /app/a 1")
 	refused(asApp+"get a", "permission denied")
-	if out := m.Run(page.Take(t, authGateway, "token=") + "\n" + page.Take(t, authGateway, "curl")); !strings.Contains(out, `"value":"MQ=="`) {
+	if out := m.Run(page.Take(t, authGateway, "curl")); !strings.Contains(out, `"value":"MQ=="`) {
 		t.Errorf("the gateway answers %s", out)
 	}
 	check(t, server.Stop())
@@ -80,13 +89,22 @@ func TestAuthPage(t *testing.T) {
 		t.Errorf("the tenant has %q", out)
 	}
 	refused(strings.Replace(look, "/tenant-a/", "/app/", 1), "permission denied")
+
+	ca.Issue(m.Path("root"), m.Path("root.key"), false)
+	link(t, m.Path("root"), m.Path("root.crt"))
+	m.Run("unset ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD\n" + page.Take(t, authLost, "etcdctl --endpoints=") + " --interactive=false <<< new") // there is no terminal
+	m.Run("ETCDCTL_PASSWORD=new etcdctl user list")
 	check(t, server.Stop())
 
 	for _, command := range []string{"keelson snapshot save", "keelson snapshot restore"} {
 		m.Run(page.Take(t, authLost, command))
 	}
-	m.Serve("keelson --data-dir=/var/lib/keelson" + socket)
-	if out := m.Run("unset ETCDCTL_USER ETCDCTL_PASSWORD\netcdctl get a"); !strings.Contains(out, "1") {
+	m.Serve(page.Take(t, authLost, "keelson --data-dir="))
+	for _, command := range []string{add, grant, enable} {
+		m.Run(command)
+	}
+	if out := m.Run("etcdctl get a"); !strings.Contains(out, "1") {
 		t.Errorf("afterwards there is %q", out)
 	}
+	refused("unset ETCDCTL_USER ETCDCTL_PASSWORD\netcdctl get a", "user name is empty")
 }

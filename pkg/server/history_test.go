@@ -1,0 +1,49 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// TestHistoryShares: a user who does not read its streams leaves slots for the others.
+func TestHistoryShares(t *testing.T) {
+	must := succeeds(t)
+	m := withLongHistory(t)
+	m.server.histories.patience = time.Hour
+	root, user := m.withUsers(t)
+	for range maxHistories {
+		must(versionsOfA(user, m))
+	}
+	h := &m.server.histories
+	waitFor(t, func() bool { return h.waiting.Load()+h.slots.Users()["u"] == maxHistories })
+	stream, err := versionsOfA(root, m)
+	must(nil, err)
+	must(nil, readAll(stream))
+}
+
+// TestHistoryNotRead: streams that nobody reads end, and one that is read at once
+// succeeds.
+func TestHistoryNotRead(t *testing.T) {
+	must := succeeds(t)
+	m := withLongHistory(t)
+	h := &m.server.histories
+	h.patience = 300 * time.Millisecond
+	var unread []grpc.ClientStream
+	for range maxHistories + 1 {
+		stream, err := versionsOfA(short(t), m)
+		must(nil, err)
+		must(stream.Header())
+		unread = append(unread, stream)
+	}
+	must(nil, h.slots.Take(short(t), "", maxHistories))
+	h.patience = time.Hour
+	h.slots.Free("", maxHistories)
+	for _, stream := range unread {
+		wantError(t, readAll(stream), errHistoryStalled)
+	}
+	stream, err := versionsOfA(short(t), m)
+	must(nil, err)
+	must(nil, readAll(stream))
+}

@@ -1,0 +1,122 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+)
+
+// loggedBytes bounds the keys and names that clients can put into a log line.
+const loggedBytes = 256
+
+// logged returns the beginning of a key or name, escaped.
+func logged[T string | []byte](text T) string {
+	if len(text) > loggedBytes {
+		return asLabel(string(text[:loggedBytes])) + "..."
+	}
+	return asLabel(string(text))
+}
+
+// logSlow logs a slow request with its keys and sizes, but never values or passwords.
+func (s *Server) logSlow(ctx context.Context, r *rpcMethod, req, resp any, took time.Duration, err error) {
+	line := logrus.Fields{"method": r.method, "took": took.Round(time.Millisecond).String(), "code": codeOf(err).String()}
+	if address := addressOf(ctx); address != unixAddress && address != "" {
+		line["client"] = address
+		if p, _ := peer.FromContext(ctx); p.Addr.Network() != gatewayNetwork {
+			line["client"] = p.Addr.String() // with the port
+		}
+	}
+	// Only requests about keys have sizes: others could tell the length of a password.
+	if addKeys(line, req) {
+		line["request-bytes"] = proto.Size(req.(proto.Message))
+		if err == nil {
+			line["response-count"], line["response-bytes"] = measure(resp)
+		}
+	}
+	s.log.WithFields(line).Warn("slow request")
+}
+
+// addKeys adds the keys of req to a log line, and reports whether req is about keys. Of a
+// transaction it adds the first key: those of kube-apiserver have only one.
+func addKeys(line logrus.Fields, req any) bool {
+	switch r := req.(type) {
+	case *pb.RangeRequest:
+		if r.Limit > 0 {
+			line["limit"] = r.Limit
+		}
+		if r.Revision > 0 {
+			line["revision"] = r.Revision
+		}
+	case *pb.TxnRequest:
+		line["operations"] = len(r.Compare) + len(r.Success) + len(r.Failure)
+		addKeys(line, firstKeyed(r))
+		return true
+	}
+	keyed, ok := req.(interface{ GetKey() []byte })
+	if !ok {
+		return false
+	}
+	line["key"] = logged(keyed.GetKey())
+	if ranged, ok := req.(interface{ GetRangeEnd() []byte }); ok && len(ranged.GetRangeEnd()) > 0 {
+		line["range-end"] = logged(ranged.GetRangeEnd())
+	}
+	return true
+}
+
+// firstKeyed returns the first comparison or operation of r that has a key, or nil.
+func firstKeyed(r *pb.TxnRequest) any {
+	if len(r.GetCompare()) > 0 {
+		return r.Compare[0]
+	}
+	for _, branch := range [][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
+		for _, op := range branch {
+			switch op := op.GetRequest().(type) {
+			case *pb.RequestOp_RequestRange:
+				return op.RequestRange
+			case *pb.RequestOp_RequestPut:
+				return op.RequestPut
+			case *pb.RequestOp_RequestDeleteRange:
+				return op.RequestDeleteRange
+			case *pb.RequestOp_RequestTxn:
+				if first := firstKeyed(op.RequestTxn); first != nil {
+					return first
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// measure returns the number of keys that a response has read or deleted, and its size.
+func measure(resp any) (count int64, bytes int) {
+	switch r := resp.(type) {
+	case encodedResponse: // see answerGet
+		return 1, mem.BufferSlice(r).Len()
+	case *heldResponse:
+		count, bytes = measure(r.resp)
+		_, size := cutPairs(&r.pairs)
+		return count + int64(r.pairs.Len()), bytes + size
+	case proto.Message:
+		return keysIn(r), proto.Size(r)
+	}
+	return 0, 0
+}
+
+func keysIn(resp proto.Message) (n int64) {
+	switch r := resp.(type) {
+	case *pb.RangeResponse:
+		return int64(len(r.GetKvs()))
+	case *pb.DeleteRangeResponse:
+		return r.GetDeleted()
+	case *pb.TxnResponse:
+		for _, op := range r.GetResponses() { // only one of these is set
+			n += keysIn(op.GetResponseRange()) + keysIn(op.GetResponseDeleteRange()) + keysIn(op.GetResponseTxn())
+		}
+	}
+	return n
+}
