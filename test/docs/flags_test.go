@@ -34,6 +34,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/objects.md":    {"test/docs/objects_test.go", "TestObjectsPage"},
 	"docs/postgres.md":   {"test/docs/postgres_test.go", "TestPostgresPage"},
 	"docs/restore.md":    {"test/docs/restore_test.go", "TestRestorePage"},
+	"docs/sql.md":        {"test/docs/sql_test.go", "TestSQLPage"},
 	"docs/tls.md":        {"test/docs/tls_test.go", "TestTLSPage"},
 
 	"docs/kubernetes/managed-postgres.md": {"test/docs/kubernetes_test.go", "TestManagedPostgresPage"},

@@ -1,0 +1,82 @@
+package embed
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const deletedValue = "TOPSECRET"
+
+// filesWithDeleted returns the files below dir that contain deletedValue.
+func filesWithDeleted(t *testing.T, dir string) (names []string) {
+	t.Helper()
+	noError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.Type().IsRegular() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		if bytes.Contains(content, []byte(deletedValue)) {
+			names = append(names, strings.TrimPrefix(path, dir+"/"))
+		}
+		return err
+	}))
+	return names
+}
+
+// eraseSecrets writes secrets, deletes or overwrites them, and then compacts and defragments
+// without waiting for the compaction.
+func eraseSecrets(t *testing.T, n clusterNode) {
+	t.Helper()
+	for i := range 40 {
+		noError(t, errorOf(n.client.Put(timeout(t), fmt.Sprint("secret/", i), strings.Repeat(deletedValue, 1+i*i*i/4))))
+		noError(t, errorOf(n.client.Put(timeout(t), fmt.Sprint("config/", i), strings.Repeat("c", 500))))
+	}
+	noError(t, errorOf(n.client.Delete(timeout(t), "secret/", clientv3.WithPrefix())))
+	noError(t, errorOf(n.client.Put(timeout(t), "config/1", deletedValue)))
+	last, err := n.client.Put(timeout(t), "config/1", "overwritten")
+	noError(t, err)
+	noError(t, errorOf(n.client.Compact(timeout(t), last.Header.Revision)))
+	noError(t, errorOf(n.client.Defragment(timeout(t), n.Endpoint())))
+}
+
+func TestDeletedValuesLeaveDirectory(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	n := startNode(t, Config{DataDir: dir})
+	eraseSecrets(t, n)
+	if found := filesWithDeleted(t, dir); found != nil {
+		t.Errorf("while the server runs, deleted values are in %v", found)
+	}
+	noError(t, n.Close())
+	if found := filesWithDeleted(t, dir); found != nil {
+		t.Errorf("after it has stopped, deleted values are in %v", found)
+	}
+}
+
+// TestDeletedValuesLeaveNode: defragmentation erases them from a node's database, and the
+// Raft log drops them as docs/sql.md says.
+func TestDeletedValuesLeaveNode(t *testing.T) {
+	t.Parallel()
+	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+	n := startNode(t, cfg)
+	eraseSecrets(t, n)
+	if found := filesWithDeleted(t, cfg.DataDir); len(found) != 1 || filepath.Dir(found[0]) != "raft/wal" {
+		t.Errorf("deleted values are in %v, want only the Raft log", found)
+	}
+	for range 48 {
+		noError(t, errorOf(n.client.Put(timeout(t), "filler", strings.Repeat("x", 1<<20))))
+	}
+	noError(t, errorOf(n.client.Defragment(timeout(t), n.Endpoint())))
+	noError(t, errorOf(n.client.Delete(timeout(t), "filler")))
+	noError(t, n.Close())
+	if found := filesWithDeleted(t, cfg.DataDir); found != nil {
+		t.Errorf("after 48 MiB of writes, deleted values are in %v", found)
+	}
+}

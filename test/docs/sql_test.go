@@ -1,0 +1,69 @@
+package docs
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+// The sections of docs/sql.md.
+const (
+	sqlSQLite   = "SQLite"
+	sqlPostgres = "PostgreSQL"
+	sqlMySQL    = "MySQL and MariaDB"
+	sqlErase    = "Erase deleted values"
+)
+
+// TestSQLPage runs every command of docs/sql.md.
+func TestSQLPage(t *testing.T) {
+	t.Parallel()
+	page := docspage.Open(t, "docs/sql.md")
+	m := docspage.NewMachine(t, []string{"etcdctl"}, "<revision>", "4")
+	m.Mkdir("/var/lib", "/run")
+	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
+	m.Setenv("PREFIX", "/registry/secrets/")
+	serve := func(datastore string) *harness.Process {
+		m.Setenv("KEELSON_DATASTORE", datastore)
+		p := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
+		m.Run(`etcdctl put "$PREFIX"app abc && etcdctl put secret TOPSECRET && etcdctl del secret`)
+		return p
+	}
+	shows := func(rows []string, err error) {
+		t.Helper()
+		check(t, err)
+		if got := strings.Fields(strings.ReplaceAll(strings.Join(rows, " "), "|", " ")); strings.Join(got, " ") != "/registry/secrets/app 2 3" {
+			t.Errorf("the query returns %q", rows)
+		}
+	}
+
+	server := serve("sqlite")
+	if out := m.Run(page.Take(t, sqlErase, "etcdctl endpoint status")); !strings.Contains(out, `"Revision" : 4`) {
+		t.Errorf("the status lacks the revision: %s", out)
+	}
+	m.Run(page.Take(t, sqlErase, "etcdctl compact"))
+	m.Run(page.Take(t, sqlErase, "etcdctl defrag"))
+	if out := m.Run("grep -rl TOPSECRET /var/lib/keelson || true"); out != "" {
+		t.Errorf("the deleted value is in %s", out)
+	}
+	shows([]string{m.Run(page.Take(t, sqlSQLite, "sqlite3"))}, nil)
+	check(t, server.Stop())
+
+	pg := harness.StartPostgres(t)
+	server = serve(pg.URL("keelson"))
+	for _, prefix := range []string{"CREATE ROLE", "GRANT USAGE", "GRANT SELECT"} {
+		_, err := pg.Query(page.Take(t, sqlPostgres, prefix))
+		check(t, err)
+	}
+	shows(pg.Query("SET ROLE analyst; " + page.Take(t, sqlPostgres, "SELECT")))
+	if _, err := pg.Query("SET ROLE analyst; SELECT count(*) FROM keelson.log"); err == nil {
+		t.Error("the role can read the table log")
+	}
+	check(t, server.Stop())
+
+	my := harness.StartMySQL(t)
+	server = serve(my.URL("keelson"))
+	shows(my.Query("USE keelson; " + page.Take(t, sqlMySQL, "SELECT")))
+	check(t, server.Stop())
+}
