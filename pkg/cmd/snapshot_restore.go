@@ -91,8 +91,10 @@ func (r *restoring) target(cmd *cobra.Command, to place) (datalog.Target, error)
 		return nil, config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
 	case typed("initial-cluster"):
 		cfg.Cluster = server.Cluster
-	case typed("initial-advertise-peer-urls") || typed("initial-cluster-token"):
-		return nil, config.Usagef("--initial-advertise-peer-urls and --initial-cluster-token are for a cluster node: add --initial-cluster name=peer-URL,…")
+	case typed("initial-advertise-peer-urls"):
+		return nil, config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
+	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != datastore.DefaultClusterToken:
+		cfg.Cluster.InitialClusterToken = server.Cluster.InitialClusterToken
 	}
 	return to.target(cfg, r.force)
 }

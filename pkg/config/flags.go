@@ -99,7 +99,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "`domain` whose SRV records _etcd-server-ssl._tcp, or _etcd-server._tcp for http, name all nodes, in place of --initial-cluster")
 	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` that is added to the service in these records, after a dash")
 	f.StringVar(&s.InitialClusterState, "initial-cluster-state", s.InitialClusterState, "`state` of the cluster when this node joins: new, or existing after etcdctl member add")
-	f.StringVar(&s.InitialClusterToken, "initial-cluster-token", s.InitialClusterToken, "unique `name`, which distinguishes the cluster from others with the same peer URLs")
+	f.StringVar(&s.InitialClusterToken, "initial-cluster-token", s.InitialClusterToken, "unique `name` from which new data derives its cluster ID, also without a cluster; existing data keeps its ID")
 	listVar(f, &s.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "`URLs` at which the other nodes reach this one (default: its own in --initial-cluster)")
 	listVar(f, &s.ListenPeerURLs, "listen-peer-urls", "`URLs` to listen on for the other nodes (default: the advertised ones); makes this server a cluster node")
 	f.StringVar(&s.WALDir, walDirFlag, "", "`directory` for the Raft log outside the data directory, such as on a faster disk (default: its present place; at first, the data directory)")

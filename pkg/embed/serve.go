@@ -3,7 +3,6 @@ package embed
 import (
 	"context"
 	"net/http"
-	"net/http/pprof"
 	"strings"
 	"sync"
 	"time"
@@ -42,7 +41,7 @@ func (s *Server) build() error {
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Leader:               s.backend.leader,
-		ClusterID:            identity("cluster"),
+		ClientClusterID:      s.clusterID.Load,
 		MemberID:             s.backend.memberID,
 		Name:                 set.Name,
 		ClientURLs:           s.advertise,
@@ -80,29 +79,19 @@ func (s *Server) build() error {
 	s.api = api
 	s.grpc = grpc.NewServer(append(api.GRPCOptions(), listen.GRPCOptions()...)...)
 	api.Register(s.grpc)
-	handler := http.NewServeMux()
-	handler.Handle("/", api.Handler())
-	if set.EnablePprof {
-		handler.HandleFunc("/debug/pprof/", pprof.Index)
-		handler.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		handler.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		handler.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		handler.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	}
-	client := handler
+	client := set.withPprof(api.Handler())
 	if !set.NoGRPCGateway {
 		s.gateway = gateway.New(gateway.Config{
-			Origins:      set.origins,
+			Origins: set.origins, StreamsLimited: set.MaxConcurrentStreams != DefaultMaxConcurrentStreams,
 			MessageBytes: api.MaxMessageBytes(), BodyBytes: set.memory.Bodies, ReplyBytes: set.memory.Replies,
 			IgnoresName: func(ctx context.Context) bool { return api.IgnoresName(listen.TLSState(ctx)) },
 		})
-		client = http.NewServeMux()
-		client.Handle("/", handler)
 		client.Handle("/v3/", s.gateway)
 		client.Handle("/v3beta/", s.gateway)
 	}
 	s.http = listen.NewHTTPServer(s.log, grpcOr(s.grpc, set.guard(client)))
-	s.metrics = listen.NewHTTPServer(s.log, handler)
+	s.metrics = listen.NewHTTPServer(s.log, set.withPprof(api.MetricsHandler()))
+	s.metrics.ConnState = (&evictor{limit: metricsConns - 5}).track
 	s.mux = listen.NewMux(s.log, 0, clientConns(listen.MaxFiles()))
 	s.metricsMux = listen.NewMux(s.log, 0, metricsConns)
 	return s.metricsMux.GRPC().Close() // turns gRPC away

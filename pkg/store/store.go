@@ -517,8 +517,21 @@ func (s *Store) sizeCache() {
 // CachedBytes returns how much the value cache holds.
 func (s *Store) CachedBytes() int64 { return s.values.cache.size() }
 
-// Defragment gives freed space back to the operating system or database.
+// defragmentFence is how long Defragment waits to learn of other servers' compactions. It
+// also has to work on a node without a quorum.
+const defragmentFence = 2 * time.Second
+
+// Defragment gives freed space back to the operating system or database. It first waits
+// until earlier compactions have deleted their records, so that it covers those too.
 func (s *Store) Defragment(ctx context.Context) error {
+	fenced, cancel := context.WithTimeout(ctx, defragmentFence)
+	defer cancel()
+	if err := s.Fence(fenced); err != nil && ctx.Err() == nil {
+		s.opt.Logger.WithError(err).Warn("defragmenting data that may lack the newest compaction")
+	}
+	if err := s.deleter.wait(ctx, s.now().compacted); err != nil {
+		return err
+	}
 	err := s.log.Defragment(ctx)
 	if err == nil {
 		return nil
