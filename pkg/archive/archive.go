@@ -78,11 +78,11 @@ type Archive struct {
 	visible atomic.Pointer[progress] // a copy of progress, for readers
 	damaged atomic.Int64             // number of the newest segment that a reader found damaged
 
-	mu sync.Mutex // guards the rest, and is held while blobs are changed
-	progress
-	base     int64           // compact revision: what is freed after it is in segments, or in the log
-	finished int64           // number of the segment that completed the last compaction
-	said     map[string]bool // the problems that were logged
+	mu        sync.Mutex      // guards the rest, and is held while blobs are changed
+	*progress                 // a pointer keeps Archive comparable, as it was released
+	base      int64           // compact revision: what is freed after it is in segments, or in the log
+	finished  int64           // number of the segment that completed the last compaction
+	said      map[string]bool // the problems that were logged
 }
 
 // progress is what an Archive knows beyond its blobs.
@@ -108,7 +108,7 @@ type Stats struct {
 
 // New returns the archive whose segments are in blobs.
 func New(blobs Blobs, opt Options) *Archive {
-	a := &Archive{blobs: blobs, opt: opt, said: make(map[string]bool)}
+	a := &Archive{blobs: blobs, opt: opt, progress: new(progress), said: make(map[string]bool)}
 	a.active = opt.Retention > 0
 	a.stats.Store(&Stats{})
 	a.publish()
@@ -122,7 +122,7 @@ func (a *Archive) Stats() Stats { return *a.stats.Load() }
 func (a *Archive) Active() bool { return a.visible.Load().active }
 
 func (a *Archive) publish() {
-	p := a.progress
+	p := *a.progress
 	a.visible.Store(&p)
 }
 

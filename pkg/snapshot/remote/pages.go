@@ -39,7 +39,7 @@ type Reader struct {
 	kine     bool // the server is kine, not etcd or keelson
 	revision int64
 	limit    int64
-	always   []clientv3.OpOption // of every request
+	local    bool // requests are serializable
 }
 
 // ReadOptions say how a server is read.
@@ -59,21 +59,26 @@ func NewReader(ctx context.Context, client *clientv3.Client) (*Reader, error) {
 
 // OpenReader is NewReader with options.
 func OpenReader(ctx context.Context, client *clientv3.Client, opt ReadOptions) (*Reader, error) {
-	r := &Reader{client: client, limit: firstPage}
-	if opt.Serializable {
-		r.always = []clientv3.OpOption{clientv3.WithSerializable()}
-	}
+	r := &Reader{client: client, limit: firstPage, local: opt.Serializable}
 	key, first := opt.Key, []clientv3.OpOption{clientv3.WithLimit(1), clientv3.WithKeysOnly()}
 	if key == "" {
 		key, first = "\x00", append(first, clientv3.WithFromKey())
 	}
-	resp, err := client.Get(ctx, key, append(first, r.always...)...)
+	resp, err := client.Get(ctx, key, append(first, r.always()...)...)
 	if err != nil {
 		return nil, err
 	}
 	// Only kine's responses have no cluster id.
 	r.kine, r.revision = resp.Header.ClusterId == 0, resp.Header.Revision
 	return r, nil
+}
+
+// always returns the options of every request.
+func (r *Reader) always() []clientv3.OpOption {
+	if r.local {
+		return []clientv3.OpOption{clientv3.WithSerializable()}
+	}
+	return nil
 }
 
 // Revision returns the revision that is read.
@@ -107,7 +112,7 @@ func (r *Reader) Each(ctx context.Context, from, end string, fn func(*mvccpb.Key
 	from, end = r.Bounds(from, end)
 	compactSeen := false
 	for {
-		page := slices.Concat([]clientv3.OpOption{clientv3.WithRange(end), clientv3.WithLimit(r.limit), clientv3.WithRev(r.revision)}, r.always, opts)
+		page := slices.Concat([]clientv3.OpOption{clientv3.WithRange(end), clientv3.WithLimit(r.limit), clientv3.WithRev(r.revision)}, r.always(), opts)
 		resp, err := r.client.Get(ctx, from, page...)
 		if status.Code(err) == codes.ResourceExhausted && r.limit > 1 {
 			r.limit /= 2 // these keys are larger than those before
