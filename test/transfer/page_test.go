@@ -148,6 +148,35 @@ func TestMigrationPage(t *testing.T) {
 	}
 }
 
+// TestMigrationStopsAtRefusal: a block that is pasted into a shell does not continue with
+// older data after keelson has refused to replace it.
+func TestMigrationStopsAtRefusal(t *testing.T) {
+	root, err := harness.Root()
+	check(t, err)
+	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
+	check(t, err)
+	writes := regexp.MustCompile(`keelson (snapshot save|export .*--to=/|import .*--to=/)`)
+	continues := regexp.MustCompile(`snapshot restore|systemctl start|\bmv `)
+	blocks := 0
+	for block := range strings.SplitSeq(string(page), "\n\n") {
+		script := strings.Join(commandsOf(block), "\n")
+		at := writes.FindStringIndex(script)
+		if at == nil || !continues.MatchString(script[at[0]:]) {
+			continue
+		}
+		blocks++
+		// With only builtins, the shell reports every other command that it tries to run.
+		cmd := exec.Command("bash", "-c", "PATH=/nonexistent; keelson() { return 1; }; command_not_found_handle() { printf '%s\\n' \"$*\"; }\n"+
+			(&world{root: t.TempDir()}).here(script[at[0]:]))
+		if out, err := cmd.CombinedOutput(); err == nil || len(out) > 0 {
+			t.Errorf("%s\ncontinues after a refusal: %v\n%s", script, err, out)
+		}
+	}
+	if blocks < 6 {
+		t.Errorf("found only %d blocks", blocks)
+	}
+}
+
 // commandsOf returns the commands of a text: lines indented by four blanks, joined where
 // a line ends with a backslash.
 func commandsOf(text string) (commands []string) {
@@ -189,9 +218,18 @@ func (w *world) here(text string) string {
 	return absolute.ReplaceAllString(strings.NewReplacer(w.replace...).Replace(text), "${1}"+w.root+"/$2")
 }
 
-// run runs a command of the page, which must succeed.
+// chained matches an && at the start of a continuation line.
+var chained = regexp.MustCompile(`\s{2,}&& `)
+
+// run runs a command of the page, which must succeed. A chain runs step by step.
 func (w *world) run(command string) {
 	w.t.Helper()
+	if steps := chained.Split(command, -1); len(steps) > 1 {
+		for _, step := range steps {
+			w.run(step)
+		}
+		return
+	}
 	if unit, ok := strings.CutPrefix(command, "systemctl "); ok {
 		if w.units[unit] == nil {
 			w.t.Fatalf("%s: there is no such unit", command)
