@@ -112,6 +112,9 @@ const restoreHelp = `Restore writes the data of FILE into keelson's datastore. F
 keelson, etcdctl or etcdutl, or etcd's db file. Restore checks everything that it reads.
 It restores all data, or changes nothing.
 
+FILE may be s3://bucket/prefix/name. The AWS variables supply the credentials and the
+endpoint (AWS_ENDPOINT_URL_S3).
+
 Name the target as for the server: with --data-dir, --datastore, --config-file, or the
 server's variables. Existing data is replaced only with --force, and a data directory
 that a server uses is never replaced.

@@ -87,8 +87,8 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 	server.says("backup done")
 	stop(server)
 	if filepath.IsAbs(line.Backup) {
-		finds(t, filepath.Dir(line.Backup), "precious\n", "get", "/k")
-		finds(t, filepath.Dir(line.Backup)+"/*", "precious\n", "get", "/k", "--revision=2")
+		finds(t, filepath.Dir(line.Backup), "precious", "get", "/k")
+		finds(t, filepath.Dir(line.Backup)+"/*", "precious", "get", "/k", "--revision=2")
 	}
 
 	shell := exec.Command("sh", "-c", fmt.Sprintf("keelson() { \"$0\" \"$@\"; }; %s", line.Restore), os.Args[0])
@@ -100,7 +100,7 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 	if done := server.says("backup done"); strings.Contains(done, "unconfirmed") {
 		t.Errorf("after the restore: %s", done)
 	}
-	finds(t, endpoint, "precious\n", "get", "/k")
+	finds(t, endpoint, "precious", "get", "/k")
 	stop(server)
 }
 
@@ -111,5 +111,5 @@ func TestEmptyBackupIsNotTheNewest(t *testing.T) {
 	s.save(dir, 1, 12)
 	s.put("/k", "precious")
 	s.save(dir, 2, 6)
-	finds(t, dir, "precious\n", "get", "/k")
+	finds(t, dir, "precious", "get", "/k")
 }

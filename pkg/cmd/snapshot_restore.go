@@ -55,12 +55,12 @@ func newRestore(environ []string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if from.kind != placeFile {
+			if from.kind != placeFile && from.kind != placeS3 {
 				return config.Usagef("%s is not a file in etcd's format: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import", from)
 			}
 			ctx, stop := interruptible(cmd)
 			defer stop()
-			return r.run(ctx, cmd, from.at, to, target)
+			return r.run(ctx, cmd, from, to, target)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -109,7 +109,7 @@ func (r *restoring) check() error {
 	return nil
 }
 
-func (r *restoring) run(ctx context.Context, cmd *cobra.Command, file string, to place, target datalog.Target) (err error) {
+func (r *restoring) run(ctx context.Context, cmd *cobra.Command, from, to place, target datalog.Target) (err error) {
 	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
 	refused := to.check(ctx, sink) // before reading the file, which may be large
 	if refused != nil && !r.dryRun {
@@ -119,7 +119,7 @@ func (r *restoring) run(ctx context.Context, cmd *cobra.Command, file string, to
 	if r.dryRun {
 		count.to, verb = sink.DryRun(), "checking"
 	}
-	src, err := openFile(ctx, cmd, file, r.skipHashCheck)
+	src, err := r.open(ctx, cmd, from, to)
 	if err != nil {
 		return err
 	}
@@ -132,25 +132,47 @@ func (r *restoring) run(ctx context.Context, cmd *cobra.Command, file string, to
 	p.end()
 	if err != nil {
 		if errors.Is(err, snapshot.ErrInvalid) {
-			return fmt.Errorf("%s: nothing was changed: %w", file, err)
+			return fmt.Errorf("%s: nothing was changed: %w", from, err)
 		}
 		return to.explain(err)
 	}
 	current, compacted := sink.Revision()
 	if r.dryRun {
-		say(cmd, "%s is whole: revision %d, compacted %d, %s", file, current, compacted, count)
+		say(cmd, "%s is whole: revision %d, compacted %d, %s", from, current, compacted, count)
 		return wouldRefuse(refused)
 	}
 	for _, a := range sink.Dropped() {
 		warn(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 	}
-	say(cmd, "restored %s into %s: revision %d, compacted %d, %s", file, to, current, compacted, count)
+	say(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
 	return nil
+}
+
+// open opens the snapshot in a file or in S3, and verifies it.
+func (r *restoring) open(ctx context.Context, cmd *cobra.Command, from, to place) (*etcdfile.Reader, error) {
+	if from.kind == placeFile {
+		return openFile(ctx, cmd, from.at, r.skipHashCheck)
+	}
+	access := accessFlags{aside: to.aside()}
+	fetched, err := access.openS3(ctx, cmd, from)
+	src, _ := fetched.(*etcdfile.Reader) // nil after an error
+	return verified(ctx, from.at, src, err, r.skipHashCheck)
 }
 
 // openFile opens a file in etcd's format and verifies it.
 func openFile(ctx context.Context, cmd *cobra.Command, file string, skipHashCheck bool) (*etcdfile.Reader, error) {
 	src, err := verifyPath(ctx, cmd, file)
+	if src, err = verified(ctx, file, src, err, skipHashCheck); err != nil {
+		return nil, err
+	}
+	if err := checkWAL(cmd, file, src); err != nil {
+		return nil, errors.Join(err, src.Close())
+	}
+	return src, nil
+}
+
+// verified explains err, the result of opening src, and refuses a file without a checksum.
+func verified(ctx context.Context, file string, src *etcdfile.Reader, err error, skipHashCheck bool) (*etcdfile.Reader, error) {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, errors.New("interrupted: nothing was changed")
@@ -158,9 +180,6 @@ func openFile(ctx context.Context, cmd *cobra.Command, file string, skipHashChec
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	case !src.HasChecksum() && !skipHashCheck:
 		err := fmt.Errorf("%s: nothing was changed: the file has no checksum, but every snapshot has one; for the db file of a stopped etcd use --skip-hash-check", file)
-		return nil, errors.Join(err, src.Close())
-	}
-	if err := checkWAL(cmd, file, src); err != nil {
 		return nil, errors.Join(err, src.Close())
 	}
 	return src, nil
