@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "keelson on {{ $labels.instance }} has no leader, or no database: it takes no writes"
-          runbook: "In a cluster, start nodes until a majority runs, and check the network between them. On PostgreSQL or MySQL, check that the database answers."
+          runbook: "In a cluster, start nodes with their own data until a majority runs, and check the network between them. Do not use --force-new-cluster unless the majority is permanently lost. On PostgreSQL or MySQL, check that the database answers."
 
       - alert: KeelsonLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*keelson.*"}[15m]) > 3
@@ -66,14 +66,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised for member {{ $labels.server_id }}"
-          runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: save the data directory of this member, then replace the node, or restore a backup of a single server."
+          runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster.md."
 
       - alert: KeelsonDiskFull
         expr: keelson_disk_full > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of keelson's data on {{ $labels.instance }} is full: it takes no writes"
-          runbook: "Remove other files from the disk or enlarge it. Writes go on by themselves."
+          runbook: "Enlarge the disk, or remove other programs' files. Never delete keelson's database, journal or log files: they hold acknowledged writes. Writes resume automatically."
 
       - alert: KeelsonDiskLow
         expr: keelson_disk_free_bytes / keelson_disk_total_bytes < 0.2
@@ -81,7 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of keelson's data on {{ $labels.instance }} is free"
-          runbook: "Remove other files, such as old backups, from the disk, or enlarge it."
+          runbook: "Enlarge the disk, remove other programs' files, or move backups to another disk. Never delete keelson's database, journal or log files: they hold acknowledged writes."
 
       - alert: KeelsonDatabaseConnections
         expr: rate({__name__=~"keelson_(postgres|mysql)_pool_wait_seconds_total"}[5m]) > 1
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "keelson on {{ $labels.instance }} has opened its data again"
-          runbook: "The log says why. If the database has lost acknowledged writes in a failover, make its replication synchronous. A node that was away for long has received the leader's data: nothing is to be done."
+          runbook: "The log says why. If the database has lost acknowledged writes in a failover, copy the backups from before it elsewhere, since they may have those writes and will expire, and make replication synchronous. A node that was away for long has received the leader's data: nothing is to be done."
 
       - alert: KeelsonBackupOld
         expr: min by (cluster) (keelson_backup_age_seconds) > 2 * 86400
@@ -104,7 +104,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
-          runbook: "Look for `backup failed` in the logs of all servers. Until it is mended, run `keelson snapshot save`."
+          runbook: "If KeelsonBackupUnconfirmed fires too, follow its runbook instead. Otherwise look for `backup failed` in the logs of all servers. Until that is fixed, run `keelson snapshot save`, each time with a new file name."
+
+      - alert: KeelsonBackupUnconfirmed
+        expr: keelson_backup_unconfirmed > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} started with new, empty data, but backups of earlier data exist"
+          runbook: "Do not delete any backup. If a volume is not mounted or a setting is wrong, stop keelson, fix that, and start it again. If other nodes still have the data, replace this node. If all data is lost, stop the clients and all servers, and run the restore command from the warning `started with new, empty data`; it discards what was written since. To keep the new data instead, move the earlier backups out of --snapshot-dir. See docs/backup.md."
 
       - alert: KeelsonCertificateExpires
         expr: keelson_certificate_expiration_timestamp_seconds - time() < 14 * 86400

@@ -35,7 +35,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		duration:        gauge("last_duration_seconds", "How long the newest backup of this server took."),
 		next:            gauge("next_timestamp_seconds", "When the next backup is due."),
 		active:          gauge("active", "Whether it was this server's turn when a backup was last due."),
-		ahead:           gauge("ahead", "Backups with later revisions than the newest backup: of other or lost data. They are not removed."),
+		ahead:           gauge("ahead", "Backups with later revisions than the newest backup: of other or lost data. They are kept until the data reaches their revisions."),
 		future:          gauge("future", "Backups whose names have a date in the future."),
 		unconfirmed:     gauge("unconfirmed", "1 if the server started with new, empty data beside backups of earlier data, until these are restored or moved away."),
 		successes:       counter("successes_total", "Backups made."),

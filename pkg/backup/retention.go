@@ -41,7 +41,7 @@ const leastKept = 3
 // expired returns the backups in found, which is sorted, that retention does not keep
 // after newest was made. newest always stays. Backups with later revisions (ahead) belong
 // to other data, or show that data was lost. Nothing else may have their content, so they
-// are never removed, and do not count.
+// stay while they are ahead, and do not count.
 func (r Retention) expired(found []backupName, newest backupName, now time.Time) (old, ahead []backupName) {
 	var others []backupName
 	for _, n := range found {

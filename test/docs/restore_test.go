@@ -11,7 +11,7 @@ import (
 
 // The sections of docs/restore.md that have commands.
 const (
-	restoreFirst       = "Before you begin"
+	restoreFromS3      = "From S3"
 	restoreInDirectory = "SQLite"
 	restoreInDatabase  = "PostgreSQL and MySQL"
 	restoreOnNodes     = "A cluster"
@@ -21,7 +21,7 @@ const (
 func TestRestorePage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/restore.md")
-	page.Leave(t, "TestBackupPage of pkg/cmd reads backups in S3", restoreFirst, "aws s3 cp")
+	page.Leave(t, "TestFromS3 and TestLostDataBesideBackups of pkg/cmd restore from S3", restoreFromS3, "keelson snapshot restore s3://")
 	page.Leave(t, "TestPostgresPage runs them", restoreInDatabase, "export KEELSON_DATASTORE=", "keelson snapshot restore")
 	t.Run("SQLite", func(t *testing.T) {
 		t.Parallel()

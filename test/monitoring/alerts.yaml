@@ -138,6 +138,18 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonBackupOld", alertstate="firing", severity="critical", cluster="old"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonBackupOld", alertstate="firing", severity="critical", cluster="none"}', value: 1}
 
+  - name: new data beside backups, until they are restored
+    interval: 1m
+    input_series:
+      - {series: 'keelson_backup_unconfirmed{instance="a"}', values: '1x5 0x5'}
+      - {series: 'keelson_backup_unconfirmed{instance="b"}', values: '0x11'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonBackupUnconfirmed", alertstate="firing", severity="critical", instance="a"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+
   - name: certificates; the test begins at second 0
     interval: 1m
     input_series:
