@@ -48,10 +48,12 @@ var runBy = map[string]struct{ file, name string }{
 // foreign lists flags of other programs that pages mention without the program's name.
 var foreign = map[string]string{
 	"cluster-init":             "k3s",
+	"command-timeout":          "etcdctl",
 	"datastore-endpoint":       "kine and k3s",
 	"etcd-compaction-interval": "kube-apiserver",
 	"etcd-servers":             "kube-apiserver",
 	"ignore-preflight-errors":  "kubeadm",
+	"interactive":              "etcdctl",
 	"patches":                  "kubeadm",
 	"tracing-config-file":      "kube-apiserver",
 	"user":                     "docker",
