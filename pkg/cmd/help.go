@@ -26,7 +26,7 @@ const examples = `  # Serve on a unix socket only and point a kube-apiserver at 
   keelson --name=a --data-dir=/var/lib/keelson \
     --listen-client-urls=https://10.0.0.1:2379 --advertise-client-urls=https://10.0.0.1:2379 \
     --cert-file=a.crt --key-file=a.key --client-cert-auth --trusted-ca-file=ca.crt \
-    --peer-cert-file=a.crt --peer-key-file=a.key --peer-trusted-ca-file=ca.crt \
+    --peer-cert-file=a-peer.crt --peer-key-file=a-peer.key --peer-trusted-ca-file=peer-ca.crt \
     --initial-cluster=a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380
 
   # In PostgreSQL; the password is in a file (PGPASSFILE), or in the URL in KEELSON_DATASTORE

@@ -123,7 +123,7 @@ var etcdFlags = []etcdFlag{
 	{name: "peer-auto-tls"},
 	{name: "self-signed-cert-validity"},
 	{name: "peer-crl-file"},
-	{name: "peer-skip-client-san-verification", treatment: idle, takes: "bool", usual: "false", why: "nodes are recognized by the CA of their certificates, not by their addresses"},
+	{name: "peer-skip-client-san-verification", treatment: idle, takes: "bool", usual: "false", why: "keelson never checks a peer's source address; while users are enabled, its certificate must be valid for a member's peer URL"},
 	{name: "cipher-suites"},
 	{name: "cors"},
 	{name: "host-whitelist"},

@@ -110,7 +110,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	f.Var(c.gates, gatesFlag, "etcd's feature `gates`, as comma-separated Name=true: with InitialCorruptCheck a node compares its data with that of the others after its start; the rest have no effect")
 	f.Var((*notValue)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that costs the majority is always refused")
 	f.Lookup("strict-reconfig-check").NoOptDefVal = "true"
-	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "go on as the only member of the cluster after its majority is lost for good; use it once, and never start the other nodes again")
+	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "continue as the only member after the majority is lost for good; refused while a majority answers, and ignored if left on; never start the other nodes again with their data")
 	t := &s.PeerTLS
 	f.StringVar(&t.CertFile, "peer-cert-file", "", "certificate `file` of this node, for https peer URLs; the node uses it both as server and as client")
 	f.StringVar(&t.KeyFile, "peer-key-file", "", "key `file` of that certificate")

@@ -89,7 +89,12 @@ func (ms *machines) loses(start string) {
 	a.members("a")
 	a.has("a", "b", "c", "first", "second")
 	check(t, a.server.Stop())
+	ms.serve(start+" --force-new-cluster", "a")
+	a.Says(a.server, "--force-new-cluster is ignored")
+	a.Run("test -e /var/lib/keelson/raft/force-new-cluster.used")
+	check(t, a.server.Stop())
 	ms.serve(start, "a")
+	a.Run("test ! -e /var/lib/keelson/raft/force-new-cluster.used")
 	a.Run("etcdctl put third 3")
 }
 

@@ -13,6 +13,8 @@ const (
 	clusterStart    = "Start a cluster"
 	clusterGrow     = "Grow from one node"
 	clusterReplace  = "Replace a lost node"
+	clusterDamaged  = "Replace the damaged node"
+	clusterRescue   = "Rescue the only node"
 	clusterMajority = "When the majority is lost for good"
 	clusterRestart  = "Restart and upgrade"
 	clusterDoes     = "What a node does"
@@ -59,6 +61,18 @@ func TestClusterPage(t *testing.T) {
 		ms := newMachines(t, page, "a", "b", "c")
 		ms.export(exports)
 		ms.grows(start, add, promote)
+	})
+	t.Run("damaged", func(t *testing.T) {
+		t.Parallel()
+		ms := newMachines(t, page, "a", "b", "c")
+		ms.export(exports)
+		ms.replacesDamaged(start, add, promote)
+	})
+	t.Run("rescue", func(t *testing.T) {
+		t.Parallel()
+		ms := newMachines(t, page, "a")
+		ms.export([]string{"export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379", exports[1]})
+		ms.rescues(start)
 	})
 	t.Run("https", func(t *testing.T) {
 		t.Parallel()

@@ -35,7 +35,7 @@ type machine struct {
 func newMachines(t *testing.T, page *docspage.Page, names ...string) *machines {
 	t.Helper()
 	ms := &machines{t: t, page: page, ca: docspage.NewAuthority(t), all: map[string]*machine{}}
-	n := len(names)
+	n, peers := len(names), docspage.NewAuthority(t)
 	addresses := docspage.Addresses(t, 2*n)
 	there := func(i int) string { return "10.0.0." + string(rune('1'+i)) }
 	var table []string
@@ -49,6 +49,8 @@ func newMachines(t *testing.T, page *docspage.Page, names ...string) *machines {
 		link(t, ms.ca.CA, m.Path("ca.crt"))
 		ms.ca.Issue(m.Path(name+".crt"), m.Path(name+".key"), true, m.here[0])
 		ms.ca.Issue(m.Path("client.crt"), m.Path("client.key"), false)
+		link(t, peers.CA, m.Path("peer-ca.crt"))
+		peers.Issue(m.Path(name+"-peer.crt"), m.Path(name+"-peer.key"), true, m.here[0])
 		ms.all[name] = m
 	}
 	return ms
@@ -86,7 +88,7 @@ func others(command string, but ...string) string {
 // files.
 func (m *machine) of(command string) string {
 	return strings.NewReplacer("--name=a ", "--name="+m.name+" ", "--name=cp1 ", "--name="+m.name+" ",
-		"=a.crt", "="+m.name+".crt", "=a.key", "="+m.name+".key", "/var/lib/keelson-a ", "/var/lib/keelson-"+m.name+" ",
+		"=a-peer.", "="+m.name+"-peer.", "=a.crt", "="+m.name+".crt", "=a.key", "="+m.name+".key", "/var/lib/keelson-a ", "/var/lib/keelson-"+m.name+" ",
 		"-urls=https://10.0.0.1:", "-urls=https://"+m.address+":", ",https://10.0.0.1:2379", ",https://"+m.address+":2379").Replace(command)
 }
 
