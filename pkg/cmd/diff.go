@@ -89,8 +89,12 @@ func (m *moments) compare(ctx context.Context, cmd *cobra.Command, flags *object
 	if err != nil {
 		return 0, err
 	}
+	fromOldest := !m.otherPlace && m.revision[0] == 0 && m.at[0] == ""
 	if err := m.fix(ctx); err != nil {
 		return 0, err
+	}
+	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: %s, so earlier changes are not shown; a backup may have them (--from)\n", m.first.historyStart())
 	}
 	differing, err := m.differing(ctx, what.selection())
 	if err != nil || len(differing) == 0 {

@@ -49,3 +49,42 @@ func TestHistoryWithoutFlag(t *testing.T) {
 		run(ready, nil, "--history-retention=1h")
 	}
 }
+
+// TestHistoryStartsLater: output that covers "everything" says when the history does not, and
+// the backup that it points to has the rest.
+func TestHistoryStartsLater(t *testing.T) {
+	t.Parallel()
+	s, backups := newKubeStore(t), t.TempDir()
+	remove := func(name string) {
+		_, err := s.Delete(t.Context(), "/registry/configmaps/shop/"+name)
+		must(t, err)
+	}
+	s.object("/registry/configmaps/shop/early", "v1", "ConfigMap", "", "")
+	remove("early")
+	s.object("/registry/configmaps/shop/late", "v1", "ConfigMap", "", "") // 4
+	s.save(backups, 4, 6)
+	_, err := s.Compact(t.Context(), 4, clientv3.WithCompactPhysical())
+	must(t, err)
+	remove("late")
+	for _, tt := range []struct {
+		args, want string
+		later      bool
+	}{
+		{"undelete cm", "name: late", true},
+		{"diff", "name: late", true},
+		{"diff cm/early", "", true},
+		{"undelete cm/late", "name: late", false},
+		{"diff --revision=4", "name: late", false},
+		{"diff --revision=2", "the oldest that is left is 4", false},
+		{"diff --at=24h", "the oldest one stored is 4", false},
+		{"undelete cm --revision=2", "the oldest that is left is 4", false},
+		{"undelete cm --at=24h", "the oldest one stored is 4", false},
+		{"undelete cm --from=" + backups, "name: early", false},
+		{"diff --revision=2 --from=" + backups, "name: early", false},
+	} {
+		_, stdout, stderr := outcome(t, t.TempDir(), append(strings.Fields(tt.args), "-n", "shop", "--from="+s.endpoint)...)
+		if !strings.Contains(stdout+stderr, tt.want) || strings.Contains(stderr, "starts at revision 4") != tt.later {
+			t.Errorf("keelson %s:\n%s%s", tt.args, stdout, stderr)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -251,6 +252,12 @@ func (o *objectFlags) openOrigins(ctx context.Context, cmd *cobra.Command, from 
 		return nil, err
 	}
 	return all, nil
+}
+
+// historyStart says where the history starts, for output that would otherwise look complete.
+func (o *objects) historyStart() string {
+	_, oldest := o.Revisions()
+	return fmt.Sprintf("the history of %s starts at revision %d", o.at, oldest)
 }
 
 // newestOf returns the newest place. sure is false if the times do not show which one it

@@ -256,6 +256,9 @@ func (u *undeletion) printOthers(ctx context.Context, what targets, revision int
 			return !deleting || !whole[string(v.Key)]
 		}
 		u.lost, err = past.Deleted(ctx, u, gone.selection(), keep, add)
+		if _, oldest := u.Revisions(); oldest > 1 && slices.ContainsFunc(gone, func(t target) bool { return !t.single() }) {
+			u.notes = append(u.notes, u.historyStart()+", so objects deleted earlier are missing; a backup may have them (--from)")
+		}
 	}
 	for _, t := range what {
 		if err != nil {
