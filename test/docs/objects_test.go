@@ -16,6 +16,7 @@ const (
 	objectsBack  = "Further back"
 	objectsWeb   = "In a browser"
 	objectsNames = "Names"
+	objectsFix   = "A damaged object"
 )
 
 // TestObjectsPage runs every command of docs/objects.md. test/apiserver tests what
@@ -23,7 +24,7 @@ const (
 func TestObjectsPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/objects.md")
-	m := docspage.NewMachine(t, []string{"etcdctl"}, "http://10.0.0.1:2379", "$ETCDCTL_ENDPOINTS")
+	m := docspage.NewMachine(t, []string{"etcdctl"}, "http://10.0.0.1:2379", "$ETCDCTL_ENDPOINTS", "48230", "9", "/registry/", "${PREFIX}")
 	m.Mkdir("/var/lib", "/run", "/backup")
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
 	check(t, os.WriteFile(m.Path("/bin/kubectl"), []byte("#!/bin/sh\ncat\n"), 0o700)) // prints its input
@@ -73,6 +74,19 @@ func TestObjectsPage(t *testing.T) {
 	page.Leave(t, "TestSeveralBackups of pkg/cmd prints such lines", objectsBack, "REVISION", "48230", "48103")
 	page.Leave(t, "TestGet and TestFromS3 of pkg/cmd read such places, and test/cluster has servers with TLS", objectsWhere, "keelson get", "keelson get")
 	page.Leave(t, "TestWeb of pkg/cmd visits it", objectsWeb, "keelson web", "keelson web", "keelson web --from=backup.db")
+
+	put("configmaps/shop/app", "ConfigMap", `"namespace":"shop","uid":"same",`) // revision 9
+	m.Run("etcdctl put /registry/configmaps/shop/app damaged")
+	if out, err := m.Try("keelson check --objects"); err == nil || !strings.Contains(out, "docs/objects.md#a-damaged-object") {
+		t.Errorf("check of a damaged object: %v\n%s", err, out)
+	}
+	m.Run(page.Take(t, objectsFix, "keelson snapshot save"))
+	says(objectsFix, "keelson log", "\n9 ", "\n10 ")
+	m.Run(page.Take(t, objectsFix, "keelson get"))
+	m.Run("keelson check --objects")
+	m.Run("keelson get cm/app -n shop | grep 'uid: same'")
+	m.Run("etcdctl del /registry/configmaps/shop/app")
+
 	check(t, server.Stop())
-	says(objectsWhere, "keelson ls", "no objects found at revision 8")
+	says(objectsWhere, "keelson ls", "no objects found at revision 12")
 }
