@@ -117,7 +117,7 @@ func TestBackupPage(t *testing.T) {
 			mustRun(t, fields[1:]...)
 		}
 	}
-	if served != 2 || ran != 5 {
+	if served != 2 || ran != 7 {
 		t.Errorf("the pages have %d commands that serve, and %d others", served, ran)
 	}
 	made, err := filepath.Glob(filepath.Join(p.backups, "keelson-*-*.db"))

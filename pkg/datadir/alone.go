@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/clusterid"
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -79,6 +81,15 @@ type aloneLog struct {
 	*writebehind.Journaled
 	datastore.Sole
 	store *alone
+}
+
+// Load implements eventlog.Log.
+func (l *aloneLog) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
+	head, err := l.Journaled.Load(ctx, fn)
+	if errors.Is(err, eventlog.ErrCorrupt) {
+		err = fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(filepath.Join(l.store.dir, sqlite.FileName)))
+	}
+	return head, err
 }
 
 // Reopens implements datastore.Log. It allows this only if the disk was full, which may
