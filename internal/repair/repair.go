@@ -153,7 +153,29 @@ func (r *repair) diagnose(ctx context.Context) (needed bool, err error) {
 			r.report.Found = append(r.report.Found, describe(f))
 		}
 	}
-	return len(r.report.Found) > 0 || r.Bump > 0, nil
+	if len(r.report.Found) == 0 {
+		err = r.checkPages()
+	}
+	return len(r.report.Found) > 0 || r.Bump > 0, err
+}
+
+// checkPages notes pages that another program has changed in a sound database. A single server
+// can use them, but a cluster cannot.
+func (r *repair) checkPages() error {
+	db, err := os.Open(r.from)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	size, reserved, err := sqlitefile.PageFormat(db)
+	if err != nil || size == pageSize && reserved == 0 {
+		return err
+	}
+	if info, err := os.Stat(r.from + "-wal"); size != pageSize && err == nil && info.Size() > 0 {
+		return fmt.Errorf("repair cannot read a write-ahead log with pages of %d bytes: start keelson as a single server, stop it normally, and run again: %s", size, r.command())
+	}
+	r.report.Found = []string{fmt.Sprintf("another program has changed the pages to %d bytes, %d of them reserved", size, reserved)}
+	return nil
 }
 
 // needsRepair reports whether a finding is damage to the stored bytes. The others are fixed

@@ -4,8 +4,10 @@
 package sqlitefile
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/shellquote"
@@ -41,6 +43,17 @@ func RepairCommand(path string) string {
 // BumpCommand is RepairCommand for a loss that has left no trace in the files.
 func BumpCommand(path string) string {
 	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), DefaultBump)
+}
+
+// PageFormat returns the page size of a database, and how many bytes of each page are reserved.
+// They are PageSize and 0 unless another program has rebuilt the file.
+func PageFormat(db io.ReaderAt) (size, reserved int, err error) {
+	var header [21]byte
+	_, err = db.ReadAt(header[:], 0)
+	if size = int(binary.BigEndian.Uint16(header[16:])); size == 1 { // 65536 does not fit
+		size = 1 << 16
+	}
+	return size, int(header[20]), err
 }
 
 // Differ returns in how many bytes a and b differ. They have the same length.

@@ -41,7 +41,7 @@ func (n *name) get(empty bool) (string, error) {
 		n.log.WithField("id", text).Info("the data directory has an id for backups, but no data; new backups get another id")
 	} else if err == nil {
 		if raw, err := hex.DecodeString(text); err != nil || len(raw) != 8 {
-			return "", fmt.Errorf("%s does not contain 16 hexadecimal digits: delete it, and new backups get another id", path)
+			return "", fmt.Errorf("%s does not contain 16 hexadecimal digits: write the id from the names of this server's backups (keelson-ID-…) into it, or any 16 random digits if it has no backups", path)
 		}
 		n.text = text
 		return text, nil

@@ -180,10 +180,10 @@ func (w *Watch) raise() {
 	}
 	log := w.log.WithFields(logrus.Fields{"free": w.free.Load(), "needed": w.needed()})
 	if w.free.Load() >= w.floor() {
-		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Raise the quota or delete files: writes then go on without a restart")
+		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Raise the quota, or free space or inodes outside the data directory; never remove files inside it. Writes then resume without a restart")
 		return
 	}
-	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Free space on the disk, or delete keys and compact: writes then go on without a restart")
+	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Free space outside the data directory, or delete keys and compact. Writes then resume without a restart")
 }
 
 // Reserve is how many bytes there are to give up.

@@ -86,7 +86,7 @@ func TestAlarmSpeaksToItsServer(t *testing.T) {
 			w.full.Store(false)
 			out.Reset()
 			w.Missed()
-			if text := out.String(); !strings.Contains(text, reason) || strings.Contains(text, "majority") != tt.node {
+			if text := out.String(); !strings.Contains(text, reason) || !strings.Contains(text, "outside the data directory") || strings.Contains(text, "majority") != tt.node {
 				t.Errorf("of a node: %t, with %d bytes free the log says %s", tt.node, free, text)
 			}
 		}

@@ -293,7 +293,7 @@ func (l *Log) readState(copied bool) error {
 		return nil
 	}, "SELECT seq, header, key FROM log ORDER BY seq DESC LIMIT 1")
 	if err != nil {
-		return err
+		return l.advise(classify(err), copied)
 	}
 	return l.takeJournal(copied)
 }

@@ -3,12 +3,11 @@ package sqlite
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
 
-	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -16,21 +15,12 @@ import (
 // file with other pages is read only through SQLite, and cannot be copied to other nodes.
 // The error is an ErrForeign that says what to do.
 func (l *Log) CheckPages() error {
-	var header [100]byte
-	if _, err := l.probe.ReadAt(header[:], 0); err != nil {
+	size, reserved, err := sqlitefile.PageFormat(l.probe)
+	if err != nil || size == pageSize && reserved == 0 {
 		return err
 	}
-	// The page size and the reserved bytes are at offsets 16 and 20 of SQLite's file
-	// format.
-	size, reserved := int(binary.BigEndian.Uint16(header[16:])), header[20]
-	if size == 1 { // stands for 65536, which does not fit
-		size = 1 << 16
-	}
-	if size == pageSize && reserved == 0 {
-		return nil
-	}
-	return fmt.Errorf(`%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes: stop keelson and rebuild the pages with "sqlite3 %s '.filectrl reserve_bytes 0' 'PRAGMA journal_mode=DELETE' 'PRAGMA page_size=%d' VACUUM 'PRAGMA journal_mode=WAL'"`,
-		ErrForeign, size, reserved, pageSize, shellquote.Word(l.path), pageSize)
+	return fmt.Errorf("%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes; to rebuild them, stop keelson and run: %s",
+		ErrForeign, size, reserved, pageSize, sqlitefile.RepairCommand(l.path))
 }
 
 const selectRoot = "SELECT rootpage FROM sqlite_schema WHERE name = 'log'"

@@ -67,11 +67,32 @@ func checkWAL(path string, index sqlitefile.Index) error {
 		return err
 	}
 	defer f.Close()
+	if foreignPages(path, f) {
+		return nil // left to SQLite
+	}
 	what, _, err := walDamage(f, index)
 	if err != nil || what == "" {
 		return err
 	}
 	return fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, f.Name(), what)
+}
+
+// foreignPages reports whether the database at path and its WAL agree on a page size that
+// another program has chosen.
+func foreignPages(path string, wal io.ReaderAt) bool {
+	var header [12]byte
+	_, err := wal.ReadAt(header[:], 0)
+	walSize := int(binary.BigEndian.Uint32(header[8:]))
+	if err != nil || walSize == pageSize {
+		return false
+	}
+	db, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer db.Close()
+	size, _, err := sqlitefile.PageFormat(db)
+	return err == nil && size == walSize
 }
 
 // openWAL is checkWAL for Open.
