@@ -68,10 +68,11 @@ func (p *backupPage) fetch(as string) {
 	p.Helper()
 	list, err := p.storage.ListBucket(pageBucket, &gofakes3.Prefix{HasPrefix: true, Prefix: pagePrefix}, gofakes3.ListBucketPage{})
 	must(p.T, err)
-	if len(list.Contents) == 0 {
+	i := slices.IndexFunc(list.Contents, func(c *gofakes3.Content) bool { return strings.HasSuffix(c.Key, ".db") })
+	if i < 0 {
 		p.Fatal("there is no backup in S3")
 	}
-	object, err := p.storage.GetObject(pageBucket, list.Contents[0].Key, nil)
+	object, err := p.storage.GetObject(pageBucket, list.Contents[i].Key, nil)
 	must(p.T, err)
 	content, err := io.ReadAll(object.Contents)
 	must(p.T, err)
