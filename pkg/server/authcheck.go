@@ -79,12 +79,34 @@ func (s *Server) checkNow(ctx context.Context) error {
 	return toStatus(ctx, s.data.Newest().Store.Check(ctx))
 }
 
-// catchUp is a fence if there is a leader. Without one, the local state is the best there is.
+// leaderPoll is how often catchUp looks whether the leader is still there. The channel of
+// Config.Leader closes several election timeouts later, when etcdctl has given up.
+const leaderPoll = 100 * time.Millisecond
+
+// catchUp is a fence as long as there is a leader. Without one, the local state is the best
+// there is.
 func (s *Server) catchUp(ctx context.Context) error {
 	if _, ok := s.cfg.Leader(); !ok {
 		return nil
 	}
-	return s.fence(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	var fencing sync.WaitGroup
+	defer fencing.Wait()
+	defer cancel()
+	done := make(chan error, 1)
+	fencing.Go(func() { done <- s.fence(ctx) })
+	poll := time.NewTicker(leaderPoll)
+	defer poll.Stop()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-poll.C:
+			if _, ok := s.cfg.Leader(); !ok {
+				return nil
+			}
+		}
+	}
 }
 
 // onSameState makes sure that the caller has its rights in the state that handler works

@@ -160,6 +160,31 @@ func TestStaleAlarmList(t *testing.T) {
 	wantError(t, err, rpctypes.ErrGRPCInvalidAuthToken)
 }
 
+// cutOff is a store whose fence finds that the leader is gone, and never finishes.
+type cutOff struct {
+	Store
+	leading *leading
+}
+
+func (c cutOff) Fence(ctx context.Context) error {
+	c.leading.gone.Store(true)
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// TestDefragmentLosesLeader: a node that loses its quorum while it catches up still defragments.
+func TestDefragmentLosesLeader(t *testing.T) {
+	l := &leading{lost: make(chan struct{})}
+	m := startMember(t, memberOptions{
+		config: func(c *Config) { c.Leader = l.leader },
+		wrap:   func(s Store) Store { return cutOff{s, l} },
+	})
+	succeeds(t)(m.maintenance.Defragment(short(t), &pb.DefragmentRequest{}))
+	if !l.gone.Load() {
+		t.Error("the node did not try to catch up")
+	}
+}
+
 // TestStaleGrant: a member that lags does not refuse a right that was just granted, and
 // other changes do not disturb a caller.
 func TestStaleGrant(t *testing.T) {
