@@ -63,10 +63,10 @@ func (p *backupPage) serve(args []string) {
 	}
 }
 
-// fetch copies a backup from S3 to the local ones, as docs/restore.md describes.
+// fetch copies a backup from S3 to the local ones.
 func (p *backupPage) fetch(as string) {
 	p.Helper()
-	list, err := p.storage.ListBucket(pageBucket, &gofakes3.Prefix{HasPrefix: true, Prefix: pagePrefix}, gofakes3.ListBucketPage{})
+	list, err := p.storage.ListBucket(pageBucket, &gofakes3.Prefix{HasPrefix: true, Prefix: pagePrefix + "keelson-"}, gofakes3.ListBucketPage{})
 	must(p.T, err)
 	i := slices.IndexFunc(list.Contents, func(c *gofakes3.Content) bool { return strings.HasSuffix(c.Key, ".db") })
 	if i < 0 {
