@@ -96,10 +96,9 @@ func TestAuthPage(t *testing.T) {
 	m.Run("ETCDCTL_PASSWORD=new etcdctl user list")
 	check(t, server.Stop())
 
-	for _, command := range []string{"keelson snapshot save", "keelson snapshot restore"} {
-		m.Run(page.Take(t, authLost, command))
-	}
-	m.Serve(page.Take(t, authLost, "keelson --data-dir="))
+	reset := page.Take(t, authLost, "keelson snapshot save")
+	m.Run(reset)
+	server = m.Serve(page.Take(t, authLost, "keelson --data-dir="))
 	for _, command := range []string{add, grant, enable} {
 		m.Run(command)
 	}
@@ -107,4 +106,10 @@ func TestAuthPage(t *testing.T) {
 		t.Errorf("afterwards there is %q", out)
 	}
 	refused("unset ETCDCTL_USER ETCDCTL_PASSWORD\netcdctl get a", "user name is empty")
+
+	// A second reset must not restore the file of the first.
+	check(t, server.Stop())
+	if out, err := m.Try("set +e\n" + reset); err == nil || !strings.Contains(out, "already exists") {
+		t.Errorf("a second reset: %v, %s", err, out)
+	}
 }

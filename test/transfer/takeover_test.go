@@ -30,10 +30,27 @@ func TestInEtcdsPlace(t *testing.T) {
 	check(t, etcd.Stop())
 
 	keelson := harness.KeelsonBinary(t)
-	harness.StartProcess(t, etcd.Dir, "keelson", keelson, "--import-etcd", "--data-dir", filepath.Join(etcd.Dir, "data"),
+	server := harness.StartProcess(t, etcd.Dir, "keelson", keelson, "--import-etcd", "--data-dir", filepath.Join(etcd.Dir, "data"),
 		"--listen-client-urls", etcd.Endpoint, "--listen-peer-urls", "unix://"+etcd.Dir+"/peer.sock")
 	if got := all(t, connect(t, etcd.Endpoint)); got != want {
 		t.Errorf("after etcd has stopped: %s, want %s", got, want)
+	}
+
+	// The way back of docs/migration.md: etcd has its old data, and keelson's later write is kept.
+	_, err = connect(t, etcd.Endpoint).Put(t.Context(), "/later", "kept")
+	check(t, err)
+	check(t, server.Stop())
+	member := filepath.Join(etcd.Dir, "data", "member")
+	check(t, os.Rename(member, filepath.Join(etcd.Dir, "member.away")))
+	check(t, os.Rename(member+".before-keelson", member))
+	etcd.Restart()
+	if got := all(t, connect(t, etcd.Endpoint)); got != want {
+		t.Errorf("back on etcd: %s, want %s", got, want)
+	}
+	check(t, etcd.Stop())
+	check(t, os.Rename(member, member+".away"))
+	if out, err := exec.CommandContext(t.Context(), keelson, "get", "/later", "--from="+filepath.Dir(member)).Output(); err != nil || string(out) != "kept" {
+		t.Errorf("the write to keelson: %q, %v", out, err)
 	}
 
 	dir := harness.TempDir(t)
