@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
+	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -39,6 +40,12 @@ type Options struct {
 	Progress func(step string)
 
 	onStep func() // called before each step of install, for tests
+}
+
+// Dir returns the path of data if it is a data directory, the only kind that Run can repair.
+func Dir(data datastore.Offline) (path string, ok bool) {
+	dir, ok := data.(datadir.Place)
+	return string(dir), ok
 }
 
 // repair is one run.

@@ -311,7 +311,7 @@ func TestJournalOfKilled(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := checkSQLite(t, killed); !has(r, datadir.KindJournal) || !strings.Contains(r.Findings[0].Problem, "the batch at position 3 is missing") {
+	if r := checkSQLite(t, killed); !has(r, datadir.KindJournal) || !strings.Contains(r.Findings[0].Problem, "the batch at position 3 is damaged") {
 		t.Errorf("%+v", r.Findings)
 	}
 }

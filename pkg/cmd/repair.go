@@ -8,7 +8,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datadir"
 )
 
 const repairHelp = `Repair recovers what is intact in the data directory of a single server: after damage to
@@ -48,14 +47,14 @@ func newRepair(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		dir, ok := at.data.(datadir.Place)
+		dir, ok := repair.Dir(at.data)
 		if !ok {
 			return config.Usagef("repair works only on a data directory; for %s, restore a backup (docs/restore.md)", at)
 		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		report, err := repair.Run(ctx, repair.Options{
-			Dir: string(dir), DryRun: *dryRun, Bump: int64(*bump),
+			Dir: dir, DryRun: *dryRun, Bump: int64(*bump),
 			Progress: func(step string) { fmt.Fprintln(cmd.ErrOrStderr(), step) },
 		})
 		if err != nil {

@@ -468,6 +468,19 @@ func TestWALKill(t *testing.T) {
 	}
 }
 
+// TestWALKillAfterOverwrite: before it commits, a large transaction overwrites frames that it
+// has spilled, and leaves their checksums. A difference of one byte is then no damage.
+func TestWALKillAfterOverwrite(t *testing.T) {
+	t.Parallel()
+	torn := tornLogs(t, rand.New(rand.NewPCG(7, 8)))["spilled"]
+	wal := bytes.Clone(torn.between[len(torn.between)-1])
+	begin, _ := torn.place(t)
+	wal[begin+frameHeader+4] ^= 1
+	if n, err := torn.before.open(t, wal); err != nil || n != torn.before.batches {
+		t.Fatalf("%d batches, %v, want %d", n, err, torn.before.batches)
+	}
+}
+
 // TestWALDamage: the error says what to do.
 func TestWALDamage(t *testing.T) {
 	t.Parallel()
