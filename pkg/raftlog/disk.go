@@ -174,7 +174,7 @@ func (d *disk) openWAL() (mark *walpb.Snapshot, state *raftpb.HardState, entries
 		case err == nil && string(metadata) != string(d.metadata):
 			return nil, nil, nil, fmt.Errorf("it belongs to another node, %s, and this is %s", metadata, d.metadata)
 		case err == nil:
-			return mark, state, entries, nil
+			return mark, state, dropOverwritten(mark, state, entries), nil
 		case !errors.Is(err, io.ErrUnexpectedEOF) || cut:
 			return nil, nil, nil, corrupt(err)
 		}
@@ -185,6 +185,19 @@ func (d *disk) openWAL() (mark *walpb.Snapshot, state *raftpb.HardState, entries
 			return nil, nil, nil, fmt.Errorf("its damaged end could not be cut off: %w", corrupt(err))
 		}
 	}
+}
+
+// dropOverwritten returns the entries that really follow mark. An entry replaces all from
+// its index on, but ReadAll skips entries up to the mark, and so returns what they have
+// replaced if the log ends at the mark. The node would then vote with too old a last term.
+// Terms never fall along a log, which gives such entries away. (Replaced entries with a
+// higher term do no harm: a majority has a still higher one, or the mark could not be
+// committed.)
+func dropOverwritten(mark *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Entry) []*raftpb.Entry {
+	if len(entries) > 0 && entries[0].GetTerm() < mark.GetTerm() && state.GetCommit() <= mark.GetIndex() {
+		return nil
+	}
+	return entries
 }
 
 // closeWAL closes the WAL if it is open.

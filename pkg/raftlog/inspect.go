@@ -81,6 +81,7 @@ func Inspect(dir string) (_ *Inspection, err error) {
 	if err := json.Unmarshal(metadata, &found); err != nil || found != id {
 		return nil, fmt.Errorf("%w: it belongs to another node, %s, and this is node %x of cluster %x", eventlog.ErrCorrupt, metadata, id.Node, id.Cluster)
 	}
+	entries = dropOverwritten(mark, state, entries)
 	in.Mark, in.LastTerm, in.Commit, in.entries = mark.GetIndex(), mark.GetTerm(), state.GetCommit(), entries
 	return in, errors.Join(in.readMark(d.dir, mark, entries), in.checkEntries(entries))
 }
