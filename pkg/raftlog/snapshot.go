@@ -233,8 +233,9 @@ func (l *Log) capture(ctx context.Context, c *sqlite.Copy) (snapshotMeta, error)
 }
 
 // ReadSnapshot receives what another node's WriteSnapshot writes. When the snapshot is
-// complete, and newer than what this node has, the log ends with ErrReplaced. An error
-// leaves everything as it was.
+// complete, and newer than what this node has, the log ends with ErrReplaced. A snapshot
+// that the node does not need is discarded, and counts as received. An error leaves
+// everything as it was.
 func (l *Log) ReadSnapshot(ctx context.Context, r io.Reader) error {
 	if err := l.check(); err != nil {
 		return err
@@ -362,26 +363,26 @@ func (l *Log) receivePages(ctx context.Context, database *sqlite.Receiver, f *fr
 // replace ends the log, so that the snapshot of meta takes its place, unless this node
 // has as much. The node must not give up entries that it may have promised to keep;
 // raft's own restore decides in the same way.
+//
+// A snapshot that is not needed is no error: after a failure the leader would send it
+// again forever, and after a success it continues with the entries that follow.
 func (l *Log) replace(ctx context.Context, meta snapshotMeta) error {
-	outcome := make(chan error, 1)
+	needed := make(chan bool, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
 		term, err := l.node.disk.mem.Term(meta.Index)
-		switch {
-		case meta.Index <= raw.BasicStatus().GetCommit():
-			outcome <- fmt.Errorf("the snapshot of entry %d is out of date: this node has newer entries", meta.Index)
-		case err == nil && term == meta.Term:
-			outcome <- fmt.Errorf("the snapshot of entry %d is not needed: this node has the entry", meta.Index)
-		default:
+		has := meta.Index <= raw.BasicStatus().GetCommit() || err == nil && term == meta.Term
+		if !has {
 			l.node.halted = ErrReplaced
-			outcome <- nil
 		}
+		needed <- !has
 	})
 	select {
-	case err := <-outcome:
-		if err != nil {
-			err = errors.Join(err, discard(filepath.Join(l.node.disk.dir, "snapshot")))
+	case replaced := <-needed:
+		if replaced {
+			return nil
 		}
-		return err
+		l.logger.WithField("entry", meta.Index).Info("the snapshot is not needed: this node already has its entries")
+		return discard(filepath.Join(l.node.disk.dir, "snapshot"))
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-l.ended:
