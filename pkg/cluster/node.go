@@ -218,8 +218,11 @@ func (n *Node) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error)
 	return &nodeLog{Log: log, node: n}, nil
 }
 
-// connect makes the way to the members, and to nobody else.
+// connect opens connections to the members, and closes those to removed nodes.
 func (n *Node) connect(ms raftlog.Members) {
+	if self, ok := ms.Member(n.id.Node); ok {
+		n.peers.Advertise(addresses(self.PeerURLs)...)
+	}
 	for _, m := range ms.Members {
 		if m.ID == n.id.Node {
 			continue

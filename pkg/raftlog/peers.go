@@ -33,12 +33,14 @@ type Peers struct {
 	opt      PeersOptions
 	patience time.Duration // snapshotPatience
 
-	log atomic.Pointer[Log] // set by Serve
+	log        atomic.Pointer[Log]      // set by Serve
+	advertised atomic.Pointer[[]string] // set by Advertise
 
 	mu      sync.Mutex
 	peers   map[uint64]*peer    // mu
 	traffic map[uint64]*traffic // mu; by node
 	streams map[uint64]incoming // mu; of messages, from each node
+	closed  bool                // mu
 	closing sync.WaitGroup      // those that were replaced or removed
 
 	heartbeats heartbeats
@@ -165,7 +167,7 @@ func (ps *Peers) Remove(id uint64) {
 func (ps *Peers) Close() error {
 	ps.mu.Lock()
 	peers := ps.peers
-	ps.peers = make(map[uint64]*peer)
+	ps.peers, ps.closed = make(map[uint64]*peer), true
 	ps.mu.Unlock()
 	var errs []error
 	for _, p := range peers {
@@ -349,7 +351,7 @@ func (p *peer) close() error {
 func (ps *Peers) pump(p *peer, q *queue) {
 	logger := ps.opt.Logger.WithFields(logrus.Fields{"node": formatID(p.id), "addresses": p.addresses})
 	for lost := ""; ; { // why, as far as it was logged
-		err := p.stream(q, func() {
+		err := p.stream(ps.introduce(p.ctx), q, func() {
 			if lost != "" {
 				logger.Info("connected to the node again")
 				lost = ""
@@ -393,8 +395,8 @@ func (ps *Peers) pump(p *peer, q *queue) {
 
 // stream sends what is in q until that fails. It calls connected once the node has
 // accepted the stream and kept it for settleTime, which only the stream of others asks.
-func (p *peer) stream(q *queue, connected func()) error {
-	ctx, cancel := context.WithCancel(p.ctx)
+func (p *peer) stream(ctx context.Context, q *queue, connected func()) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if q == &p.others {
 		ctx = metadata.AppendToOutgoingContext(ctx, headerLeave, "")
@@ -512,6 +514,7 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	}()
 	traffic := ps.trafficOf(from)
 	md, _ := metadata.FromIncomingContext(s.Context())
+	ps.learn(from, md.Get(headerAddress))
 	asked := len(md.Get(headerLeave)) > 0
 	for received, leave := uint64(0), uint64(0); ; {
 		if asked && received+leaveBytes/2 >= leave {

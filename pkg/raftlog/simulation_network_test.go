@@ -80,6 +80,7 @@ func (w *world) deliver(from *host, sender *process, to *host, data []byte) {
 		}
 		return
 	}
+	to.peers[from.id] = true // Peers.learn
 	m := new(raftpb.Message)
 	to.must(proto.Unmarshal(data, m))
 	if w.tracing {

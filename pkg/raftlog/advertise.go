@@ -1,0 +1,45 @@
+package raftlog
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/metadata"
+)
+
+// A node that has missed the addition of a member gets that entry only if it can answer
+// the leader, which may be that member. It may also have to vote for it. So each stream of
+// messages names its sender's addresses. Older versions neither send nor read the header.
+
+// headerAddress has a value for each address. It is binary, since a socket's path may be.
+const headerAddress = "keelson-address-bin"
+
+// Advertise sets the addresses of this node, in the form of Set. Streams that open later
+// carry them, so that a node that does not know this one yet can answer.
+func (ps *Peers) Advertise(addresses ...string) { ps.advertised.Store(&addresses) }
+
+// introduce adds the addresses of this node to the headers in ctx.
+func (ps *Peers) introduce(ctx context.Context) context.Context {
+	if addresses := ps.advertised.Load(); addresses != nil {
+		for _, address := range *addresses {
+			ctx = metadata.AppendToOutgoingContext(ctx, headerAddress, address)
+		}
+	}
+	return ctx
+}
+
+// learn connects to node id at the addresses that it advertises, unless it is known or
+// removed. The member list takes precedence: Set replaces the connection, and Remove ends it.
+func (ps *Peers) learn(id uint64, addresses []string) {
+	ps.mu.Lock() // held, so that a removal is either seen here or followed by Remove
+	defer ps.mu.Unlock()
+	if len(addresses) == 0 || ps.closed || id == ps.opt.ID || ps.peers[id] != nil || slices.Contains(ps.log.Load().Members().Removed, id) {
+		return
+	}
+	p, err := ps.dial(id, addresses)
+	if err != nil {
+		ps.opt.Logger.WithError(err).WithField("node", formatID(id)).Warn("a node advertises an address that cannot be used")
+		return
+	}
+	ps.peers[id] = p
+}
