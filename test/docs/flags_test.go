@@ -16,7 +16,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "get", "ls", "top", "log", "diff", "undelete", "web", "version"}
+var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "version"}
 
 // runBy names the test that runs all the commands of a page.
 var runBy = map[string]struct{ file, name string }{
@@ -67,7 +67,7 @@ var (
 	variable = regexp.MustCompile(`\bKEELSON_([A-Z0-9_]*[A-Z0-9])\b`)
 	// invoked matches a keelson command and its flags; the command may have several
 	// words.
-	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|get|ls|top|log|diff|undelete|web|version)\b)*)((?: [^\x60|#;&]*)?)`)
+	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|repair|get|ls|top|log|diff|undelete|web|version)\b)*)((?: [^\x60|#;&]*)?)`)
 )
 
 // flagsOf returns the flags that the help of a command lists, and the help.

@@ -3,6 +3,8 @@ package docs
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +17,6 @@ const (
 	mysqlTop    = "keelson on MySQL and MariaDB"
 	mysqlRights = "Rights"
 	mysqlBackup = "Backup and restore"
-	mysqlSpace  = "Space"
 )
 
 // TestMySQLPage runs every command of docs/mysql.md: in an empty server, the page's SQL
@@ -54,7 +55,7 @@ func TestMySQLPage(t *testing.T) {
 	if out := m.Run("ETCDCTL_ENDPOINTS=unix:///run/b.sock etcdctl get before --print-value-only"); out != "1\n" {
 		t.Errorf("the other instance has %q", out)
 	}
-	m.Run(page.Take(t, mysqlSpace, "etcdctl defrag"))
+	m.Run(page.Take(t, mysqlRights, "etcdctl defrag"))
 
 	m.Setenv("MYSQL_PWD", "secret")
 	m.Run(page.Take(t, mysqlBackup, "mariadb-dump"))
@@ -72,4 +73,23 @@ func TestMySQLPage(t *testing.T) {
 	if out := m.Run("etcdctl get after --print-value-only"); out != "2\n" {
 		t.Errorf("the snapshot has %q", out)
 	}
+	check(t, a.Stop())
+	renameBackups(t, m, db, one)
+}
+
+// renameBackups follows the advice of docs/backup.md for a copied database. The backups must
+// get the new ID, and the cluster ID must stay.
+func renameBackups(t *testing.T, m *docspage.Machine, db *harness.MySQL, service string) {
+	update := regexp.MustCompile(`UPDATE keelson\.name [^\x60]+`).FindString(docspage.Read(t, "docs/backup.md"))
+	const clusterID = "SELECT name FROM keelson.keelson_name WHERE id = 2"
+	before, err := db.Query(clusterID)
+	check(t, err)
+	_, err = db.Query(strings.Replace(update, "keelson.name", "keelson.keelson_name", 1))
+	check(t, err)
+	after, err := db.Query(clusterID)
+	check(t, err)
+	if len(before) != 1 || !slices.Equal(before, after) {
+		t.Errorf("the cluster ID was %q and is %q", before, after)
+	}
+	m.Says(m.Serve(service+" --snapshot-schedule='@every 1s' --snapshot-dir=backups"), "keelson-0123456789abcdef-")
 }
