@@ -1,0 +1,144 @@
+package docs
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+const onSocket = " --listen-client-urls=unix:///run/k.sock"
+
+// newAdvised returns a machine whose clients use the socket of onSocket.
+func newAdvised(t *testing.T, programs ...string) *docspage.Machine {
+	m := docspage.NewMachine(t, append(programs, "etcdctl"))
+	m.Mkdir("/run", "/var/lib")
+	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
+	return m
+}
+
+// advice runs a command that must fail, and returns the submatches of pattern in its output.
+func advice(t *testing.T, m *docspage.Machine, command, pattern string) []string {
+	t.Helper()
+	out, err := m.Try(command)
+	found := regexp.MustCompile(pattern).FindStringSubmatch(strings.ReplaceAll(out, m.Root, ""))
+	if err == nil || found == nil {
+		t.Fatalf("%s: %v, want the advice %q:\n%s", command, err, pattern, out)
+	}
+	return found
+}
+
+func hasKeys(t *testing.T, m *docspage.Machine, want string) {
+	t.Helper()
+	if keys := strings.Join(strings.Fields(m.Run("etcdctl get --prefix '' --keys-only")), " "); keys != want {
+		t.Errorf("the keys are %q, want %q", keys, want)
+	}
+}
+
+// TestImportAdvice runs the commands that keelson prints when it is started on etcd's data.
+func TestImportAdvice(t *testing.T) {
+	t.Parallel()
+	m := newAdvised(t, "etcd")
+	etcd := m.Serve("etcd --data-dir=/var/lib/etcd --advertise-client-urls=unix:///run/k.sock --listen-peer-urls=unix:///run/p.sock" + onSocket)
+	m.Run("etcdctl put before 1")
+	check(t, etcd.Stop())
+	steps := advice(t, m, "keelson --data-dir=/var/lib/etcd"+onSocket, `(keelson import [^;]+); then start keelson with (--data-dir=[\w/-]+)`)
+	m.Run(steps[1])
+	m.Serve("keelson " + steps[2] + onSocket)
+	hasKeys(t, m, "before")
+}
+
+// TestLaggingNodeAdvice saves the writes that a survivor has only in its Raft log.
+func TestLaggingNodeAdvice(t *testing.T) {
+	t.Parallel()
+	m := newAdvised(t)
+	const node = "keelson --name=a --data-dir=/var/lib/a --listen-peer-urls=unix:///run/p.sock" + onSocket
+	server := m.Serve(node)
+	m.Run("etcdctl put first 1")
+	check(t, server.Stop())
+	m.Run("cp /var/lib/a/keelson.db old.db")
+	server = m.Serve(node)
+	m.Run("etcdctl put second 2")
+	m.Run("etcdctl member add b --learner --peer-urls=unix:///run/lost.sock")
+	check(t, server.Stop())
+	m.Run("cp old.db /var/lib/a/keelson.db") // as after a power cut
+
+	advice(t, m, "keelson snapshot save saved.db --data-dir=/var/lib/a", "start this node with --force-new-cluster and save a snapshot")
+	server = m.Serve(node + " --force-new-cluster")
+	m.Run("keelson snapshot save saved.db")
+	check(t, server.Stop())
+	m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/restored")
+	m.Serve("keelson --data-dir=/var/lib/restored" + onSocket)
+	hasKeys(t, m, "first second")
+}
+
+// TestSaveAndRestoreAdvice corrects the damage for which check advises this in a shared database.
+func TestSaveAndRestoreAdvice(t *testing.T) {
+	t.Parallel()
+	m, db := newAdvised(t), harness.StartPostgres(t)
+	m.Setenv("KEELSON_DATASTORE", db.URL("keelson"))
+	server := m.Serve("keelson" + onSocket)
+	m.Run("etcdctl put a 1 && etcdctl put b 2 && etcdctl put c 3")
+	check(t, server.Stop())
+	for _, damage := range []string{"position = position + 1000", "batch = NULL"} {
+		_, err := db.Query("UPDATE keelson.log SET " + damage + " WHERE seq = (SELECT max(seq) FROM keelson.log)")
+		check(t, err)
+		advice(t, m, "keelson check", "save and restore the data to correct it")
+		m.Run("keelson snapshot save saved.db --offline --force && keelson snapshot restore saved.db --force && keelson check")
+		server = m.Serve("keelson" + onSocket)
+		hasKeys(t, m, "a b c")
+		m.Run("etcdctl put c 4")
+		check(t, server.Stop())
+	}
+}
+
+// TestSecondRestoreAdvice: with the number that docs/restore.md gives, a second restore does not
+// reuse the revisions that clients saw after the first.
+func TestSecondRestoreAdvice(t *testing.T) {
+	t.Parallel()
+	m := newAdvised(t)
+	const service = "keelson --data-dir=/var/lib/keelson" + onSocket
+	larger := regexp.MustCompile("same backup again, use `([^`]+)`").FindStringSubmatch(docspage.Read(t, "docs/restore.md"))
+	if larger == nil {
+		t.Fatal("the page does not have the advice")
+	}
+	server := m.Serve(service)
+	m.Run("etcdctl put saved 1 && keelson snapshot save saved.db")
+	var seen string
+	for _, bump := range []string{"--bump-revision=1000000000", larger[1]} {
+		check(t, server.Stop())
+		m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/keelson --force --mark-compacted " + bump)
+		server = m.Serve(service)
+		hasKeys(t, m, "saved")
+		if bump == larger[1] {
+			advice(t, m, "etcdctl get saved --rev="+seen, "has been compacted")
+		}
+		seen = strings.TrimSpace(m.Run(`etcdctl put later 1 -w fields | awk '/"Revision"/ {print $3}'`))
+	}
+}
+
+// TestAdviceList: every file and test that test/advice.md names exists.
+func TestAdviceList(t *testing.T) {
+	t.Parallel()
+	root, err := harness.Root()
+	check(t, err)
+	for _, name := range regexp.MustCompile("`((?:docs|internal|pkg|test)/[^` ]+)(?: (Test\\w+))?`").FindAllStringSubmatch(docspage.Read(t, "test/advice.md"), -1) {
+		_, err := os.Stat(filepath.Join(root, name[1]))
+		check(t, err)
+		files, err := filepath.Glob(filepath.Join(root, name[1], "*_test.go"))
+		check(t, err)
+		found := name[2] == ""
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			check(t, err)
+			found = found || strings.Contains(string(text), "func "+name[2]+"(")
+		}
+		if !found {
+			t.Errorf("%s does not exist", name[0])
+		}
+	}
+}
