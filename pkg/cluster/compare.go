@@ -110,7 +110,7 @@ func (n *Node) Compare(ctx context.Context) error {
 }
 
 // errOtherData: this node's data differs from that of the cluster.
-var errOtherData = errors.New("this node's data differs from that of the other nodes: remove the node from the cluster, and add it again with an empty data directory")
+var errOtherData = errors.New("this node's data differs from that of the other nodes: keep its data directory, and replace the node as \"A damaged node\" in docs/cluster.md describes")
 
 // compareFirst returns an error if this node's data is damaged, or if at least as many
 // nodes have other data as have the same, this one included. Nodes that do not answer
@@ -153,7 +153,7 @@ func (n *Node) compareFirst(ctx context.Context) error {
 // alarm raises the CORRUPT alarm for node id.
 func (n *Node) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
 	n.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
-		Error("a node's data is damaged, and no node serves keys until the alarm CORRUPT is disarmed: remove the damaged node, add it again with an empty data directory, and disarm the alarm")
+		Error("a node's data is damaged, and no node serves keys until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster.md describes, and disarm the alarm")
 	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
 	return err
 }

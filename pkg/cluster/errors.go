@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -41,7 +42,7 @@ func memberStatus(err error) error {
 // withRescue adds the advice for a damaged node to err. Replacing the node is right only
 // while other nodes have the data.
 func withRescue(err error) error {
-	if !errors.Is(err, eventlog.ErrCorrupt) {
+	if !errors.Is(err, eventlog.ErrCorrupt) || strings.Contains(err.Error(), "docs/cluster.md") { // it has the advice already
 		return err
 	}
 	return fmt.Errorf(`%w. Keep this data directory. Replace the node if the others have a majority; if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`, err)

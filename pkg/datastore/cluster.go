@@ -21,7 +21,7 @@ const (
 // DefaultClusterToken is the default of etcd.
 const DefaultClusterToken = "etcd-cluster"
 
-// ErrRemoved: the cluster has removed this node. Its data is of no use any more.
+// ErrRemoved: the cluster has removed this node. It cannot rejoin with its data.
 var ErrRemoved = raftlog.ErrRemoved
 
 // ClusterConfig says how a node takes part in a cluster. It counts if InitialCluster is

@@ -142,5 +142,5 @@ func (d *disk) goesOn(head eventlog.Position) error {
 		eventlog.ErrCorrupt, head, d.dir, *d.begun, joinAgain)
 }
 
-// joinAgain is the cure for a node whose data is damaged or out of date.
-const joinAgain = "remove this node from the cluster, and add it again with an empty data directory"
+// joinAgain is the advice for a node whose data is damaged or out of date.
+const joinAgain = `keep this data directory, and follow "A damaged node" in docs/cluster.md: if the other nodes have a majority, remove this node from the cluster, and add it again with an empty data directory; if it is the only node, rescue its database`

@@ -370,7 +370,7 @@ func (n *node) save(ctx context.Context, m *raftpb.Message) error {
 type errBroken string
 
 func (e errBroken) Error() string {
-	return "Raft cannot go on: this node seems to have lost data that it had acknowledged to other nodes. If so, remove the node from the cluster, and add it again with an empty data directory: " + string(e)
+	return "Raft cannot go on: this node seems to have lost data that it had acknowledged to other nodes. If so, " + joinAgain + ": " + string(e)
 }
 
 // quiet logs raft's information at the level debug: the node itself logs what an
