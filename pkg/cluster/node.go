@@ -247,7 +247,7 @@ func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 // Serve implements datastore.Node.
 func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), failed func(error)) {
 	n.self.ClientURLs = clientURLs
-	n.grpc = grpc.NewServer(slices.Concat(api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
+	n.grpc = grpc.NewServer(slices.Concat(n.strangerOptions(failed), api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
 	n.api = api
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)

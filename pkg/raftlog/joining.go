@@ -114,3 +114,10 @@ func (ps *Peers) Refusal(headers metadata.MD, why error) error {
 	}
 	return status.Error(codes.PermissionDenied, why.Error())
 }
+
+// Caller returns the node that has made the call of ctx. It reports false unless the call
+// names this node and its cluster.
+func (ps *Peers) Caller(ctx context.Context) (id uint64, ok bool) {
+	id, err := ps.check(ctx)
+	return id, err == nil
+}
