@@ -35,7 +35,7 @@ import (
 // so no real timer fires.
 
 const (
-	simSeeds = 40 // without KEELSON_SEEDS
+	simSeeds = 32 // without KEELSON_SEEDS
 
 	simTick     = 100 * time.Millisecond
 	simElection = 5 * simTick
@@ -43,16 +43,31 @@ const (
 	simRecovery = 60 * time.Second // how long the cluster may take to recover from them
 )
 
-// TestSimulation runs KEELSON_SEEDS seeds, from KEELSON_SEED on. A single seed prints its
-// trace.
+// simRegressions are seeds that fail if a safeguard is removed.
+var simRegressions = []uint64{
+	2, 17, // holdVotes
+	26,  // the rules in commit.go
+	162, // a snapshot that is not needed counts as received
+	167, // a node answers a member that it does not know yet
+}
+
+// TestSimulation runs KEELSON_SEEDS seeds, from KEELSON_SEED on. Without either variable it
+// also runs simRegressions. A single seed prints its trace.
 func TestSimulation(t *testing.T) {
 	first, count := envNumber(t, "KEELSON_SEED", 1), uint64(simSeeds)
 	if os.Getenv("KEELSON_SEED") != "" {
 		count = 1
 	}
 	count = envNumber(t, "KEELSON_SEEDS", count)
+	var seeds []uint64
+	for i := range count {
+		seeds = append(seeds, first+i)
+	}
+	if os.Getenv("KEELSON_SEED")+os.Getenv("KEELSON_SEEDS") == "" {
+		seeds = slices.Compact(slices.Sorted(slices.Values(append(seeds, simRegressions...))))
+	}
 	seen := map[string]int{}
-	for seed := first; seed < first+count; seed++ {
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := simulate(t, seed, count == 1)
 			if count == 1 {
