@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
 
 // undefragmentable is a log whose Defragment fails.
@@ -20,7 +21,8 @@ func (l undefragmentable) Defragment(context.Context) error { return l.err }
 // as "no leader".
 func TestDefragmentCause(t *testing.T) {
 	for _, cause := range []error{errors.New("permission denied"), eventlog.ErrFull, eventlog.ErrClosed} {
-		s := &Store{log: undefragmentable{err: cause}}
+		disk := new(memlog.Disk)
+		s := openOn(t, disk, undefragmentable{disk.Open(nil), cause}, Options{})
 		err := s.Defragment(t.Context())
 		if !errors.Is(err, cause) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrStopped) != errors.Is(cause, eventlog.ErrClosed) {
 			t.Errorf("%v: got %v", cause, err)
