@@ -1,6 +1,9 @@
 package auth
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // Caller is who makes a request.
 type Caller struct {
@@ -128,7 +131,7 @@ func (s *State) checkLevel(r *Request) error {
 		}
 	case RootRole:
 		err := s.checkRoot(r.Caller)
-		if err != nil && (r.AboutUser != "" && r.AboutUser == r.User || r.AboutRole != "" && s.HasRole(r.User, r.AboutRole)) {
+		if err != nil && !errors.Is(err, ErrOldRevision) && (r.AboutUser != "" && r.AboutUser == r.User || r.AboutRole != "" && s.HasRole(r.User, r.AboutRole)) {
 			return nil
 		}
 		return err
@@ -144,6 +147,8 @@ func (s *State) checkRoot(c Caller) error {
 	switch {
 	case !ok:
 		return ErrUserNotFound
+	case c.Revision < u.since: // a JWT for an earlier password, or an earlier user of this name
+		return ErrOldRevision
 	case !u.root:
 		return ErrPermissionDenied
 	}

@@ -192,6 +192,9 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		stream.Refuse(rpctypes.ErrCompacted.Error())
 		return
 	}
+	if len(r.Key) == 0 { // before the rights are checked, as in etcd
+		r.Key = []byte{0}
+	}
 	var user string
 	var allowed func() error
 	if s.opts.MayWatch != nil {
@@ -211,9 +214,6 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		PrevKV:         r.PrevKv,
 		Fragment:       r.Fragment,
 		ProgressNotify: r.ProgressNotify,
-	}
-	if len(req.Key) == 0 {
-		req.Key = []byte{0}
 	}
 	for _, f := range r.Filters {
 		switch f {
