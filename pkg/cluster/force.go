@@ -11,13 +11,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -28,6 +31,10 @@ const (
 	// with the rest of raft.
 	forceUsedFile = "raft/force-new-cluster.used"
 
+	// forceConfirmedFile is the operator's word that the members who accept connections
+	// without answering are gone, and only their proxies are left. It counts for one start.
+	forceConfirmedFile = "raft/force-new-cluster.confirmed"
+
 	// probeTimeout is how long a member has to answer before a cluster is forced.
 	probeTimeout = 3 * time.Second
 )
@@ -35,6 +42,8 @@ const (
 // force obeys --force-new-cluster, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	used := filepath.Join(n.dir, filepath.FromSlash(forceUsedFile))
+	confirmation := filepath.Join(n.dir, filepath.FromSlash(forceConfirmedFile))
+	confirmed := os.Remove(confirmation) == nil
 	_, err := os.Stat(used)
 	switch {
 	case err == nil && n.set.ForceNewCluster:
@@ -55,13 +64,15 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if up := found.majority(n.id.Node, members.Members); up != "" {
-		// A supervisor would retry until the others happen to be down.
-		return errors.Join(fmt.Errorf("%w: refused, because the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag. From now on this node ignores it while %s exists",
-			datastore.ErrConfig, up, used), durable.Write(used, nil))
+	why := found.running(n.id.Node, members.Members)
+	if silent := found.names(probeSilent); why == "" && silent != "" && !confirmed {
+		why = fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. Use the flag on one node only, and only if the majority is lost for good. In that case stop the other nodes, delete %s, and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
+			silent, used, confirmation)
 	}
-	if silent := found.names(probeSilent); silent != "" {
-		return fmt.Errorf("%w: refused, because %s accepts connections without answering, and may be starting, perhaps with this flag: stop that node, or the proxy in front of it, and use the flag on one node only", datastore.ErrConfig, silent)
+	if why != "" {
+		// A supervisor would retry until the others happen to be down.
+		return errors.Join(fmt.Errorf("%w: refused, because %s. From now on this node ignores the flag while %s exists",
+			datastore.ErrConfig, why, used), durable.Write(used, nil))
 	}
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running and will stop; they may have writes that this node lacks, so keep their data directories")
@@ -76,8 +87,10 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 type probeResult int
 
 const (
-	probeDown   probeResult = iota
-	probeSilent             // something accepts connections, but does not say what it is
+	probeDown    probeResult = iota
+	probeSilent              // something accepts connections, but does not say what it is
+	probeBadTLS              // one side refuses the other's certificate
+	probeRejects             // a node answers that this one is no member
 	probeAnswers
 )
 
@@ -86,6 +99,7 @@ type probe struct {
 	member  raftlog.Member
 	result  probeResult
 	members []raftlog.Member // as it knows them, if it answers
+	problem string           // of probeBadTLS and probeRejects
 }
 
 type probes []probe
@@ -114,25 +128,58 @@ func (n *Node) probeAll(ctx context.Context, members []raftlog.Member) (all prob
 	return all
 }
 
-// ask fills in p.
+// ask fills in p. A member is down only if none of its URLs accepts a connection, or if
+// another cluster answers there.
 func (n *Node) ask(ctx context.Context, p *probe) {
 	for _, address := range addresses(p.member.PeerURLs) {
+		// A node that refuses the flag itself exits while it is being asked.
+		accepted := accepts(ctx, address)
+		creds, badTLS := n.credentials(), new(atomic.Pointer[error])
+		if creds != nil {
+			creds = &probing{TransportCredentials: creds, failed: badTLS}
+		}
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
-		cluster, members, err := raftlog.AskCluster(asking, address, n.credentials(), false)
+		cluster, members, err := raftlog.AskCluster(asking, address, creds, false)
 		cancel()
-		switch code := status.Code(err); {
+		switch {
 		case err == nil && cluster == n.id.Cluster:
-			p.result, p.members = probeAnswers, members
+			p.result, p.members, p.problem = probeAnswers, members, ""
 			return
-		case code == codes.PermissionDenied, code == codes.DeadlineExceeded && accepts(ctx, address):
-			p.result = probeSilent
-		case err != nil:
+		case err == nil:
+		case status.Code(err) == codes.PermissionDenied:
+			p.result, p.problem = probeRejects, status.Convert(err).Message()
+		case badTLS.Load() != nil && p.result < probeBadTLS:
+			p.result, p.problem = probeBadTLS, (*badTLS.Load()).Error()
+		default:
+			if accepted || accepts(ctx, address) {
+				p.result = max(p.result, probeSilent)
+			}
 			n.log.WithError(err).WithField("address", address).Info("a member does not answer")
 		}
 	}
 }
 
-// accepts tells a process that is busy from a machine that is gone: both time out.
+// probing are credentials that keep a TLS error, which gRPC would turn into text.
+type probing struct {
+	credentials.TransportCredentials
+	failed *atomic.Pointer[error]
+}
+
+// ClientHandshake implements credentials.TransportCredentials.
+func (c *probing) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if errors.Is(err, listen.ErrHandshake) {
+		c.failed.Store(&err)
+	}
+	return conn, info, err
+}
+
+// Clone implements credentials.TransportCredentials.
+func (c *probing) Clone() credentials.TransportCredentials {
+	return &probing{TransportCredentials: c.TransportCredentials.Clone(), failed: c.failed}
+}
+
+// accepts reports whether anything listens at address.
 func accepts(ctx context.Context, address string) bool {
 	network := "tcp"
 	if path, local := strings.CutPrefix(address, "unix:"); local {
@@ -143,6 +190,20 @@ func accepts(ctx context.Context, address string) bool {
 		_ = conn.Close()
 	}
 	return err == nil
+}
+
+// running returns the evidence that the cluster works without forcing, with advice, or "".
+func (all probes) running(self uint64, own []raftlog.Member) string {
+	if up := all.majority(self, own); up != "" {
+		return fmt.Sprintf("the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag", up)
+	}
+	if up := all.names(probeRejects); up != "" {
+		return fmt.Sprintf("the cluster is running and rejects this node: %s. Leave those nodes running, and remove the flag. If this node was removed, add it again with an empty data directory", up)
+	}
+	if up := all.names(probeBadTLS); up != "" {
+		return fmt.Sprintf("members are running, but TLS fails between them and this node: %s. They may have a majority: fix the TLS error, and remove the flag", up)
+	}
+	return ""
 }
 
 // majority describes the members that answer if they, with node self, are a majority of the
@@ -175,7 +236,11 @@ func (all probes) names(result probeResult) string {
 	var names []string
 	for _, p := range all {
 		if p.result == result {
-			names = append(names, strings.TrimSpace(p.member.Name+" at "+strings.Join(p.member.PeerURLs, ",")))
+			name := strings.TrimSpace(p.member.Name + " at " + strings.Join(p.member.PeerURLs, ","))
+			if p.problem != "" {
+				name += " (" + p.problem + ")"
+			}
+			names = append(names, name)
 		}
 	}
 	return strings.Join(names, ", ")

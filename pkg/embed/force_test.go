@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -65,7 +68,7 @@ func forced(cfg Config) Config {
 }
 
 // refusedStart returns the error of a start that must fail for its configuration.
-func refusedStart(t *testing.T, cfg Config, want string) {
+func refusedStart(t *testing.T, cfg Config, want string) string {
 	t.Helper()
 	logger, _ := test.NewNullLogger()
 	cfg.Logger = logrus.NewEntry(logger)
@@ -76,6 +79,7 @@ func refusedStart(t *testing.T, cfg Config, want string) {
 	if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("the start of %s: %v, want %q", cfg.Name, err, want)
 	}
+	return err.Error()
 }
 
 // hasAll checks the number of members, and that the keys exist.
@@ -188,11 +192,66 @@ func TestForceBesideStartingNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refusedStart(t, forced(configs[0]), "use the flag on one node only")
-	if err := starting.Close(); err != nil {
+	go func() { // it refuses the flag itself, and exits
+		if conn, err := starting.Accept(); err == nil {
+			_ = starting.Close()
+			_ = conn.Close()
+		}
+	}()
+	refusal := refusedStart(t, forced(configs[0]), "Use the flag on one node only")
+	if err := os.Remove(regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(refusal)[1]); err != nil {
 		t.Fatal(err)
 	}
 	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1)
+}
+
+// TestForceWithBadCertificate: members that refuse the handshake are not down.
+func TestForceWithBadCertificate(t *testing.T) {
+	t.Parallel()
+	dir, ca := shortDir(t), certtest.New(t)
+	configs := configsOf(dir)
+	for i := range configs {
+		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+	}
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[2])
+	nodes[0].write(t, "acknowledged")
+	ca.IssueAs(t, dir, "n3", func(c *x509.Certificate) {
+		c.DNSNames, c.NotBefore, c.NotAfter = []string{"localhost"}, time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
+	})
+	if refusal := refusedStart(t, forced(configs[2]), "TLS fails"); !strings.Contains(refusal, "expired") {
+		t.Errorf("the refusal does not name the TLS error: %s", refusal)
+	}
+	ca.IssueAs(t, dir, "n3", func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
+	readyNodes(t, configs[2])[0].hasAll(t, 3, "acknowledged")
+}
+
+// TestForceRejectedNode: members that deny access are running, and the flag is disarmed.
+func TestForceRejectedNode(t *testing.T) {
+	t.Parallel()
+	dir, ca := shortDir(t), certtest.New(t)
+	first := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1, 2), ca, dir)
+	second := withPeerTLS(t, nodeConfig(dir, 2, ClusterStateNew, 1, 2), ca, dir)
+	first.BcryptCost, second.BcryptCost = 4, 4
+	nodes := readyNodes(t, first, second)
+	enableUsers(t, nodes[0].client)
+	closeNodes(t, nodes...)
+	alone := readyNodes(t, forced(first))[0]
+	// All unix sockets have one host name, so this stands for a host that left the cluster.
+	ca.IssueAs(t, dir, "n2", func(c *x509.Certificate) { c.DNSNames = []string{"gone"} })
+	refusedStart(t, forced(second), "the cluster is running and rejects this node")
+	closeNodes(t, alone)
+	retried, hook := start(t, forced(second))
+	awaitLine(t, hook, "--force-new-cluster is ignored")
+	closeNodes(t, clusterNode{Server: retried})
+
+	root := connect(t, clientv3.Config{Endpoints: readyNodes(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
+	if _, err := root.MemberAdd(timeout(t), []string{"unixs://" + dir + "/p2"}); err != nil {
+		t.Fatal(err)
+	}
+	second = withPeerTLS(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2), ca, dir)
+	second.DataDir += "-empty"
+	readyNodes(t, second)
 }
 
 // TestReadyIsPublished: as soon as any signal says that a node is ready, the member list has

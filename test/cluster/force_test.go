@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
 	"testing"
@@ -71,6 +72,18 @@ func TestForceNewCluster(t *testing.T) {
 		if term > bestTerm || term == bestTerm && index > bestIndex {
 			best, bestTerm, bestIndex = x, term, index
 		}
+	}
+	// The proxies of the lost nodes still accept connections.
+	refused := c.server(best, "--force-new-cluster", "--data-dir", best.dataFile())
+	if err := refused.TryRestart(); err == nil {
+		t.Fatal("forced, although the members' peer URLs accept connections")
+	}
+	advice := regexp.MustCompile(`delete (\S+), .* rename that file to (\S+) instead`).FindStringSubmatch(string(refused.Log()))
+	if advice == nil {
+		t.Fatalf("no advice for proxies:\n%s", refused.Log())
+	}
+	if err := os.Rename(advice[1], advice[2]); err != nil {
+		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"--force-new-cluster"}, nil} {
 		alone := c.server(best, append(args, "--data-dir", best.dataFile())...)
