@@ -25,20 +25,88 @@ const (
 	raftService   = "/keelson.raft.v1.Peers/"
 	clusterMethod = raftService + "Cluster"
 
-	// recheckPause is how soon a stream of a client ends once users are enabled.
+	// recheckPause is how soon a stream of a client ends once users are enabled, and one
+	// of a member once it is removed.
 	recheckPause = 100 * time.Millisecond
+
+	// lookPause limits how often refused callers make this node connect to the members.
+	lookPause = time.Second
 )
 
 // gate keeps clients off the peer port while users are enabled: one CA may sign both clients
 // and nodes, and a node may do anything.
 //
-// A node has one certificate as server and as client, and the others verify it against its
-// peer URL. So every working node passes whyNoNode, whatever address its connections come
-// from, and a cluster that ran without the gate runs with it.
+// A node has one certificate as server and as client, and every node connects to every other.
+// So a caller is a node if a member has served its certificate, whatever address it calls from.
 type gate struct {
-	mu     sync.Mutex
-	served map[string]string // mu; the certificates, in DER, that peer URLs have served: their common names
-	warned time.Time         // mu
+	mu      sync.Mutex
+	served  map[string]*served // mu; by the certificate in DER
+	removed int                // mu; how many members had been removed at the last prune
+	looking bool               // mu; lookAgain is running
+	looked  time.Time          // mu; when it last began
+	warned  time.Time          // mu
+}
+
+// served is a certificate that a peer URL has served. The gate's mu guards the fields.
+type served struct {
+	name  string // its common name
+	conns int    // open connections on which it was served
+
+	// A member was removed since it was last served, so it counts only while it has
+	// connections. Those to a removed member are closed.
+	suspect bool
+}
+
+// note records that a peer URL has served cert, and returns what to call when the
+// connection is closed.
+func (g *gate) note(cert *x509.Certificate) (closed func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.served == nil {
+		g.served = make(map[string]*served)
+	}
+	der := string(cert.Raw)
+	s := g.served[der]
+	if s == nil {
+		s = &served{name: cert.Subject.CommonName}
+		g.served[der] = s
+	}
+	s.conns, s.suspect = s.conns+1, false
+	return sync.OnceFunc(func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if s.conns--; s.conns == 0 && s.suspect {
+			delete(g.served, der)
+		}
+	})
+}
+
+// prune forgets the certificates that removed members may have served, unless it has already
+// done so for this number of removals.
+func (g *gate) prune(removed int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if removed == g.removed {
+		return
+	}
+	g.removed = removed
+	for der, s := range g.served {
+		if s.suspect = true; s.conns == 0 {
+			delete(g.served, der)
+		}
+	}
+}
+
+// notedConn tells the gate when it is closed.
+type notedConn struct {
+	net.Conn
+	closed func()
+}
+
+// Close implements net.Conn.
+func (c *notedConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 // noting are credentials that tell the gate which certificates the members serve.
@@ -51,12 +119,7 @@ type noting struct {
 func (c *noting) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if cert := leafOf(info); err == nil && cert != nil {
-		c.gate.mu.Lock()
-		defer c.gate.mu.Unlock()
-		if c.gate.served == nil {
-			c.gate.served = make(map[string]string)
-		}
-		c.gate.served[string(cert.Raw)] = cert.Subject.CommonName
+		conn = &notedConn{Conn: conn, closed: c.gate.note(cert)}
 	}
 	return conn, info, err
 }
@@ -89,24 +152,27 @@ func (n *Node) admit(ctx context.Context, call *tap.Info) (context.Context, erro
 	if cert == nil {
 		return ctx, n.peers.Refusal(call.Header, errors.New("the connection has no certificate"))
 	}
-	if n.gate.hasServed(cert) {
-		return ctx, nil
-	}
 	if err := n.checkCaller(cert, call.FullMethodName); err != nil {
-		if n.gate.mayWarn() {
-			n.log.WithError(err).WithField("remote-addr", from.Addr.String()).Warn("refused a request on the peer port")
-		}
+		n.lookAgain(func() {
+			if !n.gate.hasServed(cert) && n.gate.mayWarn() {
+				n.log.WithError(err).WithField("remote-addr", from.Addr.String()).Warn("refused a request on the peer port")
+			}
+		})
 		return ctx, n.peers.Refusal(call.Header, err)
 	}
-	// Users may be enabled while the call lasts. The goroutine ends with the call.
+	// Users may be enabled, or the caller removed, while the call lasts. The goroutine ends
+	// with the call.
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for n.checkCaller(cert, call.FullMethodName) == nil {
+		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(recheckPause):
+			}
+			if n.checkCaller(cert, call.FullMethodName) != nil {
+				return
 			}
 		}
 	}()
@@ -115,29 +181,81 @@ func (n *Node) admit(ctx context.Context, call *tap.Info) (context.Context, erro
 
 // checkCaller returns why the holder of cert must not call method now.
 func (n *Node) checkCaller(cert *x509.Certificate, method string) error {
-	users, members := n.users(), n.newest().Members().Members
+	known := n.newest().Members()
+	n.gate.prune(len(known.Removed))
+	if n.gate.hasServed(cert) {
+		return nil
+	}
+	users, members := n.users(), known.Members
 	// A node that has not caught up does not know whether users are enabled. It needs Raft's
 	// messages to catch up.
 	unknown := users == nil || len(members) == 0 || n.WaitsFor() != "" && !strings.HasPrefix(method, raftService)
-	if !unknown && !users.Enabled() || n.gate.hasServed(cert) {
+	if !unknown && !users.Enabled() {
 		return nil
 	}
 	if len(members) == 0 {
 		members = n.joined
 	}
-	why, name := whyNoNode(cert, slices.Concat(members, n.set.members)), cert.Subject.CommonName
-	// A joining node asks for the members before it serves. Every user can list them.
-	if why == "" && method != clusterMethod && !n.gate.hasServedName(name) {
-		if users == nil {
-			why = "no member has served it, and this node cannot look up its users now"
-		} else if _, isUser := users.User(name); isUser {
-			why = "its common name is a user, and no member has served a certificate with that name"
-		}
-	}
+	why := whyNoNode(cert, slices.Concat(members, n.set.members))
 	if why == "" {
-		return nil
+		// A joining node asks for the members before it serves. Every user can list them.
+		if method == clusterMethod || n.gate.hasServedName(cert.Subject.CommonName) && whyNoNode(cert, members) == "" {
+			return nil
+		}
+		why = "no current member has served it, or a certificate with its common name"
 	}
 	return fmt.Errorf("the certificate %q cannot act as a node: %s. If it is a node's, add the member first, or name all nodes with --peer-cert-allowed-cn", cert.Subject, why)
+}
+
+// lookAgain connects to the members in the background to see what they serve now, and then
+// calls done. A refused caller may have just started, have changed its certificate's name, or
+// have been added while this node was down. It does nothing if it is running or has just run.
+func (n *Node) lookAgain(done func()) {
+	g := &n.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.looking || time.Since(g.looked) < lookPause {
+		return
+	}
+	g.looking, g.looked = true, time.Now()
+	n.running.Go(func() {
+		known := n.newest().Members()
+		n.visit(known)
+		g.mu.Lock()
+		// If one of them was removed meanwhile, the next call prunes again.
+		g.looking, g.removed = false, len(known.Removed)
+		g.mu.Unlock()
+		done()
+	})
+}
+
+// visit connects to the members, and to those that their answers name, so that the gate
+// notes their certificates.
+func (n *Node) visit(known raftlog.Members) {
+	ctx, cancel := context.WithTimeout(context.Background(), unusedTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	var asked sync.Map // by address
+	var ask func([]raftlog.Member)
+	ask = func(members []raftlog.Member) {
+		for _, m := range members {
+			if m.ID == n.id.Node || slices.Contains(known.Removed, m.ID) {
+				continue
+			}
+			for _, address := range addresses(m.PeerURLs) {
+				if _, again := asked.LoadOrStore(address, true); again {
+					continue
+				}
+				asking.Go(func() {
+					if cluster, more, err := raftlog.AskCluster(ctx, address, n.credentials(), false); err == nil && cluster == n.id.Cluster {
+						ask(more)
+					}
+				})
+			}
+		}
+	}
+	ask(known.Members)
+	asking.Wait()
 }
 
 // whyNoNode returns why cert cannot be that of one of members, or "" if it can.
@@ -173,16 +291,15 @@ func (n *Node) users() *auth.State {
 func (g *gate) hasServed(cert *x509.Certificate) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, served := g.served[string(cert.Raw)]
-	return served
+	return g.served[string(cert.Raw)] != nil
 }
 
 // hasServedName lets a node renew its certificate: open connections do not show the new one.
 func (g *gate) hasServedName(name string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, served := range g.served {
-		if served == name {
+	for _, s := range g.served {
+		if s.name == name {
 			return true
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -79,7 +80,8 @@ func TestClientOnPeerPort(t *testing.T) {
 		"client-only": func(c *x509.Certificate) {
 			c.DNSNames, c.ExtKeyUsage = []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		},
-		"tenant": func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} },
+		"not-a-user": func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} },
+		"tenant":     func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} },
 	} {
 		config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{ca.IssueAs(t, dir, name, change)}}
 		conn, err := grpc.NewClient("unix://"+dir+"/p1", grpc.WithTransportCredentials(credentials.NewTLS(config)))
@@ -113,7 +115,7 @@ func TestClientOnPeerPort(t *testing.T) {
 			"/keelson.raft.v1.Peers/Messages", "/keelson.raft.v1.Peers/Snapshot", "/keelson.raft.v1.Peers/Publish",
 			"/keelson.raft.v1.Peers/Ping", "/keelson.raft.v1.Peers/Cluster",
 		} {
-			if name == "tenant" && strings.HasSuffix(method, "/Cluster") { // it may be a joining node
+			if (name == "tenant" || name == "not-a-user") && strings.HasSuffix(method, "/Cluster") { // it may be a joining node
 				continue
 			}
 			if err := callPeer(ctx, conn, method); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "cannot act as a node") {
@@ -158,6 +160,105 @@ func TestRemovedNodeAtGate(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// TestCertificateOfMember: a member's certificates pass when they are renewed, even under
+// another name, and none does once the member is removed.
+func TestCertificateOfMember(t *testing.T) {
+	t.Parallel()
+	dir, ca := shortDir(t), certtest.New(t)
+	first := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1), ca, dir)
+	first.BcryptCost = 4
+	node := readyNodes(t, first)[0]
+	enableUsers(t, node.client)
+	root := connect(t, clientv3.Config{Endpoints: node.Endpoints(), Username: "root", Password: "pw"})
+	added, err := root.MemberAddAsLearner(timeout(t), []string{"unixs://" + dir + "/p2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2), ca, dir))
+
+	ctx := timeout(t)
+	await := func(conn *grpc.ClientConn, admitted bool) {
+		t.Helper()
+		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			err := callPeer(ctx, conn, "/etcdserverpb.Maintenance/Status")
+			if refused := strings.Contains(fmt.Sprint(err), "cannot act as a node"); refused != admitted && ctx.Err() == nil {
+				return
+			}
+		}
+		t.Fatalf("want admitted: %v", admitted)
+	}
+	var conns []*grpc.ClientConn
+	var streams []pb.Watch_WatchClient
+	for _, name := range []string{"n2", "renamed"} {
+		cert := ca.IssueAs(t, dir, "n2", func(c *x509.Certificate) { c.Subject.CommonName, c.DNSNames = name, []string{"localhost"} })
+		config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{cert}}
+		conn, err := grpc.NewClient("unix://"+dir+"/p1", grpc.WithTransportCredentials(credentials.NewTLS(config)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		await(conn, true)
+		stream, err := pb.NewWatchClient(conn).Watch(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conns, streams = append(conns, conn), append(streams, stream)
+	}
+	if _, err := root.MemberRemove(ctx, added.Member.ID); err != nil {
+		t.Fatal(err)
+	}
+	for i, conn := range conns {
+		await(conn, false)
+		if _, err := streams[i].Recv(); err == nil || ctx.Err() != nil {
+			t.Errorf("a stream outlives its member: %v", err)
+		}
+	}
+}
+
+// TestUnknownLeaderAtGate: a node that was down while the leader was added learns its
+// certificate through the members that it knows.
+func TestUnknownLeaderAtGate(t *testing.T) {
+	t.Parallel()
+	dir, ca := shortDir(t), certtest.New(t)
+	configs := configsOf(dir)
+	for i := range configs {
+		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i].BcryptCost = 4
+	}
+	nodes := readyNodes(t, configs...)
+	enableUsers(t, nodes[2].client)
+	closeNodes(t, nodes[2])
+	ctx := timeout(t)
+	retry := func(call func() error) {
+		t.Helper()
+		for err := call(); err != nil; err = call() {
+			if ctx.Err() != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	var roots []*clientv3.Client
+	for _, n := range nodes[:2] {
+		roots = append(roots, connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"}))
+	}
+	var added *clientv3.MemberAddResponse
+	retry(func() (err error) {
+		added, err = roots[0].MemberAddAsLearner(ctx, []string{"unixs://" + dir + "/p4"})
+		return err
+	})
+	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 4, ClusterStateExisting, 1, 2, 3, 4), ca, dir))
+	retry(func() error { _, err := roots[0].MemberPromote(ctx, added.Member.ID); return err })
+	retry(func() error {
+		_, err := roots[0].MoveLeader(ctx, added.Member.ID)
+		if err != nil {
+			_, err = roots[1].MoveLeader(ctx, added.Member.ID)
+		}
+		return err
+	})
+	readyNodes(t, configs[2])
 }
 
 // TestPeerWarnings: each setting that lets clients get around their rights is warned of when
