@@ -4,11 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -21,7 +22,7 @@ func TestOtherPages(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
-	head := appendTo(t, n, eventlog.Head{}, "key")
+	appendTo(t, n, eventlog.Head{}, "key")
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -32,17 +33,31 @@ func TestOtherPages(t *testing.T) {
 		if !errors.Is(err, sqlite.ErrForeign) || !strings.Contains(err.Error(), "to "+size+" bytes") {
 			t.Fatalf("Open: %v", err)
 		}
-		var cure []string
-		for _, quoted := range regexp.MustCompile(`'PRAGMA [^']*'|VACUUM`).FindAllString(err.Error(), -1) {
-			cure = append(cure, strings.Trim(quoted, "'"))
+		_, dataDir, advised := strings.Cut(err.Error(), "keelson repair --data-dir=")
+		if !advised {
+			t.Fatalf("Open does not advise a repair: %v", err)
 		}
-		change(t, database, cure...)
-		n = leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
-		if at, err := n.Head(t.Context()); err != nil || at != head.Position {
-			t.Errorf("Head: %d, %v, want %d", at, err, head.Position)
+		// A node is not repaired in place: the refusal advises repairing a copy.
+		alone := filepath.Join(dataDir, "alone")
+		if _, err := repair.Run(t.Context(), repair.Options{Dir: dataDir}); err == nil || !strings.Contains(err.Error(), "keelson repair --data-dir="+alone) {
+			t.Fatalf("repair of the node: %v", err)
 		}
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
+		data, err := os.ReadFile(database)
+		must(t, err)
+		must(t, os.Mkdir(alone, 0o700))
+		must(t, os.WriteFile(filepath.Join(alone, sqlite.FileName), data, 0o600))
+		_, err = repair.Run(t.Context(), repair.Options{Dir: alone, Bump: 1_000_000_000})
+		must(t, err)
+		repaired, err := sqlite.Open(t.Context(), sqlite.Options{Dir: alone})
+		must(t, err)
+		found := false
+		_, err = repaired.Load(t.Context(), func(r *eventlog.Record) error {
+			found = found || string(r.Key) == "key"
+			return nil
+		})
+		must(t, errors.Join(err, repaired.Close(), os.RemoveAll(alone)))
+		if !found {
+			t.Errorf("the repaired copy with pages of %s bytes has lost the key", size)
 		}
 	}
 }
