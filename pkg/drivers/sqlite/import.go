@@ -220,14 +220,12 @@ func (im *Importer) complete(head eventlog.Head) error {
 // data.
 func (im *Importer) install() error {
 	dir := filepath.Dir(im.path)
+	stale := []string{filepath.Join(dir, NameFile)}
+	if !im.opt.Replace { // else the old database still needs them
+		stale = append(stale, im.path+"-shm", im.path+journalSuffix)
+	}
 	steps := []func() error{
-		func() error { return remove(filepath.Join(dir, NameFile)) },
-		func() error {
-			if im.opt.Replace {
-				return nil // the old database still needs them
-			}
-			return remove(im.path+"-shm", im.path+journalSuffix)
-		},
+		func() error { return remove(stale...) },
 		func() error { return durable.Sync(dir) },
 	}
 	if im.opt.Replace {
