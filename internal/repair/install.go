@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	workName     = "repair.partial"
+	workName     = sqlitefile.RepairDir
 	originalName = "before-repair-" // and the time
 	partial      = ".partial"       // after originalName, while the directory may still be discarded
 	reportName   = "report.txt"

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
@@ -88,11 +89,16 @@ func (r *repair) command() string {
 	return sqlitefile.RepairCommand(filepath.Join(r.Dir, sqlite.FileName))
 }
 
-// restoreAdvice has a bump that exceeds the current revision, however old the backup is.
+// restoreAdvice has a bump that exceeds the current revision, however old the backup is. If
+// that revision cannot be read, the time in milliseconds exceeds it and every earlier bump.
 func (r *repair) restoreAdvice() string {
+	bump := r.report.Kept + sqlitefile.DefaultBump
+	if r.report.Kept <= 1 {
+		bump = time.Now().UnixMilli()
+	}
 	return fmt.Sprintf("Restore a backup (docs/restore.md). This replaces the damaged data and its history, so copy the directory first if you want to keep them:\n"+
 		"    keelson snapshot restore BACKUP --data-dir=%s --force --bump-revision=%d --mark-compacted",
-		shellquote.Word(r.Dir), r.report.Kept+sqlitefile.DefaultBump)
+		shellquote.Word(r.Dir), bump)
 }
 
 func (r *repair) run(ctx context.Context) (err error) {

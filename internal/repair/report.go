@@ -55,6 +55,9 @@ func (p *Report) text(limit int) string {
 	list("lost", keys)
 	list("lost", others)
 	list("lost", p.Dropped)
+	if len(p.Dropped) > 0 {
+		line("lost: the retained history, if there is one: it restarts after versions that are missing")
+	}
 	if p.Unknown != "" {
 		line("unknown: whether revisions after %d, or changes to leases, users and roles, are lost: %s", max(p.Kept, p.LostThrough), p.Unknown)
 	}

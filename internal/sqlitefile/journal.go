@@ -82,6 +82,7 @@ type Journal struct {
 	Damage    string // the first damage that was found; empty if there is none
 	Uncertain bool   // acknowledged batches may follow the last one that could be read
 	Corrected bool   // the newest entry had one wrong byte, which a power cut can explain
+	Torn      bool   // the newest entry is incomplete, and is dropped
 }
 
 func (j *Journal) damaged(format string, args ...any) {
@@ -114,6 +115,7 @@ func ParseJournal(file []byte, after eventlog.Position) Journal {
 			j.damaged("the batch at position %d is damaged", e.position)
 		}
 		j.Corrected = e.state == torn && e.batch != nil
+		j.Torn = e.state == torn && e.batch == nil
 		switch {
 		case e.batch == nil:
 			j.Uncertain = j.Uncertain || newest && j.Damage != ""

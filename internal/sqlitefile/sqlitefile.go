@@ -26,6 +26,9 @@ const (
 	// DefaultBump exceeds the number of revisions that a server can have lost.
 	DefaultBump = 1_000_000_000
 
+	// RepairDir is where a repair keeps its copies of the database while it runs.
+	RepairDir = "repair.partial"
+
 	// Repairing begins the file that takes the database's place while a repair installs its
 	// result. The name of the directory with the original files follows.
 	Repairing = "keelson repair was interrupted. Run it again. The original files are in "

@@ -155,9 +155,19 @@ func (x Index) Frames(salts [8]byte) int64 {
 	return x.Committed
 }
 
-// LostWAL reports whether the WAL of the database at path is gone, although it had commits
-// that the database lacks. An empty WAL proves nothing: keelson truncates it, too.
+// LostWAL reports whether the WAL of the database at path is gone, empty or zeroed, although
+// it had commits that the database lacks. This is no proof of a loss: keelson truncates the
+// WAL itself, and a power cut soon after that can leave the older index.
 func (x Index) LostWAL(path string) bool {
-	_, err := os.Lstat(path + "-wal")
-	return x.Committed > x.Copied && errors.Is(err, fs.ErrNotExist)
+	if x.Committed <= x.Copied {
+		return false
+	}
+	f, err := os.Open(path + "-wal")
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	defer f.Close()
+	var header [WALHeader]byte
+	_, err = f.ReadAt(header[:], 0)
+	return errors.Is(err, io.EOF) || err == nil && header == [WALHeader]byte{}
 }

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -22,7 +24,7 @@ import (
 //	unused bytes of pages in use     erasePages zeroes them
 //	the WAL, old versions of pages   emptyWAL
 //	the journal                      eraseJournal
-//	an interrupted import            removed
+//	an interrupted import or repair  removed
 //
 // PRAGMA secure_delete would not do: it leaves what was deleted without it, and it makes
 // every compaction write all the pages that it frees.
@@ -51,7 +53,7 @@ func (l *Log) erase(ctx context.Context) error {
 	if err := l.emptyWAL(ctx); err != nil {
 		return err
 	}
-	return errors.Join(l.eraseJournal(), removeDatabase(l.path+partSuffix))
+	return errors.Join(l.eraseJournal(), removeDatabase(l.path+partSuffix), os.RemoveAll(filepath.Join(filepath.Dir(l.path), sqlitefile.RepairDir)))
 }
 
 // emptyWAL copies the WAL to the database and truncates it.
@@ -100,6 +102,9 @@ func (l *Log) erasePages(ctx context.Context) error {
 	var t *tree
 	err := l.workOff(ctx, func() bool { return t == nil }, func(func() bool) error {
 		err := l.movePages(spare{}, func() bool { return true }) // an append may have freed an inner page
+		if err == nil {
+			err = file.eraseSmallTables()
+		}
 		if err == nil {
 			t, err = openTree(file, l.pages.root)
 		}
@@ -161,6 +166,23 @@ func (f *erasedFile) ReadAt(content []byte, offset int64) (int, error) {
 		}
 	}
 	return n, err
+}
+
+// eraseSmallTables erases the tables of one row. A table that is added to an existing
+// database takes over a page of the log, with its content.
+func (f *erasedFile) eraseSmallTables() error {
+	var roots []int64
+	err := f.conn.query(func(r row) error {
+		root, _ := r[0].(int64)
+		roots = append(roots, root)
+		return nil
+	}, "SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND name IN ('kept', 'cluster')")
+	for _, root := range roots {
+		if err == nil {
+			_, err = readPage(f, root)
+		}
+	}
+	return err
 }
 
 // eraseTail zeroes what follows a row on its last overflow page.

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -56,12 +57,13 @@ const (
 // checkWAL returns an ErrCorrupt if the WAL of the database at path is damaged, or a
 // sqlitefile.ErrMissing. Nobody else may write to it meanwhile.
 func checkWAL(path string, index sqlitefile.Index) error {
+	var lost error
+	if index.LostWAL(path) {
+		lost = fmt.Errorf("%s-wal: %w or empty, and the database lacks %d of its frames", path, sqlitefile.ErrMissing, index.Committed-index.Copied)
+	}
 	f, err := os.Open(path + "-wal")
 	if errors.Is(err, fs.ErrNotExist) {
-		if index.LostWAL(path) {
-			return fmt.Errorf("%s-wal: %w, and the database lacks %d of its frames", path, sqlitefile.ErrMissing, index.Committed-index.Copied)
-		}
-		return nil
+		return lost
 	}
 	if err != nil {
 		return err
@@ -72,7 +74,7 @@ func checkWAL(path string, index sqlitefile.Index) error {
 	}
 	what, _, err := walDamage(f, index)
 	if err != nil || what == "" {
-		return err
+		return cmp.Or(err, lost)
 	}
 	return fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, f.Name(), what)
 }
