@@ -180,8 +180,8 @@ func lostSector(wal []byte, at, bit int) bool {
 }
 
 // TestWALFlips flips bits in every byte of a WAL. If SQLite would silently drop batches,
-// an error must say so. The only exception are flips in the last transaction that a lost
-// sector of zeros could explain.
+// an error must say so. The only exceptions are flips in the last transaction that a lost
+// sector of zeros or a spilled frame could explain.
 func TestWALFlips(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -242,6 +242,10 @@ func TestWALFlips(t *testing.T) {
 						if want := int64(max(0, at-(at-walHeader+frameSize)%frameSize)); offset != want {
 							t.Errorf("bit %d of byte %d: damaged at %d, not %d", bit, at, offset, want)
 						}
+					case at == end-frameSize+7 && bit >= 6 && allZeros(wal[at-3:at+1]):
+						// The commit mark is gone, and the checksum cannot locate a word's highest
+						// bits. This looks like a spilled frame; only the index shows the loss.
+						unseen++
 					case at < begin || !lostSector(wal, at, bit):
 						t.Errorf("bit %d of byte %d: not seen; the last transaction is at %d", bit, at, begin)
 					default:
