@@ -17,8 +17,10 @@ func (n *Node) identify(ctx context.Context) error {
 	cluster, members := raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
 	if n.set.known {
 		n.id = n.set.identity
-		// It may have been stopped before it had written them.
-		if n.set.InitialClusterState == datastore.ClusterStateNew && cluster == n.id.Cluster {
+		// It may have been stopped before it had written them. A node that has replaced
+		// one of the first members may have the same settings, but has another ID.
+		founder := slices.ContainsFunc(members, func(m raftlog.Member) bool { return m.ID == n.id.Node })
+		if n.set.InitialClusterState == datastore.ClusterStateNew && cluster == n.id.Cluster && founder {
 			n.first = members
 		}
 		return nil
