@@ -130,7 +130,7 @@ func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastor
 	}
 	n.self.ID = n.id.Node
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
-		Cluster: n.id.Cluster, ID: n.id.Node, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
+		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
 		HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
 	})
 	for _, u := range set.listen {

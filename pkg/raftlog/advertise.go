@@ -18,8 +18,11 @@ const headerAddress = "keelson-address-bin"
 // carry them, so that a node that does not know this one yet can answer.
 func (ps *Peers) Advertise(addresses ...string) { ps.advertised.Store(&addresses) }
 
-// introduce adds the addresses of this node to the headers in ctx.
+// introduce adds the origin and the addresses of this node to the headers in ctx.
 func (ps *Peers) introduce(ctx context.Context) context.Context {
+	if origin := ps.origin(); origin != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, headerOrigin, origin)
+	}
 	if addresses := ps.advertised.Load(); addresses != nil {
 		for _, address := range *addresses {
 			ctx = metadata.AppendToOutgoingContext(ctx, headerAddress, address)

@@ -55,7 +55,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 		return err
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
-		Warn("this node is now the only member of its cluster; never start the other nodes again with their data")
+		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost, and their revisions will be used again: restart kube-apiserver and all other clients, or their watches can miss changes")
 	return renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),

@@ -429,6 +429,9 @@ func (l *Log) applyChange(ctx context.Context, e *raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
+	if l.origin.derives {
+		l.setOrigin(formatID(c.Request))
+	}
 	members, refused := l.Members().with(cc.GetType(), c.Member)
 	if refused == nil {
 		conf := make(chan *raftpb.ConfState, 1)

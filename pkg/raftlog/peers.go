@@ -52,6 +52,9 @@ type PeersOptions struct {
 	// takes this one for another, is refused.
 	Cluster, ID uint64
 
+	// Dir is that of Options. Until a log is served, the cluster's origin is read from there.
+	Dir string
+
 	// Credentials are how connections to other nodes are secured; plain if nil.
 	Credentials credentials.TransportCredentials
 
@@ -506,6 +509,13 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	if err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
+	md, _ := metadata.FromIncomingContext(s.Context())
+	origin := md.Get(headerOrigin)
+	if log := ps.log.Load(); !slices.Contains(log.Members().Removed, from) {
+		if err := log.checkOrigin(from, origin); err != nil {
+			return status.Error(codes.PermissionDenied, err.Error())
+		}
+	}
 	ps.heard(from, 1)
 	defer func() {
 		if ps.heard(from, -1) == 0 {
@@ -513,7 +523,6 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 		}
 	}()
 	traffic := ps.trafficOf(from)
-	md, _ := metadata.FromIncomingContext(s.Context())
 	ps.learn(from, md.Get(headerAddress))
 	asked := len(md.Get(headerLeave)) > 0
 	for received, leave := uint64(0), uint64(0); ; {
@@ -533,6 +542,9 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 		traffic.received.Add(int64(proto.Size(m)))
 		if slices.Contains(ps.log.Load().Members().Removed, from) {
 			return status.Error(removedCode, ErrRemoved.Error())
+		}
+		if err := ps.log.Load().checkOrigin(from, origin); err != nil { // this node may have learned its own since
+			return status.Error(codes.PermissionDenied, err.Error())
 		}
 		if m.GetFrom() != from {
 			return status.Errorf(codes.InvalidArgument, "node %x sent a message in the name of node %x", from, m.GetFrom())

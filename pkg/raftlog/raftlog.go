@@ -104,6 +104,7 @@ type Log struct {
 	applied   applied                  // apply.go
 	reads     reads                    // read.go
 	members   membership               // members.go
+	origin    origin                   // origin.go
 	snapshots snapshots                // snapshot.go
 	avoided   atomic.Pointer[[]uint64] // by HandOver; leadership.go
 }
@@ -230,6 +231,7 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 		},
 		members: membership{onChange: opt.OnMembers, changes: changes{one: newToken()}},
 	}
+	l.origin.load(d)
 	l.reads.init(opt, l.askAgain)
 	l.members.now.Store(&d.members)
 	l.members.onChange(d.members)

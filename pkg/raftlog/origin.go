@@ -1,0 +1,94 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+// The IDs of a cluster follow from its settings. If a majority of the nodes starts empty,
+// it founds a second cluster with the same IDs, whose entries Raft cannot tell from those of
+// the first. The origin tells them apart: it is the random request ID of the first committed
+// membership change, so a cluster cannot have two. A node that does not apply the log from
+// its beginning takes it from its leader. An unknown origin, as that of an older version,
+// matches any other.
+const (
+	headerOrigin = "keelson-origin"
+
+	// originFile is separate from the marks, whose checksum older versions must still verify.
+	originFile = "origin"
+)
+
+var errOtherOrigin = errors.New(`these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories: keep every data directory, and follow "Nodes that started empty" in docs/cluster.md`)
+
+// origin is what a node knows of its cluster's origin.
+type origin struct {
+	value   atomic.Pointer[string] // nil while it is unknown
+	derives bool                   // the node applies the log from its beginning
+}
+
+// load reads the origin of d, which has just been opened.
+func (o *origin) load(d *disk) {
+	o.derives = d.marked == firstIndex
+	if value := readOrigin(d.dir); value != "" {
+		o.value.Store(&value)
+	}
+}
+
+func originLine(value string) string {
+	return fmt.Sprintf("%s %08x\n", value, crc32.Checksum([]byte(value), castagnoli))
+}
+
+// readOrigin returns the origin in dir, that of the Raft log. It is empty if the file is
+// missing or damaged, which must not cut a node off from its cluster.
+func readOrigin(dir string) string {
+	data, err := os.ReadFile(filepath.Join(dir, originFile))
+	value, _, _ := strings.Cut(string(data), " ")
+	if err != nil || string(data) != originLine(value) {
+		return ""
+	}
+	return value
+}
+
+// setOrigin records value, unless the origin is known.
+func (l *Log) setOrigin(value string) {
+	if !l.origin.value.CompareAndSwap(nil, &value) {
+		return
+	}
+	if err := durable.Write(filepath.Join(l.node.disk.dir, originFile), []byte(originLine(value))); err != nil {
+		l.logger.WithError(err).Warn("cannot record the cluster's origin; trying again at the next start")
+	}
+}
+
+// checkOrigin compares the values of node from's headerOrigin with this node's origin.
+func (l *Log) checkOrigin(from uint64, values []string) error {
+	if len(values) == 0 {
+		return nil
+	}
+	own := l.origin.value.Load()
+	if own == nil && !l.origin.derives && l.Status().Leader == from {
+		l.setOrigin(values[0])
+	}
+	if own != nil && *own != values[0] {
+		return errOtherOrigin
+	}
+	return nil
+}
+
+// origin returns this node's origin, or "". Streams already open while the log does.
+func (ps *Peers) origin() string {
+	if log := ps.log.Load(); log != nil {
+		if value := log.origin.value.Load(); value != nil {
+			return *value
+		}
+	} else if ps.opt.Dir != "" {
+		return readOrigin(filepath.Join(ps.opt.Dir, raftDir))
+	}
+	return ""
+}
