@@ -68,12 +68,20 @@ func (ms *machines) rescues(start string) {
 	a.Run("etcdctl put before " + damagedValue)
 	a.damage(alone)
 
-	for _, step := range []string{"mkdir ", "cp ", "keelson repair"} {
-		a.Run(page.Take(t, clusterRescue, step))
-	}
-	a.serve(strings.Replace(page.Take(t, clusterRescue, "keelson --name=a"), "…", flags, 1))
+	rescue := page.Take(t, clusterRescue, "mkdir ")
+	a.Run(rescue)
+	rescued := strings.Replace(page.Take(t, clusterRescue, "keelson --name=a"), "…", flags, 1)
+	a.serve(rescued)
 	a.members("a")
+	if got := a.Run(page.Take(t, clusterRescue, "etcdctl auth status")); !strings.Contains(got, "Authentication Status: false") {
+		t.Errorf("auth status: %s", got)
+	}
 	a.Run("etcdctl put after 1")
+	check(t, a.server.Stop())
+	if out, err := a.Try(rescue); err == nil {
+		t.Errorf("a second rescue succeeds:\n%s", out)
+	}
+	a.serve(rescued)
 	a.has("after", "before")
 	if out, err := a.Try("etcdctl get before --rev=3"); err == nil || !strings.Contains(out, "compacted") {
 		t.Errorf("a revision that the lost Raft log may have used is served: %v\n%s", err, out)
