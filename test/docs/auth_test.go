@@ -13,6 +13,7 @@ const (
 	authSwitch  = "Switch it on"
 	authApp     = "Add an application"
 	authLost    = "If the password of root is lost"
+	authAfter   = "After a restore or repair"
 	authTokens  = "Tokens"
 	authGateway = "The JSON gateway"
 	authTenants = "Many tenants"
@@ -53,7 +54,14 @@ func TestAuthPage(t *testing.T) {
 	refused("etcdctl get a", "user name is empty")
 	m.Export(page.Take(t, authSwitch, "export ETCDCTL_USER="))
 	m.Export(page.Take(t, authApp, "token()"))
-	for _, command := range []string{"etcdctl role add", "etcdctl role grant-permission", "account app", "etcdctl user grant-role app"} {
+	addApp := page.Take(t, authApp, "account app")
+	m.Run(": > /etc/keelson/empty-password")
+	for _, name := range []string{"missing", "empty"} {
+		refused("set +e\n"+strings.Replace(addApp, "account app", "account "+name, 1), "no password")
+		refused("etcdctl user get "+name, "user name not found")
+	}
+	m.Run(addApp)
+	for _, command := range []string{"etcdctl role add", "etcdctl role grant-permission", "etcdctl user grant-role app"} {
 		m.Run(page.Take(t, authApp, command))
 	}
 	const asApp = "ETCDCTL_USER=app ETCDCTL_PASSWORD='secret of app' etcdctl "
@@ -68,7 +76,7 @@ func TestAuthPage(t *testing.T) {
 	ca.Issue(m.Path("token.crt"), m.Path("/etc/keelson/token.key"), false)
 	server = m.Serve(page.Take(t, authTokens, "keelson --data-dir=") + socket)
 	m.Run(asApp + "get /app/a")
-	if status := m.Run("etcdctl auth status"); !strings.Contains(page.Take(t, authTokens, "etcdctl auth status")+status, "AuthRevision: ") {
+	if status := m.Run("etcdctl auth status"); !strings.Contains(status, "AuthRevision: ") {
 		t.Errorf("the status is %s", status)
 	}
 	check(t, server.Stop())
@@ -97,10 +105,17 @@ func TestAuthPage(t *testing.T) {
 	check(t, server.Stop())
 
 	reset := page.Take(t, authLost, "keelson snapshot save")
-	m.Run(reset)
-	server = m.Serve(page.Take(t, authLost, "keelson --data-dir="))
+	if out, err := m.Try(reset); err != nil || !strings.Contains(out, "authentication is off") {
+		t.Fatalf("the reset: %v, %s", err, out)
+	}
+	check(t, os.WriteFile(m.Path("usual.yaml"), []byte("listen-client-http-urls: unix://"+m.Path("/run/http.sock")+"\n"), 0o600))
+	server = m.Serve(page.Take(t, authLost, "keelson --data-dir=") + " --config-file=usual.yaml")
+	m.Run("test ! -e /run/http.sock")
 	for _, command := range []string{add, grant, enable} {
 		m.Run(command)
+	}
+	if out := m.Run(page.Take(t, authAfter, "etcdctl auth status")); !strings.Contains(out, "Status: true") {
+		t.Errorf("afterwards the status is %q", out)
 	}
 	if out := m.Run("etcdctl get a"); !strings.Contains(out, "1") {
 		t.Errorf("afterwards there is %q", out)

@@ -37,7 +37,6 @@ func TestPostgresPage(t *testing.T) {
 	m.Link("psql", bin[0]+"/psql")
 	prepare(t, page, db)
 	page.Leave(t, "it asks Amazon", postgresRenewal, "aws rds")
-	page.Leave(t, "it is for the file of aws", postgresRenewal, "mv")
 
 	m.Export(page.Take(t, postgresTop, "export KEELSON_DATASTORE="))
 	m.Setenv("KEELSON_LISTEN_CLIENT_URLS", "unix://"+m.Path("/run/a.sock")) // another program may use the default port here

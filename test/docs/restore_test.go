@@ -67,7 +67,6 @@ func restoreSQLite(t *testing.T, page *docspage.Page) {
 	m.Run(etcdctl + "put saved " + strings.Repeat("x", 5000))
 	m.Run("keelson snapshot save /backup/keelson.db --endpoints=unix:///run/k.sock")
 	m.Run(etcdctl + "put lost 1")
-	page.Take(t, restoreInDirectory, "systemctl stop keelson")
 	check(t, server.Stop())
 	database, err := os.ReadFile(m.Path("/var/lib/keelson/keelson.db"))
 	check(t, err)
@@ -76,10 +75,12 @@ func restoreSQLite(t *testing.T, page *docspage.Page) {
 	if out, err := m.Try(look); err == nil || !strings.Contains(out, "checksum") {
 		t.Errorf("%s: %v\n%s", look, err, out)
 	}
-	for _, command := range []string{"mv", "keelson snapshot restore", "chown"} {
-		m.Run(page.Take(t, restoreInDirectory, command))
+	steps := "set +e\nsystemctl() { echo \"service: $1\"; }\n" + page.Take(t, restoreInDirectory, "systemctl stop keelson")
+	if out, err := m.Try(strings.Replace(steps, "keelson.db", "missing.db", 1)); err == nil || strings.Contains(out, "service: start") {
+		t.Errorf("keelson is started after a failed restore: %v\n%s", err, out)
 	}
-	page.Take(t, restoreInDirectory, "systemctl start keelson")
+	m.Run("mv -T /var/lib/keelson.before /var/lib/keelson")
+	m.Run(steps)
 	m.Serve(service)
 	restored(t, m, etcdctl)
 }
