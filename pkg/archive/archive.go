@@ -362,4 +362,7 @@ func (e *DamagedError) Error() string {
 	return fmt.Sprintf("segment %s is damaged: %s; only the history after revision %d is complete. To read it, run the command again; without a server, first move that segment out of the history", e.segment.name(), e.cause, e.segment.through)
 }
 
+// Segment returns the name of the segment among the blobs.
+func (e *DamagedError) Segment() string { return e.segment.name() }
+
 func (e *DamagedError) Unwrap() error { return e.cause }

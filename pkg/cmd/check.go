@@ -9,15 +9,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const checkHelp = `Check reads all of keelson's data and reports damage. It verifies checksums, finds
-missing and misplaced records, and checks counters, versions and leases. In a data
-directory it also checks SQLite's file and write-ahead log, and the Raft log of a
-cluster node. Each finding is one line, which also says what to do. Check changes
-nothing.
+missing and misplaced records, and checks counters, versions, leases and the retained
+history. In a data directory it also checks SQLite's file and write-ahead log, and the
+Raft log of a cluster node. Each finding is one line, which also says what to do. Check
+changes nothing.
 
 Name the data as for the server: with --data-dir, --datastore, --config-file, or the
 server's variables. No server may use a data directory meanwhile: stop the server, or
@@ -105,7 +107,27 @@ func checkPlace(cmd *cobra.Command, at place) (*check.Report, error) {
 	if bar != nil {
 		bar.end()
 	}
+	if blobs := at.data.History(); err == nil && blobs != nil {
+		checkHistory(ctx, blobs, r)
+		err = ctx.Err()
+	}
 	return r, err
+}
+
+// checkHistory reads the retained history as keelson log does, up to the first damaged segment.
+func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
+	view, err := archive.NewView(ctx, blobs, r.Compacted)
+	if err == nil {
+		err = view.Records(ctx, func(*eventlog.Record) error { return nil })
+	}
+	if damaged, ok := errors.AsType[*archive.DamagedError](err); ok {
+		r.Findings = append(r.Findings, check.Finding{
+			Kind: "history", Where: "segment " + damaged.Segment(), Problem: damaged.Unwrap().Error(),
+			Advice: "current keys are not affected: move this segment out of the history, which then starts after it, and check again",
+		})
+	} else if err != nil {
+		r.Notes = append(r.Notes, "the history was not checked completely: "+err.Error())
+	}
 }
 
 var checkFormats = map[string]func(io.Writer, place, *check.Report) error{

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"sync/atomic"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
@@ -87,7 +90,7 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 	begin := func(p store.Past) error {
 		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest}})
 	}
-	return toStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
+	return historyStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
 		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, len(records))}
 		for i := range records {
 			r := &records[i]
@@ -98,6 +101,21 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 		}
 		return send(resp)
 	}))
+}
+
+// historyStatus is toStatus, but names the faults of the retained history, which that would
+// report as "no leader".
+func historyStatus(ctx context.Context, err error) error {
+	if damaged, ok := errors.AsType[*archive.DamagedError](err); ok {
+		return status.Error(codes.DataLoss, "keelson: the history: "+damaged.Error())
+	}
+	if file, ok := errors.AsType[*fs.PathError](err); ok { // the path is not for clients
+		return status.Error(codes.Internal, "keelson: the server cannot read the history: "+file.Err.Error())
+	}
+	if errors.Is(err, archive.ErrDropped) {
+		return status.Error(codes.Aborted, "keelson: "+archive.ErrDropped.Error())
+	}
+	return toStatus(ctx, err)
 }
 
 func checkVersions(r *historypb.VersionsRequest) error {
