@@ -10,6 +10,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
+// AuthOff is the warning for open data that takes the place of data that may have been protected.
+const AuthOff = "authentication is off in the resulting data. If it was on before, keep clients away until you have set it up again " +
+	"with etcdctl auth enable, and confirm it with etcdctl auth status (docs/auth.md#after-a-restore-or-repair)"
+
 // Report says what a repair has found, kept and lost.
 type Report struct {
 	DryRun    bool
@@ -55,9 +59,6 @@ func (p *Report) text(limit int) string {
 	list("lost", keys)
 	list("lost", others)
 	list("lost", p.Dropped)
-	if len(p.Dropped) > 0 {
-		line("lost: the retained history, if there is one: it restarts after versions that are missing")
-	}
 	if p.Unknown != "" {
 		line("unknown: whether revisions after %d, or changes to leases, users and roles, are lost: %s", max(p.Kept, p.LostThrough), p.Unknown)
 	}
@@ -75,6 +76,10 @@ func (p *Report) text(limit int) string {
 	line("kept: %d keys and %d leases, as of revision %d", p.Result.Keys, p.Result.Leases, p.Kept)
 	if p.Raised > 0 {
 		line("new revision: %d, marked as compacted, so that clients list everything again", p.Raised)
+		line("history: the retained history, if there is one, restarts at the new revision; keelson log then finds earlier versions only in backups")
+		if !p.Result.AuthEnabled { // a lost write may have turned it on
+			line("warning: %s", AuthOff)
+		}
 	}
 	if p.DryRun {
 		line("dry run: the repair would succeed; nothing was changed")

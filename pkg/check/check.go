@@ -50,6 +50,9 @@ type Report struct {
 	Revision  int64  `json:"revision"`
 	Compacted int64  `json:"compacted"` // 0 before the first compaction
 
+	// AuthEnabled says whether authentication is on. The output has it as a note.
+	AuthEnabled bool `json:"-"`
+
 	Findings []Finding `json:"findings"`
 	// More counts, by kind, the findings that Findings does not have: it has at most
 	// MaxFindings of a kind.

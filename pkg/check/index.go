@@ -147,7 +147,7 @@ func (ix *index) finishAuth() {
 			}
 		}
 	}
-	if ix.auth.Enabled() {
+	if ix.AuthEnabled = ix.auth.Enabled(); ix.AuthEnabled {
 		ix.Note("authentication is enabled: there are %d users and %d roles", len(users), len(ix.auth.Roles()))
 	}
 }

@@ -107,6 +107,7 @@ func newImport(environ []string) *cobra.Command {
 			return to.explain(err)
 		}
 		sayMoved(cmd, from, count)
+		warnIfOpened(cmd, between.force, src)
 		for _, a := range sink.Dropped() {
 			warn(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}

@@ -68,7 +68,7 @@ func TestMoves(t *testing.T) {
 	says(t, exitOK, counts, "import", "--from", k3s, "--to", dir)
 	says(t, exitOK, "the same: ", "verify", k3s, dir)
 	says(t, exitFailed, "has data already: nothing was changed; --force", "import", "--from", k3s, "--to", dir)
-	says(t, exitOK, counts, "import", "--from", k3s, "--to", dir, "--force")
+	prints(t, exitOK, "import --force --from="+k3s+" --to="+dir, counts, authOff)
 	says(t, exitOK, counts, "export", "--from", dir, "--to", file)
 	says(t, exitFailed, "already exists", "export", "--from", dir, "--to", file)
 	says(t, exitOK, counts, "export", "--from", "kine:"+k3s, "--to", file, "--force")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -127,8 +128,9 @@ func (r *restoring) run(ctx context.Context, cmd *cobra.Command, from, to place,
 	if refused = cmp.Or(refused, to.checkRoom(src.State())); refused != nil && !r.dryRun {
 		return refused
 	}
+	kept := keptOf(src, r.withoutAuth)
 	p := startProgress(cmd.ErrOrStderr(), verb, src.State().Records)
-	_, err = snapshot.Copy(ctx, count, keptOf(src, r.withoutAuth), p.report)
+	_, err = snapshot.Copy(ctx, count, kept, p.report)
 	p.end()
 	if err != nil {
 		if errors.Is(err, snapshot.ErrInvalid) {
@@ -136,6 +138,7 @@ func (r *restoring) run(ctx context.Context, cmd *cobra.Command, from, to place,
 		}
 		return to.explain(err)
 	}
+	warnIfOpened(cmd, r.force, kept)
 	current, compacted := sink.Revision()
 	if r.dryRun {
 		say(cmd, "%s is whole: revision %d, compacted %d, %s", from, current, compacted, count)
@@ -216,6 +219,14 @@ func keptOf(src snapshot.Source, withoutAuth bool) snapshot.Source {
 		return snapshot.WithoutAuth(src)
 	}
 	return src
+}
+
+// warnIfOpened warns if src may replace protected data with open data. It does not read the
+// replaced data to find out, since that is often damaged.
+func warnIfOpened(cmd *cobra.Command, force bool, src snapshot.Source) {
+	if state := src.State(); force && !state.Auth.Enabled() {
+		warn(cmd, "%s", repair.AuthOff)
+	}
 }
 
 // verifyPath opens a file in etcd's format, and shows the progress of its verification.

@@ -108,7 +108,17 @@ func (b *backend) Serving(ctx context.Context) (*store.Store, error) {
 }
 
 // load builds the index from the data and whatever lives on it.
-func (b *backend) load(ctx context.Context) error { return b.newest().load(ctx) }
+func (b *backend) load(ctx context.Context) error {
+	g := b.newest()
+	if err := g.load(ctx); err != nil {
+		return err
+	}
+	access := g.store.Auth()
+	if users, _ := access.Accounts(); users > 0 && !access.Enabled() {
+		b.log.Warn("there are users, but authentication is off, so every client may do everything: see etcdctl auth status and etcdctl auth enable in docs/auth.md")
+	}
+	return nil
+}
 
 // newest is the newest generation, whether it serves or not.
 func (b *backend) newest() *generation { return b.now.Load().generation }
