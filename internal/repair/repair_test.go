@@ -55,6 +55,8 @@ var damages = []struct {
 	}},
 	{"WAL emptied", 10, 4, false, "lost: revisions 6 to 11\n", func(t *testing.T, dir string) { write(t, dir, wal, nil) }},
 	{"WAL missing", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { must(t, os.Remove(filepath.Join(dir, wal))) }},
+	{"WAL zeroed", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { write(t, dir, wal, make([]byte, len(read(t, dir, wal)))) }},
+	{"WAL emptied, no journal entry", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { write(t, dir, wal, nil) }},
 	{"journal newest bit", 10, 10, false, "nothing is lost", func(t *testing.T, dir string) { flip(t, dir, journal, mark(10), 0, 1) }},
 	{"journal newest garbage", 10, 9, false, "unknown: whether revisions after 10,", func(t *testing.T, dir string) { flip(t, dir, journal, key(10), 0, garbage...) }},
 	{"journal middle", 11, 9, false, "lost: revisions 11 to 12\n", func(t *testing.T, dir string) { flip(t, dir, journal, mark(10), 900, garbage...) }},
@@ -191,6 +193,17 @@ func TestKeepsOwnerNameAndHistory(t *testing.T) {
 		if got := string(read(t, dir, name)); got != text {
 			t.Errorf("%s contains %q", name, got)
 		}
+	}
+}
+
+// TestHeader: the magic, the write version and the application id are the same in every database.
+func TestHeader(t *testing.T) {
+	sound := stopped(t)
+	for _, offset := range []int{3, 18, 69} {
+		dir := clone(t, sound)
+		flip(t, dir, db, "", offset, 1)
+		contains(t, succeeds(t, advised(t, fails(t, "check", "--data-dir="+dir))...), "nothing is lost")
+		serves(t, dir, 4, false)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/defrag"
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -89,6 +90,10 @@ func TestDefragmentErases(t *testing.T) {
 			if size[0] > 1 && withSecret(t, dir) == nil {
 				t.Fatal("freeing space has left nothing to erase")
 			}
+			succeeds(t, l.writer.exec("DROP TABLE IF EXISTS cluster")) // added again, it takes over a page of the log
+			succeeds(t, l.SetClusterID(t.Context(), 7))
+			repairing := filepath.Join(dir, sqlitefile.RepairDir)
+			succeeds(t, os.Mkdir(repairing, 0o700))
 			succeeds(t, os.WriteFile(l.path+partSuffix, []byte(secret), 0o600))
 			succeeds(t, os.WriteFile(l.path+journalSuffix, []byte(secret), 0o600))
 
@@ -107,6 +112,9 @@ func TestDefragmentErases(t *testing.T) {
 			succeeds(t, err)
 			if found := withSecret(t, dir); found != nil {
 				t.Errorf("deleted values are in %v", found)
+			}
+			if _, err := os.Stat(repairing); err == nil {
+				t.Error("the copies of a killed repair remain")
 			}
 			for seq, want := range kept {
 				if got, err := l.Values(t.Context(), []int64{seq}, nil); err != nil || !bytes.Equal(got[0], want) {
