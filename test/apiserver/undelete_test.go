@@ -76,7 +76,7 @@ spec: {hard: {count/configmaps: "5"}}
 
 // TestUndelete: keelson prints the objects of a kube-apiserver like kubectl. It restores
 // a deleted namespace from the data that the server still has, from a backup, and from both
-// after a compaction.
+// after a compaction. The advice for a retained volume and for a damaged object works.
 func TestUndelete(t *testing.T) {
 	t.Parallel()
 	for _, backend := range harness.Backends(t) {
@@ -117,6 +117,8 @@ func TestUndelete(t *testing.T) {
 					t.Errorf("from %s, what is there again is\n%v\nand was\n%v", from, after, before)
 				}
 			}
+			c.followVolumeAdvice(t)
+			c.followDamageAdvice(t)
 			check(t, c.api.Stop())
 			check(t, c.backend.Stop())
 		})

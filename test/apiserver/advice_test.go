@@ -1,0 +1,110 @@
+package apiserver
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+// shell runs a command line with keelson, kubectl and etcdctl set up for the cluster.
+func (c *cluster) shell(t *testing.T, line string) (string, error) {
+	t.Helper()
+	bin := t.TempDir()
+	for name, program := range map[string]string{"keelson": harness.KeelsonBinary(t), "kubectl": harness.Tool(t, "kubectl"), "etcdctl": harness.Tool(t, "etcdctl")} {
+		check(t, os.Symlink(program, filepath.Join(bin, name)))
+	}
+	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
+	cmd.Dir = bin
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "HOME="+c.dir, "KUBECONFIG="+c.kubeconfig,
+		"ETCDCTL_ENDPOINTS="+c.backend.Endpoint, "ETCDCTL_COMMAND_TIMEOUT=60s")
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (c *cluster) mustShell(t *testing.T, line string) string {
+	t.Helper()
+	out, err := c.shell(t, line)
+	if err != nil {
+		t.Fatalf("%s\n%v\n%s", line, err, out)
+	}
+	return out
+}
+
+// followVolumeAdvice restores a deleted claim, and runs the patch that undelete prints for its
+// volume. No controller runs, so the test binds and releases the volume itself.
+func (c *cluster) followVolumeAdvice(t *testing.T) {
+	t.Helper()
+	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},
+		"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}},"volumeName":"disk"}}`, "-n", "default", "create", "-f", "-")
+	claim, err := c.client.CoreV1().PersistentVolumeClaims("default").Get(t.Context(), "orders", metav1.GetOptions{})
+	check(t, err)
+	c.kubectl(t, fmt.Sprintf(`{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"disk"},
+		"spec":{"accessModes":["ReadWriteOnce"],"capacity":{"storage":"1Gi"},"hostPath":{"path":"/disk"},"persistentVolumeReclaimPolicy":"Retain",
+		"claimRef":{"namespace":"default","name":"orders","uid":%q,"resourceVersion":%q}}}`, claim.UID, claim.ResourceVersion), "create", "-f", "-")
+	set := func(phase, uid string) {
+		c.kubectl(t, "", "patch", "pv", "disk", "-p", fmt.Sprintf(`{"spec":{"claimRef":{"uid":%q}}}`, uid))
+		c.kubectl(t, "", "patch", "pv", "disk", "--subresource=status", "-p", fmt.Sprintf(`{"status":{"phase":%q}}`, phase))
+	}
+	c.kubectl(t, "", "-n", "default", "delete", "pvc", "orders", "--wait=false")
+	c.kubectl(t, "", "-n", "default", "patch", "pvc", "orders", "-p", `{"metadata":{"finalizers":null}}`)
+
+	out := c.mustShell(t, "keelson undelete pvc/orders -n default | kubectl create -f -")
+	_, patch, found := strings.Cut(out, "run kubectl ")
+	if !found {
+		t.Fatalf("no advice:\n%s", out)
+	}
+	patch, _, _ = strings.Cut("kubectl "+patch, "\n")
+	for phase, uid := range map[string]string{"Bound": string(claim.UID), "Released": "a-later-claim"} {
+		set(phase, uid)
+		if out, err := c.shell(t, patch); err == nil {
+			t.Errorf("the patch changed a volume that is %s, with the claim %s: %s", phase, uid, out)
+		}
+	}
+	set("Released", string(claim.UID))
+	c.mustShell(t, patch)
+	volume, err := c.client.CoreV1().PersistentVolumes().Get(t.Context(), "disk", metav1.GetOptions{})
+	check(t, err)
+	if ref := volume.Spec.ClaimRef; ref == nil || *ref != (corev1.ObjectReference{Namespace: "default", Name: "orders"}) {
+		t.Errorf("claimRef is %v, want only the namespace and name of the claim", ref)
+	}
+	if name := c.kubectl(t, "", "-n", "default", "get", "pvc", "orders", "-o", "jsonpath={.spec.volumeName}"); name != "disk" {
+		t.Errorf("the restored claim names the volume %q", name)
+	}
+}
+
+// followDamageAdvice damages a ConfigMap, and repairs it with the commands of docs/objects.md.
+func (c *cluster) followDamageAdvice(t *testing.T) {
+	t.Helper()
+	root, err := harness.Root()
+	check(t, err)
+	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
+	check(t, err)
+	commands := commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
+
+	c.kubectl(t, "", "-n", "shop", "create", "configmap", "app", "--from-literal=a=b")
+	show := []string{"-n", "shop", "get", "cm", "app", "-o", "jsonpath={.metadata.uid} {.data}"}
+	before := c.kubectl(t, "", show...)
+	revision := c.kubectl(t, "", "-n", "shop", "get", "cm", "app", "-o", "jsonpath={.metadata.resourceVersion}")
+	c.mustShell(t, "keelson check --objects && etcdctl put /registry/configmaps/shop/app damaged")
+	if out, err := c.shell(t, "keelson check --objects"); err == nil || !strings.Contains(out, "/registry/configmaps/shop/app") {
+		t.Errorf("check misses the damage: %v\n%s", err, out)
+	}
+	if out, err := c.tryKubectl("", show...); err == nil {
+		t.Errorf("the API server reads the damaged object: %s", out)
+	}
+	for _, command := range commands {
+		c.mustShell(t, strings.ReplaceAll(command, "48230", revision))
+	}
+	c.mustShell(t, "keelson check --objects && kubectl get cm -A && kubectl -n shop label cm app repaired=yes")
+	if after := c.kubectl(t, "", show...); after != before {
+		t.Errorf("the repaired object is %s, and was %s", after, before)
+	}
+}
