@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -57,7 +57,7 @@ func warnOfNodeData(cmd *cobra.Command, from place) {
 	if from.kind != placeData || from.directory() == "" {
 		return
 	}
-	if _, node, err := raftlog.Identify(from.directory()); err == nil && node { // opening the data reports the error
+	if drivers.IsNode(from.directory()) {
 		warn(cmd, "%s belongs to a cluster node, so it may be stale: it lacks any writes that the other members accepted without it; if the cluster still runs, use its address instead", from)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/memory"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // All has every datastore. A new one gets its line here.
@@ -56,6 +57,13 @@ func HasSecret(text string) bool {
 
 // Directory returns the place of a data directory on this machine.
 func Directory(dir string) datastore.Place { return datadir.Place(dir) }
+
+// IsNode reports whether dir is the data directory of a cluster node. It returns false if
+// that cannot be read: opening the data reports the cause.
+func IsNode(dir string) bool {
+	_, node, err := raftlog.Identify(dir)
+	return err == nil && node
+}
 
 // OfFile returns the data that the SQLite database at path belongs to, or is a copy of.
 // It returns nil if the database is not keelson's.
