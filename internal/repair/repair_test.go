@@ -196,6 +196,15 @@ func TestKeepsOwnerNameAndHistory(t *testing.T) {
 	}
 }
 
+// TestKilledAfterWALHeader: a kill between the WAL's header and its first frame is no damage.
+func TestKilledAfterWALHeader(t *testing.T) {
+	dir := stopped(t)
+	write(t, dir, wal, read(t, killed(t, 8), wal)[:sqlitefile.WALHeader])
+	write(t, dir, db+"-shm", make([]byte, 32<<10))
+	contains(t, succeeds(t, "check", "--data-dir="+dir), "all is well")
+	serves(t, dir, 4, false)
+}
+
 // TestHeader: the magic, the write version and the application id are the same in every database.
 func TestHeader(t *testing.T) {
 	sound := stopped(t)

@@ -60,9 +60,10 @@ func (in *Inspector) open() error {
 	if in.index, err = sqlitefile.ReadIndex(in.path); err != nil {
 		return err
 	}
-	// If the WAL is empty, SQLite need not open or create it.
+	// SQLite need not open or create a WAL without frames. With a read-only index it could
+	// not even read one: it would retry for ten seconds, and fail with "locking protocol".
 	mode := "ro&immutable=1"
-	if info, err := os.Stat(in.path + "-wal"); err == nil && info.Size() > 0 {
+	if mayHaveFrames(in.path + "-wal") {
 		mode = "ro"
 		if in.made = absent(in.path + "-shm"); !in.made {
 			mode = "ro&readonly_shm=1" // the index is evidence of what the WAL has lost

@@ -79,6 +79,22 @@ func checkWAL(path string, index sqlitefile.Index) error {
 	return fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, f.Name(), what)
 }
 
+// mayHaveFrames reports whether SQLite would look for frames in the WAL at path: something
+// follows the header, whose magic and page size are valid.
+func mayHaveFrames(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist) // SQLite reports other errors
+	}
+	defer f.Close()
+	var start [walHeader + 1]byte
+	if _, err := f.ReadAt(start[:], 0); err != nil {
+		return !errors.Is(err, io.EOF)
+	}
+	magic, size := binary.BigEndian.Uint32(start[:]), binary.BigEndian.Uint32(start[8:])
+	return magic&^1 == sqlitefile.WALMagic && size >= 512 && size <= 1<<16 && size&(size-1) == 0
+}
+
 // foreignPages reports whether the database at path and its WAL agree on a page size that
 // another program has chosen.
 func foreignPages(path string, wal io.ReaderAt) bool {
