@@ -50,8 +50,8 @@ var damages = []struct {
 	}},
 	{"WAL garbage", 10, 6, false, "lost: revisions 8 to 11\n", func(t *testing.T, dir string) { flip(t, dir, wal, mark(7), 100, garbage...) }},
 	{"WAL truncated", 8, 6, false, "unknown: whether revisions after 7,", func(t *testing.T, dir string) {
-		data := read(t, dir, wal)
-		write(t, dir, wal, data[:bytes.Index(data, []byte(mark(7)))])
+		before, _, _ := bytes.Cut(read(t, dir, wal), []byte(mark(7)))
+		write(t, dir, wal, before)
 	}},
 	{"WAL emptied", 10, 4, false, "lost: revisions 6 to 11\n", func(t *testing.T, dir string) { write(t, dir, wal, nil) }},
 	{"WAL missing", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { must(t, os.Remove(filepath.Join(dir, wal))) }},

@@ -26,7 +26,7 @@ func TestParseDuration(t *testing.T) {
 
 func TestParseBytes(t *testing.T) {
 	for text, want := range map[string]int64{
-		"8": 8, "-1": -1, "0x10": 16, "8GiB": 8 << 30, "8Gi": 8 << 30, " 8 gib": 8 << 30, "8GB": 8e9, "8G": 8e9,
+		"8": 8, "-1": -1, "0x10": 16, "8GiB": 8 << 30, "8Gi": 8 << 30, "8 gib": 8 << 30, "8GB": 8e9, "8G": 8e9,
 		"1.5MiB": 3 << 19, "8.589934592e+09": 8 << 30, "8_000": 8000,
 	} {
 		if got, err := ParseBytes(text); got != want || err != nil {

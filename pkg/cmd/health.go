@@ -51,12 +51,13 @@ func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
 		if at < 0 {
 			at = slices.IndexFunc(given, func(n nodeState) bool { return n.id == 0 && slices.Contains(m.ClientURLs, n.Endpoint) })
 		}
-		if at >= 0 {
+		switch {
+		case at >= 0:
 			nodes[i] = given[at].Node
 			given = slices.Delete(given, at, at+1)
-		} else if len(members) > 1 {
+		case len(members) > 1:
 			asking.Go(func() { nodes[i] = askMember(ctx, s.flags.access.Config, m, members) })
-		} else { // a single server that is down at the given address
+		default: // a single server that is down at the given address
 			nodes, members = nil, nil
 		}
 	}
@@ -64,11 +65,12 @@ func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
 	for i, m := range members {
 		nodes[i].Name = cmp.Or(m.Name, fmt.Sprintf("%x", m.ID))
 	}
-	for _, n := range given { // kine, the servers of a shared database, or further addresses of members
+	var others []web.Node // kine, the servers of a shared database, or further addresses of members
+	for _, n := range given {
 		n.Uncounted = len(members) > 1
-		nodes = append(nodes, n.Node)
+		others = append(others, n.Node)
 	}
-	return nodes
+	return slices.Concat(nodes, others)
 }
 
 // askMember asks a member at the addresses that it advertises. The password is only for

@@ -55,11 +55,11 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 // or its journal. It leaves all other errors to open.
 func missingFile(dir string) error {
 	if _, node, err := raftlog.Identify(dir); err != nil || node {
-		return nil //nolint:nilerr // open reports it
+		return nil // open reports it
 	}
 	in, err := sqlite.Inspect(dir)
 	if err != nil {
-		return nil //nolint:nilerr // open reports it
+		return nil // open reports it
 	}
 	defer in.Close()
 	if err = in.CheckWAL(); err == nil {

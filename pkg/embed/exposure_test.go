@@ -229,7 +229,8 @@ func TestCertificateWatchSurvivesEnable(t *testing.T) {
 		t.Errorf("the watch with a right: %v, %v", resp, err)
 	}
 	lines := bufio.NewScanner(anonymous.Body)
-	if !lines.Scan() || !lines.Scan() || !strings.Contains(lines.Text(), "user name is empty") {
+	lines.Scan() // the watch was created
+	if !lines.Scan() || !strings.Contains(lines.Text(), "user name is empty") {
 		t.Errorf("the watch of the gateway: %s, %v", lines.Text(), lines.Err())
 	}
 }

@@ -113,7 +113,7 @@ func TestFlags(t *testing.T) {
 			}
 		}
 		for _, found := range variable.FindAllStringSubmatch(text, -1) {
-			if !all[strings.ToLower(strings.ReplaceAll(found[1], "_", "-"))] && !strings.Contains(helps, found[0]) {
+			if !all[strings.ToLower(strings.ReplaceAll(found[1], "_", "-"))] && !strings.Contains(helps, found[0]) && !slices.Contains(simulationVariables, found[0]) {
 				t.Errorf("%s: there is no %s", page, found[0])
 			}
 		}
@@ -156,8 +156,11 @@ const ofQuotas = "keelson_user_"
 // ofKubernetes is a metric of kube-apiserver.
 const ofKubernetes = "etcd_request_duration_seconds"
 
-// historyTable is a table that MySQL has, not a metric.
-const historyTable = "keelson_history"
+// mysqlTables are tables and views that MySQL has, not metrics.
+var mysqlTables = []string{"keelson_history", "keelson_log", "keelson_live"}
+
+// simulationVariables are read by the simulation of pkg/raftlog, not by keelson.
+var simulationVariables = []string{"KEELSON_SEED", "KEELSON_SEEDS"}
 
 // onMySQL begins the metrics that only an instance on MySQL has.
 const onMySQL = "keelson_mysql_"
@@ -175,7 +178,7 @@ func metricsAre(t *testing.T, metrics string, cluster bool) {
 		_, rest, _ := strings.Cut(after, "\n\n")
 		for _, found := range metric.FindAllStringSubmatch(text+rest, -1) {
 			name := found[1] + found[2]
-			if name == ofKubernetes || name == historyTable || strings.HasPrefix(name, ofQuotas) || strings.HasPrefix(name, onMySQL) != strings.Contains(metrics, onMySQL) {
+			if name == ofKubernetes || slices.Contains(mysqlTables, name) || strings.HasPrefix(name, ofQuotas) || strings.HasPrefix(name, onMySQL) != strings.Contains(metrics, onMySQL) {
 				continue
 			}
 			if slices.Contains(ofClusters, name) == cluster && !strings.Contains(metrics, name+" ") {

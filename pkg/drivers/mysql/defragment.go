@@ -89,7 +89,7 @@ func optimize(ctx context.Context, c conn) error {
 		default:
 			failed = fmt.Errorf("%w: the table cannot be rebuilt: %s", ErrUnavailable, message)
 		}
-		return nil
+		return nil //nolint:nilerr // all rows are read, and failed is returned afterwards
 	}); err != nil {
 		return err
 	}
