@@ -174,7 +174,7 @@ func TestImportCutOff(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, NameFile)); outcome != "before" && !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("before step %d: the new data has the name of the old: %v", step, err)
 		}
-		if outcome != "before" && step > 5 && replaced == 0 {
+		if outcome != "before" && step > 4 && replaced == 0 {
 			t.Errorf("before step %d: OnReplace was not called", step)
 		}
 		if err := importPuts(ImportOptions{Dir: dir}, 3, "again", (*Importer).Finish); !errors.Is(err, ErrExists) {
@@ -187,7 +187,7 @@ func TestImportCutOff(t *testing.T) {
 			t.Errorf("before step %d, again: %+v, %q, %v", step, head, value, err)
 		}
 	}
-	if got, want := strings.Join(outcomes, " "), "before before before before refused refused refused refused after after"; got != want {
+	if got, want := strings.Join(outcomes, " "), "before before before refused refused refused refused after after"; got != want {
 		t.Errorf("what is there when it ends before each step: %s, want %s", got, want)
 	}
 }
