@@ -95,7 +95,7 @@ server may use the data directory.
 
 FILE appears when it is complete, synced to disk, and its checksum is verified. Until
 then its name has the suffix .part- and a number; a save that was killed leaves such a
-file. An existing FILE is replaced only with --force.`
+file. An existing FILE is replaced only with --force, and a SQLite database never.`
 
 const saveExamples = `  # From the server on this machine
   keelson snapshot save backup.db

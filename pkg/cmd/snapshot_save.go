@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -224,6 +225,9 @@ func (s *saving) free(file string) error {
 	if file == "-" {
 		return errors.New("a snapshot cannot go to stdout: it must be synced and verified in a file; for a file with the name - write ./-")
 	}
+	if ofDatabase(file) {
+		return fmt.Errorf("%s is a file of a SQLite database, such as that of a data directory, so a snapshot never takes its place: choose another name", file)
+	}
 	info, err := os.Lstat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && !os.IsPathSeparator(file[len(file)-1]):
@@ -241,4 +245,18 @@ func (s *saving) free(file string) error {
 		return fmt.Errorf("%s already exists: choose another name, or replace it with --force", file)
 	}
 	return nil
+}
+
+// ofDatabase reports whether file is a SQLite database, or has the name of a file that
+// belongs to one. The name alone proves nothing: backups are called keelson.db, too.
+func ofDatabase(file string) bool {
+	for _, suffix := range []string{"", "-wal", "-shm", "-journal", "-batches", ".lock"} {
+		if database, ok := strings.CutSuffix(file, suffix); ok {
+			_, err := os.Lstat(database + "-wal") // the database's header may be damaged
+			if err == nil || kine.IsFile(database) {
+				return true
+			}
+		}
+	}
+	return false
 }
