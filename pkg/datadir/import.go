@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -43,12 +44,23 @@ func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, erro
 
 // Check implements datalog.Target.
 func (t *target) Check(context.Context) error {
-	return t.explain(sqlite.CheckImport(sqlite.ImportOptions{Dir: t.dir, Replace: t.replace}))
+	return cmp.Or(t.explain(sqlite.CheckImport(sqlite.ImportOptions{Dir: t.dir, Replace: t.replace})), t.checkWALDir())
+}
+
+// checkWALDir is needed in advance: the Raft log is created after the data is replaced.
+func (t *target) checkWALDir() error {
+	if t.cluster == nil {
+		return nil
+	}
+	if err := raftlog.CheckWALDir(t.dir, t.cluster.walDir); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return nil
 }
 
 // Begin implements datalog.Target.
 func (t *target) Begin(context.Context) (datalog.Import, error) {
-	if err := t.explain(nil); err != nil {
+	if err := cmp.Or(t.explain(nil), t.checkWALDir()); err != nil {
 		return nil, err
 	}
 	im := &importer{}

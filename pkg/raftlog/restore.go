@@ -2,6 +2,8 @@ package raftlog
 
 import (
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -17,6 +19,28 @@ func Forget(dir string) error {
 		return err
 	}
 	return os.RemoveAll(raft)
+}
+
+// CheckWALDir returns an error if walDir is occupied by something that Forget and Begin
+// would not remove for data directory dir. It changes nothing.
+func CheckWALDir(dir, walDir string) error {
+	if walDir == "" {
+		return nil
+	}
+	wanted := filepath.Join(walDir, "wal")
+	entries, err := os.ReadDir(wanted)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("--wal-dir: %w", err)
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	for _, raft := range []string{raftDir, raftDir + ".new"} {
+		if at, own, err := ownWAL(filepath.Join(dir, raft)); err != nil || own && sameFile(at, wanted) {
+			return err
+		}
+	}
+	return fmt.Errorf("--wal-dir: %s is not empty, and is not the Raft log of this data directory: name another directory, or move it away if no node uses it", wanted)
 }
 
 // Begin makes data directory dir, which has a database that ends at position

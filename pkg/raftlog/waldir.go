@@ -294,20 +294,27 @@ func makeWAL(dir string, metadata []byte) error {
 	return errors.Join(os.Rename(next, at), durable.Sync(filepath.Dir(at)))
 }
 
-// removeWAL removes the WAL of dir if it is elsewhere, but not that of the data
-// directory of which this one is a copy.
-func removeWAL(dir string) error {
+// ownWAL returns where the WAL of dir is, and whether it is elsewhere and belongs to dir,
+// not to the data directory of which this one is a copy.
+func ownWAL(dir string) (at string, own bool, err error) {
 	at, elsewhere := walOf(dir)
 	if !elsewhere || !wal.Exist(at) {
-		return nil
+		return at, false, nil
 	}
 	self, err := nextPairing(dir, "")
 	if err != nil {
-		return err
+		return at, false, err
 	}
-	inLog, err := readPairing(at)
-	if _, other := paired(dir, at); err != nil || other != nil || inLog.Data != self.Data {
-		return nil //nolint:nilerr // it is not this one's
+	inLog, unreadable := readPairing(at)
+	_, other := paired(dir, at)
+	return at, unreadable == nil && other == nil && inLog.Data == self.Data, nil
+}
+
+// removeWAL removes the WAL of dir if it is elsewhere and its own.
+func removeWAL(dir string) error {
+	at, own, err := ownWAL(dir)
+	if !own {
+		return err
 	}
 	if err := unused(at); err != nil {
 		return err
