@@ -1,11 +1,13 @@
 package docs
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
@@ -109,7 +111,8 @@ func TestSecondRestoreAdvice(t *testing.T) {
 	server := m.Serve(service)
 	m.Run("etcdctl put saved 1 && keelson snapshot save saved.db")
 	var seen string
-	for _, bump := range []string{"--bump-revision=1000000000", larger[1]} {
+	byRepair := fmt.Sprint("--bump-revision=", time.Now().Add(-time.Hour).UnixMilli())
+	for _, bump := range []string{"--bump-revision=1000000000", byRepair, larger[1]} {
 		check(t, server.Stop())
 		m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/keelson --force --mark-compacted " + bump)
 		server = m.Serve(service)
