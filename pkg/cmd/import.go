@@ -108,6 +108,7 @@ func newImport(environ []string) *cobra.Command {
 		}
 		sayMoved(cmd, from, count)
 		warnIfOpened(cmd, between.force, src)
+		warnIfRoots(cmd, to, "")
 		for _, a := range sink.Dropped() {
 			warn(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}

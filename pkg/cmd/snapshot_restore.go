@@ -9,11 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/repair"
+	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -148,6 +150,11 @@ func (r *restoring) run(ctx context.Context, cmd *cobra.Command, from, to place,
 		warn(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 	}
 	say(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
+	walDir := ""
+	if r.data.all.Changed("initial-cluster") {
+		walDir = r.data.config.Server.Cluster.WALDir
+	}
+	warnIfRoots(cmd, to, walDir)
 	return nil
 }
 
@@ -227,6 +234,24 @@ func warnIfOpened(cmd *cobra.Command, force bool, src snapshot.Source) {
 	if state := src.State(); force && !state.Auth.Enabled() {
 		warn(cmd, "%s", repair.AuthOff)
 	}
+}
+
+// warnIfRoots warns if root has written into the data directory of another user, whose
+// server cannot open the new files. walDir may be empty.
+func warnIfRoots(cmd *cobra.Command, to place, walDir string) {
+	info, err := os.Stat(to.directory())
+	if err != nil || os.Geteuid() != 0 {
+		return
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || owner.Uid == 0 {
+		return
+	}
+	dirs := shellquote.Word(to.directory() + "/") // with the slash, chown follows a link
+	if walDir != "" {
+		dirs += " " + shellquote.Word(walDir+"/")
+	}
+	warn(cmd, "the new files belong to root, but the data directory does not; before you start keelson, run: chown -R %d:%d %s", owner.Uid, owner.Gid, dirs)
 }
 
 // verifyPath opens a file in etcd's format, and shows the progress of its verification.
