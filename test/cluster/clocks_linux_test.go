@@ -51,6 +51,7 @@ var wallClock = map[string]string{
 	"embed/certificates.go:Unix":            "a metric says when a certificate expires, which is by the wall clock",
 	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
 	"store/eval.go:Unix":                    "people are told when a key was written; nothing is decided by it",
+	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",
 }
 
 // TestNoWallClock checks that the list is complete.

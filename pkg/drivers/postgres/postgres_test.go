@@ -67,8 +67,10 @@ func url(t testing.TB, name string, params ...string) string {
 	if _, known := schemas.LoadOrStore(s, true); !known {
 		t.Cleanup(func() {
 			schemas.Delete(s)
-			// A test that has failed may have left a transaction open.
-			execSQL(t, "SET lock_timeout = '30s'; DROP SCHEMA IF EXISTS "+s+" CASCADE")
+			// A test that has failed may have left a transaction open. A statement of a closed
+			// log may also still run on the server, and lock the tables in another order.
+			drop := "DROP SCHEMA IF EXISTS " + s + " CASCADE;"
+			execSQL(t, "SET lock_timeout = '30s'; DO $$ BEGIN "+drop+" EXCEPTION WHEN deadlock_detected THEN "+drop+" END $$")
 		})
 	}
 	return server.URL("postgres", append(params, "schema="+s)...)
