@@ -78,11 +78,10 @@ type Archive struct {
 	visible atomic.Pointer[progress] // a copy of progress, for readers
 	damaged atomic.Int64             // number of the newest segment that a reader found damaged
 
-	mu        sync.Mutex      // guards the rest, and is held while blobs are changed
-	*progress                 // a pointer keeps Archive comparable, as it was released
-	base      int64           // compact revision: what is freed after it is in segments, or in the log
-	finished  int64           // number of the segment that completed the last compaction
-	said      map[string]bool // the problems that were logged
+	mu        sync.Mutex // guards the rest, and is held while blobs are changed
+	*progress            // a pointer keeps Archive comparable, as it was released
+	base      int64      // compact revision: what is freed after it is in segments, or in the log
+	finished  int64      // number of the segment that completed the last compaction
 }
 
 // progress is what an Archive knows beyond its blobs.
@@ -92,6 +91,8 @@ type progress struct {
 	gap     bool      // the next segment does not follow the last one
 	last    segment   // the newest one, even if it has disappeared
 	unsaved []unsaved // in order
+
+	said map[string]bool // the problems that were logged; not for readers of a copy
 }
 
 // unsaved is a segment that waits in memory because it could not be written.
@@ -108,7 +109,7 @@ type Stats struct {
 
 // New returns the archive whose segments are in blobs.
 func New(blobs Blobs, opt Options) *Archive {
-	a := &Archive{blobs: blobs, opt: opt, progress: new(progress), said: make(map[string]bool)}
+	a := &Archive{blobs: blobs, opt: opt, progress: &progress{said: make(map[string]bool)}}
 	a.active = opt.Retention > 0
 	a.stats.Store(&Stats{})
 	a.publish()

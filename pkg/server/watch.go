@@ -193,6 +193,7 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		return
 	}
 	if len(r.Key) == 0 { // before the rights are checked, as in etcd
+		r = proto.CloneOf(r) // the request belongs to the caller
 		r.Key = []byte{0}
 	}
 	var user string
