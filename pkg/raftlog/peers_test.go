@@ -43,7 +43,10 @@ func startPatient(t *testing.T, dir string, cluster, id uint64, election time.Du
 		Cluster: cluster, ID: id, Logger: logrus.NewEntry(logger),
 		OnRoundTrip: func(id uint64, took time.Duration) {
 			if took > 0 {
-				r.trips <- id
+				select {
+				case r.trips <- id:
+				default: // a slow run fills the channel, and Close waits for this call
+				}
 			}
 		},
 	})
