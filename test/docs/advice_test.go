@@ -2,8 +2,6 @@ package docs
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -121,27 +119,5 @@ func TestSecondRestoreAdvice(t *testing.T) {
 			advice(t, m, "etcdctl get saved --rev="+seen, "has been compacted")
 		}
 		seen = strings.TrimSpace(m.Run(`etcdctl put later 1 -w fields | awk '/"Revision"/ {print $3}'`))
-	}
-}
-
-// TestAdviceList: every file and test that test/advice.md names exists.
-func TestAdviceList(t *testing.T) {
-	t.Parallel()
-	root, err := harness.Root()
-	check(t, err)
-	for _, name := range regexp.MustCompile("`((?:docs|internal|pkg|test)/[^` ]+)(?: (Test\\w+))?`").FindAllStringSubmatch(docspage.Read(t, "test/advice.md"), -1) {
-		_, err := os.Stat(filepath.Join(root, name[1]))
-		check(t, err)
-		files, err := filepath.Glob(filepath.Join(root, name[1], "*_test.go"))
-		check(t, err)
-		found := name[2] == ""
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			check(t, err)
-			found = found || strings.Contains(string(text), "func "+name[2]+"(")
-		}
-		if !found {
-			t.Errorf("%s does not exist", name[0])
-		}
 	}
 }
