@@ -82,15 +82,27 @@ packages: $(NFPM) ## build the archive and the packages for this machine, into b
 	$(CHECKSUMS)
 
 .PHONY: test
-test: ## run the tests of this module (two minutes)
-	go test -parallel 4 ./...
+test: ## run the tests of this module that need only Go, with samples of the exhaustive ones (3 minutes)
+	go test -short -parallel 4 ./...
+
+.PHONY: test-exhaustive
+test-exhaustive: ## run the fault tests and simulations of SQLite and Raft in full
+	go test -parallel 4 -timeout 20m ./pkg/drivers/sqlite/... ./pkg/raftlog/...
+
+# The packages whose tests start PostgreSQL or MariaDB.
+DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/\/(pg|my)test[] ]/ { print $$1 }')
+
+.PHONY: test-databases
+test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, with the race detector
+	go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(DATABASE_TESTS)
 
 .PHONY: race
-race: ## run the same tests with the race detector
-	go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m ./...
+race: ## run the other packages with the race detector
+	go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
 .PHONY: lint
 lint: $(GOLANGCI) ## check formatting and run the linters, on all modules
+	go mod tidy -diff
 	@set -e; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
 		echo "lint $$module"; (cd $$module && $(GOLANGCI) run ./...); \
 	done

@@ -63,9 +63,12 @@ func New(prefix string, users ...string) (*Server, error) {
 }
 
 // ForTest starts a server with start, and stops it at the end of the test. It skips the
-// test if no server is installed.
+// test if no server is installed, and with -short.
 func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("-short starts no database server: run make test-databases")
+	}
 	s, err := start()
 	if errors.Is(err, ErrNotInstalled) {
 		t.Skip(err)

@@ -1,0 +1,11 @@
+# The suites that take too long to run for each change.
+name: scheduled
+on:
+  schedule: [{cron: "17 3 * * *"}]
+  workflow_dispatch:
+permissions: {contents: read}
+jobs:
+  test:
+    uses: ./.github/workflows/jobs.yaml
+    with:
+      jobs: '["upstream", "galera", "image", "packages"]'
