@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -50,9 +49,6 @@ func (l *Log) CheckpointWritten(ctx context.Context) error { return l.local.Chec
 
 // SetWriteDelay changes writeDelay, before Load.
 func (l *Log) SetWriteDelay(d time.Duration) { l.behind.Delay = d }
-
-// SetSnapshotPatience changes snapshotPatience, before anything is sent.
-func (ps *Peers) SetSnapshotPatience(d time.Duration) { ps.patience = d }
 
 // BeginHead is the first half of Head, which does not wait; answer is the other.
 func (l *Log) BeginHead() (answer func(context.Context) (eventlog.Position, error)) {
@@ -128,14 +124,4 @@ func (l *Log) RefusedBy(id uint64) { l.refusedBy(id) }
 // ForgetLeader makes the node vote, although it has heard of a leader.
 func (l *Log) ForgetLeader() {
 	l.node.inputs.put(func(raw *raft.RawNode) { _ = raw.ForgetLeader() })
-}
-
-// LeaveBytes is leaveBytes.
-const LeaveBytes = leaveBytes
-
-// SendNow is sendNow to node id.
-func (ps *Peers) SendNow(id uint64, m *raftpb.Message) bool {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	return ps.peers[id].sendNow(m)
 }

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/raftpeer"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -30,13 +31,13 @@ import (
 // Once there is space it takes what it lacks, as after a partition.
 
 // DiskState says how much room a node's disk has.
-type DiskState byte
+type DiskState = raftpeer.DiskState
 
 // The states of a disk.
 const (
-	DiskHasRoom DiskState = iota
-	DiskFull              // there is room for deletes and compaction
-	DiskStuck             // a write has found no space: the node takes no entries
+	DiskHasRoom = raftpeer.DiskHasRoom
+	DiskFull    = raftpeer.DiskFull  // there is room for deletes and compaction
+	DiskStuck   = raftpeer.DiskStuck // a write has found no space: the node takes no entries
 )
 
 // fullPause is the time between attempts to write to a full disk. Each attempt writes
@@ -47,8 +48,7 @@ const (
 	fullPauses = 64
 )
 
-// errStuck: this node cannot answer before its disk has room.
-var errStuck = errors.New("raft: this node's disk is full, and the node lacks recent writes: free space on its disk, and use another node until then")
+var errStuck = raftpeer.ErrStuck
 
 // isFull reports whether the database had no space for a write, but still works.
 func isFull(err error) bool {

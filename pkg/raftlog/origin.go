@@ -18,12 +18,9 @@ import (
 // membership change, so a cluster cannot have two. A node that does not apply the log from
 // its beginning takes it from its leader. An unknown origin, as that of an older version,
 // matches any other.
-const (
-	headerOrigin = "keelson-origin"
 
-	// originFile is separate from the marks, whose checksum older versions must still verify.
-	originFile = "origin"
-)
+// originFile is separate from the marks, whose checksum older versions must still verify.
+const originFile = "origin"
 
 var errOtherOrigin = errors.New(`these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories: keep every data directory, and follow "Nodes that started empty" in docs/cluster.md`)
 
@@ -66,7 +63,7 @@ func (l *Log) setOrigin(value string) {
 	}
 }
 
-// checkOrigin compares the values of node from's headerOrigin with this node's origin.
+// checkOrigin compares the origin that node from has sent, if any, with this node's.
 func (l *Log) checkOrigin(from uint64, values []string) error {
 	if len(values) == 0 {
 		return nil
@@ -79,16 +76,4 @@ func (l *Log) checkOrigin(from uint64, values []string) error {
 		return errOtherOrigin
 	}
 	return nil
-}
-
-// origin returns this node's origin, or "". Streams already open while the log does.
-func (ps *Peers) origin() string {
-	if log := ps.log.Load(); log != nil {
-		if value := log.origin.value.Load(); value != nil {
-			return *value
-		}
-	} else if ps.opt.Dir != "" {
-		return readOrigin(filepath.Join(ps.opt.Dir, raftDir))
-	}
-	return ""
 }

@@ -2,7 +2,6 @@ package raftlog_test
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -187,118 +186,6 @@ func TestWrongCluster(t *testing.T) {
 			}
 		}
 		return false
-	})
-}
-
-// TestSnapshotStalls: a node that takes nothing of a snapshot is given up.
-func TestSnapshotStalls(t *testing.T) {
-	t.Parallel()
-	dir, logger := t.TempDir(), logrus.New()
-	hook := test.NewLocal(logger)
-	logger.SetOutput(io.Discard)
-	listener, err := net.Listen("unix", filepath.Join(dir, "2"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	hangs := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
-		<-s.Context().Done()
-		return s.Context().Err()
-	}))
-	go func() { _ = hangs.Serve(listener) }() // ends with the server
-	defer hangs.Stop()
-
-	log := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
-	fill(t, log, eventlog.Head{}, 10) // more than gRPC takes unread
-	peers := raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})
-	defer peers.Close()
-	peers.SetSnapshotPatience(200 * time.Millisecond)
-	peers.Use(log)
-	if err := peers.Set(2, "unix:"+filepath.Join(dir, "nobody"), "unix:"+filepath.Join(dir, "2")); err != nil {
-		t.Fatal(err)
-	}
-	peers.Send([]*raftpb.Message{{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(2))}})
-	await(t, "the snapshot is given up", func() bool {
-		for _, e := range hook.AllEntries() {
-			if err, _ := e.Data["error"].(error); err != nil && strings.Contains(err.Error(), "has stopped reading the snapshot") {
-				return true
-			}
-		}
-		return false
-	})
-}
-
-// TestSendDoesNotWait: who sends to a node that takes nothing in does not wait
-// for it, whatever is sent, and neither does who asks for something else.
-func TestSendDoesNotWait(t *testing.T) {
-	t.Parallel()
-	for name, leave := range map[string]uint64{"that says nothing": 0, "that has let some in": raftlog.LeaveBytes} {
-		t.Run(name, func(t *testing.T) {
-			dir, opened := t.TempDir(), make(chan struct{}, 100)
-			listener, err := net.Listen("unix", filepath.Join(dir, "2"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			hangs := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
-				if leave > 0 {
-					_ = s.SendMsg(&raftpb.Message{Index: &leave})
-				}
-				opened <- struct{}{}
-				<-s.Context().Done()
-				return s.Context().Err()
-			}))
-			go func() { _ = hangs.Serve(listener) }() // ends with the server
-			defer hangs.Stop()
-			logger, _ := test.NewNullLogger()
-			peers := raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})
-			if err := peers.Set(2, "unix:"+filepath.Join(dir, "2")); err != nil {
-				t.Fatal(err)
-			}
-			<-opened
-			<-opened
-			sent := make(chan struct{})
-			go func() {
-				defer close(sent)
-				for i := range 20_000 { // 2 MiB
-					for _, typ := range []raftpb.MessageType{raftpb.MsgReadIndex, raftpb.MsgHeartbeat} {
-						peers.Send([]*raftpb.Message{{Type: &typ, From: new(uint64(1)), To: new(uint64(2)), Context: make([]byte, 30)}})
-					}
-					if i%100 == 0 { // what has waited goes on
-						time.Sleep(time.Millisecond)
-					}
-				}
-				peers.Traffic()
-			}()
-			select {
-			case <-sent:
-			case <-time.After(forever):
-				t.Error("who sends waits")
-				hangs.Stop()
-				<-sent
-			}
-			if err := peers.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-}
-
-// TestSendNow: a node that takes messages in gets them without a goroutine in
-// between, however many there are.
-func TestSendNow(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	first, second := startRemote(t, dir, 7, 1), startRemote(t, dir, 7, 2)
-	defer first.stop(t)
-	defer second.stop(t)
-	sent := 0 // bytes, at least
-	await(t, "messages are sent at once", func() bool {
-		for range 10 {
-			m := &raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), From: new(uint64(1)), To: new(uint64(2)), Context: make([]byte, 500)}
-			if first.peers.SendNow(2, m) {
-				sent += len(m.Context)
-			}
-		}
-		return sent > 4*raftlog.LeaveBytes
 	})
 }
 

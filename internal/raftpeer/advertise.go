@@ -1,8 +1,7 @@
-package raftlog
+package raftpeer
 
 import (
 	"context"
-	"slices"
 
 	"google.golang.org/grpc/metadata"
 )
@@ -36,7 +35,7 @@ func (ps *Peers) introduce(ctx context.Context) context.Context {
 func (ps *Peers) learn(id uint64, addresses []string) {
 	ps.mu.Lock() // held, so that a removal is either seen here or followed by Remove
 	defer ps.mu.Unlock()
-	if len(addresses) == 0 || ps.closed || id == ps.opt.ID || ps.peers[id] != nil || slices.Contains(ps.log.Load().Members().Removed, id) {
+	if len(addresses) == 0 || ps.closed || id == ps.opt.ID || ps.peers[id] != nil || ps.local().Removed(id) != nil {
 		return
 	}
 	p, err := ps.dial(id, addresses)
@@ -45,4 +44,12 @@ func (ps *Peers) learn(id uint64, addresses []string) {
 		return
 	}
 	ps.peers[id] = p
+}
+
+// origin returns this node's origin, or "". Streams already open before there is a Node.
+func (ps *Peers) origin() string {
+	if node := ps.local(); node != nil {
+		return node.Origin()
+	}
+	return ps.storedOrigin()
 }

@@ -1,4 +1,4 @@
-package raftlog
+package raftpeer
 
 import (
 	"context"
@@ -14,9 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// heartbeats counts those that this node, as the leader, sends late: more than two
-// intervals after the last one to the same node, as in etcd. Its disk or processor is then
-// too slow.
+// heartbeats counts late heartbeats: as in etcd, those sent more than two intervals after the
+// previous one to the same node. They indicate a slow disk or CPU on the leader.
 type heartbeats struct {
 	detector *contention.TimeoutDetector
 	term     atomic.Uint64 // of the last one
@@ -28,7 +27,7 @@ func (h *heartbeats) observe(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgHeartbeat {
 		return
 	}
-	if h.term.Swap(m.GetTerm()) != m.GetTerm() { // in between, another node may have led
+	if h.term.Swap(m.GetTerm()) != m.GetTerm() { // another node may have led in between
 		h.detector.Reset()
 	}
 	if inTime, _ := h.detector.Observe(m.GetTo()); !inTime {
@@ -39,21 +38,20 @@ func (h *heartbeats) observe(m *raftpb.Message) {
 // LateHeartbeats returns how many heartbeats this node has sent late.
 func (ps *Peers) LateHeartbeats() int64 { return ps.heartbeats.late.Load() }
 
-// pingInterval is how often the way to another node is measured, as in etcd.
+// pingInterval is how often the round-trip time is measured, as in etcd.
 const pingInterval = 3 * time.Second
 
-// traffic counts what goes from and to one other node: messages of raft and
-// snapshots, before compression and framing.
+// traffic counts Raft messages and snapshots to and from one node, before compression and
+// framing.
 type traffic struct{ sent, received, failures atomic.Int64 }
 
-// Traffic counts what this node and another one have sent each other since they know
-// each other.
+// Traffic counts what this node and a peer have sent each other since the peer was added.
 type Traffic struct {
 	Sent, Received int64 // bytes
 	Failures       int64 // how often something could not be sent
 }
 
-// Traffic returns what has gone between this node and each other one.
+// Traffic returns the counters of each peer.
 func (ps *Peers) Traffic() map[uint64]Traffic {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -81,7 +79,7 @@ func (ps *Peers) trafficWith(id uint64) *traffic {
 	return t
 }
 
-// failed counts what was not sent to node id, if it is one.
+// failed counts a message that was not sent to node id, if that node is known.
 func (ps *Peers) failed(id uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -90,11 +88,11 @@ func (ps *Peers) failed(id uint64) {
 	}
 }
 
-// ping measures the way to p again and again, until p closes.
+// ping measures the round-trip time to p periodically, until p closes.
 func (ps *Peers) ping(p *peer) {
 	for {
 		pause := pingInterval / 10
-		if p.conn.GetState() == connectivity.Ready { // else it would be made meanwhile
+		if p.conn.GetState() == connectivity.Ready { // otherwise the time would include connecting
 			pause = pingInterval
 			ctx, cancel := context.WithTimeout(p.ctx, sendTimeout)
 			start := time.Now()
@@ -112,21 +110,30 @@ func (ps *Peers) ping(p *peer) {
 	}
 }
 
-// answerPing is the other side of ping, and of Disks.
+// answerPing serves ping and Disks.
 func (ps *Peers) answerPing(_ context.Context, decode func(any) error) (any, error) {
 	answer := new(wrapperspb.BytesValue)
-	if log := ps.log.Load(); log != nil {
-		answer.Value = []byte{byte(log.Disk())}
+	if node := ps.local(); node != nil {
+		answer.Value = []byte{byte(node.Disk())}
 	}
 	return answer, decode(new(wrapperspb.BytesValue))
 }
 
+// DiskState says how much free space a node's disk has.
+type DiskState byte
+
+// The states of a disk. Their values are part of the wire format.
+const (
+	DiskHasRoom DiskState = iota
+	DiskFull              // only deletes and compaction fit
+	DiskStuck             // a write has failed for lack of space: the node accepts no entries
+)
+
 // disksTimeout is how long Disks waits for an answer.
 const disksTimeout = time.Second
 
-// Disks asks the other nodes for the states of their disks, and returns those of
-// the nodes that answer. To one whose disk is stuck nothing is sent that it would
-// have to store, until it is asked again.
+// Disks returns the disk state of each peer that answers. A peer whose disk is stuck is sent
+// no entries or snapshots until a later call finds that it has recovered.
 func (ps *Peers) Disks(ctx context.Context) map[uint64]DiskState {
 	ctx, cancel := context.WithTimeout(ctx, disksTimeout)
 	defer cancel()
@@ -149,7 +156,7 @@ func (ps *Peers) Disks(ctx context.Context) map[uint64]DiskState {
 		if answers[i] == nil {
 			continue
 		}
-		state := DiskHasRoom // a node before this version does not say
+		state := DiskHasRoom // older versions do not report it
 		if len(answers[i].Value) == 1 {
 			state = DiskState(answers[i].Value[0])
 		}

@@ -1,4 +1,4 @@
-package raftlog
+package raftpeer
 
 import (
 	"bytes"
@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// TestPiece: a message that is decoded without copies has what was sent, in
+// TestChunk: a message that is decoded without copies has what was sent, in
 // whatever parts it comes, and what is no such message is refused.
-func TestPiece(t *testing.T) {
+func TestChunk(t *testing.T) {
 	split := func(data []byte, at int) mem.BufferSlice {
 		return mem.BufferSlice{mem.SliceBuffer(data[:at]), mem.SliceBuffer(nil), mem.SliceBuffer(data[at:])}
 	}
@@ -23,7 +23,7 @@ func TestPiece(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := range min(len(data)+1, 10) {
-			p := &piece{}
+			p := &chunk{}
 			if err := p.TakeBuffers(split(data, at)); err != nil {
 				t.Fatalf("%d bytes, split at %d: %v", size, at, err)
 			}
@@ -40,7 +40,7 @@ func TestPiece(t *testing.T) {
 			"too long":      append(bytes.Clone(data), 0),
 			"no length":     data[:1],
 		} {
-			if err := (&piece{}).TakeBuffers(split(bad, 1)); err == nil {
+			if err := (&chunk{}).TakeBuffers(split(bad, 1)); err == nil {
 				t.Errorf("%d bytes, %s: taken", size, name)
 			}
 		}

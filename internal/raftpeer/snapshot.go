@@ -1,4 +1,4 @@
-package raftlog
+package raftpeer
 
 import (
 	"bufio"
@@ -22,51 +22,50 @@ import (
 )
 
 const (
-	// snapshotPiece is how many bytes of a snapshot are in one message, which has
-	// room in the largest of gRPC's buffers that are used again.
-	snapshotPiece = 1<<20 - 64
+	// chunkSize is how many bytes of a snapshot one message carries. The message fits the
+	// largest of gRPC's pooled buffers.
+	chunkSize = 1<<20 - 64
 
-	// installPatience is how long a node that has a snapshot whole may take to
-	// make it durable.
-	installPatience = 10 * time.Minute
+	// installTimeout is how long the receiver may take to make a complete snapshot durable.
+	installTimeout = 10 * time.Minute
+
+	// stallTimeout is how long a transfer may make no progress before the sender aborts it.
+	// Raft sends no entries to a node that needs a snapshot.
+	stallTimeout = time.Minute
+
+	// diskFullPause is the time between attempts to send a snapshot to a full disk.
+	diskFullPause = 2 * time.Second
 )
-
-// snapshotPatience is how long a snapshot may stand still before its sender gives it
-// up: raft sends no entries to a node while it needs a snapshot.
-const snapshotPatience = time.Minute
-
-// noRoomPause is between the snapshots for a node whose disk has no room for one.
-const noRoomPause = 2 * time.Second
 
 var errStalled = errors.New("the node has stopped reading the snapshot")
 
 // sendSnapshot sends the log to p and tells raft how that ended.
 func (ps *Peers) sendSnapshot(p *peer) {
-	log := ps.log.Load()
-	if log == nil {
+	node := ps.local()
+	if node == nil {
 		return
 	}
 	logger := ps.opt.Logger.WithField("node", formatID(p.id))
 	if !p.refused.Load() {
 		logger.Info("sending a snapshot")
 	}
-	start, err := time.Now(), errStuck
+	start, err := time.Now(), ErrStuck
 	if !p.stuck.Load() {
-		err = p.writeSnapshot(log, ps.patience)
+		err = p.writeSnapshot(node, ps.stallTimeout)
 	}
-	if errors.Is(err, errStuck) || status.Code(err) == codes.ResourceExhausted { // raft would ask for it at once
+	if errors.Is(err, ErrStuck) || status.Code(err) == codes.ResourceExhausted { // pause, or Raft retries at once
 		if !p.refused.Swap(true) {
-			logger.WithError(err).Warnf("the node's disk has no room for the snapshot that it needs to catch up: free space there; trying again every %v", noRoomPause)
+			logger.WithError(err).Warnf("the node's disk has no room for the snapshot that it needs to catch up: free space there; trying again every %v", diskFullPause)
 		}
 		select {
-		case <-time.After(noRoomPause):
+		case <-time.After(diskFullPause):
 		case <-p.ctx.Done():
 		}
-		log.ReportSnapshot(p.id, false)
+		node.ReportSnapshot(p.id, false)
 		return
 	}
 	p.refused.Store(false)
-	log.ReportSnapshot(p.id, err == nil)
+	node.ReportSnapshot(p.id, err == nil)
 	if err != nil {
 		logger.WithError(err).Warn("sending a snapshot failed; it will be sent again")
 		return
@@ -74,65 +73,64 @@ func (ps *Peers) sendSnapshot(p *peer) {
 	logger.WithField("took", time.Since(start).Round(time.Millisecond).String()).Info("sent a snapshot")
 }
 
-func (p *peer) writeSnapshot(log *Log, patience time.Duration) (err error) {
+func (p *peer) writeSnapshot(node Snapshots, timeout time.Duration) (err error) {
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
-	stalled := time.AfterFunc(patience, func() { cancel(errStalled) })
+	stalled := time.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer stalled.Stop()
 	defer func() {
 		if err != nil && errors.Is(context.Cause(ctx), errStalled) {
 			err = errStalled
 		}
 	}()
-	s, err := p.conn.NewStream(ctx, stream, snapshotMethod)
+	s, err := p.conn.NewStream(ctx, oneWay, snapshotMethod)
 	if err != nil {
 		return err
 	}
-	pieces := bufio.NewWriterSize(pieceWriter{s, func(bytes int) {
+	chunks := bufio.NewWriterSize(chunkWriter{s, func(bytes int) {
 		p.traffic.sent.Add(int64(bytes))
-		stalled.Reset(patience)
-	}}, snapshotPiece)
-	err = log.WriteSnapshot(ctx, pieces)
+		stalled.Reset(timeout)
+	}}, chunkSize)
+	err = node.WriteSnapshot(ctx, chunks)
 	if err == nil {
-		err = pieces.Flush()
+		err = chunks.Flush()
 	}
 	if err == nil {
 		err = s.CloseSend()
 	}
-	if err == nil || errors.Is(err, io.EOF) { // EOF: the other side says why
-		stalled.Reset(installPatience)
+	if err == nil || errors.Is(err, io.EOF) { // EOF: RecvMsg returns the reason
+		stalled.Reset(installTimeout)
 		err = s.RecvMsg(new(wrapperspb.BytesValue))
 	}
 	return err
 }
 
-// pieceWriter sends what is written as messages.
-type pieceWriter struct {
+// chunkWriter sends what is written as messages.
+type chunkWriter struct {
 	grpc.ClientStream
 	sent func(bytes int)
 }
 
-func (w pieceWriter) Write(p []byte) (int, error) {
+func (w chunkWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
-		piece := rest[:min(len(rest), snapshotPiece)]
-		if err := w.SendMsg(wrapperspb.Bytes(piece)); err != nil {
+		chunk := rest[:min(len(rest), chunkSize)]
+		if err := w.SendMsg(wrapperspb.Bytes(chunk)); err != nil {
 			return 0, err
 		}
-		w.sent(len(piece))
-		rest = rest[len(piece):]
+		w.sent(len(chunk))
+		rest = rest[len(chunk):]
 	}
 	return len(p), nil
 }
 
-// piece is a message that is received. Where the codec knows TakeBuffers, its
-// content is not copied.
-type piece struct {
+// chunk is a received message. A codec that supports TakeBuffers does not copy its content.
+type chunk struct {
 	*wrapperspb.BytesValue
 	rest *mem.Reader // nil if BytesValue has it
 }
 
 // TakeBuffers decodes the message: nothing, or a field of bytes with number 1.
-func (p *piece) TakeBuffers(data mem.BufferSlice) error {
+func (p *chunk) TakeBuffers(data mem.BufferSlice) error {
 	p.rest = data.Reader() // keeps what it has to read
 	if p.rest.Remaining() == 0 {
 		return nil
@@ -148,14 +146,14 @@ func (p *piece) TakeBuffers(data mem.BufferSlice) error {
 	return err
 }
 
-// pieceReader reads what a pieceWriter sends.
-type pieceReader struct {
+// chunkReader reads what a chunkWriter sends.
+type chunkReader struct {
 	grpc.ServerStream
 	rest     io.Reader
 	received *atomic.Int64 // bytes
 }
 
-func (r *pieceReader) Read(p []byte) (int, error) {
+func (r *chunkReader) Read(p []byte) (int, error) {
 	for {
 		if r.rest != nil {
 			n, err := r.rest.Read(p)
@@ -164,7 +162,7 @@ func (r *pieceReader) Read(p []byte) (int, error) {
 			}
 			r.rest = nil
 		}
-		m := &piece{BytesValue: new(wrapperspb.BytesValue)}
+		m := &chunk{BytesValue: new(wrapperspb.BytesValue)}
 		if err := r.RecvMsg(m); err != nil {
 			return 0, err
 		}
@@ -178,15 +176,15 @@ func (r *pieceReader) Read(p []byte) (int, error) {
 	}
 }
 
-// receiveSnapshot takes a snapshot.
+// receiveSnapshot serves sendSnapshot.
 func (ps *Peers) receiveSnapshot(s grpc.ServerStream) error {
 	from, err := ps.check(s.Context())
 	if err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
-	err = ps.log.Load().ReadSnapshot(s.Context(), &pieceReader{ServerStream: s, received: &ps.trafficOf(from).received})
-	if errors.Is(err, errStuck) || errors.Is(err, durable.ErrRoom) || space.IsFull(err) {
-		return status.Error(codes.ResourceExhausted, err.Error()) // whoever sends it says so
+	err = ps.local().ReadSnapshot(s.Context(), &chunkReader{ServerStream: s, received: &ps.trafficOf(from).received})
+	if errors.Is(err, ErrStuck) || errors.Is(err, durable.ErrRoom) || space.IsFull(err) {
+		return status.Error(codes.ResourceExhausted, err.Error()) // the sender logs it
 	}
 	if err != nil {
 		ps.opt.Logger.WithError(err).Warn("receiving a snapshot failed")

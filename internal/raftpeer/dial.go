@@ -1,4 +1,4 @@
-package raftlog
+package raftpeer
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 
 // dial returns a connection to the first of addresses, each host:port or
 // unix:path, that answers. It does not block.
-func dial(addresses []string, creds *handshakes, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+func dial(addresses []string, creds *recordingCreds, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	state := resolver.State{}
 	for _, address := range addresses {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: address, ServerName: serverName(address)})

@@ -1,0 +1,247 @@
+package raftpeer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// peer is the connection to another node.
+type peer struct {
+	id        uint64
+	addresses []string
+	conn      *grpc.ClientConn
+	creds     *recordingCreds // of conn
+	traffic   *traffic
+	stuck     atomic.Bool // the node takes no entries; see Disks
+	refused   atomic.Bool // the node had no room for the last snapshot
+	entries   queue
+	others    queue
+	ctx       context.Context // of all streams; ends with close
+	cancel    context.CancelFunc
+	done      sync.WaitGroup
+}
+
+// queue holds outgoing messages. It outlives the streams that send them.
+type queue struct {
+	waiting chan *raftpb.Message
+	sending sync.Mutex     // held while a message is handed to the stream
+	stream  *messageStream // sending; nil while there is none
+}
+
+// messageStream carries messages. On request the receiver grants credit: the stream offset up
+// to which sending does not block on gRPC's flow control. The offset is the Index of an
+// otherwise empty message, sent when the stream is accepted and again as messages are read.
+type messageStream struct {
+	grpc.ClientStream
+	sent   int           // bytes; guarded by queue.sending
+	credit atomic.Uint64 // the value that sent may reach
+}
+
+// recvLoop reads credit until the stream closes.
+func (s *messageStream) recvLoop() error {
+	for {
+		m := new(raftpb.Message)
+		if err := s.RecvMsg(m); err != nil {
+			return err
+		}
+		s.credit.Store(m.GetIndex())
+	}
+}
+
+// streamBytes is the size of m on a gRPC stream.
+func streamBytes(m *raftpb.Message) int { return 5 + proto.Size(m) }
+
+// dial connects to node id. The caller holds ps.mu.
+func (ps *Peers) dial(id uint64, addresses []string) (*peer, error) {
+	creds := recording(ps.opt.Credentials)
+	conn, err := dial(addresses, creds,
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: sendTimeout,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: sendTimeout}),
+		grpc.WithInitialWindowSize(answerWindow), grpc.WithInitialConnWindowSize(answerWindow),
+		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+	)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ps.outgoing(context.Background(), id))
+	p := &peer{
+		id: id, addresses: addresses, conn: conn, creds: creds, traffic: ps.trafficWith(id), ctx: ctx, cancel: cancel,
+	}
+	for _, q := range []*queue{&p.entries, &p.others} {
+		q.waiting = make(chan *raftpb.Message, queued)
+		p.done.Go(func() { ps.pump(p, q) })
+	}
+	p.done.Go(func() { ps.ping(p) })
+	return p, nil
+}
+
+// put queues m, and reports false if the queue is full.
+func (p *peer) put(m *raftpb.Message) bool {
+	q := &p.others
+	switch m.GetType() {
+	case raftpb.MsgApp:
+		if len(m.GetEntries()) > 0 && p.stuck.Load() {
+			return true // dropped: Raft probes the node again with the next heartbeat
+		}
+		q = &p.entries
+	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
+		if p.sendNow(m) {
+			return true
+		}
+	}
+	select {
+	case q.waiting <- m:
+		return true
+	default:
+		return false
+	}
+}
+
+// sendNow sends m from the calling goroutine if the stream is idle and has credit. It must
+// not block: Raft's loop calls it, with ps.mu held.
+func (p *peer) sendNow(m *raftpb.Message) bool {
+	q := &p.others
+	if !q.sending.TryLock() {
+		return false
+	}
+	defer q.sending.Unlock()
+	if q.stream == nil || uint64(q.stream.sent+streamBytes(m)) > q.stream.credit.Load() || q.sendLocked(m) != nil {
+		return false
+	}
+	p.traffic.sent.Add(int64(proto.Size(m)))
+	return true
+}
+
+// send hands m to the stream.
+func (q *queue) send(m *raftpb.Message) error {
+	q.sending.Lock()
+	defer q.sending.Unlock()
+	return q.sendLocked(m)
+}
+
+// sendLocked is send for a caller that holds q.sending.
+func (q *queue) sendLocked(m *raftpb.Message) error {
+	q.stream.sent += streamBytes(m)
+	return q.stream.SendMsg(m)
+}
+
+// use sets the current stream, which may be nil.
+func (q *queue) use(s *messageStream) {
+	q.sending.Lock()
+	defer q.sending.Unlock()
+	q.stream = s
+}
+
+func (p *peer) close() error {
+	p.cancel()
+	p.done.Wait()
+	return p.conn.Close()
+}
+
+// pump sends the messages in q until p closes, and reopens the stream when it fails.
+func (ps *Peers) pump(p *peer, q *queue) {
+	logger := ps.opt.Logger.WithFields(logrus.Fields{"node": formatID(p.id), "addresses": p.addresses})
+	for lost := ""; ; { // the reason that was last logged
+		err := p.stream(ps.introduce(p.ctx), q, func() {
+			if lost != "" {
+				logger.Info("connected to the node again")
+				lost = ""
+			}
+		})
+		if p.ctx.Err() != nil {
+			return
+		}
+		code := status.Code(err)
+		if node := ps.local(); code == removedCode && node != nil && node.RefusedBy(p.id) {
+			return // this node was removed, and the leader may never tell it
+		}
+		why := code.String()
+		if failed := p.creds.failed(); failed != nil && code == codes.Unavailable {
+			why, err = failed.Error(), failed
+		} else if known, ok := status.FromError(err); ok { // without gRPC's code
+			err = errors.New(known.Message())
+		}
+		if why != lost && q == &p.others { // both streams fail together
+			logger.WithError(err).Warn("cannot connect to the node; trying again")
+			lost = why
+		}
+		ps.lost(p.id)
+		ps.checkGone(p.ctx, p.id)
+		// Messages that have waited are out of date. gRPC pauses between two
+		// connections; the pause here is for a node that refuses the stream.
+		for drained := false; !drained; {
+			select {
+			case <-q.waiting:
+			default:
+				drained = true
+			}
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-p.ctx.Done():
+			return
+		}
+	}
+}
+
+// stream sends what is in q until that fails. It calls connected once the node has
+// accepted the stream and kept it for settleTime, which only the stream of others asks.
+func (p *peer) stream(ctx context.Context, q *queue, connected func()) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if q == &p.others {
+		ctx = metadata.AppendToOutgoingContext(ctx, headerCredit, "")
+	}
+	opened, err := p.conn.NewStream(ctx, twoWay, messagesMethod)
+	if err != nil {
+		return err
+	}
+	s := &messageStream{ClientStream: opened}
+	// Only a read tells that the stream has ended, and why: there may be nothing to
+	// send for a long time.
+	ended := make(chan error, 1)
+	p.done.Go(func() { ended <- s.recvLoop() })
+	q.use(s)
+	defer q.use(nil)
+	settled := time.After(settleTime)
+	for {
+		select {
+		case <-settled:
+			if s.credit.Load() > 0 {
+				connected()
+				settled = nil
+			} else if q == &p.others {
+				settled = time.After(settleTime)
+			}
+		case m := <-q.waiting:
+			err := q.send(m)
+			if errors.Is(err, io.EOF) {
+				return <-ended
+			}
+			if err != nil {
+				return err
+			}
+			p.traffic.sent.Add(int64(proto.Size(m)))
+		case err := <-ended:
+			return err
+		}
+	}
+}
