@@ -12,7 +12,7 @@ import (
 // deadlineRows is how many deadlines one statement writes.
 const deadlineRows = 1000
 
-// Lead implements datastore.Log.
+// Lead implements driver.Log.
 func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: l.Claim, Release: func(ctx context.Context) {
 		l.bestEffort(ctx, l.SQL.Release, l.Instance) // else the claim soon expires

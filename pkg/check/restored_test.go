@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -46,7 +46,7 @@ func TestRestored(t *testing.T) {
 
 func inDirectory(t *testing.T, dir string) datalog.Target {
 	t.Helper()
-	to, err := datadir.Place(dir).Target(&datastore.Config{}, false)
+	to, err := datadir.Place(dir).Target(&driver.Config{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func inDirectory(t *testing.T, dir string) datalog.Target {
 
 func inPostgres(t *testing.T, url string) datalog.Target {
 	t.Helper()
-	to, err := postgres.Place(url).Target(&datastore.Config{Logger: testaid.NoLog()}, true)
+	to, err := postgres.Place(url).Target(&driver.Config{Logger: testaid.NoLog()}, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -24,7 +24,7 @@ var dns resolver = net.DefaultResolver
 // discover sets InitialCluster in c, the settings of the node self, to the nodes in the
 // SRV records of DiscoverySRV. It also sets the node's own peer URL to the one in the
 // records: with different URLs the nodes would make different clusters.
-func discover(ctx context.Context, self string, c *datastore.ClusterConfig) error {
+func discover(ctx context.Context, self string, c *driver.ClusterConfig) error {
 	advertised, err := listen.ParseURLs(c.InitialAdvertisePeerURLs)
 	if err != nil {
 		return fmt.Errorf("--initial-advertise-peer-urls: %w", err)

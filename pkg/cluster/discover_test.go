@@ -9,7 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -53,7 +53,7 @@ func TestDiscover(t *testing.T) {
 		{"half", "", "http://10.0.0.1:1", "no such host"},
 		{"other", "", "http://10.0.0.1:1", "no such record"},
 	} {
-		c := datastore.ClusterConfig{DiscoverySRV: tt.domain, DiscoverySRVName: tt.service, InitialAdvertisePeerURLs: []string{tt.own}}
+		c := driver.ClusterConfig{DiscoverySRV: tt.domain, DiscoverySRVName: tt.service, InitialAdvertisePeerURLs: []string{tt.own}}
 		err := discover(t.Context(), "n", &c)
 		got := c.InitialCluster
 		if err != nil {
@@ -81,10 +81,10 @@ func TestOpenDiscovers(t *testing.T) {
 		hosts: map[string]string{"a.example": "127.0.0.1", "b.example": "127.0.0.9"},
 	}
 	urls := []string{"http://" + at.String()}
-	n, err := Open(t.Context(), t.TempDir(), &datastore.Config{
+	n, err := Open(t.Context(), t.TempDir(), &driver.Config{
 		Name: "n", Logger: logrus.NewEntry(logrus.New()),
-		Cluster: datastore.ClusterConfig{
-			DiscoverySRV: "example", InitialClusterState: datastore.ClusterStateNew, InitialAdvertisePeerURLs: urls, ListenPeerURLs: urls,
+		Cluster: driver.ClusterConfig{
+			DiscoverySRV: "example", InitialClusterState: driver.ClusterStateNew, InitialAdvertisePeerURLs: urls, ListenPeerURLs: urls,
 			HeartbeatInterval: raftlog.DefaultHeartbeatInterval, ElectionTimeout: raftlog.DefaultElectionTimeout, SnapshotCount: 1,
 		},
 	}, nil)

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -72,7 +72,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if why != "" {
 		// A supervisor would retry until the others happen to be down.
 		return errors.Join(fmt.Errorf("%w: refused, because %s. From now on this node ignores the flag while %s exists",
-			datastore.ErrConfig, why, used), durable.Write(used, nil))
+			driver.ErrConfig, why, used), durable.Write(used, nil))
 	}
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running and will stop; they may have writes that this node lacks, so keep their data directories")

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -20,12 +20,12 @@ func (n *Node) identify(ctx context.Context) error {
 		// It may have been stopped before it had written them. A node that has replaced
 		// one of the first members may have the same settings, but has another ID.
 		founder := slices.ContainsFunc(members, func(m raftlog.Member) bool { return m.ID == n.id.Node })
-		if n.set.InitialClusterState == datastore.ClusterStateNew && cluster == n.id.Cluster && founder {
+		if n.set.InitialClusterState == driver.ClusterStateNew && cluster == n.id.Cluster && founder {
 			n.first = members
 		}
 		return nil
 	}
-	if n.set.InitialClusterState != datastore.ClusterStateNew {
+	if n.set.InitialClusterState != driver.ClusterStateNew {
 		return n.join(ctx)
 	}
 	n.first, n.id.Cluster = members, cluster
@@ -40,7 +40,7 @@ func (n *Node) identify(ctx context.Context) error {
 // errUsed: the member has been up before. Without its data it could break promises that
 // it made then.
 func (n *Node) errUsed() error {
-	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, add), and start it with --initial-cluster-state=existing", datastore.ErrConfig, n.self.PeerURLs)
+	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, add), and start it with --initial-cluster-state=existing", driver.ErrConfig, n.self.PeerURLs)
 }
 
 // checkUnused makes sure that this node is new, as far as the running nodes know: a
@@ -68,13 +68,13 @@ func (n *Node) checkUnused(ctx context.Context) error {
 }
 
 // errNotMember: nobody has added this node, or it was removed.
-var errNotMember = fmt.Errorf("%w: the cluster has no member with this node's peer URLs: add it first, with etcdctl member add", datastore.ErrConfig)
+var errNotMember = fmt.Errorf("%w: the cluster has no member with this node's peer URLs: add it first, with etcdctl member add", driver.ErrConfig)
 
 // join asks the other nodes which ids the cluster has given, and where its
 // nodes are, until one answers or ctx ends.
 func (n *Node) join(ctx context.Context) error {
 	if len(n.set.members) == 0 {
-		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster as before", datastore.ErrConfig)
+		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster as before", driver.ErrConfig)
 	}
 	said := ""
 	for began := time.Now(); ; {
@@ -85,7 +85,7 @@ func (n *Node) join(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, errNotMember) && time.Since(began) < listen.Patience: // it may be added just now
-		case errors.Is(err, datastore.ErrConfig):
+		case errors.Is(err, driver.ErrConfig):
 			return err
 		}
 		if why := err.Error(); why != said {
@@ -100,7 +100,7 @@ func (n *Node) join(ctx context.Context) error {
 	}
 }
 
-// askToJoin is one try of join. An datastore.ErrConfig is an answer.
+// askToJoin is one try of join. An driver.ErrConfig is an answer.
 func (n *Node) askToJoin(ctx context.Context) error {
 	var errs []error
 	for _, m := range n.set.members {
@@ -125,7 +125,7 @@ func (n *Node) askToJoin(ctx context.Context) error {
 		}
 	}
 	if len(errs) == 0 {
-		return fmt.Errorf("%w: --initial-cluster names no other node: add a running one, as name=peer-URL", datastore.ErrConfig)
+		return fmt.Errorf("%w: --initial-cluster names no other node: add a running one, as name=peer-URL", driver.ErrConfig)
 	}
 	return fmt.Errorf("no node in --initial-cluster has answered, which takes a leader in that cluster: %w", errors.Join(errs...))
 }

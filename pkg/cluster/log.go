@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -21,14 +21,14 @@ type nodeLog struct {
 	patience *time.Timer // mu; runs since GiveUp
 }
 
-var _ datastore.Log = (*nodeLog)(nil)
+var _ driver.Log = (*nodeLog)(nil)
 
-// Reopens implements datastore.Log.
+// Reopens implements driver.Log.
 func (*nodeLog) Reopens(cause error) bool {
 	return errors.Is(cause, eventlog.ErrReplaced) || errors.Is(cause, eventlog.ErrFull)
 }
 
-// Lead implements datastore.Log: the leader expires leases, once it shows everything
+// Lead implements driver.Log: the leader expires leases, once it shows everything
 // that leaders before it have done.
 func (l *nodeLog) Lead(ctx context.Context, run func(context.Context) error) error {
 	for {
@@ -73,7 +73,7 @@ func (l *nodeLog) whileLeading(ctx context.Context, term uint64, run func(contex
 	return run(leading)
 }
 
-// Leads implements datastore.Log.
+// Leads implements driver.Log.
 func (l *nodeLog) Leads() (bool, error) {
 	s := l.Status()
 	if s.Leader == 0 {
@@ -82,15 +82,15 @@ func (l *nodeLog) Leads() (bool, error) {
 	return s.Leads, nil
 }
 
-// Answers implements datastore.Log.
+// Answers implements driver.Log.
 func (l *nodeLog) Answers() (lost <-chan struct{}, ok bool) { return l.node.answers() }
 
-// Name implements datastore.Log: all nodes have the same.
+// Name implements driver.Log: all nodes have the same.
 func (l *nodeLog) Name(context.Context) (string, error) {
 	return fmt.Sprintf("%016x", l.node.id.Cluster), nil
 }
 
-// GiveUp implements datastore.Log: a write may wait for a majority that does not come.
+// GiveUp implements driver.Log: a write may wait for a majority that does not come.
 func (l *nodeLog) GiveUp() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -77,7 +77,7 @@ func (n *Node) MoveLeader(ctx context.Context, id uint64) error {
 
 // Leader implements server.Cluster.
 func (n *Node) Leader() (server.Leader, <-chan struct{}) {
-	if m := n.server.Now(); m.Phase != datastore.Serving { // what the leader does would not be seen here
+	if m := n.server.Now(); m.Phase != driver.Serving { // what the leader does would not be seen here
 		return server.Leader{}, m.Next
 	}
 	status, changed := n.newest().Leadership()
@@ -110,7 +110,7 @@ func (n *Node) Reach(ctx context.Context, revision int64) error {
 			return err
 		}
 		now := n.server.Now()
-		if failed := now.Log.Err(); now.Phase == datastore.Ended || failed != nil && !now.Log.Reopens(failed) {
+		if failed := now.Log.Err(); now.Phase == driver.Ended || failed != nil && !now.Log.Reopens(failed) {
 			return err
 		}
 		select { // the log is opened again

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// Metrics implements datastore.Store.
+// Metrics implements driver.Backend.
 func (n *Node) Metrics() []prometheus.Collector {
 	own := []prometheus.Collector{
 		n.trips.seconds, peerTraffic{n.id.Node, n.peers},

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/datastore"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -52,9 +52,9 @@ const (
 type Node struct {
 	set    *settings
 	dir    string
-	cfg    *datastore.Config
+	cfg    *driver.Config
 	log    *logrus.Entry
-	server datastore.Server
+	server driver.Server
 	space  *space.Watch
 
 	id     raftlog.Identity
@@ -79,7 +79,7 @@ type Node struct {
 	grpc      *grpc.Server
 	http      *http.Server
 
-	led *sharedlog.Answers // there is a leader, or was a moment ago
+	led *driver.Health // there is a leader, or was a moment ago
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -89,13 +89,13 @@ var _ datastore.Node = (*Node)(nil)
 
 // Is reports whether a server with cfg and its data in dir is a node of a cluster. The
 // error says which setting of cfg cannot work.
-func Is(dir string, cfg *datastore.Config) (bool, error) {
+func Is(dir string, cfg *driver.Config) (bool, error) {
 	set, err := resolve(dir, cfg)
 	return set != nil, err
 }
 
 // Open finds out who the node is whose data is in dir, and listens for the others.
-func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastore.Server) (*Node, error) {
+func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Server) (*Node, error) {
 	set, err := resolve(dir, cfg)
 	if err == nil && !set.known && set.DiscoverySRV != "" {
 		found := *cfg
@@ -105,11 +105,11 @@ func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastor
 		set, err = resolve(dir, &found)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", datastore.ErrConfig, err)
+		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
 	}
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
-		self: set.self, led: sharedlog.NewAnswers(), trips: newRoundTrips(),
+		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(),
 	}
 	n.waitsFor.Store(new(waitsForLeader))
 	if set.makes {
@@ -119,7 +119,7 @@ func Open(ctx context.Context, dir string, cfg *datastore.Config, owner datastor
 	}
 	if set.secure {
 		if n.certs, err = listen.LoadCertsPatiently(ctx, set.tls, n.log); err != nil {
-			return nil, fmt.Errorf("%w: peers: %w", datastore.ErrConfig, err)
+			return nil, fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
 		}
 	}
 	if err := n.identify(ctx); err != nil {
@@ -172,8 +172,8 @@ func (n *Node) credentials() credentials.TransportCredentials {
 	return &noting{TransportCredentials: n.certs.Credentials(), gate: &n.gate}
 }
 
-// Open implements datastore.Store.
-func (n *Node) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error) {
+// Open implements driver.Backend.
+func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	opt := raftlog.Options{
 		Dir:               n.dir,
 		WALDir:            n.set.WALDir,
@@ -236,12 +236,12 @@ func (n *Node) connect(ms raftlog.Members) {
 	}
 }
 
-// Run implements datastore.Store.
+// Run implements driver.Backend.
 func (n *Node) Run(ctx context.Context) {
-	n.space.Run(ctx, datastore.Reclaim(n.server, n.log))
+	n.space.Run(ctx, driver.Reclaim(n.server, n.log))
 }
 
-// MakeRoom implements datastore.Store.
+// MakeRoom implements driver.Backend.
 func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 
 // Serve implements datastore.Node.
@@ -280,7 +280,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 // newest is the log that was opened last.
 func (n *Node) newest() *raftlog.Log { return n.server.Now().Log.(*nodeLog).Log }
 
-// Close implements datastore.Store.
+// Close implements driver.Backend.
 func (n *Node) Close() error {
 	if n.cancel != nil {
 		n.cancel()

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -17,7 +17,7 @@ import (
 
 // settings is a ClusterConfig that was understood.
 type settings struct {
-	datastore.ClusterConfig
+	driver.ClusterConfig
 	identity raftlog.Identity // of the node that the data is of, if known
 	known    bool
 	members  []raftlog.Member // of InitialCluster, by name and peer URLs
@@ -29,7 +29,7 @@ type settings struct {
 }
 
 // resolve returns the settings of the node in dir, or nil if that is none.
-func resolve(dir string, cfg *datastore.Config) (*settings, error) {
+func resolve(dir string, cfg *driver.Config) (*settings, error) {
 	c := &settings{ClusterConfig: cfg.Cluster}
 	var err error
 	if c.identity, c.known, err = raftlog.Identify(dir); err != nil {
@@ -59,7 +59,7 @@ func resolve(dir string, cfg *datastore.Config) (*settings, error) {
 
 func (c *settings) check() error {
 	switch {
-	case c.InitialClusterState != datastore.ClusterStateNew && c.InitialClusterState != datastore.ClusterStateExisting:
+	case c.InitialClusterState != driver.ClusterStateNew && c.InitialClusterState != driver.ClusterStateExisting:
 		return fmt.Errorf("--initial-cluster-state %s: use new or existing", c.InitialClusterState)
 	case c.HeartbeatInterval <= 0 || c.ElectionTimeout < 5*c.HeartbeatInterval:
 		return fmt.Errorf("--election-timeout %d must be at least five times --heartbeat-interval %d (milliseconds)", c.ElectionTimeout.Milliseconds(), c.HeartbeatInterval.Milliseconds())

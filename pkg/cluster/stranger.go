@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -51,7 +51,7 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 	}
 	if err == nil && known {
 		failed(fmt.Errorf(`%w: node %x takes this node for a member of its cluster, but this data directory has never had other members, so it is new or an old copy: check --data-dir, and that its disk is mounted. If the data is lost, see "A damaged node" in docs/cluster.md. To begin a new cluster here on purpose, stop the old nodes first`,
-			datastore.ErrConfig, from))
+			driver.ErrConfig, from))
 	}
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/clusterid"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -24,22 +24,22 @@ import (
 // alone is the data directory of a server without a cluster.
 type alone struct {
 	dir    string
-	cfg    *datastore.Config
+	cfg    *driver.Config
 	log    *logrus.Entry
-	server datastore.Server
+	server driver.Server
 	space  *space.Watch
 	name   name
 }
 
-func newAlone(dir string, cfg *datastore.Config, server datastore.Server) *alone {
+func newAlone(dir string, cfg *driver.Config, server driver.Server) *alone {
 	if flags := cfg.Cluster.FlagsForNodes(); len(flags) > 0 {
 		cfg.Logger.WithField("flags", strings.Join(flags, ",")).Info("these flags have no effect on a server without a cluster; --listen-peer-urls or --initial-cluster makes it a cluster node")
 	}
 	return &alone{dir: dir, cfg: cfg, log: cfg.Logger, server: server, space: space.New(dir, cfg.Logger), name: name{dir: dir, log: cfg.Logger}}
 }
 
-// Open implements datastore.Store.
-func (a *alone) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error) {
+// Open implements driver.Backend.
+func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: a.dir, Logger: a.log, Space: a.space})
 	if errors.Is(err, sqlite.ErrLocked) {
 		return nil, fmt.Errorf("%w: stop that process or choose another --data-dir", err)
@@ -58,28 +58,28 @@ func (a *alone) Open(ctx context.Context, _ datastore.Log) (datastore.Log, error
 	return &aloneLog{Journaled: writebehind.NewJournaled(log), store: a}, nil
 }
 
-// Run implements datastore.Store.
-func (a *alone) Run(ctx context.Context) { a.space.Run(ctx, datastore.Reclaim(a.server, a.log)) }
+// Run implements driver.Backend.
+func (a *alone) Run(ctx context.Context) { a.space.Run(ctx, driver.Reclaim(a.server, a.log)) }
 
-// Full implements datastore.Store.
+// Full implements driver.Backend.
 func (a *alone) Full() bool { return a.space.Full() }
 
-// MakeRoom implements datastore.Store.
+// MakeRoom implements driver.Backend.
 func (a *alone) MakeRoom() bool { return a.space.GiveUp() }
 
-// Metrics implements datastore.Store.
+// Metrics implements driver.Backend.
 func (a *alone) Metrics() []prometheus.Collector {
 	stats := func() sqlite.Stats { return a.server.Now().Log.(*aloneLog).Stats() }
 	return append(sqlite.Metrics(stats), a.space.Metrics()...)
 }
 
-// Close implements datastore.Store.
+// Close implements driver.Backend.
 func (*alone) Close() error { return nil }
 
 // aloneLog is the log while it is open.
 type aloneLog struct {
 	*writebehind.Journaled
-	datastore.Sole
+	driver.Sole
 	store *alone
 }
 
@@ -92,14 +92,14 @@ func (l *aloneLog) Load(ctx context.Context, fn func(*eventlog.Record) error) (e
 	return head, err
 }
 
-// Reopens implements datastore.Log. It allows this only if the disk was full, which may
+// Reopens implements driver.Log. It allows this only if the disk was full, which may
 // also make an fsync fail. After any other failed fsync, the data in memory cannot be
 // trusted.
 func (l *aloneLog) Reopens(cause error) bool {
 	return errors.Is(l.Err(), eventlog.ErrFull) && !errors.Is(cause, eventlog.ErrCorrupt)
 }
 
-// Name implements datastore.Log.
+// Name implements driver.Log.
 func (l *aloneLog) Name(ctx context.Context) (string, error) {
 	head, err := l.Head(ctx)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	KindRaft    check.Kind = "raft"    // the Raft log of a cluster node
 )
 
-// Check implements datastore.Offline. It checks the database and, for a cluster node, the
+// Check implements driver.Offline. It checks the database and, for a cluster node, the
 // Raft log.
 func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
 	r, err := inspect(ctx, string(p), progress)

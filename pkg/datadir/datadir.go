@@ -10,23 +10,23 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/cluster"
-	"github.com/keelson-io/keelson/pkg/datastore"
 )
 
 // Driver is the driver of data directories.
 type Driver struct{}
 
-var _ datastore.Driver = Driver{}
+var _ driver.Driver = Driver{}
 
-// Schemes implements datastore.Driver.
+// Schemes implements driver.Driver.
 func (Driver) Schemes() []string { return []string{"sqlite"} }
 
-// Usage implements datastore.Driver.
+// Usage implements driver.Driver.
 func (Driver) Usage() string { return "sqlite:///directory" }
 
-// Place implements datastore.Driver.
-func (d Driver) Place(text, dataDir string) (datastore.Place, error) {
+// Place implements driver.Driver.
+func (d Driver) Place(text, dataDir string) (driver.Location, error) {
 	u, err := url.Parse("sqlite://" + strings.TrimPrefix(text[len("sqlite"):], "://"))
 	if err != nil || u.User != nil || strings.ContainsAny(text, "?#") {
 		return nil, errors.New("write sqlite:///directory, with nothing after it; in the directory's name write %3F for ? and %23 for #")
@@ -47,32 +47,32 @@ func (d Driver) Place(text, dataDir string) (datastore.Place, error) {
 	return Place(dir), err
 }
 
-// HasSecret implements datastore.Driver.
+// HasSecret implements driver.Driver.
 func (Driver) HasSecret(string) bool { return false }
 
 // Place is a data directory.
 type Place string
 
-var _ datastore.Place = Place("")
+var _ driver.Location = Place("")
 
-// String implements datastore.Offline.
+// String implements driver.Offline.
 func (p Place) String() string { return string(p) }
 
-// Directory implements datastore.Offline.
+// Directory implements driver.Offline.
 func (p Place) Directory() string { return string(p) }
 
-// Validate implements datastore.Place.
-func (p Place) Validate(cfg *datastore.Config) error {
+// Validate implements driver.Location.
+func (p Place) Validate(cfg *driver.Config) error {
 	_, err := cluster.Is(string(p), cfg)
 	return err
 }
 
-// Open implements datastore.Place.
-func (p Place) Open(ctx context.Context, cfg *datastore.Config, server datastore.Server) (datastore.Store, error) {
+// Open implements driver.Location.
+func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
 	node, err := cluster.Is(string(p), cfg)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", datastore.ErrConfig, err)
+		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
 	case node:
 		return cluster.Open(ctx, string(p), cfg, server)
 	}

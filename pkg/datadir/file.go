@@ -9,9 +9,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -21,7 +21,7 @@ import (
 // OfFile returns the data that a file with a database of SQLite is part of: a data
 // directory, where a server locks it, or a copy, which is the file alone. It is nil if
 // the database is not keelson's.
-func OfFile(path string) datastore.Offline {
+func OfFile(path string) driver.Offline {
 	if !sqlite.IsDatabase(path) {
 		return nil
 	}
@@ -37,13 +37,13 @@ func OfFile(path string) datastore.Offline {
 // databaseCopy is the path of a copy of a database, which can only be read.
 type databaseCopy string
 
-// String implements datastore.Offline.
+// String implements driver.Offline.
 func (c databaseCopy) String() string { return string(c) }
 
-// Directory implements datastore.Offline.
+// Directory implements driver.Offline.
 func (c databaseCopy) Directory() string { return filepath.Dir(string(c)) }
 
-// Source implements datastore.Offline.
+// Source implements driver.Offline.
 func (c databaseCopy) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	work, err := aside.Database(string(c), sqlite.FileName)
 	if err != nil {
@@ -60,16 +60,16 @@ func (c databaseCopy) Source(ctx context.Context, aside snapshot.Aside, logger *
 	return &copied{src, work}, nil
 }
 
-// History implements datastore.Offline.
+// History implements driver.Offline.
 func (databaseCopy) History() archive.Blobs { return nil }
 
-// Check implements datastore.Offline.
+// Check implements driver.Offline.
 func (c databaseCopy) Check(context.Context, check.Progress) (*check.Report, error) {
 	return nil, fmt.Errorf("%s is a copy of a database: put it into a directory of its own as %s, and name that", c, sqlite.FileName)
 }
 
-// Target implements datastore.Offline.
-func (c databaseCopy) Target(*datastore.Config, bool) (datalog.Target, error) {
+// Target implements driver.Offline.
+func (c databaseCopy) Target(*driver.Config, bool) (datalog.Target, error) {
 	return nil, fmt.Errorf("%s is a copy of a database: name a data directory", c)
 }
 

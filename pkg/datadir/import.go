@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -28,8 +28,8 @@ type target struct {
 	clusterID uint64 // of a server alone; 0: its first start decides
 }
 
-// Target implements datastore.Offline.
-func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
+// Target implements driver.Offline.
+func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	t := &target{dir: string(p), replace: replace}
 	if cfg.Cluster.InitialCluster == "" {
 		t.clusterID = cfg.ImportClusterID()
@@ -135,7 +135,7 @@ type newCluster struct {
 }
 
 // resolveNew returns the new cluster that cfg names.
-func resolveNew(cfg *datastore.Config) (*newCluster, error) {
+func resolveNew(cfg *driver.Config) (*newCluster, error) {
 	members, err := cfg.Cluster.Members()
 	if err != nil {
 		return nil, err

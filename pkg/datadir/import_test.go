@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -37,13 +37,13 @@ func (k keys) Records(_ context.Context, fn func(*eventlog.Record) error) error 
 	return nil
 }
 
-var twoNodes = datastore.ClusterConfig{InitialCluster: "a=http://a:1,b=http://b:1", InitialClusterToken: "t"}
+var twoNodes = driver.ClusterConfig{InitialCluster: "a=http://a:1,b=http://b:1", InitialClusterToken: "t"}
 
 // restore restores src as the data of a cluster node or, without a cluster, of a single
 // server.
-func restore(t *testing.T, dir, name string, cluster datastore.ClusterConfig, src snapshot.Source, replace bool) error {
+func restore(t *testing.T, dir, name string, cluster driver.ClusterConfig, src snapshot.Source, replace bool) error {
 	t.Helper()
-	to, err := Place(dir).Target(&datastore.Config{Name: name, Cluster: cluster}, replace)
+	to, err := Place(dir).Target(&driver.Config{Name: name, Cluster: cluster}, replace)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestNewCluster(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := restore(t, dir, "a", datastore.ClusterConfig{}, keys{1, "v"}, false); !errors.Is(err, datalog.ErrExists) {
+	if err := restore(t, dir, "a", driver.ClusterConfig{}, keys{1, "v"}, false); !errors.Is(err, datalog.ErrExists) {
 		t.Errorf("over the data of a node: %v", err)
 	}
 }
@@ -106,7 +106,7 @@ func TestSameCluster(t *testing.T) {
 func TestNoNodeAnyMore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for _, cluster := range []datastore.ClusterConfig{twoNodes, {}} {
+	for _, cluster := range []driver.ClusterConfig{twoNodes, {}} {
 		if err := restore(t, dir, "a", cluster, keys{9, "v"}, true); err != nil {
 			t.Fatal(err)
 		}
@@ -122,14 +122,14 @@ func TestNoSuchCluster(t *testing.T) {
 	moved := twoNodes
 	moved.InitialAdvertisePeerURLs = []string{"http://c:1"}
 	for name, c := range map[string]struct {
-		cluster datastore.ClusterConfig
+		cluster driver.ClusterConfig
 		want    string
 	}{
 		"a":     {moved, "they must be the same"},
 		"c":     {twoNodes, `--initial-cluster does not have this node, "c": set --name`},
-		"a bad": {datastore.ClusterConfig{InitialCluster: "a"}, "is not name=URL"},
+		"a bad": {driver.ClusterConfig{InitialCluster: "a"}, "is not name=URL"},
 	} {
-		if _, err := Place(t.TempDir()).Target(&datastore.Config{Name: name, Cluster: c.cluster}, false); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Place(t.TempDir()).Target(&driver.Config{Name: name, Cluster: c.cluster}, false); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}

@@ -21,10 +21,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-// History implements datastore.Offline: each node of a cluster has its own.
+// History implements driver.Offline: each node of a cluster has its own.
 func (p Place) History() archive.Blobs { return archive.InDirectory(string(p)) }
 
-// Source implements datastore.Offline.
+// Source implements driver.Offline.
 func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	dir := string(p)
 	if err := missingFile(dir); err != nil {

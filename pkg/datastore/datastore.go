@@ -1,160 +1,50 @@
-// Package datastore defines what the server and the commands need of a datastore, besides
-// its log:
-//
-//	Driver     one for each scheme of a URL; package drivers has the list
-//	  Place    where data is, or is to go: what a URL says
-//	    Store  a place that a server has opened, for as long as it runs
-//	      Log  its log; after some failures it is opened again
-//
-// A new datastore is a package that implements these four, passes package logtest's suite
-// with its log, and has a line in package drivers.
+// Package datastore lets another module add a datastore: implement Driver, Place, Store
+// and Log, and append the driver to drivers.All. Except for Node, the types are aliases;
+// follow them to package internal/driver for the contract of each method.
 package datastore
 
 import (
 	"context"
-	"errors"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+//nolint:revive // documented where they are defined
+type (
+	Driver        = driver.Driver
+	Place         = driver.Location
+	Offline       = driver.Offline
+	Store         = driver.Backend
+	Log           = driver.Log
+	Sole          = driver.Sole
+	Remote        = driver.Remote
+	Config        = driver.Config
+	ClusterConfig = driver.ClusterConfig
+	Server        = driver.Server
+	Moment        = driver.ServerState
+	Phase         = driver.Phase
+)
+
+// The phases of a server, and the values and defaults of ClusterConfig.
+const (
+	Serving              = driver.Serving
+	Reopening            = driver.Reopening
+	Ended                = driver.Ended
+	ClusterStateNew      = driver.ClusterStateNew
+	ClusterStateExisting = driver.ClusterStateExisting
+	DefaultClusterToken  = driver.DefaultClusterToken
 )
 
 // ErrConfig: the configuration cannot work. The message says what to change.
-var ErrConfig = errors.New("configuration")
+var ErrConfig = driver.ErrConfig
 
-// Driver is a kind of datastore.
-type Driver interface {
-	// Schemes returns the schemes of its URLs in lower case, the usual one first.
-	Schemes() []string
+// ErrRemoved: the cluster has removed this node. It cannot rejoin with its data.
+var ErrRemoved = raftlog.ErrRemoved
 
-	// Usage shows how its URL is written, such as "postgres://user@host/database".
-	Usage() string
-
-	// Place returns the place that url names. Nothing is opened, and the error shows no
-	// part of a password. An error that begins with -- names the flag that is wrong;
-	// other errors are about --datastore.
-	//
-	// For a server, dataDir is its data directory. A driver that stores files uses it if
-	// url is only a scheme, and refuses a place that has another program's data. For
-	// commands dataDir is empty.
-	Place(url, dataDir string) (Place, error)
-
-	// HasSecret reports whether url contains a password or another secret.
-	HasSecret(url string) bool
+// Reclaim returns a function for space.Watch.Run that frees the log's unused space.
+func Reclaim(server Server, log *logrus.Entry) func(context.Context) {
+	return driver.Reclaim(server, log)
 }
-
-// Place is where data is, or is to go.
-type Place interface {
-	Offline
-
-	// Validate returns an error if cfg cannot work with this place.
-	Validate(cfg *Config) error
-
-	// Open opens the place for a server. Until Close no other server can use the data,
-	// unless the datastore is made to be shared.
-	Open(ctx context.Context, cfg *Config, server Server) (Store, error)
-}
-
-// Config is the part of a server's configuration that datastores need.
-type Config struct {
-	Name    string // of the server
-	Cluster ClusterConfig
-	Logger  *logrus.Entry
-
-	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
-	ReusePort              bool // of the peer URLs; see listen.SocketOptions
-
-	// OnClusterID, if set, receives the cluster ID of the data from each Store.Open. The ID
-	// can change with the data: after a restore, or when a new node receives the database.
-	OnClusterID func(uint64)
-}
-
-// Store is a place that a server has opened.
-type Store interface {
-	// Open opens the log; the caller loads it. before is the log that was loaded last,
-	// which has failed and is closed. It is nil at first.
-	Open(ctx context.Context, before Log) (Log, error)
-
-	// Run does the work that is needed besides the log, until ctx ends.
-	Run(ctx context.Context)
-
-	// Full reports whether to refuse writes that take space, because a disk is full. It
-	// is called for every batch.
-	Full() bool
-
-	// MakeRoom frees some of the space that is reserved for a full disk. It returns false
-	// if none is left.
-	MakeRoom() bool
-
-	// Metrics returns the datastore's own metrics. They are collected until Close.
-	Metrics() []prometheus.Collector
-
-	// Close ends everything except the log, which the caller has closed before.
-	Close() error
-}
-
-// Log is the log of a datastore.
-type Log interface {
-	eventlog.Log
-
-	// Failed is closed when the log has failed. Then Err returns the reason.
-	Failed() <-chan struct{}
-	Err() error
-
-	// Reopens reports whether the log can be opened again after it has failed with cause.
-	Reopens(cause error) bool
-
-	// Follow calls notify with the position of the head whenever another server may have
-	// moved it, until ctx ends or the log fails. In the second case it returns the error.
-	Follow(ctx context.Context, notify func(eventlog.Position)) error
-
-	// Lead calls run whenever this server becomes the one that expires leases, among all
-	// servers of the data. The context of run ends when the server loses that role. Lead
-	// returns when ctx has ended.
-	Lead(ctx context.Context, run func(context.Context) error) error
-
-	// Leads reports whether this server expires leases now. An error says why no server
-	// does.
-	Leads() (bool, error)
-
-	// Answers reports whether the data can be read and written, as far as is known. The
-	// channel is closed when that ends; nil means that it never does.
-	Answers() (lost <-chan struct{}, ok bool)
-
-	// Name returns a name that distinguishes the data from all other data. Copies have
-	// the same name.
-	Name(ctx context.Context) (string, error)
-
-	// GiveUp is called when the server stops. An Append that waits for other servers then
-	// soon returns eventlog.ErrInterrupted.
-	GiveUp()
-}
-
-// Server is the server that has opened a datastore, as the datastore sees it.
-type Server interface {
-	// Now returns the present state of the server. It does not wait.
-	Now() Moment
-
-	// Serving returns the store that serves requests. While the log is being opened
-	// again, it waits for a short time.
-	Serving(ctx context.Context) (*store.Store, error)
-}
-
-// Moment is the state of a server.
-type Moment struct {
-	Phase Phase
-	Log   Log             // the log that was loaded last; nil before the first
-	Next  <-chan struct{} // closed when the state changes
-}
-
-// Phase says whether the newest log serves requests.
-type Phase uint8
-
-// The phases of a server.
-const (
-	Serving   Phase = iota
-	Reopening       // the log has failed, and the next one is not ready yet
-	Ended           // there will be no other log
-)

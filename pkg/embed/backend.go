@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -25,14 +26,14 @@ import (
 //
 // A shared database may lose writes that this instance has seen, or records that it has
 // not read yet. Then the generation ends, with all its watch streams, and another one
-// is loaded. Requests wait for it for a while. datastore.Log says after which failures
+// is loaded. Requests wait for it for a while. driver.Log says after which failures
 // this helps (Reopens). After others the server stops.
 type backend struct {
 	set      *settings
 	log      *logrus.Entry
 	memberID uint64
 
-	data datastore.Store
+	data driver.Backend
 	node datastore.Node // data, if it is a node of a cluster; else nil
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
@@ -52,7 +53,7 @@ type backend struct {
 
 // moment is the state of the backend.
 type moment struct {
-	phase      datastore.Phase
+	phase      driver.Phase
 	generation *generation   // the newest that was opened
 	next       chan struct{} // closed when another moment has taken its place
 }
@@ -92,13 +93,13 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	return b, nil
 }
 
-// Now implements datastore.Server.
-func (b *backend) Now() datastore.Moment {
+// Now implements driver.Server.
+func (b *backend) Now() driver.ServerState {
 	m := b.now.Load()
-	return datastore.Moment{Phase: m.phase, Log: m.generation.data, Next: m.next}
+	return driver.ServerState{Phase: m.phase, Log: m.generation.data, Next: m.next}
 }
 
-// Serving implements datastore.Server.
+// Serving implements driver.Server.
 func (b *backend) Serving(ctx context.Context) (*store.Store, error) {
 	g, err := b.generation(ctx)
 	if err != nil {
@@ -124,7 +125,7 @@ func (b *backend) load(ctx context.Context) error {
 func (b *backend) newest() *generation { return b.now.Load().generation }
 
 // enter begins another moment. Only one goroutine at a time calls it.
-func (b *backend) enter(p datastore.Phase, g *generation) {
+func (b *backend) enter(p driver.Phase, g *generation) {
 	old := b.now.Swap(&moment{phase: p, generation: g, next: make(chan struct{})})
 	close(old.next)
 }
@@ -132,7 +133,7 @@ func (b *backend) enter(p datastore.Phase, g *generation) {
 // generation returns the generation that serves, and waits while one is being loaded.
 // The error is the store's ErrUnavailable or ErrStopped, or that of ctx.
 func (b *backend) generation(ctx context.Context) (*generation, error) {
-	if m := b.now.Load(); m.phase == datastore.Serving {
+	if m := b.now.Load(); m.phase == driver.Serving {
 		return m.generation, nil
 	}
 	limit := time.NewTimer(reopenPatience)
@@ -140,9 +141,9 @@ func (b *backend) generation(ctx context.Context) (*generation, error) {
 	for {
 		m := b.now.Load()
 		switch m.phase {
-		case datastore.Serving:
+		case driver.Serving:
 			return m.generation, nil
-		case datastore.Ended:
+		case driver.Ended:
 			return nil, store.ErrStopped
 		}
 		select {
@@ -202,17 +203,17 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		if start.Sub(began) > steadyTime {
 			wait = 0
 		}
-		b.enter(datastore.Reopening, g)
+		b.enter(driver.Reopening, g)
 		ready(false)
 		b.logFailure(cause)
 		next, err := b.reopen(ctx, g, &wait)
 		if next == nil {
-			b.enter(datastore.Ended, g)
+			b.enter(driver.Ended, g)
 			return err
 		}
 		next.run()
 		b.reopened.Add(1)
-		b.enter(datastore.Serving, next)
+		b.enter(driver.Serving, next)
 		ready(true)
 		current, compacted := next.store.Revision()
 		b.log.WithFields(logrus.Fields{
@@ -318,7 +319,7 @@ func (b *backend) stop() error {
 		b.endWorkers()
 		err = b.workers.Wait()
 	}
-	if b.now.Load().phase != datastore.Ended { // else the generation was stopped, and why is known
+	if b.now.Load().phase != driver.Ended { // else the generation was stopped, and why is known
 		b.handOver()
 		err = errors.Join(err, b.stopLast())
 	}

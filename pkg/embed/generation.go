@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -23,7 +23,7 @@ import (
 type generation struct {
 	backend *backend
 
-	data datastore.Log
+	data driver.Log
 
 	// Made by load.
 	store  *store.Store
@@ -41,7 +41,7 @@ type generation struct {
 	stopErr  error
 }
 
-func (b *backend) newGeneration(data datastore.Log) *generation {
+func (b *backend) newGeneration(data driver.Log) *generation {
 	return &generation{backend: b, data: data, failed: make(chan error, 1)}
 }
 

@@ -1,9 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
-	"crypto/sha1" //nolint:gosec // names, not secrets: etcd's ids are made so
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/clusterspec"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -70,25 +68,11 @@ func (id Identity) write(dir string) error {
 // set, their ids, and returns the cluster's. They follow from the peer URLs
 // and token, as etcd's do, so that every node comes to the same result.
 func NewMembers(token string, members []Member) (cluster uint64, sorted []Member) {
-	for _, m := range members {
-		m.ID = hashID(strings.Join(slices.Sorted(slices.Values(m.PeerURLs)), "") + token)
-		sorted = append(sorted, m)
-	}
-	slices.SortFunc(sorted, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	var ids []byte
-	for _, m := range sorted {
-		ids = binary.BigEndian.AppendUint64(ids, m.ID)
-	}
-	return hashID(string(ids)), sorted
+	return clusterspec.NewMembers(token, members)
 }
 
 // NewMemberID returns the id of a member that joins cluster now, at a time in
 // nanoseconds: one that was removed and joins anew gets another.
 func NewMemberID(cluster uint64, peerURLs []string, now int64) uint64 {
-	return hashID(fmt.Sprint(strings.Join(slices.Sorted(slices.Values(peerURLs)), ""), cluster, now))
-}
-
-func hashID(s string) uint64 {
-	sum := sha1.Sum([]byte(s)) //nolint:gosec // as above
-	return max(1, binary.BigEndian.Uint64(sum[:8]))
+	return clusterspec.HashID(fmt.Sprint(strings.Join(slices.Sorted(slices.Values(peerURLs)), ""), cluster, now))
 }

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -50,13 +51,7 @@ func (removed) Is(target error) bool { return target == eventlog.ErrFailed }
 const maxLearners = 1
 
 // Member is a node of a cluster.
-type Member struct {
-	ID         uint64   `json:"id"`
-	Name       string   `json:"name,omitempty"` // empty until the node has been up
-	PeerURLs   []string `json:"peerURLs"`
-	ClientURLs []string `json:"clientURLs,omitempty"`
-	Learner    bool     `json:"learner,omitempty"`
-}
+type Member = clusterspec.Member
 
 // Members are the nodes of a cluster, in order of their ids, and those it has
 // removed. They are read-only.

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/clusterspec"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -34,9 +35,9 @@ var errNoAnswer = errors.New("raft: no leader has answered: this node is cut off
 
 // The defaults of Options, which are etcd's.
 const (
-	DefaultHeartbeatInterval = 100 * time.Millisecond
-	DefaultElectionTimeout   = time.Second
-	DefaultSnapshotCount     = 10_000
+	DefaultHeartbeatInterval = clusterspec.DefaultHeartbeatInterval
+	DefaultElectionTimeout   = clusterspec.DefaultElectionTimeout
+	DefaultSnapshotCount     = clusterspec.DefaultSnapshotCount
 )
 
 // Transport carries messages between nodes.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/mvcc"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -21,42 +22,13 @@ const MaxTTL = 9_000_000_000
 var ErrInvalid = errors.New("snapshot: invalid")
 
 // State has everything at a snapshot's revision except the versions of keys.
-type State struct {
-	// Revision is the current main revision; 1 if nothing was ever written. If compaction
-	// has deleted its records, no record has this revision.
-	Revision int64
-
-	// Compacted is the compact revision; 0 before the first compaction. Each key has at
-	// most one version at or below it.
-	Compacted int64
-
-	Leases []Lease // in order of their ids
-	Alarms []Alarm
-
-	// Auth has the users and roles, and says whether authentication is enabled.
-	Auth auth.State
-
-	// Records is the number of versions that Source.Records returns, and Bytes about the
-	// size of their keys and values. They are for progress reports and for checking free
-	// space; 0 means unknown.
-	Records, Bytes int64
-
-	// InUse means that servers used the data when it was opened. It may have changed since.
-	InUse bool
-}
+type State = mvcc.State
 
 // Lease is a lease that exists at the snapshot's revision.
-type Lease struct {
-	ID        int64
-	TTL       int64 // as granted, in seconds
-	Remaining int64 // in seconds; 0: unknown
-}
+type Lease = mvcc.Lease
 
 // Alarm is an alarm that is raised.
-type Alarm struct {
-	Member uint64
-	Alarm  int32 // the number of etcdserverpb.AlarmType
-}
+type Alarm = mvcc.Alarm
 
 // Source has data at one revision. It is used by one goroutine.
 type Source interface {

@@ -7,15 +7,15 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // Export is the data of one state, as a snapshot.Source. It takes 16 bytes of memory
 // for each version.
 type Export struct {
 	scan     eventlog.Scan
-	state    snapshot.State
+	state    mvcc.State
 	newest   int64      // main revision of the newest version
 	versions []exported // in order of seq
 }
@@ -27,8 +27,6 @@ type exported struct {
 	tombstone bool
 }
 
-var _ snapshot.Source = (*Export)(nil)
-
 // Export returns the present data. Writes go on, but what compactions free stays in the
 // log until the source is closed.
 func (s *Store) Export(ctx context.Context) (*Export, error) {
@@ -36,13 +34,13 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Export{scan: scan, state: snapshot.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
+	e := &Export{scan: scan, state: mvcc.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
 	st.leases.Ascend("", func(g grant) bool {
-		e.state.Leases = append(e.state.Leases, snapshot.Lease{ID: g.lease.id(), TTL: g.ttl})
+		e.state.Leases = append(e.state.Leases, mvcc.Lease{ID: g.lease.id(), TTL: g.ttl})
 		return true
 	})
 	for _, a := range st.alarms {
-		e.state.Alarms = append(e.state.Alarms, snapshot.Alarm{Member: a.member, Alarm: a.alarm})
+		e.state.Alarms = append(e.state.Alarms, mvcc.Alarm{Member: a.member, Alarm: a.alarm})
 	}
 	e.list(st)
 	return e, nil
@@ -75,7 +73,7 @@ func (e *Export) list(st *state) {
 			ref := revisionRef{entry, i}
 			v, record := ref.version(), ref.record()
 			bytes := int(max(v.size, 0))
-			e.versions = append(e.versions, exported{v.seq, int32(snapshot.SizeKeyValue(&record, bytes)), v.tombstone()})
+			e.versions = append(e.versions, exported{v.seq, int32(mvcc.SizeKeyValue(&record, bytes)), v.tombstone()})
 			e.state.Bytes += int64(len(entry.key) + bytes)
 			e.newest = max(e.newest, v.main)
 		}
@@ -89,7 +87,7 @@ func (e *Export) list(st *state) {
 func (e *Export) Sizes() (newest int64, each iter.Seq2[int, int]) {
 	return e.newest, func(yield func(int, int) bool) {
 		for _, v := range e.versions {
-			if !yield(snapshot.SizeRevision(v.tombstone), int(v.size)) {
+			if !yield(mvcc.SizeRevision(v.tombstone), int(v.size)) {
 				return
 			}
 		}
@@ -97,7 +95,7 @@ func (e *Export) Sizes() (newest int64, each iter.Seq2[int, int]) {
 }
 
 // State implements snapshot.Source.
-func (e *Export) State() snapshot.State { return e.state }
+func (e *Export) State() mvcc.State { return e.state }
 
 // Records implements snapshot.Source. It fails if the log and the index have different
 // versions, except for compacted ones that are not deleted yet.

@@ -8,8 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/keelson-io/keelson/internal/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // revisionRef is one version of a key, in an entry of some state.
@@ -251,7 +251,7 @@ func (s *Store) HashKV(ctx context.Context, revision int64) (HashKV, error) {
 		return HashKV{}, ErrCompacted
 	}
 	wanted := st.hashedAt(revision)
-	hasher := snapshot.NewHasher()
+	hasher := mvcc.NewHasher()
 	err = scan.Records(ctx, func(records []eventlog.Record) error {
 		for i := range records {
 			switch r := &records[i]; {

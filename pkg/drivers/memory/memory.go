@@ -11,9 +11,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -23,62 +23,62 @@ import (
 // Driver is the driver of data in memory.
 type Driver struct{}
 
-var _ datastore.Driver = Driver{}
+var _ driver.Driver = Driver{}
 
-// Schemes implements datastore.Driver.
+// Schemes implements driver.Driver.
 func (Driver) Schemes() []string { return []string{"memory"} }
 
-// Usage implements datastore.Driver.
+// Usage implements driver.Driver.
 func (Driver) Usage() string { return "memory (nothing is kept)" }
 
-// Place implements datastore.Driver.
-func (Driver) Place(url, _ string) (datastore.Place, error) {
+// Place implements driver.Driver.
+func (Driver) Place(url, _ string) (driver.Location, error) {
 	if _, rest, _ := strings.Cut(url, "://"); rest != "" {
 		return nil, errors.New("write memory and nothing more: data in memory has no name, and no other server can use it")
 	}
 	return place{}, nil
 }
 
-// HasSecret implements datastore.Driver.
+// HasSecret implements driver.Driver.
 func (Driver) HasSecret(string) bool { return false }
 
 // place is the memory of this process.
 type place struct{}
 
-// String implements datastore.Offline.
+// String implements driver.Offline.
 func (place) String() string { return "memory" }
 
-// Directory implements datastore.Offline.
+// Directory implements driver.Offline.
 func (place) Directory() string { return "" }
 
-// Source implements datastore.Offline.
+// Source implements driver.Offline.
 func (place) Source(context.Context, snapshot.Aside, *logrus.Entry) (snapshot.Source, error) {
 	return nil, errors.New("--datastore=memory cannot be read from outside: only the running server has the data; name the server instead, such as http://127.0.0.1:2379")
 }
 
-// Check implements datastore.Offline.
+// Check implements driver.Offline.
 func (place) Check(context.Context, check.Progress) (*check.Report, error) {
 	return nil, errors.New("--datastore=memory cannot be checked: only the running server has the data")
 }
 
-// History implements datastore.Offline.
+// History implements driver.Offline.
 func (place) History() archive.Blobs { return nil }
 
-// Target implements datastore.Offline.
-func (place) Target(*datastore.Config, bool) (datalog.Target, error) {
+// Target implements driver.Offline.
+func (place) Target(*driver.Config, bool) (datalog.Target, error) {
 	return nil, errors.New("--datastore=memory cannot be a target: only the running server has the data; use keelson export to write into that server")
 }
 
-// Validate implements datastore.Place.
-func (place) Validate(cfg *datastore.Config) error {
+// Validate implements driver.Location.
+func (place) Validate(cfg *driver.Config) error {
 	if c := &cfg.Cluster; c.InitialCluster != "" || c.ForceNewCluster || len(c.FlagsForNodes()) > 0 {
 		return errors.New("--datastore=memory is for one server alone: remove the flags of cluster nodes, or --datastore=memory")
 	}
 	return nil
 }
 
-// Open implements datastore.Place.
-func (place) Open(_ context.Context, cfg *datastore.Config, _ datastore.Server) (datastore.Store, error) {
+// Open implements driver.Location.
+func (place) Open(_ context.Context, cfg *driver.Config, _ driver.Server) (driver.Backend, error) {
 	cfg.Logger.Warn("the data is only in memory and is lost when this server ends; to keep data, remove --datastore=memory")
 	id := eventlog.NewBatchID()
 	return &store{name: hex.EncodeToString(id[:8])}, nil
@@ -86,31 +86,31 @@ func (place) Open(_ context.Context, cfg *datastore.Config, _ datastore.Server) 
 
 // store is the memory of one server.
 type store struct {
-	datastore.Remote
+	driver.Remote
 	disk memlog.Disk
 	name string
 }
 
-// Open implements datastore.Store.
-func (s *store) Open(context.Context, datastore.Log) (datastore.Log, error) {
+// Open implements driver.Backend.
+func (s *store) Open(context.Context, driver.Log) (driver.Log, error) {
 	return log{Log: s.disk.Open(nil), name: s.name}, nil
 }
 
 // log is a log that does not fail.
 type log struct {
 	*memlog.Log
-	datastore.Sole
+	driver.Sole
 	name string
 }
 
-// Failed implements datastore.Log.
+// Failed implements driver.Log.
 func (log) Failed() <-chan struct{} { return nil }
 
-// Err implements datastore.Log.
+// Err implements driver.Log.
 func (log) Err() error { return nil }
 
-// Reopens implements datastore.Log.
+// Reopens implements driver.Log.
 func (log) Reopens(error) bool { return false }
 
-// Name implements datastore.Log.
+// Name implements driver.Log.
 func (l log) Name(context.Context) (string, error) { return l.name, nil }

@@ -4,30 +4,30 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Driver is the driver of MySQL and MariaDB.
 type Driver struct{}
 
-var _ datastore.Driver = Driver{}
+var _ driver.Driver = Driver{}
 
-// Schemes implements datastore.Driver.
+// Schemes implements driver.Driver.
 func (Driver) Schemes() []string { return []string{"mysql", "mariadb"} }
 
-// Usage implements datastore.Driver.
+// Usage implements driver.Driver.
 func (Driver) Usage() string { return "mysql://user@host/database" }
 
-// Place implements datastore.Driver.
-func (d Driver) Place(url, _ string) (datastore.Place, error) {
+// Place implements driver.Driver.
+func (d Driver) Place(url, _ string) (driver.Location, error) {
 	if !Is(url) {
 		return nil, errors.New("write " + d.Usage())
 	}
 	return Place(url), CheckURL(url)
 }
 
-// HasSecret implements datastore.Driver.
+// HasSecret implements driver.Driver.
 func (Driver) HasSecret(url string) bool {
 	set, err := parseURL(url)
 	return err == nil && set.password != ""
@@ -36,9 +36,9 @@ func (Driver) HasSecret(url string) bool {
 // Place is the URL of a database.
 type Place string
 
-var _ datastore.Place = Place("")
+var _ driver.Location = Place("")
 
-// String implements datastore.Offline.
+// String implements driver.Offline.
 func (p Place) String() string {
 	set, err := parseURL(string(p))
 	if err != nil {
@@ -47,14 +47,14 @@ func (p Place) String() string {
 	return set.shown()
 }
 
-// Directory implements datastore.Offline.
+// Directory implements driver.Offline.
 func (Place) Directory() string { return "" }
 
-// Validate implements datastore.Place.
-func (Place) Validate(cfg *datastore.Config) error { return cfg.Cluster.CheckShared("MySQL") }
+// Validate implements driver.Location.
+func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared("MySQL") }
 
-// Open implements datastore.Place.
-func (p Place) Open(_ context.Context, cfg *datastore.Config, server datastore.Server) (datastore.Store, error) {
+// Open implements driver.Location.
+func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
 	return &sharedlog.Store[*Log]{
 		First:      func(ctx context.Context) (*Log, error) { return Open(ctx, Options{URL: string(p), Logger: cfg.Logger}) },
 		ClusterID:  (*Log).clusterID,
@@ -63,4 +63,4 @@ func (p Place) Open(_ context.Context, cfg *datastore.Config, server datastore.S
 	}, nil
 }
 
-var _ datastore.Log = (*Log)(nil)
+var _ driver.Log = (*Log)(nil)

@@ -33,7 +33,7 @@ type Options struct {
 }
 
 // Log is the log in a MySQL or MariaDB database, which instances share. It implements
-// datastore.Log and lease.Notes.
+// driver.Log and lease.Notes.
 type Log struct {
 	*sharedlog.Life
 	*sharedlog.Status

@@ -9,16 +9,16 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-// History implements datastore.Offline.
+// History implements driver.Offline.
 func (p Place) History() archive.Blobs {
 	set, err := parseURL(string(p))
 	if err != nil {
@@ -43,7 +43,7 @@ func (p Place) History() archive.Blobs {
 	}
 }
 
-// Source implements datastore.Offline. The data is one state of the database.
+// Source implements driver.Offline. The data is one state of the database.
 func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	in, err := Inspect(ctx, string(p))
 	if errors.Is(err, ErrNoData) {
@@ -55,7 +55,7 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	return sharedlog.NewSource(ctx, &sharedlog.ReadOnly{Reads: in}, logger)
 }
 
-// Check implements datastore.Offline. It checks one state of the data; instances may run
+// Check implements driver.Offline. It checks one state of the data; instances may run
 // meanwhile.
 func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
 	in, err := Inspect(ctx, string(p))
@@ -76,8 +76,8 @@ type target struct {
 	clusterID uint64 // 0: the ID stays
 }
 
-// Target implements datastore.Offline.
-func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
+// Target implements driver.Offline.
+func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, errors.New("--initial-cluster is for SQLite: several keelson servers on one MySQL database need no cluster of their own: remove the flag")
 	}

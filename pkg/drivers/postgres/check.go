@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
-// Check implements datastore.Offline. It checks one state of the data; instances may run
+// Check implements driver.Offline. It checks one state of the data; instances may run
 // meanwhile.
 func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
 	in, err := Inspect(ctx, string(p))

@@ -11,14 +11,14 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-// History implements datastore.Offline.
+// History implements driver.Offline.
 func (p Place) History() archive.Blobs {
 	set, err := parseURL(string(p))
 	if err != nil {
@@ -56,7 +56,7 @@ func historyLock(schema string) int64 {
 	return int64(lock.Sum64())
 }
 
-// Source implements datastore.Offline. The data is one state of the database.
+// Source implements driver.Offline. The data is one state of the database.
 func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	log, err := OpenReadOnly(ctx, string(p))
 	if errors.Is(err, ErrNoSchema) {
@@ -71,8 +71,8 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 // target writes the data of a schema.
 type target struct{ ImportOptions }
 
-// Target implements datastore.Offline.
-func (p Place) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
+// Target implements driver.Offline.
+func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, cfg.Cluster.CheckShared("PostgreSQL")
 	}

@@ -35,7 +35,7 @@ type Options struct {
 }
 
 // Log is the log in a schema of a PostgreSQL database, which instances share. It implements
-// datastore.Log and lease.Notes.
+// driver.Log and lease.Notes.
 type Log struct {
 	*sharedlog.Life
 	*sharedlog.Status

@@ -24,7 +24,7 @@ func (s *Status) Answers() (lost <-chan struct{}, ok bool) { return s.answers.An
 // Leading reports whether this instance expires leases.
 func (s *Status) Leading() bool { return s.leading.Load() }
 
-// Leads implements datastore.Log.
+// Leads implements driver.Log.
 func (s *Status) Leads() (bool, error) {
 	if _, ok := s.Answers(); !ok {
 		return false, errors.New("the database does not answer")
@@ -32,9 +32,9 @@ func (s *Status) Leads() (bool, error) {
 	return s.Leading(), nil
 }
 
-// Reopens implements datastore.Log: the database may have continued from a different
+// Reopens implements driver.Log: the database may have continued from a different
 // history.
 func (*Status) Reopens(cause error) bool { return !errors.Is(cause, eventlog.ErrCorrupt) }
 
-// GiveUp implements datastore.Log: no call waits for longer than its timeout.
+// GiveUp implements driver.Log: no call waits for longer than its timeout.
 func (*Status) GiveUp() {}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 )
 
 // Store is a database that several servers may use. L is the driver's log.
 type Store[L interface {
-	datastore.Log
+	driver.Log
 	Reopen(ctx context.Context) (L, error)
 }] struct {
-	datastore.Remote
+	driver.Remote
 
 	First      func(ctx context.Context) (L, error) // opens the first log
 	Collectors []prometheus.Collector
@@ -23,11 +23,11 @@ type Store[L interface {
 	// ClusterID, if set, returns the cluster ID of the data, and stores initial if the data
 	// is new. Open reports the ID to Config.
 	ClusterID func(log L, ctx context.Context, initial uint64) (uint64, error)
-	Config    *datastore.Config
+	Config    *driver.Config
 }
 
-// Open implements datastore.Store.
-func (s *Store[L]) Open(ctx context.Context, before datastore.Log) (datastore.Log, error) {
+// Open implements driver.Backend.
+func (s *Store[L]) Open(ctx context.Context, before driver.Log) (driver.Log, error) {
 	open := s.First
 	if before != nil {
 		open = before.(L).Reopen
@@ -46,5 +46,5 @@ func (s *Store[L]) Open(ctx context.Context, before datastore.Log) (datastore.Lo
 	return log, nil
 }
 
-// Metrics implements datastore.Store.
+// Metrics implements driver.Backend.
 func (s *Store[L]) Metrics() []prometheus.Collector { return s.Collectors }

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -203,20 +203,20 @@ func open(t rapid.TB, log eventlog.Log) *store.Store {
 // sink returns a sink for the data in dir.
 func sink(t testing.TB, dir string, replace bool) *datalog.Sink {
 	t.Helper()
-	return datalog.NewSink(target(t, dir, datastore.ClusterConfig{}, replace), datalog.Options{})
+	return datalog.NewSink(target(t, dir, driver.ClusterConfig{}, replace), datalog.Options{})
 }
 
 // raised returns a sink that raises the revision.
 func raised(t testing.TB, dir string, by int64) *datalog.Sink {
 	t.Helper()
-	return datalog.NewSink(target(t, dir, datastore.ClusterConfig{}, false), datalog.Options{BumpRevision: by})
+	return datalog.NewSink(target(t, dir, driver.ClusterConfig{}, false), datalog.Options{BumpRevision: by})
 }
 
 // target returns a target for the data directory dir. If there is a cluster, dir belongs
 // to its node a.
-func target(t testing.TB, dir string, cluster datastore.ClusterConfig, replace bool) datalog.Target {
+func target(t testing.TB, dir string, cluster driver.ClusterConfig, replace bool) datalog.Target {
 	t.Helper()
-	to, err := datadir.Place(dir).Target(&datastore.Config{Name: "a", Cluster: cluster}, replace)
+	to, err := datadir.Place(dir).Target(&driver.Config{Name: "a", Cluster: cluster}, replace)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -527,7 +527,7 @@ func TestPostgres(t *testing.T) {
 	url := db.URL("postgres")
 	h := newHistory(t)
 	inPostgres := func(replace bool) *datalog.Sink {
-		to, err := postgres.Place(url).Target(&datastore.Config{Logger: testaid.NoLog()}, replace)
+		to, err := postgres.Place(url).Target(&driver.Config{Logger: testaid.NoLog()}, replace)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 )
 
 // Log is the log of a driver, L, with additional methods for the tests.
 type Log[L any] interface {
-	datastore.Log
+	driver.Log
 	lease.Notes
 
 	// Reopen opens the log again after Close.

@@ -1,4 +1,4 @@
-package datastore
+package driver
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // Offline gives commands access to data without a server. A server that has the data for
 // itself must be stopped first. Servers that share the data go on.
 type Offline interface {
-	// String returns the name of the place, without a password.
+	// String returns the name of the location, without a password.
 	String() string
 
 	// Directory returns the directory of this machine that has the data. It is empty if

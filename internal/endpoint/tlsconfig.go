@@ -1,4 +1,4 @@
-package listen
+package endpoint
 
 // TLSConfig is how https and unixs URLs are secured. The files are read again when
 // they change.

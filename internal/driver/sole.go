@@ -1,4 +1,4 @@
-package datastore
+package driver
 
 import (
 	"context"
@@ -30,21 +30,21 @@ func (Sole) Answers() (lost <-chan struct{}, ok bool) { return nil, true }
 // GiveUp implements Log: no Append waits for other servers.
 func (Sole) GiveUp() {}
 
-// Remote implements the part of Store that concerns disks, for data that is not on a disk
+// Remote implements the part of Backend that concerns disks, for data that is not on a disk
 // of this machine.
 type Remote struct{}
 
-// Run implements Store.
+// Run implements Backend.
 func (Remote) Run(context.Context) {}
 
-// Full implements Store.
+// Full implements Backend.
 func (Remote) Full() bool { return false }
 
-// MakeRoom implements Store.
+// MakeRoom implements Backend.
 func (Remote) MakeRoom() bool { return false }
 
-// Metrics implements Store.
+// Metrics implements Backend.
 func (Remote) Metrics() []prometheus.Collector { return nil }
 
-// Close implements Store.
+// Close implements Backend.
 func (Remote) Close() error { return nil }

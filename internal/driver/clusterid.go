@@ -1,9 +1,9 @@
-package datastore
+package driver
 
 import (
 	"cmp"
 
-	"github.com/keelson-io/keelson/pkg/raftlog"
+	"github.com/keelson-io/keelson/internal/clusterspec"
 )
 
 // etcdPeerURL is the default of etcd's --initial-advertise-peer-urls.
@@ -16,7 +16,7 @@ func (c *Config) NewClusterID() uint64 {
 	if len(urls) == 0 {
 		urls = []string{etcdPeerURL}
 	}
-	id, _ := raftlog.NewMembers(cmp.Or(c.Cluster.InitialClusterToken, DefaultClusterToken), []raftlog.Member{{PeerURLs: urls}})
+	id, _ := clusterspec.NewMembers(cmp.Or(c.Cluster.InitialClusterToken, DefaultClusterToken), []clusterspec.Member{{PeerURLs: urls}})
 	return id
 }
 

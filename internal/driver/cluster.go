@@ -1,4 +1,4 @@
-package datastore
+package driver
 
 import (
 	"cmp"
@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/raftlog"
+	"github.com/keelson-io/keelson/internal/clusterspec"
+	"github.com/keelson-io/keelson/internal/endpoint"
 )
 
 // The values of ClusterConfig.InitialClusterState.
@@ -20,9 +20,6 @@ const (
 
 // DefaultClusterToken is the default of etcd.
 const DefaultClusterToken = "etcd-cluster"
-
-// ErrRemoved: the cluster has removed this node. It cannot rejoin with its data.
-var ErrRemoved = raftlog.ErrRemoved
 
 // ClusterConfig says how a node takes part in a cluster. It counts if InitialCluster is
 // set, or if the data directory already belongs to a node. Fields that begin with Initial
@@ -63,35 +60,35 @@ type ClusterConfig struct {
 
 	// PeerTLS secures peer URLs with https (--peer-cert-file and so on). Its
 	// AllowedHostnames are those of --peer-cert-allowed-hostname.
-	PeerTLS listen.TLSConfig
+	PeerTLS endpoint.TLSConfig
 }
 
 // SetDefaults sets the fields that are empty and have a default.
 func (c *ClusterConfig) SetDefaults() {
 	c.InitialClusterState = cmp.Or(c.InitialClusterState, ClusterStateNew)
 	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultClusterToken)
-	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, raftlog.DefaultHeartbeatInterval)
-	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, raftlog.DefaultElectionTimeout)
-	c.SnapshotCount = cmp.Or(c.SnapshotCount, raftlog.DefaultSnapshotCount)
+	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
+	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
 }
 
 // Members parses InitialCluster, which is name=URL,name=URL,… and repeats the name for
 // each URL of a node. The members have no ids yet.
-func (c *ClusterConfig) Members() (members []raftlog.Member, err error) {
+func (c *ClusterConfig) Members() (members []clusterspec.Member, err error) {
 	for _, part := range strings.Split(c.InitialCluster, ",") {
 		if part = strings.TrimSpace(part); part == "" {
 			continue
 		}
 		name, text, ok := strings.Cut(part, "=")
 		name = strings.TrimSpace(name)
-		u, err := listen.ParseURL(strings.TrimSpace(text))
+		u, err := endpoint.ParseURL(strings.TrimSpace(text))
 		if !ok || name == "" || err != nil {
 			return nil, fmt.Errorf("--initial-cluster: %q is not name=URL, as in node1=https://10.0.0.1:2380", part)
 		}
-		at := slices.IndexFunc(members, func(m raftlog.Member) bool { return m.Name == name })
+		at := slices.IndexFunc(members, func(m clusterspec.Member) bool { return m.Name == name })
 		if at < 0 {
 			at = len(members)
-			members = append(members, raftlog.Member{Name: name})
+			members = append(members, clusterspec.Member{Name: name})
 		}
 		for _, m := range members {
 			if slices.Contains(m.PeerURLs, u.String()) {
@@ -114,9 +111,9 @@ func (c *ClusterConfig) FlagsForNodes() (flags []string) {
 		{"--discovery-srv", c.DiscoverySRV != ""},
 		{"--initial-cluster-state", c.InitialClusterState != ClusterStateNew},
 		{"--wal-dir", c.WALDir != ""},
-		{"--heartbeat-interval", c.HeartbeatInterval != raftlog.DefaultHeartbeatInterval},
-		{"--election-timeout", c.ElectionTimeout != raftlog.DefaultElectionTimeout},
-		{"--snapshot-count", c.SnapshotCount != raftlog.DefaultSnapshotCount},
+		{"--heartbeat-interval", c.HeartbeatInterval != clusterspec.DefaultHeartbeatInterval},
+		{"--election-timeout", c.ElectionTimeout != clusterspec.DefaultElectionTimeout},
+		{"--snapshot-count", c.SnapshotCount != clusterspec.DefaultSnapshotCount},
 		{"--corrupt-check-time", c.CorruptCheckTime != 0},
 		{"--strict-reconfig-check", c.AnyReconfig},
 		{"--peer-cert-file", c.PeerTLS.CertFile != ""},
