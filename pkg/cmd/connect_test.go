@@ -215,7 +215,9 @@ func TestUserWithPrefix(t *testing.T) {
 	p.stop(1)
 	file := filepath.Join(p.dir, "survivor.db")
 	each(
-		func() { prints(t, exitFailed, "get /app/k"+password, "no leader", dataDirAdvice) },
+		func() {
+			prints(t, exitFailed, "get /app/k"+password, "no leader", "stop the node and use --from=DATA-DIR")
+		},
 		func() {
 			prints(t, exitFailed, "snapshot save "+file+" --user=root:secret --endpoints="+p.endpoint(0), "no leader", "--data-dir")
 		},

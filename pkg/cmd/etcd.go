@@ -25,9 +25,9 @@ func printVersion(cmd *cobra.Command, asEtcd bool) error {
 	return err
 }
 
-// etcdsProxies returns the proxy commands of etcd's program, which keelson does not have.
+// etcdProxyCommands returns the proxy commands of etcd's program, which keelson does not have.
 // They only say so.
-func etcdsProxies() (all []*cobra.Command) {
+func etcdProxyCommands() (all []*cobra.Command) {
 	for _, name := range []string{"gateway", "grpc-proxy"} {
 		all = append(all, &cobra.Command{
 			Use: name, Hidden: true, DisableFlagParsing: true,

@@ -10,12 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/spf13/cobra"
-
-	"github.com/keelson-io/keelson/pkg/drivers/mysql"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -271,78 +266,6 @@ func TestMovePasswords(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		if text := string(out); err == nil || strings.Contains(text, "secret") || strings.Contains(text, "every user") || !strings.Contains(text, "127.0.0.1") {
 			t.Errorf("KEELSON_FROM=%s: %v: %s", endpoint, err, text)
-		}
-	}
-}
-
-// TestWarnings: warnings from the server's packages look like those of the command.
-func TestWarnings(t *testing.T) {
-	t.Parallel()
-	var out bytes.Buffer
-	cmd := &cobra.Command{}
-	cmd.SetErr(&out)
-	log := quietLogger(cmd)
-	log.Info("nothing of interest")
-	log.WithError(os.ErrExist).WithField("database", "/data").Warn("something fails")
-	warn(cmd, "%d things", 2)
-	if got, want := out.String(), "keelson: warning: something fails; database: /data; error: file already exists\nkeelson: warning: 2 things\n"; got != want {
-		t.Errorf("got\n%swant\n%s", got, want)
-	}
-}
-
-// TestSecondServer: with two servers, the second one gets only its own user, never the
-// first one's. With one server, the only user is for that server.
-func TestSecondServer(t *testing.T) {
-	t.Parallel()
-	environ := []string{"ETCDCTL_USER=first:secret", "ETCDCTL_DIAL_TIMEOUT=70ms", "ETCDCTL_INSECURE_SKIP_TLS_VERIFY=true", "KEELSON_TO_PASSWORD=other"}
-	for _, c := range []struct {
-		both         bool
-		args         []string
-		second, word string
-	}{
-		{true, nil, "", "other"},
-		{true, []string{"--to-user=second"}, "second", "other"},
-		{true, []string{"--to-user=second:third"}, "second", "third"},
-		{false, nil, "first", "secret"},
-		{false, []string{"--to-user=second"}, "second", "other"},
-	} {
-		cmd := &cobra.Command{}
-		access := addAccessFlags(cmd, true)
-		must(t, cmd.ParseFlags(c.args))
-		must(t, access.complete(cmd.Flags(), environ))
-		access.both = c.both
-		first, second := access.reach(false), access.reach(true)
-		if first.User != "first" || first.Password != "secret" || first.DialTimeout != 70*time.Millisecond || !first.InsecureSkipTLSVerify {
-			t.Errorf("%+v: the first is reached by %+v", c, first)
-		}
-		if second.User != c.second || second.User != "" && second.Password != c.word {
-			t.Errorf("%+v: the second is reached by %+v", c, second)
-		}
-	}
-}
-
-func TestParsePlace(t *testing.T) {
-	k3s := newKine(t)
-	state := filepath.Join(k3s, "server", "db", "state.db")
-	etcd := t.TempDir()
-	must(t, os.MkdirAll(filepath.Join(etcd, "member", "snap"), 0o700))
-	db := filepath.Join(etcd, "member", "snap", "db")
-	must(t, os.WriteFile(db, nil, 0o600))
-	for text, want := range map[string]place{
-		k3s:                        {kind: placeKine, at: state},
-		state:                      {kind: placeKine, at: state},
-		"kine:/x":                  {kind: placeKine, at: "/x"},
-		"kine:postgres://h/d":      {kind: placeKine, at: "postgres://h/d"},
-		"mysql://u@tcp(h)/d":       {kind: placeKine, at: "mysql://u@tcp(h)/d"},
-		"mysql://u:a/b@unix(/s)/d": {kind: placeKine, at: "mysql://u:a/b@unix(/s)/d"},
-		"mysql://u@/d":             {kind: placeKine, at: "mysql://u@/d"},
-		"mysql://u@h/d":            placeOf(mysql.Place("mysql://u@h/d")),
-		"postgres://h/d":           placeOf(postgres.Place("postgres://h/d")),
-		etcd:                       {kind: placeFile, at: db},
-		"https://h:1,https://h:2":  {kind: placeServer, at: "https://h:1,https://h:2"},
-	} {
-		if got, err := parsePlace(text); err != nil || got != want {
-			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
 }

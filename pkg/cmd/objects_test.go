@@ -173,29 +173,6 @@ func TestGet(t *testing.T) {
 	check(s.dir)
 }
 
-func TestSelector(t *testing.T) {
-	labels := map[string]any{"app": "web", "tier": "front", "old": ""}
-	for text, want := range map[string]bool{
-		"": true, "app=web": true, "app==web,tier=front": true, "app=web, tier = back": false, "app!=web": false, "none!=web": true,
-		"app": true, "!app": false, "!none": true, "none": false, "old=": true, "app in (api, web),old": true, "app in (api)": false,
-		"app notin (api)": true, "app notin (web,api)": false, "none notin (a)": true,
-	} {
-		s, err := parseSelector(text)
-		if err != nil || s.takes(objectWith("labels", labels)) != want {
-			t.Errorf("%q: %v, want %v", text, err, want)
-		}
-	}
-	for _, text := range []string{"a b", "=a", "a=b=c", "a in b", ",", "a=(b)"} {
-		if _, err := parseSelector(text); err == nil {
-			t.Errorf("%q is taken", text)
-		}
-	}
-}
-
-func objectWith(name string, value any) object.Object {
-	return object.Object{Fields: map[string]any{"metadata": map[string]any{name: value}}}
-}
-
 // managed returns metadata that names the programs which changed an object, and the
 // second of each change.
 func managed(programs ...string) string {

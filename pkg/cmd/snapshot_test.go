@@ -10,15 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -91,6 +86,11 @@ func TestSnapshotThereAndBack(t *testing.T) {
 	if want := fmt.Sprintf("compacted 60, %d keys", keys); !strings.Contains(out, "saved "+file) || !strings.Contains(out, want) {
 		t.Errorf("save: %s; want %q", out, want)
 	}
+	type fileStatus struct {
+		Hash, Revision, TotalKey, TotalSize, CompactRevision, Versions, Leases int64
+		Version                                                                string
+		Checksum                                                               bool
+	}
 	var first, second fileStatus
 	status := func(file string, s *fileStatus) {
 		t.Helper()
@@ -99,7 +99,7 @@ func TestSnapshotThereAndBack(t *testing.T) {
 		}
 	}
 	status(file, &first)
-	if first.TotalKey != int64(keys) || first.Compacted != 60 || first.Leases != 1 || !first.Checksum || first.Version != "3.6.0" {
+	if first.TotalKey != int64(keys) || first.CompactRevision != 60 || first.Leases != 1 || !first.Checksum || first.Version != "3.6.0" {
 		t.Errorf("status: %+v; want %d keys", first, keys)
 	}
 	to := filepath.Join(work, "data")
@@ -118,7 +118,7 @@ func TestSnapshotThereAndBack(t *testing.T) {
 	mustRun(t, "snapshot", "restore", file, "--data-dir", to, "--force", "--bump-revision=1000", "--mark-compacted")
 	mustRun(t, "snapshot", "save", again, "--force", "--data-dir", to)
 	status(again, &second)
-	if second.Revision != first.Revision+1000 || second.Compacted != second.Revision || second.TotalKey != first.TotalKey || second.Versions != first.TotalKey {
+	if second.Revision != first.Revision+1000 || second.CompactRevision != second.Revision || second.TotalKey != first.TotalKey || second.Versions != first.TotalKey {
 		t.Errorf("raised: %+v, from %+v", second, first)
 	}
 	entries, err := os.ReadDir(work)
@@ -208,42 +208,6 @@ func TestSnapshotEnvironment(t *testing.T) {
 	}
 }
 
-// TestSavesAtOnce: two saves write to the same file. The one that fails, or ends later,
-// must not affect what the other has written, nor files with similar names.
-func TestSavesAtOnce(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "a.db")
-	must(t, os.WriteFile(file+".part", []byte("somebody's"), 0o600))
-	s := saving{force: true}
-	write := func(text string, during func()) error {
-		_, err := s.write(file, func(part *os.File) error {
-			_, err := part.WriteString(text[:1])
-			during()
-			if err == nil {
-				_, err = part.WriteString(text[1:])
-			}
-			return err
-		})
-		return err
-	}
-	must(t, write("first", func() {
-		must(t, write("second", func() {}))
-		if text, err := os.ReadFile(file); err != nil || string(text) != "second" {
-			t.Errorf("the second has %q, %v", text, err)
-		}
-	}))
-	if text, err := os.ReadFile(file); err != nil || string(text) != "first" {
-		t.Errorf("the first has %q, %v", text, err)
-	}
-	broken := errors.New("broken")
-	if _, err := s.write(file, func(*os.File) error { return broken }); !errors.Is(err, broken) {
-		t.Errorf("one that fails: %v", err)
-	}
-	files, err := os.ReadDir(filepath.Dir(file))
-	if text, readErr := os.ReadFile(file + ".part"); string(text) != "somebody's" || readErr != nil || len(files) != 2 {
-		t.Errorf("files %v, %v; %q, %v", files, err, text, readErr)
-	}
-}
-
 // TestTypedDirectory: if a directory is given on the command line, no variable or
 // configuration file may select another place, whose data would then be read or replaced.
 func TestTypedDirectory(t *testing.T) {
@@ -283,68 +247,6 @@ func TestSnapshotHelp(t *testing.T) {
 		}
 		if out := mustRun(t, "--help"); !strings.Contains(out, "keelson "+strings.Join(command, " ")) {
 			t.Errorf("keelson --help does not list %q", command)
-		}
-	}
-}
-
-func TestProgressLines(t *testing.T) {
-	var out bytes.Buffer
-	records := startProgress(&out, "restoring", 400)
-	records.report(snapshot.Progress{Records: 50}) // too early for a report
-	records.said = time.Now().Add(-sayEvery)
-	records.report(snapshot.Progress{Records: 100})
-	records.report(snapshot.Progress{Records: 101})
-	records.end()
-	bytes := startBytes(&out, "saving")
-	bytes.said = time.Now().Add(-sayEvery)
-	bytes.set(3 << 20)
-	bytes.end()
-	if got, want := out.String(), "keelson: restoring: 100 of 400 records (25 %)\nkeelson: saving: 3.0 MiB\n"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1536: "1.5 KiB", 5 << 40: "5.0 TiB", 5 << 50: "5120.0 TiB"} {
-		if got := formatBytes(n); got != want {
-			t.Errorf("formatBytes(%d) = %q, want %q", n, got, want)
-		}
-	}
-}
-
-func TestPlaces(t *testing.T) {
-	work := t.TempDir()
-	ours, etcds := filepath.Join(work, "ours"), filepath.Join(work, "etcds")
-	for _, dir := range []string{ours, filepath.Join(etcds, "member", "snap")} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
-	db := filepath.Join(etcds, etcddir.Database)
-	if err := os.WriteFile(db, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for text, want := range map[string]place{
-		"postgres://me:secret@h/d?password=x":    placeOf(postgres.Place("postgres://me:secret@h/d?password=x")),
-		"postgres://me:secret@h/d?sslpassword=x": placeOf(postgres.Place("postgres://me:secret@h/d?sslpassword=x")),
-		"sqlite:///var/lib":                      placeOf(datadir.Place("/var/lib")),
-		"sqlite:///a%20b%252F":                   placeOf(datadir.Place("/a b%2F")),
-		"http://h:1":                             {kind: placeServer, at: "http://h:1"},
-		"unixs:///k.sock":                        {kind: placeServer, at: "unixs:///k.sock"},
-		"file://" + db:                           {kind: placeFile, at: db},
-		etcds:                                    {kind: placeFile, at: db},
-		ours:                                     placeOf(datadir.Place(ours)),
-		work + "/new/":                           placeOf(datadir.Place(work + "/new/")),
-		work + "/new":                            {kind: placeFile, at: work + "/new"},
-	} {
-		got, err := parsePlace(text)
-		if err != nil || got != want {
-			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
-		}
-		if strings.Contains(got.String(), "secret") || strings.Contains(got.String(), "=x") {
-			t.Errorf("%s shows a password", got)
-		}
-	}
-	for _, text := range []string{"", "ftp://h/d", "sqlite://", "memory://x", "postgres://h/d?schema=no+name"} {
-		if p, err := parsePlace(text); err == nil {
-			t.Errorf("%q is %+v", text, p)
 		}
 	}
 }

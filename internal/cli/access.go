@@ -1,0 +1,232 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// AccessFlags say how to read places and how to reach servers.
+type AccessFlags struct {
+	ServerFlags
+	TempDir       snapshot.Aside // where to copy data that cannot be read in place
+	to            secondFlags
+	TwoServers    bool // both places are servers
+	noSnapshot    bool
+	WhileRunning  bool
+	WithoutAuth   bool
+	SkipHashCheck bool
+}
+
+// secondFlags are the flags for the second place.
+type secondFlags struct{ cacert, cert, key, user, password string }
+
+// EtcdctlPrefix begins the names of etcdctl's variables, which are also read.
+const EtcdctlPrefix = "ETCDCTL_"
+
+// Complete reads the variables for flags that were not typed.
+func (a *AccessFlags) Complete(f *pflag.FlagSet, environ []string) error {
+	a.to.password = LookupEnviron(environ, config.EnvPrefix+"TO_PASSWORD")
+	if name, password, ok := strings.Cut(a.to.user, ":"); ok {
+		a.to.user, a.to.password = name, password
+	}
+	return a.ServerFlags.Complete(f, environ)
+}
+
+// AddAccessFlags adds the flags to cmd. second also adds those for a second server.
+func AddAccessFlags(cmd *cobra.Command, second bool) *AccessFlags {
+	a := &AccessFlags{}
+	f := cmd.Flags()
+	a.Add(f)
+	f.BoolVar(&a.noSnapshot, "no-snapshot", false, "read a server's keys in pages, at one revision and without history: for kine, proxies, and users without the right to a snapshot")
+	f.BoolVar(&a.WhileRunning, "while-running", false, "read kine's PostgreSQL or MySQL even if it seems to be in use; later writes will be missing")
+	f.BoolVar(&a.WithoutAuth, "without-auth", false, "leave out users and roles: everybody who reaches the data may do everything")
+	f.BoolVar(&a.SkipHashCheck, "skip-hash-check", false, "accept a file without a checksum at its end, such as a copy of etcd's db, and check its structure instead; if there is a checksum, it must be right")
+	if second {
+		a.AddSecond(f)
+	}
+	return a
+}
+
+// AddSecond adds the flags of a second server.
+func (a *AccessFlags) AddSecond(f *pflag.FlagSet) {
+	f.StringVar(&a.to.cacert, "to-cacert", "", "as --cacert, for the second place")
+	f.StringVar(&a.to.cert, "to-cert", "", "as --cert, for the second place")
+	f.StringVar(&a.to.key, "to-key", "", "as --key, for the second place")
+	f.StringVar(&a.to.user, "to-user", "", "as --user, for the second of two servers, which never gets --user; its password is in KEELSON_TO_PASSWORD")
+}
+
+// ClientConfig returns the configuration for a client of the first or the second server.
+func (a *AccessFlags) ClientConfig(second bool) remote.Config {
+	c := a.Config
+	if to := a.to; second && (to.cacert != "" || to.cert != "" || to.key != "") {
+		c.CACert, c.Cert, c.Key, c.FlagPrefix = to.cacert, to.cert, to.key, "to-"
+	}
+	if second && (a.TwoServers || a.to.user != "") {
+		c.User, c.Password = a.to.user, a.to.password
+	}
+	return c
+}
+
+// Open opens the place to read from.
+func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
+	src, err := a.openLocation(ctx, cmd, p, second)
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("interrupted: nothing was changed")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return FilterAuth(src, a.WithoutAuth), nil
+}
+
+func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
+	switch p.Kind {
+	case KindData:
+		defer p.StartWait(ctx).End()
+		return p.Data.Source(ctx, a.TempDir, QuietLogger(cmd))
+	case KindKine:
+		defer p.StartWait(ctx).End()
+		return a.openKine(ctx, p)
+	case KindServer:
+		return a.openServer(ctx, cmd, p, second)
+	case KindS3:
+		return a.OpenS3(ctx, cmd, p)
+	}
+	src, err := OpenFile(ctx, cmd, p.Address, a.SkipHashCheck || strings.HasSuffix(p.Address, etcddir.Database))
+	if err != nil { // src is a nil of type *etcdfile.Reader
+		return nil, err
+	}
+	return src, nil
+}
+
+func (a *AccessFlags) openKine(ctx context.Context, p Location) (snapshot.Source, error) {
+	var (
+		src *kine.Source
+		err error
+	)
+	if strings.Contains(p.Address, "://") {
+		opt := kine.Options{WhileRunning: a.WhileRunning, Aside: a.TempDir}
+		if opt.TLS, err = a.TLS(); err != nil {
+			return nil, err
+		}
+		src, err = kine.OpenURL(ctx, p.Address, opt)
+	} else {
+		var path string
+		if path, err = kine.FindFile(p.Address); err == nil {
+			src, err = kine.OpenFile(ctx, path, a.TempDir)
+		}
+	}
+	switch {
+	case errors.Is(err, kine.ErrURL):
+		return nil, config.Usagef("%s", err)
+	case err != nil: // src is a nil of type *kine.Source
+		return nil, err
+	}
+	return src, nil
+}
+
+// S3Options returns the options of the storage that the AWS variables describe. A server
+// without TLS needs no AWS_CA_BUNDLE, which may be set for others.
+func S3Options() backup.S3Options {
+	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	if strings.HasPrefix(endpoint, "http://") {
+		return backup.S3Options{}
+	}
+	return backup.S3Options{CAFile: os.Getenv("AWS_CA_BUNDLE")}
+}
+
+// OpenS3 copies a snapshot from S3 to a temporary file.
+func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (snapshot.Source, error) {
+	bar := StartByteProgress(cmd.ErrOrStderr(), "reading "+p.String())
+	bar.Wait.End()
+	bar.Wait = p.StartWait(ctx)
+	defer bar.End()
+	var file *os.File
+	err := backup.Fetch(ctx, p.Address, S3Options(), func(size int64) (io.Writer, error) {
+		var err error
+		file, err = a.TempDir.File(size)
+		return file, err
+	}, bar.Update)
+	if err != nil {
+		if file != nil {
+			err = errors.Join(err, file.Close())
+		}
+		if errors.Is(err, backup.ErrUsage) {
+			return nil, config.Usagef("%s", err)
+		}
+		return nil, err
+	}
+	bar.End()
+	src, err := verifyFile(ctx, cmd, p.String(), file)
+	if err != nil { // src is a nil of type *etcdfile.Reader
+		return nil, fmt.Errorf("%s: %w", p, err)
+	}
+	return src, nil
+}
+
+// openServer reads a server through a snapshot, which has everything, or in pages.
+func (a *AccessFlags) openServer(ctx context.Context, cmd *cobra.Command, p Location, second bool) (src snapshot.Source, err error) {
+	client, err := a.Dial(ctx, p, second)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	if a.noSnapshot && !a.WithoutAuth {
+		switch is, err := remote.Protected(ctx, client); {
+		case err != nil:
+			return nil, fmt.Errorf("%s: %w", p, err)
+		case is:
+			return nil, fmt.Errorf("%s has users and roles, which only a snapshot contains: remove --no-snapshot, or add --without-auth to leave them out", p)
+		}
+	}
+	bar := StartByteProgress(cmd.ErrOrStderr(), "reading "+p.String())
+	bar.Wait.End() // the client reports its waits
+	defer bar.End()
+	if a.noSnapshot {
+		return remote.Open(ctx, client, a.TempDir, bar.Report)
+	}
+	src, err = remote.OpenSnapshot(ctx, client, a.TempDir, func(file *os.File) (*etcdfile.Reader, error) {
+		bar.End()
+		return verifyFile(ctx, cmd, p.String(), file)
+	}, bar.Update)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; for a server without snapshots, such as kine or a proxy, use --no-snapshot, which leaves out the history", p, err)
+	}
+	return src, nil
+}
+
+// WarnIfPassword warns of a password on the command line, which others can see.
+func WarnIfPassword(cmd *cobra.Command, text, instead string) {
+	endpoint := strings.TrimPrefix(text, KinePrefix)
+	_, rest, _ := strings.Cut(endpoint, "://")
+	userinfo, _, ok := strings.Cut(rest, "@")
+	if ok && strings.Contains(userinfo, ":") || drivers.HasSecret(endpoint) {
+		Warnf(cmd, "every user of this machine can see the password in the process list (ps): remove it, and use %s, PGPASSFILE or MYSQL_PWD", instead)
+	}
+}
+
+func LookupEnviron(environ []string, name string) string {
+	for _, pair := range environ {
+		if value, ok := strings.CutPrefix(pair, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}

@@ -1,0 +1,103 @@
+// Package cli holds what keelson's subcommands share: data locations and the flags that
+// give access to them, progress and warning output, and signal handling.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+
+	"github.com/sirupsen/logrus"
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/waiting"
+)
+
+// PasswordWarning is the warning about a password in --datastore.
+const PasswordWarning = "every user of this machine can see the database's password in the process list (ps): remove it from --datastore, and use KEELSON_DATASTORE, PGPASSFILE or the configuration file"
+
+// LoggedError is an error that was already logged, where operators look for it.
+type LoggedError struct{ Err error }
+
+func (e *LoggedError) Error() string { return e.Err.Error() }
+func (e *LoggedError) Unwrap() error { return e.Err }
+
+// QuietLogger returns the logger for packages that log what happens in a server. Commands
+// print themselves what matters, so it prints only warnings.
+func QuietLogger(cmd *cobra.Command) *logrus.Entry {
+	logger := logrus.New()
+	logger.SetOutput(cmd.ErrOrStderr())
+	logger.SetLevel(logrus.WarnLevel)
+	logger.SetFormatter(warningFormatter{})
+	return logrus.NewEntry(logger)
+}
+
+// warningFormatter formats log entries like the output of warn.
+type warningFormatter struct{}
+
+// Format implements logrus.Formatter.
+func (warningFormatter) Format(e *logrus.Entry) ([]byte, error) {
+	text := e.Message
+	for _, name := range slices.Sorted(maps.Keys(e.Data)) {
+		text += fmt.Sprintf("; %s: %v", name, e.Data[name])
+	}
+	return fmt.Appendf(nil, warningLine, text), nil
+}
+
+// interruptions returns the signals that end a command. With nohup, a closing terminal
+// does not.
+func interruptions() []os.Signal {
+	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) {
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signals
+}
+
+// Interruptible returns a context that ends with the first signal. A second signal ends
+// the process at once. Ending the context does not wait for the goroutine that receives
+// signals; signal.Stop would. Long waits in the context are reported on stderr.
+func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, interruptions()...)
+	go func() {
+		defer signal.Stop(signals)
+		defer cancel()
+		select {
+		case got := <-signals:
+			if got == syscall.SIGHUP { // a closing terminal sends it twice
+				signal.Ignore(got)
+			}
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// Printf prints a result on stdout.
+func Printf(cmd *cobra.Command, format string, args ...any) {
+	fmt.Fprintf(cmd.OutOrStdout(), format+"\n", args...)
+}
+
+// warningLine is the format of a command's warnings.
+const warningLine = "keelson: warning: %s\n"
+
+// Warnf prints a warning on stderr.
+func Warnf(cmd *cobra.Command, format string, args ...any) {
+	fmt.Fprintf(cmd.ErrOrStderr(), warningLine, fmt.Sprintf(format, args...))
+}
+
+// ErrDifferent means that a command has found and printed differences.
+var ErrDifferent = errors.New("they differ")
+
+// CompareError means that a comparison could not be made. The exit code is 2, as for diff(1).
+type CompareError struct{ Err error }
+
+func (e *CompareError) Error() string { return e.Err.Error() }
+func (e *CompareError) Unwrap() error { return e.Err }

@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// ElectionWait is how long commands that only show data wait for a leader before they
+// read a server's local data. An ordinary election is over by then.
+const ElectionWait = 2 * time.Second
+
+// Connect returns a client of one of the endpoints of p, if possible one with a leader.
+func (a *AccessFlags) Connect(ctx context.Context, p Location, second bool, patience time.Duration) (client *clientv3.Client, leader bool, err error) {
+	c := a.ClientConfig(second)
+	c.Endpoints = strings.Split(p.Address, ",")
+	return remote.Connect(ctx, c, patience)
+}
+
+// Dial returns a client of a server that has a leader, for commands that write, or whose
+// result must be current. The cluster gets three dial timeouts to elect one.
+func (a *AccessFlags) Dial(ctx context.Context, p Location, second bool) (*clientv3.Client, error) {
+	client, leader, err := a.Connect(ctx, p, second, 3*a.DialTimeout)
+	switch {
+	case errors.Is(err, remote.ErrNoLeader):
+		return nil, fmt.Errorf("%w: start the other members, or stop this node and name its data directory instead", err)
+	case err != nil:
+		return nil, err
+	case leader:
+		return client, nil
+	}
+	err = fmt.Errorf("%s: %w: nothing was changed", p, remote.ErrNoLeader)
+	if !second {
+		err = fmt.Errorf("%w, since its data may be stale: start the other members; if they are lost for good, save this node's data with keelson snapshot save, and use that file, which may lack the latest writes", err)
+	}
+	return nil, errors.Join(err, client.Close())
+}
+
+// ServerFlags say how to reach a server. They are etcdctl's.
+type ServerFlags struct {
+	remote.Config
+}
+
+// Add adds all of them except --endpoints.
+func (s *ServerFlags) Add(f *pflag.FlagSet) {
+	f.StringVar(&s.CACert, "cacert", "", "`file` with the CA of the server's certificate; the variable ETCDCTL_CACERT works, too, as for all of these flags")
+	f.StringVar(&s.Cert, "cert", "", "`file` with this client's certificate")
+	f.StringVar(&s.Key, "key", "", "`file` with the key of that certificate")
+	f.BoolVar(&s.InsecureSkipTLSVerify, "insecure-skip-tls-verify", false, "do not check the server's certificate: for tests only")
+	f.StringVar(&s.User, "user", "", "`name`, or name:password, if the server has users")
+	f.StringVar(&s.Password, "password", "", "`password`; ETCDCTL_PASSWORD is safer, since ps does not show it")
+	f.DurationVar(&s.DialTimeout, "dial-timeout", 5*time.Second, "how much `time` connecting may take")
+}
+
+// serverFlagNames are the flags of ServerFlags.
+var serverFlagNames = []string{"endpoints", "cacert", "cert", "key", "insecure-skip-tls-verify", "user", "password", "dial-timeout"}
+
+func (s *ServerFlags) Changed(cmd *cobra.Command) bool {
+	for _, name := range serverFlagNames {
+		if cmd.Flags().Changed(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// Complete reads etcdctl's variables for flags that were not typed.
+func (s *ServerFlags) Complete(f *pflag.FlagSet, environ []string) error {
+	typed := f.Changed("password")
+	for _, name := range serverFlagNames {
+		variable := EtcdctlPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		value := LookupEnviron(environ, variable)
+		if value == "" || f.Lookup(name) == nil || f.Changed(name) {
+			continue
+		}
+		if err := f.Set(name, value); err != nil {
+			return config.Usagef("%s: %s", variable, err)
+		}
+	}
+	if name, password, ok := strings.Cut(s.User, ":"); ok && !typed {
+		s.User, s.Password = name, password
+	}
+	return nil
+}

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// DataFlags are the server's flags that select its data. They are also read from the
+// server's variables and configuration file.
+type DataFlags struct {
+	Config *config.Config
+	Flags  *pflag.FlagSet
+}
+
+// dataFlagNames are the flags of DataFlags.
+var dataFlagNames = []string{"config-file", "name", "data-dir", "datastore"}
+
+// AddDataFlags adds these flags to cmd.
+func AddDataFlags(cmd *cobra.Command) *DataFlags {
+	d := &DataFlags{Config: config.New(), Flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
+	d.Config.AddFlags(d.Flags)
+	for _, name := range dataFlagNames {
+		cmd.Flags().AddFlag(d.Flags.Lookup(name))
+	}
+	return d
+}
+
+// Changed reports whether the command line selects the data.
+func (d *DataFlags) Changed() bool {
+	for _, name := range dataFlagNames {
+		if name != "name" && d.Flags.Changed(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// Location returns where the data is. If the command line names a directory, exactly this
+// directory must be used: a variable or the configuration file must not select other
+// data, as they may for a server, which also keeps its socket in the directory.
+func (d *DataFlags) Location(cmd *cobra.Command, environ []string) (Location, error) {
+	typed, directory := d.Flags.Changed("datastore"), d.Flags.Changed("data-dir")
+	if err := d.Config.Read(d.Flags, environ); err != nil {
+		return Location{}, err
+	}
+	dir, database, err := d.Config.Server.Data()
+	if err != nil {
+		return Location{}, config.Usagef("%s", strings.TrimPrefix(err.Error(), embed.ErrConfig.Error()+": "))
+	}
+	if directory && !typed && (database != "" || !isDirectory(d.Config.Server.DataDir, dir)) {
+		return Location{}, config.Usagef("--data-dir names a directory, but KEELSON_DATASTORE or the configuration file selects other data: to use the directory, add --datastore=sqlite; to use the other data, leave out --data-dir")
+	}
+	if database == "" {
+		return DataLocation(drivers.Directory(dir)), nil
+	}
+	if typed && drivers.HasSecret(database) {
+		Warnf(cmd, PasswordWarning)
+	}
+	return datastoreLocation(database)
+}
+
+// isDirectory reports whether path names the directory with this absolute path.
+func isDirectory(path, absolute string) bool {
+	p, err := filepath.Abs(path)
+	return err == nil && p == absolute
+}

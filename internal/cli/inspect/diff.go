@@ -1,0 +1,308 @@
+package inspect
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/rogpeppe/go-internal/diff"
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+const diffHelp = `Diff compares objects or keys at two revisions or times, or in two places, such as a
+backup and a running server. By default it compares the last compaction with now.
+
+Without names it compares all objects of the namespace except events and leases. The
+exit code is 0 if nothing differs, 1 if something does, and 2 after an error.`
+
+const diffExamples = `  # What was changed since the last compaction, and in the last two minutes
+  keelson diff -n shop
+  keelson diff deploy/web -n shop --at=2m
+
+  # Between two revisions
+  keelson diff deploy/web -n shop --revision=48211 --to-revision=48230
+
+  # This backup and now
+  keelson diff -n shop --from=backup.db --to=http://127.0.0.1:2379`
+
+// moments are the two sides of a comparison, as given by the flags.
+type moments struct {
+	to           string
+	revision     [2]int64
+	at           [2]string
+	otherPlace   bool
+	first, other *objects
+}
+
+func newDiff(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "diff [TYPE[/NAME]…]",
+		Short:   "Compare objects at two revisions or times, or in two places",
+		Long:    diffHelp,
+		Example: diffExamples,
+	}
+	flags, m := addObjectFlags(cmd), &moments{}
+	f := cmd.Flags()
+	f.StringVar(&m.to, "to", "", "second `place` (default the same as the first)")
+	f.Int64Var(&m.revision[0], "revision", 0, "first `revision`")
+	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeForms)
+	f.Int64Var(&m.revision[1], "to-revision", 0, "second `revision` (default the newest)")
+	f.StringVar(&m.at[1], "to-at", "", "second `time`, instead of --to-revision")
+	flags.access.AddSecond(f)
+	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		n, err := m.compare(ctx, cmd, flags, environ, args)
+		if err != nil {
+			return &cli.CompareError{Err: err}
+		}
+		if n > 0 {
+			return &cli.LoggedError{Err: cli.ErrDifferent} // the difference is on stdout
+		}
+		return nil
+	})
+	return cmd
+}
+
+// compare prints the differences between the two sides, and returns the number of keys
+// that differ.
+func (m *moments) compare(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ, args []string) (n int, err error) {
+	if err := m.open(ctx, cmd, flags, environ); err != nil {
+		return 0, err
+	}
+	defer func() {
+		err = errors.Join(err, m.first.Close())
+		if m.otherPlace {
+			err = errors.Join(err, m.other.Close())
+		}
+	}()
+	what, err := m.first.findOrMost(ctx, args)
+	if err != nil {
+		return 0, err
+	}
+	fromOldest := !m.otherPlace && m.revision[0] == 0 && m.at[0] == ""
+	if err := m.fix(ctx); err != nil {
+		return 0, err
+	}
+	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: %s, so earlier changes are not shown; a backup may have them (--from)\n", m.first.historyStart())
+	}
+	differing, err := m.differing(ctx, what.selection())
+	if err != nil || len(differing) == 0 {
+		return 0, err
+	}
+	return m.print(ctx, cmd.OutOrStdout(), what.selection(), differing)
+}
+
+func (m *moments) open(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ []string) (err error) {
+	if err := flags.access.Complete(cmd.Flags(), environ); err != nil {
+		return err
+	}
+	from, err := flags.origins(ctx, cmd, environ)
+	if err != nil {
+		return err
+	}
+	var to cli.Location
+	if m.otherPlace = m.to != ""; m.otherPlace {
+		cli.WarnIfPassword(cmd, m.to, "PGPASSWORD")
+		if to, err = cli.ParseLocation(m.to); err != nil {
+			return err
+		}
+		flags.access.TwoServers = to.Kind == cli.KindServer && slices.ContainsFunc(from, func(f origin) bool { return f.Kind == cli.KindServer })
+	}
+	history := !m.otherPlace || m.revision[0] != 0 || m.at[0] != ""
+	if m.first, err = flags.openOrigins(ctx, cmd, from, history); err != nil {
+		return err
+	}
+	m.other = m.first
+	if m.otherPlace {
+		if m.other, err = flags.openPlace(ctx, cmd, to, true); err != nil {
+			return errors.Join(err, m.first.Close())
+		}
+	}
+	return nil
+}
+
+// fix determines the revisions to compare.
+func (m *moments) fix(ctx context.Context) (err error) {
+	for i, o := range []*objects{m.first, m.other} {
+		if m.at[i] == "" {
+			continue
+		}
+		if m.revision[i] != 0 {
+			return config.Usagef("both a revision and a time are given for one side; use only one of them")
+		}
+		until, err := parseTime(m.at[i], time.Now())
+		if err != nil {
+			return err
+		}
+		if m.revision[i], err = o.revisionAt(ctx, until); err != nil {
+			return err
+		}
+	}
+	newest, compacted := m.first.Revisions()
+	switch {
+	case m.revision[0] == 0 && m.otherPlace:
+		m.revision[0] = newest
+	case m.revision[0] == 0:
+		m.revision[0] = max(compacted, 1)
+	}
+	if m.revision[1] == 0 {
+		m.revision[1], _ = m.other.Revisions()
+	}
+	return nil
+}
+
+// differing returns the keys whose values differ. It keeps only hashes of the values.
+func (m *moments) differing(ctx context.Context, s past.Selection) (map[string]bool, error) {
+	first := make(map[string][sha256.Size]byte)
+	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
+		first[string(v.Key)] = sha256.Sum256(v.Value)
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	differing := make(map[string]bool)
+	err := m.other.Live(ctx, s, m.revision[1], func(v *past.Version) error {
+		key := string(v.Key)
+		if digest, ok := first[key]; !ok || digest != sha256.Sum256(v.Value) {
+			differing[key] = true
+		}
+		delete(first, key)
+		return nil
+	})
+	for key := range first { // keys that exist only on the first side
+		differing[key] = true
+	}
+	return differing, err
+}
+
+// print prints the differences in the order of keys, and returns how many keys have one.
+// An object that was only encrypted again has none.
+func (m *moments) print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
+	match := s.Match
+	s.Match = func(key []byte) bool { return differing[string(key)] && (match == nil || match(key)) }
+	first, titles := make(map[string]*entry), [2]string{}
+	for i, o := range []*objects{m.first, m.other} {
+		titles[i] = fmt.Sprintf("revision %d of %s", m.revision[i], o.at)
+	}
+	show := func(a, b *entry) error {
+		one := b
+		if b == nil {
+			one = a
+		}
+		m.first.read(a)
+		m.other.read(b)
+		if !m.first.labels.takes(one.object) {
+			return nil
+		}
+		maskDifference(a, b, m.first.flags.secrets)
+		before, err := a.text()
+		if err != nil {
+			return err
+		}
+		after, err := b.text()
+		if err != nil {
+			return err
+		}
+		name := one.title()
+		if one.namespace != "" {
+			name += " -n " + one.namespace
+		}
+		text := diff.Diff(escape(name)+", "+titles[0], before, escape(name)+", "+titles[1], after)
+		_, lines, found := strings.Cut(string(text), "\n") // the first line is redundant
+		if !found {
+			return nil
+		}
+		n++
+		_, err = io.WriteString(w, escapeLines(lines))
+		return err
+	}
+	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
+		e := m.first.named(v)
+		e.Value = slices.Clone(v.Value)
+		first[string(v.Key)] = e
+		return nil
+	}); err != nil {
+		return n, err
+	}
+	if err := m.other.Live(ctx, s, m.revision[1], func(v *past.Version) error {
+		key := string(v.Key)
+		a := first[key]
+		delete(first, key)
+		return show(a, m.other.named(v))
+	}); err != nil {
+		return n, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(first)) {
+		if err := show(first[key], nil); err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// read decodes the object of an entry for maskDifference, if there is one.
+func (o *objects) read(e *entry) {
+	if e != nil {
+		e.object, e.err = o.unmasked(e.key, e.Value, e.Revision)
+	}
+}
+
+// maskDifference masks the values of Secrets, but still shows that they differ.
+func maskDifference(a, b *entry, show bool) {
+	if show {
+		return
+	}
+	var changed []string
+	data := func(e *entry) map[string]any {
+		if e == nil || e.object.Kind() != "Secret" {
+			return nil
+		}
+		values, _ := e.object.Fields["data"].(map[string]any)
+		return values
+	}
+	for name, value := range data(b) {
+		if before, ok := data(a)[name]; ok && before != value {
+			changed = append(changed, name)
+		}
+	}
+	for _, e := range []*entry{a, b} {
+		if e != nil {
+			e.object.MaskSecrets()
+		}
+	}
+	for _, name := range changed {
+		data(b)[name] = "*** (another value)"
+	}
+}
+
+// text returns the text to compare: an object without the fields that each write changes,
+// or a value.
+func (e *entry) text() ([]byte, error) {
+	switch {
+	case e == nil:
+		return nil, nil
+	case e.object.Fields != nil:
+		if metadata, ok := e.object.Fields["metadata"].(map[string]any); ok {
+			delete(metadata, "resourceVersion")
+			delete(metadata, "generation")
+		}
+		return e.object.YAML()
+	case !errors.Is(e.err, object.ErrNotObject):
+		return fmt.Appendf(nil, "%s, written at revision %d\n", e.err, e.Revision), nil
+	case utf8.Valid(e.Value):
+		return append(e.Value, '\n'), nil
+	}
+	return fmt.Appendf(nil, "%d binary bytes, SHA-256 %x\n", len(e.Value), sha256.Sum256(e.Value)), nil
+}

@@ -1,0 +1,149 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+const getHelp = `Get prints objects as kubectl does, without an API server. It reads a running server
+(keelson, etcd or kine), a data directory, a database or a backup, and changes nothing.
+
+Names are kubectl's: deploy/web, pods, svc,cm, crd/ships.example.com. "all" means every
+object of the namespace. Get prints a single named object as YAML and a list as a table;
+-o chooses another format. Data of other programs is found by its key.`
+
+const getExamples = `  # From the keelson or etcd on this machine
+  keelson get deploy/web -n shop
+  keelson get pods -A -o wide
+
+  # From a backup, and from the data directory of a server that is stopped
+  keelson get cm,svc -n shop -o yaml --from=backup.db
+  keelson get nodes --from=/var/lib/keelson
+
+  # From the etcd of a kubeadm cluster
+  keelson get pods -A --from=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
+    --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key
+
+  # What was there at an earlier revision or time; and a plain key
+  keelson get deploy/web -n shop --revision=48211
+  keelson get deploy/web -n shop --at=10:15
+  keelson get /config/app`
+
+const lsHelp = `Ls lists the objects of a namespace, of every kind. With -A it lists those of the whole
+cluster. It also lists keys by their prefix. Names and --from work as for keelson get.`
+
+const lsExamples = `  keelson ls -n shop
+  keelson ls -A --from=backup.db
+  keelson ls pods -A -l app=web
+  keelson ls /config/`
+
+func newGet(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "get TYPE[/NAME] [NAME…]",
+		Short:   "Print objects without an API server, also from a backup",
+		Long:    getHelp,
+		Example: getExamples,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return config.Usagef("name an object or a type: keelson get deploy/web -n shop; keelson ls lists them")
+			}
+			return nil
+		},
+	}
+	return printsObjects(cmd, environ)
+}
+
+func newLs(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "ls [TYPE…]",
+		Short:   "List all objects of a namespace, or keys",
+		Long:    lsHelp,
+		Example: lsExamples,
+	}
+	return printsObjects(cmd, environ)
+}
+
+// printsObjects makes cmd print the objects in its arguments, or all objects without
+// arguments.
+func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
+	flags := addObjectFlags(cmd)
+	var (
+		format  string
+		managed bool
+	)
+	cmd.Flags().StringVarP(&format, "output", "o", "", "`format`: yaml, json, name or wide")
+	moment := addMomentFlags(cmd)
+	cmd.Flags().BoolVar(&managed, "show-managed-fields", false, "print managedFields in YAML and JSON")
+	listing := cmd.Args == nil
+	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		if _, ok := objectFormats[format]; !ok {
+			return config.Usagef("--output %s: use yaml, json, name or wide", format)
+		}
+		all, err := flags.open(ctx, cmd, environ, *moment != momentFlags{})
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, all.Close()) }()
+		revision, err := moment.resolve(ctx, cmd, all)
+		if err != nil {
+			return err
+		}
+		all.short = !managed
+		if len(args) == 0 {
+			args = []string{everything}
+			if flags.raw {
+				args = []string{""}
+			}
+		}
+		what, err := all.find(ctx, args)
+		if err != nil {
+			return err
+		}
+		if format == "" && what.single() && !listing {
+			format = "one"
+		}
+		out := objectFormats[format](&output{w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.everywhere})
+		missing := make(map[string]string)
+		for _, t := range what {
+			if t.named != "" {
+				missing[t.From] = t.named
+			}
+		}
+		n := 0
+		err = all.Live(ctx, what.selection(), revision, func(v *past.Version) error {
+			for _, t := range what {
+				if t.takes(v.Key) {
+					delete(missing, t.From)
+				}
+			}
+			e := all.entryOf(v)
+			if !all.labels.takes(e.object) {
+				return nil
+			}
+			n++
+			return out.add(e)
+		})
+		if err = errors.Join(err, out.end()); err != nil {
+			return err
+		}
+		all.warnOfNewer(cmd, "printed with numbers instead of names")
+		newest, _ := all.Revisions()
+		for _, from := range slices.Sorted(maps.Keys(missing)) {
+			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.at))
+		}
+		if n == 0 && err == nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "keelson: no objects found at revision %d of %s\n", cmp.Or(revision, newest), all.at)
+		}
+		return err
+	})
+	return cmd
+}

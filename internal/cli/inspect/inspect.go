@@ -1,0 +1,10 @@
+// Package inspect implements the read-only commands for Kubernetes objects: get, ls, log,
+// diff, undelete, top, web and check --objects.
+package inspect
+
+import "github.com/spf13/cobra"
+
+// Commands returns the commands of this package.
+func Commands(environ []string) []*cobra.Command {
+	return []*cobra.Command{newGet(environ), newLs(environ), newTop(environ), newLog(environ), newUndelete(environ), newDiff(environ), newWeb(environ)}
+}

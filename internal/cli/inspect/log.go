@@ -1,0 +1,337 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/past/change"
+)
+
+const logHelp = `Log prints every stored version of an object, of all objects in a namespace, or of keys,
+including deleted ones: when it was written, which program wrote it, and which fields
+changed.
+
+A store keeps the versions since the last compaction and the one before it, and
+kube-apiserver compacts every five minutes. Backups have older versions: name --from
+several times, or a directory of them, to read them as one history.
+
+keelson notes the time of every write. Programs, and the times of other stores, come from
+managedFields. If these are missing, log prints the times of the backups before and after
+the change, or "unknown"; it never guesses.
+
+In a running cluster most changes are those that controllers note in the status of
+objects: --no-status leaves them out.
+
+Events and leases appear only if you name them.`
+
+const logExamples = `  keelson log deploy/web -n shop
+  keelson log deploy/web -n shop --no-status
+  keelson log -n shop
+  keelson log ns/shop --from=backup.db
+  keelson log deploy/web -n shop --from=/backup --from=http://127.0.0.1:2379
+  keelson log cm -A -o wide`
+
+func newLog(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "log [TYPE[/NAME]…]",
+		Short:   "Print what was changed, when, and by which program",
+		Long:    logHelp,
+		Example: logExamples,
+	}
+	flags := addObjectFlags(cmd)
+	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
+	noStatus := cmd.Flags().Bool("no-status", false, "leave out what was changed in status")
+	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		write, ok := logFormats[*format]
+		if !ok {
+			return config.Usagef("--output %s: use wide or json", *format)
+		}
+		all, err := flags.open(ctx, cmd, environ, true)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, all.Close()) }()
+		what, err := all.findOrMost(ctx, args)
+		if err != nil {
+			return err
+		}
+		selection := what.selection()
+		selection.Before = true
+		var lines []*logLine
+		if err := all.Versions(ctx, selection, func(v *past.Version) error {
+			e := all.named(v)
+			line := all.lineOf(e)
+			if *noStatus && !line.leaveOutStatus() {
+				return nil
+			}
+			if all.labels.takes(e.object) {
+				lines = append(lines, line)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+		slices.SortStableFunc(lines, func(a, b *logLine) int { return cmp.Compare(a.Revision, b.Revision) })
+		if err := write(cmd.OutOrStdout(), lines); err != nil {
+			return err
+		}
+		newest, compacted := all.Revisions()
+		if len(lines) == 0 {
+			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.at)
+		}
+		if compacted > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "keelson: older versions than revision %d are compacted; a backup may have them (--from)\n", compacted)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// frequent lists resources that change all the time and would hide the others.
+var frequent = []string{"events", "leases"}
+
+// findOrMost is find. Without arguments it selects all objects except frequent ones, or all
+// keys.
+func (o *objects) findOrMost(ctx context.Context, args []string) (targets, error) {
+	switch {
+	case len(args) > 0:
+		return o.find(ctx, args)
+	case o.flags.raw:
+		return targets{keyTarget("")}, nil
+	}
+	t := o.everything()
+	match := t.match
+	t.match = func(key []byte) bool {
+		r, _, _, ok := object.ParseKey(strings.TrimPrefix(string(key), o.prefix))
+		return ok && !slices.Contains(frequent, r.Name) && (match == nil || match(key))
+	}
+	return targets{t}, nil
+}
+
+// logLine is a version as log prints it.
+type logLine struct {
+	Revision  int64      `json:"revision"`
+	Time      string     `json:"time,omitempty"`
+	After     string     `json:"after,omitempty"` // After and Until limit the time if Time is unknown
+	Until     string     `json:"until,omitempty"`
+	Since     int64      `json:"since,omitempty"` // after this revision, some changes are unknown
+	By        []string   `json:"by,omitempty"`
+	Namespace string     `json:"namespace,omitempty"`
+	Name      string     `json:"name"`
+	Change    string     `json:"change"`
+	Fields    []logField `json:"fields,omitempty"`
+	Problem   string     `json:"problem,omitempty"` // why nothing more is known
+}
+
+type logField struct {
+	Path   string `json:"path"`
+	Before any    `json:"before,omitempty"`
+	After  any    `json:"after,omitempty"`
+}
+
+// The difference between a version and the one before it.
+const (
+	logCreated  = "created"
+	logChanged  = "changed"
+	logDeleting = "deletion began"
+	logDeleted  = "deleted"
+	logOldest   = "oldest stored version"
+)
+
+func (o *objects) lineOf(e *entry) *logLine {
+	c := o.changeOf(e)
+	line := &logLine{Revision: e.Revision, Since: e.Unseen, By: c.By, Namespace: e.namespace, Name: e.title(), Change: logChanged}
+	switch {
+	case !c.At.IsZero():
+		line.Time = stamp(c.At)
+	case !e.Until.IsZero():
+		line.Until = stamp(e.Until)
+		if !e.After.IsZero() {
+			line.After = stamp(e.After)
+		}
+	}
+	switch {
+	case e.Deleted:
+		line.Change = logDeleted
+	case e.Created == e.Revision:
+		line.Change = logCreated
+	case e.Before == nil:
+		line.Change = logOldest
+	}
+	if e.err != nil && !errors.Is(e.err, object.ErrNotObject) {
+		line.Problem = e.err.Error()
+	}
+	for _, f := range c.Fields {
+		if f.Path == "metadata.deletionTimestamp" && f.Before == nil {
+			line.Change = logDeleting
+		}
+		line.Fields = append(line.Fields, logField{f.Path, f.Before, f.After})
+	}
+	return line
+}
+
+// leaveOutStatus removes the fields of the status, and reports whether the line still says
+// anything.
+func (l *logLine) leaveOutStatus() bool {
+	all := len(l.Fields)
+	l.Fields = slices.DeleteFunc(l.Fields, func(f logField) bool {
+		return f.Path == "status" || strings.HasPrefix(f.Path, "status.")
+	})
+	return l.Change != logChanged || l.Problem != "" || len(l.Fields) > 0 || all == 0
+}
+
+// unknown is printed if the objects do not contain the information.
+const unknown = "unknown"
+
+// stamp formats a time as Kubernetes does.
+func stamp(at time.Time) string { return at.UTC().Format(time.RFC3339) }
+
+// changeOf returns what was changed between a version and the one before it, and sets the
+// entry's object. It masks the values of Secrets, unless --show-secrets is set.
+func (o *objects) changeOf(e *entry) (c change.Change) {
+	before, beforeErr := o.unmasked(e.key, e.Before, e.Revision)
+	now := before // a deleted object has only this one
+	if !e.Deleted {
+		now, e.err = o.unmasked(e.key, e.Value, e.Revision)
+	}
+	switch {
+	case e.Deleted || now.Fields == nil:
+	case e.Created == e.Revision:
+		c = change.Created(now.Fields)
+	case beforeErr != nil:
+		c = change.Last(now.Fields)
+	default:
+		c = change.Between(before.Fields, now.Fields)
+	}
+	if c.At.IsZero() {
+		c.At = e.Time
+	}
+	if now.Kind() == "Secret" && !o.flags.secrets {
+		now.MaskSecrets()
+		for i := range c.Fields {
+			c.Fields[i].Before, c.Fields[i].After = maskedValue(c.Fields[i].Before), maskedValue(c.Fields[i].After)
+		}
+	}
+	e.object = now
+	return c
+}
+
+// maskedValue hides a value, but still shows whether there is one.
+func maskedValue(value any) any {
+	if value == nil {
+		return nil
+	}
+	return "***"
+}
+
+var logFormats = map[string]func(io.Writer, []*logLine) error{
+	"":     func(w io.Writer, lines []*logLine) error { return printLog(w, lines, 3) },
+	"wide": func(w io.Writer, lines []*logLine) error { return printLog(w, lines, 0) },
+	"json": func(w io.Writer, lines []*logLine) error {
+		for _, line := range lines {
+			text, err := json.Marshal(line)
+			if err != nil {
+				return err
+			}
+			if _, err := fmt.Fprintln(w, escape(string(text))); err != nil {
+				return err
+			}
+		}
+		return nil
+	},
+}
+
+// printLog prints at most this many fields of a change; 0 means all.
+func printLog(w io.Writer, lines []*logLine, most int) error {
+	out := newColumns(w)
+	fmt.Fprintln(out, "REVISION\tTIME\tBY\tOBJECT\tCHANGE")
+	for _, line := range lines {
+		name := line.Name
+		if line.Namespace != "" {
+			name += " -n " + line.Namespace
+		}
+		by := cmp.Or(strings.Join(line.By, ","), unknown)
+		fmt.Fprintf(out, "%s\t%s\t%s\t%s\t%s\n", line.at(), line.when(), escape(by), escape(name), escape(line.describe(most)))
+	}
+	return out.Flush()
+}
+
+// at returns the revision. For a deletion, this can be a range that contains it.
+func (l *logLine) at() string {
+	if l.Since != 0 && l.Change == logDeleted && l.Since+1 < l.Revision {
+		return fmt.Sprintf("%d-%d", l.Since+1, l.Revision)
+	}
+	return fmt.Sprint(l.Revision)
+}
+
+// when returns the time, or the times before and after.
+func (l *logLine) when() string {
+	switch {
+	case l.Time != "":
+		return l.Time
+	case l.Until == "":
+		return unknown
+	case l.After == "":
+		return "until " + l.Until
+	}
+	until := l.Until
+	if day := len(time.DateOnly + "T"); l.After[:day] == until[:day] {
+		until = until[day:]
+	}
+	return l.After + " to " + until
+}
+
+// describe returns what was changed.
+func (l *logLine) describe(most int) string {
+	var texts []string
+	if l.Change != logChanged || len(l.Fields) == 0 {
+		texts = append(texts, l.Change)
+	}
+	if l.Problem != "" {
+		texts = append(texts, l.Problem)
+	}
+	for i, f := range l.Fields {
+		if most > 0 && i == most {
+			texts = append(texts, fmt.Sprintf("%d more", len(l.Fields)-i))
+			break
+		}
+		text := f.Path
+		if before, after := short(f.Before), short(f.After); before != "" && after != "" {
+			text += ": " + before + " → " + after
+		}
+		texts = append(texts, text)
+	}
+	text := strings.Join(texts, "; ")
+	if l.Since != 0 && l.Change == logChanged {
+		text = fmt.Sprintf("since revision %d: %s", l.Since, text)
+	}
+	return text
+}
+
+// short returns a value as text if it fits into a line, or else "".
+func short(value any) string {
+	switch value := value.(type) {
+	case nil:
+		return "none"
+	case map[string]any, []any:
+		return ""
+	case string:
+		if len(value) > 60 {
+			return ""
+		}
+		return fmt.Sprintf("%q", value)
+	}
+	return fmt.Sprint(value)
+}

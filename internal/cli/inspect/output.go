@@ -1,0 +1,224 @@
+package inspect
+
+import (
+	"bufio"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf8"
+
+	"github.com/mattn/go-isatty"
+
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// printer prints entries one at a time, as they arrive.
+type printer interface {
+	add(e *entry) error
+	end() error
+}
+
+// output says how entries are printed.
+type output struct {
+	w          io.Writer
+	one        bool // one entry, not a list
+	managed    bool // print managedFields, too
+	namespaces bool // a table has a column for namespaces
+}
+
+// objectFormats has the values of --output.
+var objectFormats = map[string]func(*output) printer{
+	"":     func(o *output) printer { return newTable(o, false) },
+	"wide": func(o *output) printer { return newTable(o, true) },
+	"name": func(o *output) printer { return &names{bufio.NewWriter(o.w)} },
+	"one":  func(o *output) printer { return &plain{o} },
+	"yaml": func(o *output) printer { return &documents{output: o, form: yamlForm, out: bufio.NewWriter(o.w)} },
+	"json": func(o *output) printer { return &documents{output: o, form: jsonForm, out: bufio.NewWriter(o.w)} },
+}
+
+// form is the format of a document. A list may be larger than memory, so it is written
+// item by item; begin and end surround the items.
+type form struct {
+	text             func(object.Object) ([]byte, error)
+	managedText      func(fields map[string]any) ([]byte, error)
+	begin, end       string
+	between, nothing string
+}
+
+var (
+	yamlForm = form{
+		text: object.Object.YAML, managedText: object.PrintYAML,
+		begin: "apiVersion: v1\nitems:\n", end: "kind: List\nmetadata:\n  resourceVersion: \"\"\n",
+		nothing: "apiVersion: v1\nitems: []\n",
+	}
+	jsonForm = form{
+		text: object.Object.JSON, managedText: object.PrintJSON,
+		begin: "{\n    \"apiVersion\": \"v1\",\n    \"items\": [\n",
+		end:   "\n    ],\n    \"kind\": \"List\",\n    \"metadata\": {\n        \"resourceVersion\": \"\"\n    }\n}\n",
+
+		between: ",\n", nothing: "{\n    \"apiVersion\": \"v1\",\n    \"items\": [",
+	}
+)
+
+// documents prints objects in YAML or JSON, as kubectl does.
+type documents struct {
+	*output
+	form
+	out *bufio.Writer
+	n   int
+}
+
+func (d *documents) add(e *entry) error {
+	o := object.Object{Fields: e.fields()}
+	if !d.one {
+		o = object.List([]object.Object{o})
+	}
+	text, err := d.text(o)
+	if d.managed {
+		text, err = d.managedText(o.Fields)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", escape(e.key), err)
+	}
+	printed := string(text)
+	if !d.one {
+		printed = strings.TrimSuffix(strings.TrimPrefix(printed, d.begin), d.form.end)
+		if d.n == 0 {
+			printed = d.begin + printed
+		} else {
+			printed = d.between + printed
+		}
+	}
+	d.n++
+	if isTerminal(d.w) { // escapes control characters that YAML leaves
+		printed = escapeLines(printed)
+	}
+	_, err = d.out.WriteString(printed)
+	return err
+}
+
+func (d *documents) end() error {
+	end := d.form.end
+	switch {
+	case d.one:
+		end = ""
+	case d.n == 0:
+		end = d.nothing + strings.TrimPrefix(end, "\n    ")
+	}
+	_, err := d.out.WriteString(end)
+	return errors.Join(err, d.out.Flush())
+}
+
+// fields returns the fields of the object, or, for a key without an object, what is known
+// about it.
+func (e *entry) fields() map[string]any {
+	if e.object.Fields != nil {
+		return e.object.Fields
+	}
+	fields := map[string]any{"key": e.key, "revision": e.Revision, "created": e.Created}
+	if e.Lease != 0 {
+		fields["lease"] = fmt.Sprintf("%x", e.Lease)
+	}
+	switch {
+	case !errors.Is(e.err, object.ErrNotObject):
+		fields["problem"] = e.err.Error()
+	case utf8.Valid(e.Value):
+		fields["value"] = string(e.Value)
+	default:
+		fields["base64"] = base64.StdEncoding.EncodeToString(e.Value)
+	}
+	return fields
+}
+
+// plain prints the named entry: an object as YAML, and any other value unchanged. On a
+// terminal, control characters in the value are escaped.
+type plain struct{ *output }
+
+func (p *plain) add(e *entry) error {
+	if !errors.Is(e.err, object.ErrNotObject) {
+		d := objectFormats["yaml"](p.output)
+		return errors.Join(d.add(e), d.end())
+	}
+	value := e.Value
+	if isTerminal(p.w) {
+		value = []byte(escapeLines(string(value)) + "\n")
+	}
+	_, err := p.w.Write(value)
+	return err
+}
+
+func (p *plain) end() error { return nil }
+
+// names prints names like kubectl get -o name.
+type names struct{ out *bufio.Writer }
+
+func (n *names) add(e *entry) error {
+	_, err := fmt.Fprintln(n.out, escape(e.title()))
+	return err
+}
+
+func (n *names) end() error { return n.out.Flush() }
+
+// table prints a line for each entry.
+type table struct {
+	*output
+	out  *tabwriter.Writer
+	wide bool
+	n    int
+}
+
+func newTable(o *output, wide bool) *table {
+	return &table{output: o, out: newColumns(o.w), wide: wide}
+}
+
+// newColumns aligns cells that end with a tab, like kubectl.
+func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
+
+func (t *table) add(e *entry) error {
+	namespace, title, key := "", "", ""
+	if t.namespaces {
+		namespace, title = escape(e.namespace)+"\t", "NAMESPACE\t"
+	}
+	if t.n++; t.n == 1 {
+		title += "NAME\tCREATED\tREVISION\tSIZE"
+		if t.wide {
+			title += "\tKEY"
+		}
+		fmt.Fprintln(t.out, title)
+	}
+	if t.wide {
+		key = "\t" + escape(e.key)
+	}
+	_, err := fmt.Fprintf(t.out, "%s%s\t%s\t%d\t%s%s\n", namespace, escape(e.title()), e.created(), e.Revision, printable.Bytes(int64(len(e.Value))), key)
+	return err
+}
+
+func (t *table) end() error { return t.out.Flush() }
+
+// created returns the creation time in the object's metadata, or why it is not known.
+func (e *entry) created() string {
+	metadata, _ := e.object.Fields["metadata"].(map[string]any)
+	at, _ := metadata["creationTimestamp"].(string)
+	switch {
+	case errors.Is(e.err, object.ErrEncrypted):
+		return "encrypted"
+	case e.err != nil && !errors.Is(e.err, object.ErrNotObject):
+		return "damaged"
+	case at == "":
+		return "unknown"
+	}
+	return escape(at)
+}
+
+// escape and escapeLines make stored text safe to print on a terminal.
+var escape, escapeLines = printable.Line, printable.Lines
+
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && isatty.IsTerminal(file.Fd())
+}

@@ -1,0 +1,144 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/units"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// timeForms describes the values of --at.
+const timeForms = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04:05Z, or how long ago, such as 10m or 1d"
+
+// parseTime parses the value of --at. A time of day means its latest occurrence.
+func parseTime(text string, now time.Time) (time.Time, error) {
+	text = strings.TrimSpace(text)
+	dated := strings.Replace(text, "T", " ", 1)
+	for _, clock := range []string{"15:04:05", "15:04"} {
+		if t, err := time.Parse(clock, text); err == nil {
+			day := now.Day()
+			if time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()).After(now) {
+				day--
+			}
+			return time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()), nil
+		}
+		for _, zone := range []string{"", "Z07:00", " Z07:00", " -0700"} {
+			if t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, dated, now.Location()); err == nil {
+				return t, nil
+			}
+		}
+	}
+	if t, err := time.ParseInLocation(time.DateOnly, text, now.Location()); err == nil {
+		return t, nil
+	}
+	if ago, err := units.ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, timeForms)
+}
+
+// momentFlags select a past state by its revision or its time.
+type momentFlags struct {
+	revision int64
+	at       string
+}
+
+func addMomentFlags(cmd *cobra.Command) *momentFlags {
+	m := &momentFlags{}
+	cmd.Flags().Int64Var(&m.revision, "revision", 0, "print the objects at this `revision`, unless it is compacted")
+	cmd.Flags().StringVar(&m.at, "at", "", "print the objects at this `time`: "+timeForms)
+	return m
+}
+
+// resolve returns the selected revision; 0 if none is.
+func (m *momentFlags) resolve(ctx context.Context, cmd *cobra.Command, all *objects) (int64, error) {
+	if m.at == "" {
+		return m.revision, nil
+	}
+	if m.revision != 0 {
+		cli.Warnf(cmd, "--revision is ignored, since --at is set")
+	}
+	until, err := parseTime(m.at, time.Now())
+	if err != nil {
+		return 0, err
+	}
+	revision, err := all.revisionAt(ctx, until)
+	if err == nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: using revision %d, the newest one known to be from %s or earlier\n", revision, until.Format(time.RFC3339))
+	}
+	return revision, err
+}
+
+// revisionAt returns the newest revision that is known to be from a time or earlier. If
+// the place has no times, it uses the creation times of objects and the renewal times of
+// leases.
+func (o *objects) revisionAt(ctx context.Context, until time.Time) (int64, error) {
+	dated := past.In(past.Prefix(o.prefix))
+	if r, ok := o.Reader.(*restricted); ok {
+		dated = past.In(r.readable...)
+	} else if o.flags.raw || len(o.flags.namedKeys()) > 0 {
+		dated = past.In(past.Prefix(""))
+	}
+	_, compacted := o.Revisions()
+	var newest int64
+	over, renewed := false, make(map[string]time.Time)
+	err := o.Versions(ctx, dated, func(v *past.Version) error {
+		if over {
+			return nil
+		}
+		at, lease := o.writtenAt(v)
+		if lease {
+			if renewed[string(v.Key)].Equal(at) {
+				return nil // changed, but not renewed
+			}
+			renewed[string(v.Key)] = at
+		}
+		switch {
+		case v.Revision <= compacted:
+		case at.After(until), v.After.After(until):
+			over = true
+		case !at.IsZero(), !v.Until.IsZero() && !v.Until.After(until):
+			newest = v.Revision
+			if v.Unseen != 0 {
+				newest = v.Unseen // the last revision before it whose objects are all known
+			}
+		}
+		return nil
+	})
+	if err == nil && newest == 0 {
+		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.at, stamp(until), compacted)
+	}
+	return newest, err
+}
+
+// writtenAt returns when a version was written, according to the place, a new object or a
+// renewed lease; zero if that is unknown.
+func (o *objects) writtenAt(v *past.Version) (at time.Time, lease bool) {
+	if !v.Time.IsZero() || v.Deleted {
+		return v.Time, false
+	}
+	e := o.named(v)
+	lease = e.resource.Name == "leases"
+	if !lease && v.Created != v.Revision {
+		return at, lease
+	}
+	fields := o.entryOf(v).object.Fields
+	from, name := "metadata", "creationTimestamp"
+	if lease {
+		from, name = "spec", "renewTime"
+	}
+	inner, _ := fields[from].(map[string]any)
+	text, _ := inner[name].(string)
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return time.Time{}, lease
+	}
+	return at, lease
+}

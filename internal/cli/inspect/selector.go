@@ -1,0 +1,63 @@
+package inspect
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+// selector is a condition on labels, like kubectl's -l.
+type selector []requirement
+
+// requirement is one part of a selector: a label must exist, or must have one of some
+// values. With not, the opposite must be true.
+type requirement struct {
+	label  string
+	values []string // nil: any
+	not    bool
+}
+
+// requirementText matches label, !label, label=value, label!=value, label in (a,b), and
+// label notin (a,b).
+var requirementText = regexp.MustCompile(`^\s*(?:(!)\s*([^\s!=(),]+)|([^\s!=(),]+)(?:\s*(==?|!=)\s*([^\s!=(),]*)|\s+(in|notin)\s*\(([^()]*)\))?)\s*(?:,|$)`)
+
+func parseSelector(text string) (selector, error) {
+	var s selector
+	for rest := text; strings.TrimSpace(rest) != ""; {
+		m := requirementText.FindStringSubmatch(rest)
+		if m == nil {
+			return nil, config.Usagef("-l %q: write label=value, label!=value, label, !label, or label in (a,b), with commas between them", text)
+		}
+		r := requirement{label: m[2] + m[3], not: m[1] == "!" || m[4] == "!=" || m[6] == "notin"}
+		switch {
+		case m[4] != "":
+			r.values = []string{m[5]}
+		case m[6] != "":
+			for value := range strings.SplitSeq(m[7], ",") {
+				r.values = append(r.values, strings.TrimSpace(value))
+			}
+		}
+		s = append(s, r)
+		rest = rest[len(m[0]):]
+	}
+	return s, nil
+}
+
+// takes reports whether the labels of an object match.
+func (s selector) takes(o object.Object) bool {
+	metadata, _ := o.Fields["metadata"].(map[string]any)
+	labels, _ := metadata["labels"].(map[string]any)
+	for _, r := range s {
+		value, has := labels[r.label].(string)
+		if has && r.values != nil {
+			has = slices.Contains(r.values, value)
+		}
+		if has == r.not {
+			return false
+		}
+	}
+	return true
+}

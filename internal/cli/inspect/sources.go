@@ -1,0 +1,277 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// origin is a place from which objects are read.
+type origin struct {
+	cli.Location
+	named string // as given on the command line: the directory of a backup, or a pattern
+	found bool   // found by keelson, in a directory or with a pattern
+
+	// What is known about a backup before it is opened.
+	id       string
+	revision int64
+	taken    time.Time // zero: it has the current data
+	exact    bool      // taken is the exact time: later revisions did not exist yet
+}
+
+// origins returns the places in the flags or variables. For a directory of backups, it
+// returns each backup.
+func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ []string) ([]origin, error) {
+	texts := o.from
+	if len(texts) == 0 {
+		if text := cli.LookupEnviron(environ, config.EnvPrefix+"FROM"); text != "" {
+			texts = []string{text}
+		} else {
+			at := cli.Location{Kind: cli.KindServer, Address: cli.LookupEnviron(environ, cli.EtcdctlPrefix+"ENDPOINTS")}
+			if at.Address == "" {
+				at.Address = cli.NearestServer(ctx, defaultServer, cli.PackagedServer)
+			}
+			return []origin{{Location: at, named: at.String(), exact: true}}, nil
+		}
+	}
+	var all []origin
+	for _, text := range texts {
+		if len(o.from) > 0 {
+			cli.WarnIfPassword(cmd, text, config.EnvPrefix+"FROM")
+		}
+		found, err := backupsAt(ctx, text)
+		if err != nil {
+			return nil, err
+		}
+		if found = withoutEmpty(found); found == nil {
+			at, err := cli.ParseLocation(text)
+			if err != nil {
+				return nil, err
+			}
+			one := origin{Location: at, named: at.String(), exact: at.Kind == cli.KindServer}
+			if at.Kind == cli.KindFile || at.Kind == cli.KindS3 {
+				one = backupAt(at, fileTime(at.Address))
+			}
+			found = []origin{one}
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// withoutEmpty leaves out backups of a store that was never written to, unless there are no
+// others. After a disk loss they would be the newest, and hide the real ones.
+func withoutEmpty(found []origin) []origin {
+	if others := slices.DeleteFunc(slices.Clone(found), func(o origin) bool { return o.revision == 1 }); len(others) > 0 {
+		return others
+	}
+	return found
+}
+
+func isAuxiliary(file string) bool { return backup.IsAuxiliary(filepath.Base(file)) }
+
+// backupAt returns the origin for a backup. If its name does not say when it was made, it
+// is only known that it existed at the time modified.
+func backupAt(at cli.Location, modified time.Time) origin {
+	from := origin{Location: at, named: at.String(), taken: modified}
+	if id, revision, made, ok := backup.ParseName(path.Base(at.Address)); ok {
+		from.id, from.revision, from.taken, from.exact = id, revision, made, true
+	}
+	return from
+}
+
+func fileTime(path string) time.Time {
+	info, err := os.Stat(path)
+	if err != nil {
+		return time.Time{} // a file in S3, or an error that opening it will show
+	}
+	return info.ModTime()
+}
+
+// isPattern reports whether a name contains characters that a shell expands.
+func isPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
+
+// backupsAt returns the backups in a directory, with a prefix in S3, or that match a
+// pattern. It returns nil if text names a single place.
+func backupsAt(ctx context.Context, text string) ([]origin, error) {
+	if strings.HasPrefix(text, backup.S3Scheme) {
+		return backupsInS3(ctx, text)
+	}
+	if strings.Contains(text, "://") || strings.HasPrefix(text, cli.KinePrefix) {
+		return nil, nil
+	}
+	info, err := os.Stat(text)
+	var files []string
+	switch {
+	case err != nil && isPattern(text):
+		if files, err = filepath.Glob(text); !isAuxiliary(text) {
+			files = slices.DeleteFunc(files, isAuxiliary)
+		}
+		if err != nil || len(files) == 0 {
+			return nil, config.Usagef("no file matches %s", text)
+		}
+	case err == nil && info.IsDir():
+		if files, err = backupsIn(text); err != nil || len(files) == 0 {
+			return nil, err
+		}
+	default:
+		return nil, nil
+	}
+	var all []origin
+	for _, file := range files {
+		at, err := cli.ParseLocation(file)
+		if err != nil {
+			return nil, err
+		}
+		one := backupAt(at, fileTime(file))
+		one.named, one.found = text, true
+		all = append(all, one)
+	}
+	return all, nil
+}
+
+// backupsIn returns the files in etcd's format in a directory, unless it is the data
+// directory of a server.
+func backupsIn(dir string) (files []string, err error) {
+	if _, err := kine.FindFile(dir); err == nil || etcddir.Is(dir) {
+		return nil, nil
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		file := filepath.Join(dir, e.Name())
+		if _, whole := drivers.OfFile(file).(datastore.Place); whole {
+			return nil, nil
+		}
+		if !isAuxiliary(file) && etcdfile.IsFile(file) {
+			files = append(files, file)
+		}
+	}
+	return files, nil
+}
+
+// backupsInS3 returns the objects that match a pattern, or without a pattern those with
+// the prefix and the name of a backup.
+func backupsInS3(ctx context.Context, text string) ([]origin, error) {
+	dir, pattern := text, "*.db"
+	if at := strings.LastIndex(text, "/"); isPattern(text[at:]) {
+		dir, pattern = text[:at], text[at+1:]
+	} else if strings.HasSuffix(text, ".db") {
+		return nil, nil
+	}
+	if _, err := path.Match(pattern, ""); err != nil {
+		return nil, config.Usagef("%s: %s", text, err)
+	}
+	defer cli.Location{Kind: cli.KindS3, Address: dir}.StartWait(ctx).End()
+	objects, err := backup.List(ctx, dir, cli.S3Options())
+	switch {
+	case err != nil && dir == text:
+		return nil, nil // an object that may be read, but not listed
+	case errors.Is(err, backup.ErrUsage):
+		return nil, config.Usagef("%s", err)
+	case err != nil:
+		return nil, err
+	}
+	var all []origin
+	for _, object := range objects {
+		if ok, _ := path.Match(pattern, object.Name); !ok || isAuxiliary(object.Name) && !isAuxiliary(pattern) {
+			continue
+		}
+		one := backupAt(cli.Location{Kind: cli.KindS3, Address: strings.TrimSuffix(dir, "/") + "/" + object.Name}, object.Modified)
+		one.named, one.found = text, true
+		all = append(all, one)
+	}
+	if len(all) == 0 && dir != text {
+		return nil, config.Usagef("no object matches %s", text)
+	}
+	return all, nil
+}
+
+// openOrigins opens all places as one history. Without history, it opens only the newest
+// one.
+func (o *objectFlags) openOrigins(ctx context.Context, cmd *cobra.Command, from []origin, history bool) (*objects, error) {
+	if newest, ok := newestOf(from); len(from) == 1 || ok && !history {
+		return o.openPlace(ctx, cmd, newest.Location, false)
+	}
+	kind, names := cli.KindFile, []string(nil)
+	for _, f := range from {
+		if f.Kind == cli.KindServer {
+			kind = cli.KindServer
+		}
+		if !slices.Contains(names, f.named) {
+			names = append(names, f.named)
+		}
+	}
+	all, err := o.prepare(cli.Location{Kind: kind, Address: strings.Join(names, " and ")})
+	if err != nil {
+		return nil, err
+	}
+	all.from, all.joined = names, true
+	var parts []past.Part
+	found := make(map[string]bool)
+	for _, f := range from {
+		name := f.String()
+		found[name] = f.found
+		parts = append(parts, past.Part{
+			Name: name, ID: f.id, Revision: f.revision, Taken: f.taken, Exact: f.exact,
+			Open: func(ctx context.Context) (past.Reader, error) { return all.openReader(ctx, cmd, f.Location, false) },
+		})
+	}
+	all.Reader, err = past.Join(ctx, parts, snapshot.Aside{}, func(p *past.Part, why error) error {
+		switch {
+		case errors.Is(why, past.ErrOtherHistory):
+			cli.Warnf(cmd, "%s was left out: %s: it is from another cluster, or from before a restore; to read it, use it alone with --from", p.Name, escape(why.Error()))
+		case found[p.Name]:
+			cli.Warnf(cmd, "%s was left out: %s", p.Name, escape(why.Error()))
+		default:
+			return why
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// historyStart says where the history starts, for output that would otherwise look complete.
+func (o *objects) historyStart() string {
+	_, oldest := o.Revisions()
+	return fmt.Sprintf("the history of %s starts at revision %d", o.at, oldest)
+}
+
+// newestOf returns the newest place. sure is false if the times do not show which one it
+// is.
+func newestOf(from []origin) (newest origin, sure bool) {
+	newest = from[0]
+	for _, f := range from {
+		if !f.exact && !f.taken.IsZero() {
+			return newest, false
+		}
+		if !newest.taken.IsZero() && (f.taken.IsZero() || f.taken.After(newest.taken)) {
+			newest = f
+		}
+	}
+	return newest, true
+}

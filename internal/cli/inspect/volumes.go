@@ -1,0 +1,93 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// volume is what undelete needs to know about a PersistentVolume.
+type volume struct {
+	unreadable bool
+	retained   bool // it keeps its data when its claim is deleted
+
+	// Its claimRef.
+	namespace, claim, uid string
+	hasVersion            bool
+}
+
+// volumes decides whether a restored claim gets its volume back.
+type volumes struct {
+	byName map[string]volume
+	hidden bool            // the user may not read volumes
+	living map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
+}
+
+// readVolumes reads the persistent volumes, and the claims that may still use them.
+func (o *objects) readVolumes(ctx context.Context) (*volumes, error) {
+	v := &volumes{byName: make(map[string]volume), living: make(map[string]bool)}
+	each := func(kind string, fn func(*entry)) error {
+		r, err := o.resource(ctx, kind)
+		if err != nil {
+			return err
+		}
+		return o.Live(ctx, past.In(past.Prefix(o.prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
+			fn(o.entryOf(found))
+			return nil
+		})
+	}
+	err := each("persistentvolumes", func(e *entry) {
+		spec, _ := e.object.Fields["spec"].(map[string]any)
+		ref, _ := spec["claimRef"].(map[string]any)
+		one := volume{unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", hasVersion: ref["resourceVersion"] != nil}
+		one.namespace, _ = ref["namespace"].(string)
+		one.claim, _ = ref["name"].(string)
+		one.uid, _ = ref["uid"].(string)
+		v.byName[e.name] = one
+	})
+	if err == nil && o.live && len(v.byName) > 0 {
+		err = each("persistentvolumeclaims", func(e *entry) {
+			metadata, _ := e.object.Fields["metadata"].(map[string]any)
+			uid, _ := metadata["uid"].(string)
+			v.living[uid] = true
+		})
+	}
+	if v.hidden = errors.Is(err, rpctypes.ErrPermissionDenied); v.hidden {
+		return v, nil
+	}
+	return v, err
+}
+
+// keeps reports whether the manifest of a claim keeps naming its volume, and what the user
+// has to know about it.
+func (v *volumes) keeps(name string, claim *entry) (keeps bool, note string) {
+	one := v.byName[name]
+	switch {
+	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
+		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.name))
+	case one.claim != "" && (one.namespace != claim.namespace || one.claim != claim.name):
+		return false, fmt.Sprintf("volume %s belongs to claim %s now, so claim %s gets a new, empty volume", escape(name), escape(one.namespace+"/"+one.claim), escape(claim.name))
+	case one.uid != "" && v.living[one.uid]:
+		return true, ""
+	case !one.retained || one.uid == "": // without a UID, it is free or already reserved
+		return one.retained, ""
+	}
+	return true, fmt.Sprintf("volume %s still has the data of claim %s; to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
+		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(one.reservation()))
+}
+
+// reservation returns a JSON patch that makes the volume forget the deleted claim's identity
+// but not its name, so that no other claim can bind it. The data that undelete has read may
+// be old, so the API server must refuse the patch unless that claim has released the volume.
+func (v volume) reservation() string {
+	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":"Released"},{"op":"test","path":"/spec/claimRef/uid","value":%q},{"op":"remove","path":"/spec/claimRef/uid"}`, v.uid)
+	if v.hasVersion {
+		patch += `,{"op":"remove","path":"/spec/claimRef/resourceVersion"}`
+	}
+	return patch + "]"
+}

@@ -1,0 +1,494 @@
+package inspect
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/pkg/web"
+)
+
+const webHelp = `Web shows the content of a store as a page in a browser: a search, what takes up the space,
+the latest changes and deletions, and objects with their versions and the command that
+restores one. It only reads. --from works as for keelson get; the page of a running server
+is updated with its changes.
+
+It prints the page's address, with which one browser can open the page. Values of Secrets
+are masked without --show-secrets.`
+
+const webExamples = `  keelson web
+  keelson web --from=backup.db
+
+  # On another machine: there, and here with a tunnel
+  keelson web --listen=127.0.0.1:8379
+  ssh -L 8379:127.0.0.1:8379 node-1`
+
+func newWeb(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "web",
+		Short:   "Show the store as a page in a browser, also a backup",
+		Long:    webHelp,
+		Example: webExamples,
+		Args:    cli.NoArgs,
+	}
+	flags := addPlaceFlags(cmd)
+	cmd.Flags().BoolVar(&flags.secrets, "show-secrets", false, "show the values of Secrets")
+	listen := cmd.Flags().String("listen", "127.0.0.1:8379", "`address` of the page; port 0 selects a free port")
+	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+		host, _, err := net.SplitHostPort(*listen)
+		if err != nil {
+			return config.Usagef("--listen: %s", err)
+		}
+		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", *listen)
+		if err != nil {
+			return fmt.Errorf("%w; to use another address, set --listen", err)
+		}
+		defer func() { _ = listener.Close() }() // fails if the server has already closed it
+		shown := &shownPlace{cmd: cmd, flags: flags}
+		if err := shown.open(ctx, environ); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, shown.close()) }()
+		page, err := web.New(ctx, shown, web.Options{Name: shown.all.at.String(), Live: shown.live, Host: host, Notice: &shown.notice})
+		if err != nil {
+			return err
+		}
+		// From here on, the page itself says when the server does not answer.
+		return servePage(waiting.With(ctx, nil), cmd, listener, host, page)
+	})
+	return cmd
+}
+
+// servePage serves the page until ctx ends.
+func servePage(ctx context.Context, cmd *cobra.Command, listener net.Listener, host string, page *web.Page) error {
+	address := listener.Addr().(*net.TCPAddr)
+	switch {
+	case address.IP.IsUnspecified():
+		host = "127.0.0.1"
+	case host == "":
+		host = address.IP.String()
+	}
+	if !address.IP.IsLoopback() {
+		cli.Warnf(cmd, "other machines can open the page, and the connection is not encrypted; it is safer to listen on 127.0.0.1 and use a tunnel, such as ssh -L")
+	}
+	server := &http.Server{
+		Handler: page.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ErrorLog:    log.New(io.Discard, "", 0), // it would only report errors of browsers
+	}
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	parts.Go(func() { page.Run(ctx) })
+	parts.Go(func() {
+		<-ctx.Done()
+		_ = server.Close() // no request needs to finish, since the page only reads
+	})
+	cli.Printf(cmd, "http://%s/?%s", net.JoinHostPort(host, fmt.Sprint(address.Port)), page.Query())
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
+
+// shownPlace is the place that the page shows.
+type shownPlace struct {
+	cmd   *cobra.Command
+	flags *objectFlags
+	live  bool     // it is a running server
+	all   *objects // the data; for a server, only how to read it
+
+	notice  atomic.Pointer[string]       // why the loaded data may be stale or incomplete
+	stale   atomic.Bool                  // the server had no leader when the page was last loaded
+	members atomic.Pointer[[]*pb.Member] // the newest member list
+}
+
+var _ web.Place = (*shownPlace)(nil)
+
+func (s *shownPlace) open(ctx context.Context, environ []string) error {
+	all, err := s.flags.open(ctx, s.cmd, environ, true)
+	if err != nil {
+		return err
+	}
+	s.stale.Store(all.stale)
+	if s.all, s.live = all, all.at.Kind == cli.KindServer && !all.joined; s.live {
+		return all.Close()
+	}
+	if all.joined {
+		return nil // it is a copy already
+	}
+	all.Reader, err = past.Copy(ctx, all.Reader, snapshot.Aside{})
+	return err
+}
+
+func (s *shownPlace) close() error {
+	if s.live {
+		return nil
+	}
+	return s.all.Close()
+}
+
+// use calls fn with the current data.
+func (s *shownPlace) use(ctx context.Context, fn func(*objects) error) error {
+	if !s.live {
+		return fn(s.all)
+	}
+	all, err := s.flags.prepare(s.all.at)
+	if err != nil {
+		return err
+	}
+	all.patience = s.patience()
+	if all.Reader, err = all.openServer(ctx, s.cmd, all.at, false); err != nil {
+		return err
+	}
+	return errors.Join(fn(all), all.Close())
+}
+
+// patience is how long to wait for a leader: not at all, once it is known to be missing.
+func (s *shownPlace) patience() time.Duration {
+	if s.stale.Load() {
+		return 0
+	}
+	return cli.ElectionWait
+}
+
+// Load implements web.Place.
+func (s *shownPlace) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
+	err = s.use(ctx, func(all *objects) error {
+		revision, _ = all.Revisions()
+		err := all.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
+			fn(all.writeOf(all.named(v)))
+			return nil
+		})
+		if err == nil {
+			s.stale.Store(all.stale)
+			s.notice.Store(new(strings.Join(all.notices, "; ")))
+		}
+		return err
+	})
+	return revision, err
+}
+
+func (o *objects) writeOf(e *entry) web.Write {
+	w := web.Write{Revision: e.Revision, Size: int64(len(e.key) + len(e.Value)), Deleted: e.Deleted}
+	w.Item = web.Item{Key: e.key, Resource: e.group().resource, Namespace: e.namespace, Name: e.name}
+	if e.resource.Name != "" {
+		w.Kind = strings.TrimSuffix(e.title(), "/"+e.name)
+		w.Quiet = slices.Contains(frequent, e.resource.Name)
+	} else {
+		w.Name = e.key
+		w.Quiet = strings.HasPrefix(e.key, o.prefix) || strings.HasPrefix(e.key, "compact_rev_key") // kube-apiserver's own keys
+	}
+	return w
+}
+
+func (o *objects) shownChange(e *entry) web.Change {
+	c := web.Change{Write: o.writeOf(e)}
+	line := o.lineOf(e)
+	c.At, _ = time.Parse(time.RFC3339, line.Time) // zero if it is unknown
+	c.By, c.Text = strings.Join(line.By, ", "), line.describe(3)
+	return c
+}
+
+// Describe implements web.Place.
+func (s *shownPlace) Describe(ctx context.Context, writes []web.Write) ([]web.Change, error) {
+	changes := make([]web.Change, len(writes))
+	return changes, s.use(ctx, func(all *objects) error {
+		for i, w := range writes {
+			v := &past.Version{Key: []byte(w.Key), Revision: w.Revision, Deleted: w.Deleted}
+			find := all.findCopied
+			if s.live {
+				find = all.findLive
+			}
+			if err := find(ctx, v); err != nil {
+				return err
+			}
+			changes[i] = all.shownChange(all.named(v))
+			changes[i].Write = w // including its size, in case the value is gone
+		}
+		return nil
+	})
+}
+
+// findCopied completes a version from the copy of the place.
+func (o *objects) findCopied(ctx context.Context, v *past.Version) error {
+	selection := past.Selection{Ranges: []past.Range{past.Key(string(v.Key))}, Before: true}
+	return o.Versions(ctx, selection, func(found *past.Version) error {
+		if found.Revision == v.Revision {
+			*v = *found
+			v.Key, v.Value, v.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), bytes.Clone(v.Before)
+		}
+		return nil
+	})
+}
+
+// findLive completes a version from the server, as far as it still has it. It does not
+// read the history, which may be long.
+func (o *objects) findLive(ctx context.Context, v *past.Version) error {
+	_, compacted := o.Revisions()
+	read := func(revision int64, fn func(*past.Version)) error {
+		if revision < max(compacted, 1) {
+			return nil
+		}
+		err := o.Live(ctx, past.In(past.Key(string(v.Key))), revision, func(v *past.Version) error {
+			fn(v)
+			return nil
+		})
+		if errors.Is(err, past.ErrCompacted) || errors.Is(err, rpctypes.ErrCompacted) {
+			return nil // compacted in the meantime
+		}
+		return err
+	}
+	err := read(v.Revision-1, func(before *past.Version) { v.Before = bytes.Clone(before.Value) })
+	if err == nil && !v.Deleted {
+		err = read(max(v.Revision, compacted), func(now *past.Version) { v.Value, v.Created = bytes.Clone(now.Value), now.Created })
+	}
+	return err
+}
+
+// mostVersions is the largest number of versions that the page of an object shows.
+const mostVersions = 50
+
+// Object implements web.Place.
+func (s *shownPlace) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
+	return o, s.use(ctx, func(all *objects) error {
+		var versions []*entry
+		selection := past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true}
+		if err := all.Versions(ctx, selection, func(v *past.Version) error {
+			e := all.named(v)
+			e.Value, e.Before = bytes.Clone(v.Value), bytes.Clone(v.Before)
+			if versions = append(versions, e); len(versions) > mostVersions+1 {
+				versions = versions[1:]
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+		if len(versions) == 0 {
+			return fmt.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)", web.ErrNotFound, key)
+		}
+		last := len(versions) - 1
+		shown := last
+		if revision != 0 {
+			shown = versionAt(versions, revision)
+		}
+		if shown < 0 {
+			return fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
+		}
+		o = &web.Object{More: len(versions) > mostVersions, Command: s.undeletes(versions, shown)}
+		for i, e := range versions {
+			c := all.shownChange(e)
+			if i == shown {
+				o.Item, o.Shown = c.Item, c
+			}
+			if i > 0 || !o.More {
+				o.Changes = append(o.Changes, c)
+			}
+		}
+		slices.Reverse(o.Changes)
+		text := shown
+		if versions[shown].Deleted {
+			text--
+		}
+		if text < 0 {
+			o.Text = "The content before the deletion is compacted. A backup may have it: keelson web --from=backup.db\n"
+			return nil
+		}
+		if against == 0 {
+			o.Text, err = all.shownText(versions[text])
+			return err
+		}
+		other := versionAt(versions, against)
+		if other < 0 || versions[other].Deleted {
+			return fmt.Errorf("%w: revision %d of %s has no content", web.ErrNotFound, against, key)
+		}
+		o.Against = against
+		o.Before, o.After, err = all.compared(versions[other], versions[text])
+		return err
+	})
+}
+
+func versionAt(versions []*entry, revision int64) int {
+	return slices.IndexFunc(versions, func(e *entry) bool { return e.Revision == revision })
+}
+
+// shownText returns the text that keelson get prints.
+func (o *objects) shownText(e *entry) (string, error) {
+	e = o.entryOf(&e.Version)
+	text, err := e.object.YAML()
+	if e.object.Fields == nil {
+		text, err = e.text()
+	}
+	return string(text), err
+}
+
+// compared returns two versions in the form that keelson diff compares.
+func (o *objects) compared(a, b *entry) (before, after string, err error) {
+	first, second := *a, *b
+	o.read(&first)
+	o.read(&second)
+	maskDifference(&first, &second, o.flags.secrets)
+	one, err := first.text()
+	if err != nil {
+		return "", "", err
+	}
+	other, err := second.text()
+	return string(one), string(other), err
+}
+
+// undeletes returns the command that restores a version; empty if the version is current.
+func (s *shownPlace) undeletes(versions []*entry, shown int) string {
+	last := len(versions) - 1
+	e := versions[shown]
+	if e.resource.Name == "" || shown == last && !e.Deleted && s.live {
+		return ""
+	}
+	command := "keelson undelete " + shellquote.Word(e.title())
+	if e.namespace != "" {
+		command += " -n " + shellquote.Word(e.namespace)
+	}
+	if e.Deleted && shown > 0 && shown != last {
+		e = versions[shown-1]
+	}
+	if shown != last {
+		command += fmt.Sprintf(" --revision=%d", e.Revision)
+	}
+	if e.resource.Name == "secrets" || e.resource.Name == "namespaces" {
+		command += " --show-secrets"
+	}
+	s.cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch f.Name {
+		case "from":
+			for _, from := range s.all.from {
+				command += " --from=" + shellquote.Word(from)
+			}
+		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify":
+			command += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
+		}
+	})
+	if versions[last].Deleted || !s.live {
+		return command + " | kubectl create -f -"
+	}
+	return command + " | kubectl replace -f -"
+}
+
+// stillThere is how often the page checks that the server answers and has a leader, since a
+// watch does not show this.
+const stillThere = 5 * time.Second
+
+// Follow implements web.Place. It also ends when the server loses or regains its leader.
+func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Change)) (err error) {
+	stale := s.stale.Load()
+	// Nothing watches the server yet, and the client would wait for a lost leader for minutes.
+	opening, cancel := context.WithTimeout(ctx, s.flags.access.DialTimeout+stillThere)
+	defer cancel()
+	server, err := s.flags.openSession(opening, s.all.at, false, s.patience())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, server.Close()) }()
+	keys, err := remote.OpenReader(opening, server.Client, server.ReadOptions)
+	if err != nil {
+		return err
+	}
+	ranges := server.readable
+	if ranges == nil {
+		ranges = []past.Range{past.Prefix("")}
+	}
+	parts, ctx := errgroup.WithContext(ctx)
+	var one sync.Mutex // calls fn one at a time
+	for _, r := range ranges {
+		from, end := keys.Bounds(r.From, r.End)
+		events := server.Watch(ctx, from, clientv3.WithRange(end), clientv3.WithRev(revision+1), clientv3.WithPrevKV(), clientv3.WithFragment())
+		parts.Go(func() error {
+			for resp := range events {
+				if err := resp.Err(); err != nil {
+					return err
+				}
+				one.Lock()
+				for _, ev := range resp.Events {
+					fn(s.all.watchedChange(ev))
+				}
+				one.Unlock()
+			}
+			return errors.Join(ctx.Err(), errors.New("the server has closed the watch"))
+		})
+	}
+	parts.Go(func() error {
+		for {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(stillThere):
+			}
+			if err := s.unchanged(ctx, server, stale); err != nil {
+				return err
+			}
+		}
+	})
+	return parts.Wait()
+}
+
+// unchanged returns an error if the page must be loaded again: the server does not answer
+// or has lost its leader, or after a stale load, an endpoint has a leader.
+func (s *shownPlace) unchanged(ctx context.Context, server *session, stale bool) error {
+	if stale {
+		client, leader, err := s.flags.access.Connect(ctx, s.all.at, false, 0)
+		if err != nil {
+			return err
+		}
+		if leader {
+			err = errors.New("it has a leader again, and the page is being reloaded")
+		}
+		return errors.Join(err, client.Close())
+	}
+	ctx, cancel := context.WithTimeout(ctx, stillThere)
+	defer cancel()
+	if err := remote.Confirm(ctx, server.Client); err != nil {
+		return fmt.Errorf("it is down, or has %w", err)
+	}
+	return nil
+}
+
+func (o *objects) watchedChange(ev *clientv3.Event) web.Change {
+	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
+	if !v.Deleted {
+		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
+	}
+	if ev.PrevKv != nil {
+		v.Before = ev.PrevKv.Value
+	}
+	e := o.named(&v)
+	if w := o.writeOf(e); w.Quiet {
+		return web.Change{Write: w}
+	}
+	c := o.shownChange(e)
+	if c.At.IsZero() {
+		c.At = time.Now() // it has just happened
+	}
+	return c
+}

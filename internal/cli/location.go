@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// Kind is the kind of data at a place.
+type Kind int
+
+const (
+	KindNone   Kind = iota
+	KindData        // keelson's data, in any datastore
+	KindServer      // a server: keelson or etcd
+	KindFile        // a file: a snapshot, or etcd's db
+	KindS3          // a snapshot in S3-compatible storage
+	KindKine        // kine's table: a file, a directory or a URL
+)
+
+// Location is where data is read or written.
+type Location struct {
+	Kind    Kind
+	Address string            // URL or path; empty for KindData
+	Data    datastore.Offline // nil except for KindData
+}
+
+func DataLocation(data datastore.Offline) Location { return Location{Kind: KindData, Data: data} }
+
+// ParseLocation parses a place as given on the command line:
+//
+//	sqlite:///directory, postgres://…     keelson's data, in any datastore
+//	http://host:port, https://, unix://   a server
+//	s3://bucket/prefix/name               a snapshot in S3-compatible storage
+//	kine:…, mysql://user@tcp(host)/…      kine's data: its endpoint, or a path
+//	a directory                           the data of keelson, etcd or k3s
+//	anything else                         a file: a snapshot, etcd's db, or SQLite's
+func ParseLocation(text string) (Location, error) {
+	if endpoint, ok := strings.CutPrefix(text, KinePrefix); ok {
+		if !strings.Contains(endpoint, "://") && BrokenURL.MatchString(endpoint) {
+			return Location{}, config.Usagef("kine: must be followed by a URL or a path, such as kine:postgres://user@host/database")
+		}
+		return Location{Kind: KindKine, Address: endpoint}, nil
+	}
+	if kineMySQL.MatchString(text) {
+		return Location{Kind: KindKine, Address: text}, nil
+	}
+	if drivers.IsURL(text) {
+		return datastoreLocation(text)
+	}
+	scheme, rest, isURL := strings.Cut(text, "://")
+	if !isURL {
+		return diskLocation(text)
+	}
+	switch scheme {
+	case "http", "https", "unix", "unixs":
+		return Location{Kind: KindServer, Address: text}, nil
+	case "s3":
+		return Location{Kind: KindS3, Address: text}, nil
+	case "file":
+		return diskLocation(rest)
+	}
+	return Location{}, config.Usagef("%s://… is an unknown type of place: name a file or a directory, or use %s, kine:postgres, kine:mysql, http, https, unix, unixs or s3",
+		scheme, strings.Join(drivers.Schemes(), ", "))
+}
+
+// datastoreLocation returns the place for a datastore's URL, or for its scheme alone.
+func datastoreLocation(text string) (Location, error) {
+	data, err := drivers.Find(text).Place(text, "")
+	if err != nil {
+		return Location{}, config.Usagef("%s", err)
+	}
+	return DataLocation(data), nil
+}
+
+// kineMySQL matches a URL of MySQL that only kine accepts: as in Go's driver, it names
+// the network and may leave out the host. keelson's form is mysql://user@host/database.
+var kineMySQL = regexp.MustCompile(`^mysql://(.*@(tcp|unix)\b|(tcp|unix)\(|([^/@]*@)?/[^?]*$)`)
+
+// KinePrefix marks a place of kine that would otherwise be taken for keelson's.
+const KinePrefix = "kine:"
+
+// BrokenURL matches a URL whose scheme is missing or misspelt. It may contain a password,
+// which the error about a missing file would repeat.
+var BrokenURL = regexp.MustCompile(`^[^./].*:.*@`)
+
+func diskLocation(path string) (Location, error) {
+	if path == "" {
+		return Location{}, config.Usagef("the name of a place is empty")
+	}
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) && BrokenURL.MatchString(path) {
+		return Location{}, config.Usagef("the file does not exist: write postgres://user@host/database for a database, or ./name for a new file")
+	}
+	if err != nil || !info.IsDir() {
+		if errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(path, string(filepath.Separator)) {
+			return DataLocation(drivers.Directory(path)), nil
+		}
+		if err == nil && !info.Mode().IsRegular() { // opening it could wait forever
+			return Location{}, config.Usagef("%s is neither a file nor a directory", path)
+		}
+		if !kine.IsFile(path) { // SQLite's
+			return Location{Kind: KindFile, Address: path}, nil
+		}
+		if data := drivers.OfFile(path); data != nil {
+			return DataLocation(data), nil
+		}
+		return Location{Kind: KindKine, Address: path}, nil
+	}
+	if file := filepath.Join(path, etcddir.Database); etcddir.Is(path) {
+		return Location{Kind: KindFile, Address: file}, nil
+	}
+	if file, err := kine.FindFile(path); err == nil {
+		return Location{Kind: KindKine, Address: file}, nil
+	}
+	return DataLocation(drivers.Directory(path)), nil
+}
+
+// String returns the place without a password.
+func (p Location) String() string {
+	switch p.Kind {
+	case KindData:
+		return p.Data.String()
+	case KindKine:
+		return kine.Redact(p.Address)
+	}
+	return p.Address
+}
+
+// StartWait begins a wait for a place other than a server, whose client reports its waits itself.
+func (p Location) StartWait(ctx context.Context) *waiting.Wait {
+	why := "the database is slow or does not answer, or another session holds a lock"
+	switch {
+	case p.Kind == KindS3:
+		why = "the S3 endpoint is slow or does not answer"
+	case p.Directory() != "" || p.Kind == KindKine && !strings.Contains(p.Address, "://"):
+		why = "the data is large, its disk is slow, or another process holds a lock"
+	}
+	return waiting.For(ctx, p.String()+": "+why)
+}
+
+// CheckSink returns an error if sink, which writes to p, would be refused.
+func (p Location) CheckSink(ctx context.Context, sink *datalog.Sink) error {
+	defer p.StartWait(ctx).End()
+	return p.Explain(sink.Check(ctx))
+}
+
+// Directory returns the directory of a place on disk; empty for other places.
+func (p Location) Directory() string {
+	switch p.Kind {
+	case KindData:
+		return p.Data.Directory()
+	case KindFile:
+		return filepath.Dir(p.Address)
+	}
+	return ""
+}
+
+// TempDir returns where temporary data goes on its way to p: next to p, where space is
+// needed anyway.
+func (p Location) TempDir() snapshot.Aside { return snapshot.Aside{Beside: p.Directory()} }
+
+// rowBytes is roughly what a record needs in addition to its key and value.
+const rowBytes = 64
+
+// CheckSpace returns an error if there is not enough space at p.
+func (p Location) CheckSpace(s snapshot.State) error {
+	if p.Directory() == "" {
+		return nil
+	}
+	return durable.CheckRoom(p.Directory(), s.Bytes+rowBytes*s.Records, 0)
+}
+
+// Target returns the target that writes keelson's data at p.
+func (p Location) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
+	if p.Kind != KindData {
+		return nil, config.Usagef("%s is not a place for keelson's data: name a data directory or a datastore's URL, such as postgres://…", p)
+	}
+	t, err := p.Data.Target(cfg, replace)
+	if err != nil {
+		return nil, config.Usagef("%s", err)
+	}
+	return t, nil
+}
+
+// Explain translates an error of a Copy to p for people. As long as a sink has not
+// finished, nothing has changed.
+func (p Location) Explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, datalog.ErrExists):
+		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it for good, so save it first with keelson snapshot save", p)
+	case errors.Is(err, datalog.ErrInUse):
+		return fmt.Errorf("%s: nothing was changed: %w", p, err)
+	case errors.Is(err, snapshot.ErrInvalid), errors.Is(err, eventlog.ErrUnknown):
+		return err
+	case errors.Is(err, context.Canceled):
+		return fmt.Errorf("interrupted: nothing was changed at %s", p)
+	}
+	return fmt.Errorf("%s: %w", p, durable.Explain(err, p.Directory()))
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"database/sql"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/datadir"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+)
+
+func TestParsePlace(t *testing.T) {
+	k3s := t.TempDir()
+	state := filepath.Join(k3s, "server", "db", "state.db")
+	must(t, os.MkdirAll(filepath.Dir(state), 0o700))
+	conn, err := sql.Open("sqlite", state)
+	must(t, err)
+	_, err = conn.Exec("CREATE TABLE kine (id INTEGER PRIMARY KEY)")
+	must(t, errors.Join(err, conn.Close()))
+	etcd := t.TempDir()
+	must(t, os.MkdirAll(filepath.Join(etcd, "member", "snap"), 0o700))
+	db := filepath.Join(etcd, "member", "snap", "db")
+	must(t, os.WriteFile(db, nil, 0o600))
+	for text, want := range map[string]Location{
+		k3s:                        {Kind: KindKine, Address: state},
+		state:                      {Kind: KindKine, Address: state},
+		"kine:/x":                  {Kind: KindKine, Address: "/x"},
+		"kine:postgres://h/d":      {Kind: KindKine, Address: "postgres://h/d"},
+		"mysql://u@tcp(h)/d":       {Kind: KindKine, Address: "mysql://u@tcp(h)/d"},
+		"mysql://u:a/b@unix(/s)/d": {Kind: KindKine, Address: "mysql://u:a/b@unix(/s)/d"},
+		"mysql://u@/d":             {Kind: KindKine, Address: "mysql://u@/d"},
+		"mysql://u@h/d":            DataLocation(mysql.Place("mysql://u@h/d")),
+		"postgres://h/d":           DataLocation(postgres.Place("postgres://h/d")),
+		etcd:                       {Kind: KindFile, Address: db},
+		"https://h:1,https://h:2":  {Kind: KindServer, Address: "https://h:1,https://h:2"},
+	} {
+		if got, err := ParseLocation(text); err != nil || got != want {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+}
+
+func TestPlaces(t *testing.T) {
+	work := t.TempDir()
+	ours, etcds := filepath.Join(work, "ours"), filepath.Join(work, "etcds")
+	for _, dir := range []string{ours, filepath.Join(etcds, "member", "snap")} {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	db := filepath.Join(etcds, etcddir.Database)
+	if err := os.WriteFile(db, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]Location{
+		"postgres://me:secret@h/d?password=x":    DataLocation(postgres.Place("postgres://me:secret@h/d?password=x")),
+		"postgres://me:secret@h/d?sslpassword=x": DataLocation(postgres.Place("postgres://me:secret@h/d?sslpassword=x")),
+		"sqlite:///var/lib":                      DataLocation(datadir.Place("/var/lib")),
+		"sqlite:///a%20b%252F":                   DataLocation(datadir.Place("/a b%2F")),
+		"http://h:1":                             {Kind: KindServer, Address: "http://h:1"},
+		"unixs:///k.sock":                        {Kind: KindServer, Address: "unixs:///k.sock"},
+		"file://" + db:                           {Kind: KindFile, Address: db},
+		etcds:                                    {Kind: KindFile, Address: db},
+		ours:                                     DataLocation(datadir.Place(ours)),
+		work + "/new/":                           DataLocation(datadir.Place(work + "/new/")),
+		work + "/new":                            {Kind: KindFile, Address: work + "/new"},
+	} {
+		got, err := ParseLocation(text)
+		if err != nil || got != want {
+			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+		}
+		if strings.Contains(got.String(), "secret") || strings.Contains(got.String(), "=x") {
+			t.Errorf("%s shows a password", got)
+		}
+	}
+	for _, text := range []string{"", "ftp://h/d", "sqlite://", "memory://x", "postgres://h/d?schema=no+name"} {
+		if p, err := ParseLocation(text); err == nil {
+			t.Errorf("%q is %+v", text, p)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// PackagedServer is where the service listens that keelson's packages install: see
+// packaging/keelson.yaml.
+const PackagedServer = "unix:///run/keelson/keelson.sock"
+
+// NearestServer returns the server to use if none is named: usual, or if nothing listens
+// there, the one that has the unix socket packaged.
+func NearestServer(ctx context.Context, usual, packaged string) string {
+	if _, err := os.Stat(strings.TrimPrefix(packaged, "unix://")); err != nil {
+		return usual
+	}
+	dialer := net.Dialer{Timeout: time.Second}
+	conn, err := dialer.DialContext(ctx, "tcp", strings.TrimPrefix(usual, "http://"))
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return packaged
+	}
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return usual
+}

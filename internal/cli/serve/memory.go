@@ -1,0 +1,94 @@
+package serve
+
+import (
+	"cmp"
+	"math"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/memlimit"
+)
+
+// limitMemory finds out how much memory this process may use, unless s sets it. Go's
+// collector and the server then keep to that limit.
+func limitMemory(log *logrus.Entry, s *embed.Config) {
+	limit := memlimit.Find(os.DirFS("/"))
+	if s.MemoryBytes != 0 {
+		if limit.Bytes > 0 && s.MemoryBytes > limit.Bytes {
+			log.Warnf("--memory-bytes=%d is more than the available memory: %s says %d", s.MemoryBytes, limit.Source, limit.Bytes)
+		}
+		limit = memlimit.Limit{Bytes: s.MemoryBytes, Source: "--memory-bytes"}
+	}
+	collector := setGCLimit(limit)
+	s.MemoryBytes = limit.Bytes
+	if limit.Shared { // the other half is for other programs
+		s.MemoryBytes /= 2
+	}
+	if around := memlimit.Around(collector); around > 0 && (s.MemoryBytes <= 0 || around < s.MemoryBytes) {
+		s.MemoryBytes = around
+	}
+	if s.MemoryBytes > 0 {
+		s.MemoryBytes = max(s.MemoryBytes, memlimit.Least)
+	}
+	parts := memlimit.Divide(s.MemoryBytes)
+	log.WithFields(logrus.Fields{
+		"limit": inMiB(limit.Bytes), "from": limit.Source, "collector": inMiB(collector),
+		"values": inMiB(cmp.Or(s.CacheBytes, parts.Grown)), "requests": inMiB(parts.Requests),
+		"responses": inMiB(cmp.Or(s.ResponseBytes, parts.Responses)), "watchers": inMiB(parts.Events),
+	}).Info("the memory limit, and its parts")
+}
+
+func inMiB(bytes int64) string {
+	if bytes <= 0 || bytes == math.MaxInt64 {
+		return "unlimited"
+	}
+	return strconv.FormatInt(bytes>>20, 10) + "MiB"
+}
+
+// setGCLimit makes Go's collector keep the program below limit. A GOMEMLIMIT that the
+// user has set takes precedence. It returns the collector's limit.
+func setGCLimit(limit memlimit.Limit) int64 {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(memlimit.Divide(limit.Bytes).Collector)
+	}
+	return debug.SetMemoryLimit(-1)
+}
+
+// watchMemoryPressure logs once that the collector has too little memory, until stop is
+// called. The collector then runs all the time, and the server is slow.
+func watchMemoryPressure(log *logrus.Entry) (stop func()) {
+	end := make(chan struct{})
+	var done sync.WaitGroup
+	done.Go(func() {
+		const often = 5 // seconds in a row: short peaks do not count
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		look := time.NewTicker(time.Second)
+		defer look.Stop()
+		for short := 0; short < often; {
+			select {
+			case <-look.C:
+			case <-end:
+				return
+			}
+			metrics.Read(live)
+			if short++; live[0].Value.Uint64() < uint64(debug.SetMemoryLimit(-1)/4*3) {
+				short = 0
+			}
+		}
+		used := int64(live[0].Value.Uint64())
+		log.WithFields(logrus.Fields{
+			"used": inMiB(used), "collector": inMiB(debug.SetMemoryLimit(-1)), "enough": inMiB(memlimit.Around(2 * used)),
+		}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit, or store less data")
+	})
+	return func() { close(end); done.Wait() }
+}
+
+// LimitGC sets the garbage collector's limit from the memory that the process may use.
+func LimitGC() { setGCLimit(memlimit.Find(os.DirFS("/"))) }

@@ -1,0 +1,94 @@
+// Package serve runs the server as a process. It handles signals, notifies systemd, and
+// applies the process-wide settings that package embed must leave alone.
+package serve
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/version"
+)
+
+// Run serves until a signal or a failure ends it.
+func Run(ctx context.Context, c *config.Config) error {
+	signal.Ignore(syscall.SIGPIPE) // a server goes on when nobody reads its log any more
+	logger, reopen, err := c.Log.Open()
+	if err != nil {
+		return err
+	}
+	if ctx == nil {
+		ctx = context.Background()
+	}
+	log := logrus.NewEntry(logger)
+	redirectGRPCLog(log)
+	log.WithFields(logrus.Fields{"version": version.Version(), "commit": version.Commit(), "pid": os.Getpid()}).Info("starting keelson")
+	if len(c.FromEtcd) > 0 {
+		log.WithField("variables", strings.Join(c.FromEtcd, ",")).Info("using etcd's environment variables")
+	}
+	if len(c.Idle) > 0 {
+		log.WithField("settings", strings.Join(c.Idle, ",")).Info("these etcd settings have no effect in keelson; docs/flags.md says why")
+	}
+	for _, warning := range c.Warnings {
+		log.Warn(warning)
+	}
+
+	ctx, restore := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
+	defer restore()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	hangups := &hangupHandler{log: log, reopen: reopen}
+	defer handleHangups(hangups, stop)()
+	c.Server.Logger = log
+	applyTimerSlack(log, c.TimerSlack)
+	limitMemory(log, &c.Server)
+	defer watchMemoryPressure(log)()
+	// A signal may interrupt the start. Afterwards only Close stops the server.
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	starting := context.AfterFunc(ctx, end)
+	patience := extendStartTimeout(log)
+	server, err := embed.Start(life, c.Server)
+	patience()
+	starting()
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		log.Info("stopped by a signal before it was ready")
+		return nil
+	}
+	if err != nil {
+		return fail(log, err, "keelson could not start")
+	}
+	hangups.server.Store(server)
+	notifyReady(ctx, log, server)
+	select {
+	case <-ctx.Done():
+		// A second signal from here on ends the process at once.
+		restore()
+		log.Info("stopping after the requests under way; a second signal stops at once")
+	case <-server.Done():
+	}
+	notify(log, daemon.SdNotifyStopping)
+	switch err := server.Close(); {
+	case errors.Is(err, datastore.ErrRemoved):
+		return fail(log, err, "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, but keep the directory until you know that the cluster is healthy and has all the data. To add the node again, run etcdctl member add, and start it with an empty data directory")
+	case err != nil:
+		return fail(log, err, "keelson had to stop")
+	}
+	log.Info("stopped")
+	return nil
+}
+
+func fail(log *logrus.Entry, err error, what string) error {
+	log.WithError(err).Error(what)
+	return &cli.LoggedError{Err: err}
+}

@@ -1,0 +1,97 @@
+package serve
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// hangupHandler handles SIGHUP while the server starts and runs. From systemctl reload,
+// logrotate and kill -HUP it means a reload. When a terminal closes, it ends a server
+// that runs in the terminal's foreground, unless nohup has started the server.
+type hangupHandler struct {
+	log        *logrus.Entry
+	reopen     func() error // reopens the log files
+	foreground bool         // runs in the foreground of a terminal, without nohup
+	server     atomic.Pointer[embed.Server]
+}
+
+// handleHangups begins to handle SIGHUP, until end is called. closed is called when the
+// terminal has closed.
+func handleHangups(h *hangupHandler, closed func()) (end func()) {
+	h.foreground = !signal.Ignored(syscall.SIGHUP) && inForeground()
+	signals, ended := make(chan os.Signal, 1), make(chan struct{})
+	signal.Notify(signals, syscall.SIGHUP)
+	var answering sync.WaitGroup
+	answering.Go(func() {
+		for {
+			select {
+			case <-signals:
+			case <-ended:
+				return
+			}
+			if h.foreground && terminalCloses() {
+				h.log.Info("the terminal has closed")
+				closed()
+				return
+			}
+			h.reload()
+		}
+	})
+	return func() {
+		signal.Stop(signals)
+		close(ended)
+		answering.Wait()
+	}
+}
+
+// reload reads files again that may have changed, and logs the result.
+func (h *hangupHandler) reload() {
+	const rest = "flags, variables and the configuration file are read only at the start"
+	server, done := h.server.Load(), func() {}
+	err := h.reopen()
+	if server != nil {
+		done = notifyReloading(h.log, server)
+		err = errors.Join(err, server.CheckCertificates())
+	}
+	if err != nil {
+		h.log.WithError(err).Error("SIGHUP: not all log files could be reopened and certificates read again; the previous ones stay in use; " + rest)
+	} else {
+		h.log.Info("SIGHUP: log files are reopened and certificates read again; " + rest)
+	}
+	done()
+}
+
+// inForeground reports whether the process is in the foreground of a terminal.
+func inForeground() bool {
+	terminal, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	defer func() { _ = terminal.Close() }()
+	group, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
+	return err == nil && group == unix.Getpgrp()
+}
+
+// terminalCloses reports whether the process is losing its terminal. This may happen a
+// moment after the signal.
+func terminalCloses() bool {
+	for range 20 {
+		terminal, err := os.Open("/dev/tty")
+		if err != nil {
+			return true
+		}
+		_ = terminal.Close()
+		time.Sleep(5 * time.Millisecond)
+	}
+	return false
+}

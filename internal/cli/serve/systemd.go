@@ -1,0 +1,92 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/sirupsen/logrus"
+	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// statusInterval is how often systemd learns that a node waits for its cluster. Each time
+// systemd is asked to wait for twice as long.
+const statusInterval = 10 * time.Second
+
+// extendStartTimeout asks systemd to wait while the server starts, until the returned
+// function is called. The server may have much to load, or may join a cluster that is not
+// running yet.
+func extendStartTimeout(log *logrus.Entry) (end func()) {
+	done := make(chan struct{})
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		again := time.NewTicker(statusInterval)
+		defer again.Stop()
+		for {
+			select {
+			case <-again.C:
+				notify(log, fmt.Sprintf("STATUS=starting: the log says what it waits for\nEXTEND_TIMEOUT_USEC=%d", 2*statusInterval.Microseconds()))
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() {
+		close(done)
+		asking.Wait()
+	}
+}
+
+// notifyReady tells systemd when server is ready, unless server or ctx ends before. A
+// cluster without a majority needs an operator, and a restart would not help, so systemd
+// is asked to wait.
+func notifyReady(ctx context.Context, log *logrus.Entry, server *embed.Server) {
+	again := time.NewTicker(statusInterval)
+	defer again.Stop()
+	for {
+		select {
+		case <-server.Ready():
+			notify(log, daemon.SdNotifyReady+"\nSTATUS=serving "+strings.Join(server.Endpoints(), " "))
+			return
+		default:
+		}
+		notify(log, fmt.Sprintf("STATUS=waiting for %s\nEXTEND_TIMEOUT_USEC=%d", server.WaitsFor(), 2*statusInterval.Microseconds()))
+		select {
+		case <-server.Ready():
+		case <-again.C:
+		case <-ctx.Done():
+			return
+		case <-server.Done():
+			return
+		}
+	}
+}
+
+// notify sends state to systemd, if systemd listens.
+func notify(log *logrus.Entry, state string) {
+	if _, err := daemon.SdNotify(false, state); err != nil {
+		log.WithError(err).Warn("cannot notify systemd")
+	}
+}
+
+// notifyReloading tells systemd that a reload begins. The returned function tells it the
+// end. Units with Type=notify-reload wait for both.
+func notifyReloading(log *logrus.Entry, server *embed.Server) (done func()) {
+	select {
+	case <-server.Ready():
+	default:
+		return func() {} // systemd still waits for the start
+	}
+	var now unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
+		log.WithError(err).Warn("cannot notify systemd")
+		return func() {}
+	}
+	notify(log, fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, now.Nano()/1000))
+	return func() { notify(log, daemon.SdNotifyReady) }
+}

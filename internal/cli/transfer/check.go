@@ -1,0 +1,186 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/inspect"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const checkHelp = `Check reads all of keelson's data and reports damage. It verifies checksums, finds
+missing and misplaced records, and checks counters, versions, leases and the retained
+history. In a data directory it also checks SQLite's file and write-ahead log, and the
+Raft log of a cluster node. Each finding is one line, which also says what to do. Check
+changes nothing.
+
+Name the data as for the server: with --data-dir, --datastore, --config-file, or the
+server's variables. No server may use a data directory meanwhile: stop the server, or
+check a copy of all files. Servers that share a database go on; check reads one state
+of their data.
+
+With --objects, check looks only for Kubernetes objects that cannot be decoded. A single
+one makes kubectl get and controllers fail for its whole resource. This check reads a
+running server, or any place that keelson get accepts (--from).
+
+The exit code is 0 if all is well, 1 if check found something or could not read the
+data, and 2 if the command line is wrong.`
+
+const checkExamples = `  keelson check --data-dir=/var/lib/keelson
+  keelson check --data-dir=/var/lib/keelson -w json
+  KEELSON_DATASTORE=postgres://keelson@db/keelson keelson check
+  keelson check --objects`
+
+// errFindings ends the command after the report was printed.
+var errFindings = errors.New("something was found")
+
+func newCheck(environ []string) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:     "check",
+		Short:   "Check all data for damage",
+		Long:    checkHelp,
+		Example: checkExamples,
+		Args:    cli.NoArgs,
+	}
+	data := cli.AddDataFlags(cmd)
+	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple or json")
+	objects := cmd.Flags().Bool("objects", false, "look only for Kubernetes objects that cannot be decoded")
+	objectCheck := inspect.AddObjectCheck(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		write, ok := checkFormats[format]
+		if !ok {
+			return config.Usagef("--write-out %s: use simple or json", format)
+		}
+		report := func(at cli.Location, r *check.Report) error {
+			if err := write(cmd.OutOrStdout(), at, r); err != nil {
+				return err
+			}
+			if !r.Clean() {
+				return &cli.LoggedError{Err: errFindings}
+			}
+			return nil
+		}
+		if *objects {
+			return objectCheck.Run(cmd, environ, data, report)
+		}
+		if objectCheck.HasSource() {
+			return config.Usagef("--from works only with --objects; use --data-dir, --datastore or --config-file")
+		}
+		at, err := data.Location(cmd, environ)
+		if err != nil {
+			return err
+		}
+		r, err := checkLocation(cmd, at)
+		if err != nil {
+			if r != nil && !r.Clean() { // the findings usually say more than err
+				cli.Warnf(cmd, "the check did not finish; it has found:")
+				err = errors.Join(err, printFindings(cmd.ErrOrStderr(), r))
+			}
+			return err
+		}
+		return report(at, r)
+	}
+	return cmd
+}
+
+func checkLocation(cmd *cobra.Command, at cli.Location) (*check.Report, error) {
+	ctx, stop := cli.Interruptible(cmd)
+	defer stop()
+	opening := at.StartWait(ctx)
+	defer opening.End()
+	var bar *cli.Progress
+	report := func(records, of int64) {
+		if bar == nil {
+			opening.End()
+			bar = cli.StartProgress(cmd.ErrOrStderr(), "checking", of)
+		}
+		bar.Set(records)
+	}
+	r, err := at.Data.Check(ctx, report)
+	if bar != nil {
+		bar.End()
+	}
+	if blobs := at.Data.History(); err == nil && blobs != nil {
+		checkHistory(ctx, blobs, r)
+		err = ctx.Err()
+	}
+	return r, err
+}
+
+// checkHistory reads the retained history as keelson log does, up to the first damaged segment.
+func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
+	view, err := archive.NewView(ctx, blobs, r.Compacted)
+	if err == nil {
+		err = view.Records(ctx, func(*eventlog.Record) error { return nil })
+	}
+	if damaged, ok := errors.AsType[*archive.DamagedError](err); ok {
+		r.Findings = append(r.Findings, check.Finding{
+			Kind: "history", Where: "segment " + damaged.Segment(), Problem: damaged.Unwrap().Error(),
+			Advice: "current keys are not affected: move this segment out of the history, which then starts after it, and check again",
+		})
+	} else if err != nil {
+		r.Notes = append(r.Notes, "the history was not checked completely: "+err.Error())
+	}
+}
+
+var checkFormats = map[string]func(io.Writer, cli.Location, *check.Report) error{
+	"simple": printCheck,
+	"json": func(w io.Writer, _ cli.Location, r *check.Report) error {
+		encoder := json.NewEncoder(w)
+		encoder.SetEscapeHTML(false)
+		return encoder.Encode(r)
+	},
+}
+
+func printCheck(w io.Writer, at cli.Location, r *check.Report) error {
+	if err := printFindings(w, r); err != nil {
+		return err
+	}
+	var out []byte
+	for _, note := range r.Notes {
+		out = fmt.Appendf(out, "note: %s\n", note)
+	}
+	out = append(out, summary(at, r)...)
+	_, err := w.Write(out)
+	return err
+}
+
+func printFindings(w io.Writer, r *check.Report) error {
+	var out []byte
+	for _, f := range r.Findings {
+		out = fmt.Appendf(out, "%s: %s: %s; %s\n", f.Kind, f.Where, f.Problem, f.Advice)
+	}
+	for kind, n := range r.More {
+		out = fmt.Appendf(out, "%s: %d more like these\n", kind, n)
+	}
+	_, err := w.Write(out)
+	return err
+}
+
+// summary returns the last line that check prints.
+func summary(at cli.Location, r *check.Report) string {
+	verdict := "all is well"
+	if n := r.Count(); n == 1 {
+		verdict = "1 thing is wrong"
+	} else if n > 1 {
+		verdict = fmt.Sprintf("%d things are wrong", n)
+	}
+	if r.Driver == "objects" {
+		if r.Clean() && len(r.Notes) > 0 {
+			verdict = "no damage found, but see the notes"
+		}
+		return fmt.Sprintf("%s: %d objects, revision %d: %s\n", at, r.Keys, r.Revision, verdict)
+	}
+	return fmt.Sprintf("%s (%s): %d records, %d keys, %d leases, revision %d, compacted %d: %s\n",
+		at, r.Driver, r.Records, r.Keys, r.Leases, r.Revision, r.Compacted, verdict)
+}

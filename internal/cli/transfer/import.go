@@ -1,0 +1,118 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+)
+
+const importHelp = `Import copies data from another place into keelson's datastore. Revisions stay the same,
+so clients can go on with the resource versions that they know. It imports everything,
+or changes nothing.
+
+From:
+  /var/lib/rancher/k3s         a directory of k3s, or an SQLite file of kine; stop the
+                               server first. Import does not change it
+  kine:postgres://…            kine's table in PostgreSQL or MySQL; the endpoint is
+  kine:mysql://…               written as for kine and k3s (--datastore-endpoint)
+  snapshot.db                  a snapshot of etcd or keelson
+  s3://bucket/name.db          a snapshot in S3-compatible storage; set AWS's variables:
+                               AWS_ACCESS_KEY_ID, AWS_ENDPOINT_URL_S3 …
+  /var/lib/etcd                the data directory of a stopped etcd
+  https://10.0.0.1:2379        a running server: etcd, keelson or kine; separate
+                               several endpoints with commas
+  /var/lib/keelson             keelson's data directory, while no server uses it
+  keelson.db                   its database, or a copy made with VACUUM INTO; import
+                               does not change it
+  postgres://…                 keelson's data in a database: any URL that --datastore
+                               accepts
+To: a data directory of keelson, or such a URL
+
+Data from a server, and a database that cannot be read in place, is first copied to a
+temporary file. This is beside the data directory or, without enough space there, in
+TMPDIR or /var/tmp.`
+
+const importExamples = `  # Show what a stopped k3s has, and then import it
+  keelson import --from=/var/lib/rancher/k3s --dry-run
+  keelson import --from=/var/lib/rancher/k3s --to=/var/lib/keelson
+
+  # From the etcd of a kubeadm cluster; stop its kube-apiserver first
+  keelson import --from=https://127.0.0.1:2379 --to=/var/lib/keelson \
+    --cacert=/etc/kubernetes/pki/etcd/ca.crt \
+    --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key
+
+  # With a password that the process list does not show
+  KEELSON_FROM='kine:postgres://kine:secret@db/kine' keelson import --to=/var/lib/keelson`
+
+func newImport(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "import --from=PLACE --to=PLACE",
+		Short:   "Import the data of kine, etcd or another keelson",
+		Long:    importHelp,
+		Example: importExamples,
+		Args:    cli.NoArgs,
+	}
+	cmd.Flags().SortFlags = false
+	flags := addCopyFlags(cmd, "replace existing data; in a shared database, even while servers use it")
+	access := cli.AddAccessFlags(cmd, false)
+	cmd.RunE = flags.runE(environ, access, func(ctx context.Context, from, to cli.Location) (err error) {
+		to = importDestination(to)
+		access.TempDir = to.TempDir()
+		var target datalog.Target // nil if a dry run names no target
+		if to.Kind != cli.KindNone {
+			if target, err = to.Target(&datastore.Config{Logger: cli.QuietLogger(cmd)}, flags.force); err != nil {
+				return err
+			}
+		}
+		sink := datalog.NewSink(target, datalog.Options{})
+		var refused error
+		if target != nil { // before reading, which may take long
+			if refused = to.CheckSink(ctx, sink); refused != nil && !flags.dryRun {
+				return refused
+			}
+		}
+		src, err := access.Open(ctx, cmd, from, false)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, src.Close()) }()
+		refused = cmp.Or(refused, to.CheckSpace(src.State()))
+		if flags.dryRun {
+			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), wouldRefuse(refused))
+		}
+		if refused != nil {
+			return refused
+		}
+		count, err := copyAll(ctx, cmd, src, sink, "importing")
+		if err != nil {
+			return to.Explain(err)
+		}
+		printCopied(cmd, from, count)
+		warnIfAuthOff(cmd, flags.force, src)
+		warnIfRootOwned(cmd, to, "")
+		for _, a := range sink.Dropped() {
+			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// importDestination returns the location that import writes to. A directory that does not exist yet
+// looks like a file.
+func importDestination(p cli.Location) cli.Location {
+	if _, err := os.Stat(p.Address); p.Kind == cli.KindFile && errors.Is(err, fs.ErrNotExist) {
+		return cli.DataLocation(drivers.Directory(p.Address))
+	}
+	return p
+}

@@ -1,0 +1,42 @@
+package transfer
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+// newSnapshot returns the command for files in etcd's format.
+func newSnapshot(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "snapshot",
+		Short:   "Save, inspect and restore snapshots in etcd's file format",
+		Long:    snapshotHelp,
+		Example: snapshotExamples,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				if near := cli.NearestCommand(cmd, args[0]); near != "" {
+					return config.Usagef("unknown command %q: did you mean %s?", args[0], near)
+				}
+				return config.Usagef("unknown command %q: keelson snapshot --help lists them", args[0])
+			}
+			return config.Usagef("name a command: keelson snapshot save, status or restore; keelson snapshot --help explains them")
+		},
+	}
+	cmd.AddCommand(newSave(environ), newStatus(), newRestore(environ))
+	return cmd
+}
+
+// oneFile checks the arguments of commands that take one file name.
+func oneFile(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 || args[0] == "" {
+		return config.Usagef("name one file: %s", cmd.UseLine())
+	}
+	if _, err := os.Stat(args[0]); err != nil && cli.BrokenURL.MatchString(args[0]) {
+		return config.Usagef("name a file, not a URL; write ./ before a name with : and @: %s", cmd.UseLine())
+	}
+	return nil
+}

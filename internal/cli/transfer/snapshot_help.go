@@ -1,0 +1,74 @@
+package transfer
+
+const snapshotHelp = `Snapshots are files in etcd's format. keelson, etcdctl and etcdutl all write and read
+them, so each can restore the others' backups, with all keys, revisions, versions and
+leases, and the history since the last compaction.`
+
+const snapshotExamples = `  # A backup of a running server, and what is in it
+  keelson snapshot save /backup/keelson.db --endpoints=unix:///run/keelson/keelson.sock
+  keelson snapshot status /backup/keelson.db -w table
+
+  # Restore it into a new data directory, and start on that
+  keelson snapshot restore /backup/keelson.db --data-dir=/var/lib/keelson
+  keelson --data-dir=/var/lib/keelson`
+
+const saveHelp = `Save writes a snapshot of a running server, keelson or etcd, to FILE. With --data-dir,
+--datastore, --config-file or --offline it reads keelson's data without a server; then no
+server may use the data directory.
+
+FILE appears when it is complete, synced to disk, and its checksum is verified. Until
+then its name has the suffix .part- and a number; a save that was killed leaves such a
+file. An existing FILE is replaced only with --force, and a SQLite database never.`
+
+const saveExamples = `  # From the server on this machine
+  keelson snapshot save backup.db
+
+  # With TLS, as etcdctl
+  keelson snapshot save backup.db --endpoints=https://10.0.0.5:2379 \
+    --cacert=ca.crt --cert=client.crt --key=client.key
+
+  # Without a server
+  keelson snapshot save backup.db --data-dir=/var/lib/keelson
+  KEELSON_DATASTORE=postgres://keelson@db/keelson keelson snapshot save backup.db --offline`
+
+const restoreHelp = `Restore writes the data of FILE into keelson's datastore. FILE is a snapshot from
+keelson, etcdctl or etcdutl, or etcd's db file. Restore checks everything that it reads.
+It restores all data, or changes nothing.
+
+FILE may be s3://bucket/prefix/name. The AWS variables supply the credentials and the
+endpoint (AWS_ENDPOINT_URL_S3).
+
+Name the target as for the server: with --data-dir, --datastore, --config-file, or the
+server's variables. Existing data is replaced only with --force, and a data directory
+that a server uses is never replaced.
+
+The restored data has the keys, revisions, versions, leases and compact revision of the
+snapshot. Leases start again with their full time. Some clients, such as those of a
+kube-apiserver, may have seen later revisions; they would miss new events with the same
+revisions. Use --bump-revision and --mark-compacted to make them list again.`
+
+const restoreExamples = `  # Into a new data directory; clients of kube-apiserver list again
+  keelson snapshot restore backup.db --data-dir=/var/lib/keelson \
+    --bump-revision=1000000000 --mark-compacted
+
+  # From the files of a stopped etcd
+  keelson snapshot restore /var/lib/etcd --skip-hash-check \
+    --data-dir=/var/lib/keelson
+
+  # Into PostgreSQL
+  KEELSON_DATASTORE=postgres://keelson@db/keelson keelson snapshot restore backup.db
+
+  # Check whether a backup is complete, and how much it has
+  keelson snapshot restore backup.db --dry-run
+
+  # A new cluster: the same on every node, each with its own --name
+  keelson snapshot restore backup.db --name=a --data-dir=/var/lib/keelson \
+    --initial-cluster=a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380`
+
+const statusHelp = `Status reads all of FILE and shows what is in it. Hash, revision, total keys, total size
+and version are the values that etcdutl prints. After etcdutl's --bump-revision, etcdutl
+counts one more key. The hash depends only on the content, not on who wrote the file.
+Status also verifies the checksum at the end of the file.`
+
+const statusExamples = `  keelson snapshot status backup.db
+  keelson snapshot status backup.db -w json`

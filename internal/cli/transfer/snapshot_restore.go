@@ -1,0 +1,194 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/repair"
+	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+)
+
+// restoreCommand has the settings of keelson snapshot restore.
+type restoreCommand struct {
+	data          *cli.DataFlags
+	force, dryRun bool
+	skipHashCheck bool
+	withoutAuth   bool
+	bumpRevision  uint64
+	markCompacted bool
+}
+
+func newRestore(environ []string) *cobra.Command {
+	var r restoreCommand
+	cmd := &cobra.Command{
+		Use:     "restore FILE",
+		Short:   "Restore a snapshot, or etcd's db file, into keelson's data",
+		Long:    restoreHelp,
+		Example: restoreExamples,
+		Args:    oneFile,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			to, err := r.data.Location(cmd, environ)
+			if err != nil {
+				return err
+			}
+			if err := r.check(); err != nil {
+				return err
+			}
+			target, err := r.target(cmd, to)
+			if err != nil {
+				return err
+			}
+			from, err := cli.ParseLocation(args[0]) // for etcd's data directory, this is the file in it
+			if err != nil {
+				return err
+			}
+			if from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
+				return config.Usagef("%s is not a file in etcd's format: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import", from)
+			}
+			ctx, stop := cli.Interruptible(cmd)
+			defer stop()
+			return r.run(ctx, cmd, from, to, target)
+		},
+	}
+	cmd.Flags().SortFlags = false
+	r.data = cli.AddDataFlags(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&r.force, "force", false, "replace existing data; in a shared database, even while servers use it")
+	f.BoolVar(&r.dryRun, "dry-run", false, "read and check everything, print how much it is, and write nothing; the exit code is 1 if the restore would be refused now")
+	f.BoolVar(&r.skipHashCheck, "skip-hash-check", false, "accept a file without a checksum at its end, such as the db file in etcd's data directory, and check its structure instead; if there is a checksum, it must be right")
+	f.BoolVar(&r.withoutAuth, "without-auth", false, "leave out users and roles: everybody who reaches the server may do everything")
+	f.Uint64Var(&r.bumpRevision, "bump-revision", 0, "raise the revision by this `number`, so that clients that have seen later revisions list again; needs --mark-compacted")
+	f.BoolVar(&r.markCompacted, "mark-compacted", false, "compact everything before the raised revision; needs --bump-revision")
+	for _, name := range clusterFlagNames {
+		f.AddFlag(r.data.Flags.Lookup(name))
+	}
+	return cmd
+}
+
+// clusterFlagNames are the server's flags that restore the data for a node of a new
+// cluster.
+var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls", "wal-dir"}
+
+// target returns the target that writes the data at to.
+func (r *restoreCommand) target(cmd *cobra.Command, to cli.Location) (datalog.Target, error) {
+	server, typed := &r.data.Config.Server, r.data.Flags.Changed
+	cfg := &datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd)}
+	switch {
+	case typed("initial-cluster") && server.Cluster.InitialCluster == "": // an empty variable
+		return nil, config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
+	case typed("initial-cluster"):
+		cfg.Cluster = server.Cluster
+	case typed("initial-advertise-peer-urls"):
+		return nil, config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
+	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != datastore.DefaultClusterToken:
+		cfg.Cluster.InitialClusterToken = server.Cluster.InitialClusterToken
+	}
+	return to.Target(cfg, r.force)
+}
+
+func (r *restoreCommand) check() error {
+	switch {
+	case r.markCompacted != (r.bumpRevision > 0):
+		return config.Usagef("--bump-revision and --mark-compacted belong together: use both or neither")
+	case r.bumpRevision > math.MaxInt64:
+		return config.Usagef("--bump-revision %d is too large", r.bumpRevision)
+	}
+	return nil
+}
+
+func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to cli.Location, target datalog.Target) (err error) {
+	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
+	refused := to.CheckSink(ctx, sink) // before reading the file, which may be large
+	if refused != nil && !r.dryRun {
+		return refused
+	}
+	count, verb := newTally(sink), "restoring"
+	if r.dryRun {
+		count.to, verb = sink.DryRun(), "checking"
+	}
+	src, err := r.open(ctx, cmd, from, to)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, src.Close()) }()
+	if refused = cmp.Or(refused, to.CheckSpace(src.State())); refused != nil && !r.dryRun {
+		return refused
+	}
+	kept := cli.FilterAuth(src, r.withoutAuth)
+	p := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
+	_, err = snapshot.Copy(ctx, count, kept, p.Report)
+	p.End()
+	if err != nil {
+		if errors.Is(err, snapshot.ErrInvalid) {
+			return fmt.Errorf("%s: nothing was changed: %w", from, err)
+		}
+		return to.Explain(err)
+	}
+	warnIfAuthOff(cmd, r.force, kept)
+	current, compacted := sink.Revision()
+	if r.dryRun {
+		cli.Printf(cmd, "%s is whole: revision %d, compacted %d, %s", from, current, compacted, count)
+		return wouldRefuse(refused)
+	}
+	for _, a := range sink.Dropped() {
+		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
+	}
+	cli.Printf(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
+	walDir := ""
+	if r.data.Flags.Changed("initial-cluster") {
+		walDir = r.data.Config.Server.Cluster.WALDir
+	}
+	warnIfRootOwned(cmd, to, walDir)
+	return nil
+}
+
+// open opens the snapshot in a file or in S3, and verifies it.
+func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (*etcdfile.Reader, error) {
+	if from.Kind == cli.KindFile {
+		return cli.OpenFile(ctx, cmd, from.Address, r.skipHashCheck)
+	}
+	access := cli.AccessFlags{TempDir: to.TempDir()}
+	fetched, err := access.OpenS3(ctx, cmd, from)
+	src, _ := fetched.(*etcdfile.Reader) // nil after an error
+	return cli.Verified(ctx, from.Address, src, err, r.skipHashCheck)
+}
+
+// warnIfAuthOff warns if src may replace protected data with open data. It does not read the
+// replaced data to find out, since that is often damaged.
+func warnIfAuthOff(cmd *cobra.Command, force bool, src snapshot.Source) {
+	if state := src.State(); force && !state.Auth.Enabled() {
+		cli.Warnf(cmd, "%s", repair.AuthOff)
+	}
+}
+
+// warnIfRootOwned warns if root has written into the data directory of another user, whose
+// server cannot open the new files. walDir may be empty.
+func warnIfRootOwned(cmd *cobra.Command, to cli.Location, walDir string) {
+	info, err := os.Stat(to.Directory())
+	if err != nil || os.Geteuid() != 0 {
+		return
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || owner.Uid == 0 {
+		return
+	}
+	dirs := shellquote.Word(to.Directory() + "/") // with the slash, chown follows a link
+	if walDir != "" {
+		dirs += " " + shellquote.Word(walDir+"/")
+	}
+	cli.Warnf(cmd, "the new files belong to root, but the data directory does not; before you start keelson, run: chown -R %d:%d %s", owner.Uid, owner.Gid, dirs)
+}

@@ -1,0 +1,116 @@
+// Package transfer implements the commands that copy, compare or recover a whole datastore:
+// import, export, snapshot, verify, check and repair.
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// Commands returns the commands of this package.
+func Commands(environ []string) []*cobra.Command {
+	return []*cobra.Command{newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ)}
+}
+
+// warnIfNodeData warns if a migration reads the data directory of a cluster node: only the
+// cluster knows whether the node had all writes.
+func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
+	if from.Kind != cli.KindData || from.Directory() == "" {
+		return
+	}
+	if drivers.IsNode(from.Directory()) {
+		cli.Warnf(cmd, "%s belongs to a cluster node, so it may be stale: it lacks any writes that the other members accepted without it; if the cluster still runs, use its address instead", from)
+	}
+}
+
+// copyAll copies everything from src to sink. If sink is nil, it only counts.
+func copyAll(ctx context.Context, cmd *cobra.Command, src snapshot.Source, sink snapshot.Sink, verb string) (*tally, error) {
+	count := newTally(sink)
+	bar := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
+	_, err := snapshot.Copy(ctx, count, src, bar.Report)
+	bar.End()
+	return count, err
+}
+
+// dryRun reads everything and prints how much it is. sink is nil or writes nothing.
+func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, sink snapshot.Sink) error {
+	count, err := copyAll(ctx, cmd, src, sink, "reading")
+	if err == nil {
+		cli.Printf(cmd, "nothing was written; there is in %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+	}
+	return err
+}
+
+func printCopied(cmd *cobra.Command, from cli.Location, count *tally) {
+	cli.Printf(cmd, "moved everything of %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+}
+
+// copyFlags say where data comes from and where it goes.
+type copyFlags struct {
+	from, to      string
+	dryRun, force bool
+}
+
+func addCopyFlags(cmd *cobra.Command, force string) *copyFlags {
+	b := &copyFlags{}
+	cmd.Flags().StringVar(&b.from, "from", "", "the `place` to read from, or KEELSON_FROM")
+	cmd.Flags().StringVar(&b.to, "to", "", "the `place` to write to, or KEELSON_TO")
+	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "read and check everything, print how much it is, and write nothing; if --to is given, it is checked, too, and the exit code is 1 if it would be refused")
+	cmd.Flags().BoolVar(&b.force, "force", false, force)
+	return b
+}
+
+// runE returns the RunE of import or export, which calls run with the source and the
+// destination. A dry run may have no destination.
+func (b *copyFlags) runE(environ []string, access *cli.AccessFlags, run func(ctx context.Context, from, to cli.Location) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, _ []string) error {
+		ctx, stop := cli.Interruptible(cmd)
+		defer stop()
+		if err := access.Complete(cmd.Flags(), environ); err != nil {
+			return err
+		}
+		from, err := flagLocation(cmd, "from", b.from, environ)
+		if err != nil {
+			return err
+		}
+		var to cli.Location
+		if !b.dryRun || b.to != "" || cli.LookupEnviron(environ, config.EnvPrefix+"TO") != "" {
+			if to, err = flagLocation(cmd, "to", b.to, environ); err != nil {
+				return err
+			}
+		}
+		warnIfNodeData(cmd, from)
+		return run(ctx, from, to)
+	}
+}
+
+// flagLocation returns the place that a flag or its variable names.
+func flagLocation(cmd *cobra.Command, flag, text string, environ []string) (cli.Location, error) {
+	variable := config.EnvPrefix + strings.ToUpper(flag)
+	switch {
+	case text != "":
+		cli.WarnIfPassword(cmd, text, variable)
+	case cli.LookupEnviron(environ, variable) != "":
+		text = cli.LookupEnviron(environ, variable)
+	default:
+		return cli.Location{}, config.Usagef("--%s is missing: name a place; %s --help lists the possible ones", flag, cmd.CommandPath())
+	}
+	return cli.ParseLocation(text)
+}
+
+// wouldRefuse returns the error of a dry run that has read everything, but would not be
+// allowed to write.
+func wouldRefuse(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the command would currently be refused: %w", err)
+}

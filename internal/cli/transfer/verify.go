@@ -1,0 +1,107 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+const verifyHelp = `Verify compares two places key by key: values, create and mod revisions, versions,
+leases, users and roles, the current and the compact revision, and all older versions.
+Each place is one that import can read. Alarms are not compared, and neither is the order
+of changes within a revision. The exit code is 0 if the places are equal, 1 if they
+differ, and 2 if they could not be compared.
+
+Nothing may write to either place meanwhile, or they will differ.`
+
+const verifyExamples = `  # Check that an import has copied everything
+  keelson verify /var/lib/rancher/k3s /var/lib/keelson
+
+  # Check that an etcd has the keys and leases of another; its revisions are its own
+  keelson verify --values http://127.0.0.1:2379 http://127.0.0.1:12379`
+
+func newVerify(environ []string) *cobra.Command {
+	var (
+		values bool
+		show   int
+	)
+	cmd := &cobra.Command{
+		Use:     "verify PLACE PLACE",
+		Short:   "Compare the data of two places",
+		Long:    verifyHelp,
+		Example: verifyExamples,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 2 {
+				return config.Usagef("name two places: keelson verify PLACE PLACE")
+			}
+			return nil
+		},
+	}
+	access := cli.AddAccessFlags(cmd, true)
+	cmd.Flags().BoolVar(&values, "values", false, "compare only keys, values and leases: a server that was written to key by key has other revisions")
+	cmd.Flags().IntVar(&show, "show", 10, "how many differences to print")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, stop := cli.Interruptible(cmd)
+		defer stop()
+		both, err := readBoth(ctx, cmd, access, environ, args)
+		if err != nil {
+			return &cli.CompareError{Err: err}
+		}
+		n := 0
+		compareContents(both[0], both[1], !values, func(text string) {
+			if n++; n <= show {
+				cli.Printf(cmd, "%s", text)
+			}
+		})
+		if n > show {
+			cli.Printf(cmd, "… and %d more", n-show)
+		}
+		if n > 0 {
+			return fmt.Errorf("%w: %d differences: the first is %s; the second is %s", cli.ErrDifferent, n, both[0], both[1])
+		}
+		cli.Printf(cmd, "the same: %s", both[1])
+		return nil
+	}
+	return cmd
+}
+
+// readBoth reads both places.
+func readBoth(ctx context.Context, cmd *cobra.Command, access *cli.AccessFlags, environ, args []string) ([]*contents, error) {
+	if err := access.Complete(cmd.Flags(), environ); err != nil {
+		return nil, err
+	}
+	places, both := make([]cli.Location, len(args)), make([]*contents, len(args))
+	for i, text := range args {
+		cli.WarnIfPassword(cmd, text, "PGPASSWORD")
+		p, err := cli.ParseLocation(text)
+		if err != nil {
+			return nil, err
+		}
+		places[i] = p
+	}
+	access.TwoServers = places[0].Kind == cli.KindServer && places[1].Kind == cli.KindServer
+	for i, p := range places {
+		var err error
+		if both[i], err = readLocation(ctx, cmd, access, p, i == 1); err != nil {
+			return nil, err
+		}
+	}
+	return both, nil
+}
+
+// readLocation reads all data at p.
+func readLocation(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, p cli.Location, second bool) (c *contents, err error) {
+	src, err := a.Open(ctx, cmd, p, second)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, src.Close()) }()
+	bar := cli.StartProgress(cmd.ErrOrStderr(), "reading "+p.String(), src.State().Records)
+	defer bar.End()
+	return readContents(ctx, src, bar.Report)
+}
