@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -129,6 +130,13 @@ type Log interface {
 	// GiveUp is called when the server stops. An Append that waits for other servers then
 	// soon returns eventlog.ErrInterrupted.
 	GiveUp()
+}
+
+// SharedLog is a Log that several servers append to. One of them expires leases, and
+// stores its decisions in the notes for the next one.
+type SharedLog interface {
+	Log
+	lease.Notes
 }
 
 // Server is the server that has opened a datastore, as the datastore sees it.

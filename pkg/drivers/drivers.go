@@ -69,6 +69,12 @@ func IsNode(dir string) bool {
 // It returns nil if the database is not keelson's.
 func OfFile(path string) datastore.Offline { return datadir.OfFile(path) }
 
+// IsDataDirFile reports whether path is the database of a data directory, and not a copy.
+func IsDataDirFile(path string) bool {
+	_, ok := datadir.OfFile(path).(datadir.Place)
+	return ok
+}
+
 // CheckBeside refuses dir, keelson's default directory, if it has no data but beside,
 // etcd's default directory, has.
 func CheckBeside(dir, beside string) error { return datadir.CheckBeside(dir, beside) }

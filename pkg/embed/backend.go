@@ -80,9 +80,8 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err
 	}
-	if node, ok := b.data.(datastore.Node); ok {
-		b.node = node
-		_, b.memberID = node.IDs()
+	if b.node = nodeOf(b.data); b.node != nil {
+		_, b.memberID = b.node.IDs()
 	}
 	b.history = b.newHistory()
 	log, err := b.data.Open(ctx, nil)

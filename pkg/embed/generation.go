@@ -76,8 +76,8 @@ func (g *generation) load(ctx context.Context) error {
 	g.store = s
 	g.hub = watch.New(s, watchOptions(b.set, b.open))
 	leases := lease.Options{Logger: b.log}
-	if notes, ok := g.data.(lease.Notes); ok {
-		leases.Shared = sharedLeases{notes, s}
+	if shared := sharedOf(g.data); shared != nil {
+		leases.Shared = sharedLeases{shared, s}
 	}
 	g.lessor = lease.New(g.revoke, leases)
 	for _, l := range s.Leases() {

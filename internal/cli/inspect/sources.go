@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -161,7 +160,7 @@ func backupsIn(dir string) (files []string, err error) {
 	}
 	for _, e := range entries {
 		file := filepath.Join(dir, e.Name())
-		if _, whole := drivers.OfFile(file).(datastore.Place); whole {
+		if drivers.IsDataDirFile(file) {
 			return nil, nil
 		}
 		if !isAuxiliary(file) && etcdfile.IsFile(file) {

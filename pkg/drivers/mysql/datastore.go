@@ -63,4 +63,4 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 	}, nil
 }
 
-var _ driver.Log = (*Log)(nil)
+var _ driver.SharedLog = (*Log)(nil)
