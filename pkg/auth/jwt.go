@@ -2,6 +2,8 @@ package auth
 
 import (
 	"crypto"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -154,12 +156,43 @@ func useKeys[S, V any](s *Signer, private, public []byte, parsePrivate func([]by
 
 // Sign returns a token for a user.
 func (s *Signer) Sign(user string, revision int64) (string, error) {
+	return s.signed(jwt.MapClaims{"username": user, "revision": revision})
+}
+
+// SignLogin is Sign for a user whose password was compared in st. The token is bound to that
+// password: see [State.Foreign].
+func (s *Signer) SignLogin(st *State, user string) (string, error) {
+	u, ok := st.User(user)
+	if !ok {
+		return "", ErrFailed
+	}
+	return s.signed(jwt.MapClaims{"username": user, "revision": st.Revision(), "credential": u.credential()})
+}
+
+func (s *Signer) signed(claims jwt.MapClaims) (string, error) {
 	if s.sign == nil {
 		return "", ErrVerifyOnly
 	}
-	return jwt.NewWithClaims(s.method, jwt.MapClaims{
-		"username": user, "revision": revision, "exp": time.Now().Add(s.ttl).Unix(),
-	}).SignedString(s.sign)
+	claims["exp"] = time.Now().Add(s.ttl).Unix()
+	return jwt.NewWithClaims(s.method, claims).SignedString(s.sign)
+}
+
+// credential identifies one setting of u's password, and is never 0. It reveals nothing about
+// the password, because the hash has a random salt.
+func (u *User) credential() uint32 {
+	sum := sha256.Sum256(u.Password)
+	return max(binary.BigEndian.Uint32(sum[:]), 1)
+}
+
+// Foreign reports whether c's JWT comes from a login that s does not descend from. After a
+// restore or a repair auth revisions are used again, so the token's revision cannot show that.
+// s must have caught up. Tokens that are signed elsewhere are never foreign.
+func (s *State) Foreign(c Caller) bool {
+	if c.credential == 0 {
+		return false
+	}
+	u, ok := s.User(c.User)
+	return c.Revision > s.Revision() || ok && c.Revision >= u.since && c.credential != u.credential()
 }
 
 // Verify returns the caller that a token names.
@@ -177,7 +210,8 @@ func (s *Signer) Verify(token string) (Caller, error) {
 	if !named || !numbered || revision < 0 {
 		return Caller{}, fmt.Errorf("%w: it has no username, or no revision", ErrInvalidToken)
 	}
-	v := verified{caller: Caller{Known: true, User: user, Revision: int64(min(revision, 1<<62))}}
+	credential, _ := claims["credential"].(float64)
+	v := verified{caller: Caller{Known: true, credential: uint32(credential), User: user, Revision: int64(min(revision, 1<<62))}}
 	if exp, err := claims.GetExpirationTime(); err == nil && exp != nil {
 		v.expires = exp.Time
 	}

@@ -12,6 +12,8 @@ type Caller struct {
 	Revision int64 // the auth revision of the token, or the current one when the caller was identified
 
 	rights *rights // that were found with the token, or nil
+
+	credential uint32 // of a JWT from a login; otherwise 0
 }
 
 // Access is a read or a write of a range of keys, in etcd's convention.

@@ -100,11 +100,10 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		if !st.Enabled() && len(metadata.ValueFromIncomingContext(ctx, dryRunKey)) > 0 {
 			return s.tryLogin(ctx, st, r)
 		}
-		revision, err := s.comparePassword(ctx, st, r.Name, r.Password)
-		if err != nil {
+		if _, err := s.comparePassword(ctx, st, r.Name, r.Password); err != nil {
 			return nil, toStatus(ctx, err)
 		}
-		resp, err := s.token(ctx, r.Name, revision)
+		resp, err := s.token(ctx, st, r.Name)
 		if !isOldRevision(err) || try == maxAsked {
 			return resp, err
 		}
@@ -145,13 +144,14 @@ func (s *Server) comparePassword(ctx context.Context, st *auth.State, user, pass
 	return revision, err
 }
 
-// token makes a token for a user whose password was right at that auth revision.
-func (s *authServer) token(ctx context.Context, user string, revision int64) (*pb.AuthenticateResponse, error) {
+// token makes a token for a user whose password was right in st.
+func (s *authServer) token(ctx context.Context, st *auth.State, user string) (*pb.AuthenticateResponse, error) {
+	revision := st.Revision()
 	switch s.logins.kind {
 	case auth.NoTokens:
 		return nil, toStatus(ctx, auth.ErrFailed)
 	case auth.JWT:
-		token, err := s.logins.signer.Sign(user, revision)
+		token, err := s.logins.signer.SignLogin(st, user)
 		if err != nil {
 			return nil, toStatus(ctx, err)
 		}

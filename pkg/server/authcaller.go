@@ -84,7 +84,12 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 			return caller{}, s.invalidToken(ctx, token)
 		}
 		if c.Revision > revision { // this node may be behind
-			_ = s.fence(ctx)
+			if err := s.fence(ctx); err != nil {
+				return caller{}, auth.ErrOldRevision
+			}
+		}
+		if s.data.Newest().Store.Auth().Foreign(c) {
+			return caller{}, s.invalidToken(ctx, token)
 		}
 		return caller{Caller: c}, nil
 	case s.logins.kind == auth.SimpleTokens:

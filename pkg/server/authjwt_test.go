@@ -80,3 +80,37 @@ func TestWatchEmptyKey(t *testing.T) {
 		}
 	}
 }
+
+// TestJWTOfOtherData: after a restore or a reset, a token does not work for a later user of its
+// name, whether the auth revision is below the token's, equal to it, or above it.
+func TestJWTOfOtherData(t *testing.T) {
+	key := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(key, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	opt := memberOptions{config: func(c *Config) {
+		c.Auth = AuthConfig{Tokens: "jwt,sign-method=HS256,priv-key=" + key, BcryptCost: 4}
+	}}
+	addRole := func(m *member, root context.Context, name string) {
+		t.Helper()
+		if _, err := m.auth.RoleAdd(root, &pb.AuthRoleAddRequest{Name: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before, after := startMember(t, opt), startMember(t, opt)
+	root, _ := before.withUsers(t)
+	addRole(before, root, "later")
+	if _, err := before.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "root", Password: "old"}); err != nil {
+		t.Fatal(err)
+	}
+	old := before.login(t, "root", "old")
+	root, _ = after.withUsers(t)
+	for _, role := range []string{"a", "b", "c", "d"} {
+		_, admin := after.auth.UserList(old, &pb.AuthUserListRequest{})
+		_, write := pb.NewKVClient(after.conn).Put(old, &pb.PutRequest{Key: []byte("k")})
+		if !errors.Is(admin, rpctypes.ErrGRPCInvalidAuthToken) || !errors.Is(write, rpctypes.ErrGRPCInvalidAuthToken) {
+			t.Errorf("before role %s: %v, %v", role, admin, write)
+		}
+		addRole(after, root, role)
+	}
+}
