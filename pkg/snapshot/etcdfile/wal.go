@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -66,14 +67,20 @@ func readWAL(dir string) (uint64, []*raftpb.Entry, error) {
 	}
 	_, _, entries, err := w.ReadAll()
 	_ = w.Close() // opened for reading, it has nothing to close, and returns an error for that
+	// If a later leader has overwritten the log at or before the snapshot's index, ReadAll still
+	// returns the old entries after that index. Terms never fall within a log.
+	entries = slices.DeleteFunc(entries, func(e *raftpb.Entry) bool { return e.GetTerm() < newest.GetTerm() })
 	return newest.GetIndex(), entries, err
 }
 
-// writes reports whether an entry changes keys or leases.
+// writes reports whether an entry changes keys, leases, users or roles.
 func writes(data []byte) bool {
 	var r pb.InternalRaftRequest
 	if err := proto.Unmarshal(data, &r); err != nil {
 		return false // an entry of the v2 API
 	}
-	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil || r.Compaction != nil || r.LeaseGrant != nil || r.LeaseRevoke != nil
+	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil || r.Compaction != nil || r.LeaseGrant != nil || r.LeaseRevoke != nil ||
+		r.AuthEnable != nil || r.AuthDisable != nil || r.AuthUserAdd != nil || r.AuthUserDelete != nil || r.AuthUserChangePassword != nil ||
+		r.AuthUserGrantRole != nil || r.AuthUserRevokeRole != nil || r.AuthRoleAdd != nil || r.AuthRoleDelete != nil ||
+		r.AuthRoleGrantPermission != nil || r.AuthRoleRevokePermission != nil
 }

@@ -66,6 +66,7 @@ func TestCheckWAL(t *testing.T) {
 		"all is there":        {writeWAL(t, 5, put, put, put), nil, ""},
 		"nothing that writes": {writeWAL(t, 5, put, put, put, nil, other), nil, ""},
 		"one is not there":    {writeWAL(t, 5, put, put, put, nil, put), etcdfile.ErrBehind, "1 entries after entry 7 are missing"},
+		"a deleted user":      {writeWAL(t, 8, &pb.InternalRaftRequest{AuthUserDelete: &pb.AuthUserDeleteRequest{Name: "u"}}), etcdfile.ErrBehind, "1 entries"},
 		"a later snapshot":    {writeWAL(t, 9), etcdfile.ErrBehind, "snapshot of entry 8"},
 		"no log":              {filepath.Join(t.TempDir(), "wal"), etcdfile.ErrNoWAL, "does not exist"},
 		"damaged":             {torn, nil, "cannot be read"},
@@ -73,6 +74,30 @@ func TestCheckWAL(t *testing.T) {
 		err := r.CheckWAL(c.dir)
 		if c.want != nil && !errors.Is(err, c.want) || c.text == "" && err != nil || c.text != "" && (err == nil || !strings.Contains(err.Error(), c.text)) {
 			t.Errorf("%s: %v, want %v with %q", name, err, c.want, c.text)
+		}
+	}
+}
+
+// TestOverwrittenEntries: writes that a later leader has replaced were never acknowledged, even
+// if a snapshot lies between the first replaced entry and them.
+func TestOverwrittenEntries(t *testing.T) {
+	put := &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k")}}
+	r := open(t, write(t, example(), etcdfile.Options{Index: 7}))
+	for _, snapshot := range []bool{false, true} {
+		dir := writeWAL(t, 5, put, put, put, put, put)
+		w, err := wal.Open(zap.NewNop(), dir, &walpb.Snapshot{Index: proto.Uint64(4), Term: proto.Uint64(1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		term, index := proto.Uint64(2), proto.Uint64(7)
+		if _, _, _, err = w.ReadAll(); err == nil {
+			err = w.Save(&raftpb.HardState{Term: term, Commit: index}, []*raftpb.Entry{{Term: term, Index: index}})
+		}
+		if err == nil && snapshot {
+			err = w.SaveSnapshot(&walpb.Snapshot{Term: term, Index: index, ConfState: &raftpb.ConfState{}})
+		}
+		if err := errors.Join(err, w.Close(), r.CheckWAL(dir)); err != nil {
+			t.Errorf("snapshot %t: %v", snapshot, err)
 		}
 	}
 }
