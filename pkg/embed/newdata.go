@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -65,7 +66,12 @@ func (s *settings) restoreCommand(file string) string {
 	default:
 		add("--datastore", s.Datastore)
 	}
+	// The time exceeds the bump of an earlier restore of the same backup, and the writes since.
+	bump := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	if c := s.Cluster; c.InitialCluster != "" {
+		if members, _ := c.Members(); len(members) > 1 { // nodes with different revisions refuse each other
+			bump = `"${BUMP:?set it to the same number on every node, such as ` + bump + `}"`
+		}
 		walDir = absolute(c.WALDir)
 		add("--name", s.Name)
 		add("--initial-cluster", c.InitialCluster)
@@ -74,9 +80,9 @@ func (s *settings) restoreCommand(file string) string {
 			add("--initial-cluster-token", c.InitialClusterToken)
 		}
 	}
-	command := strings.Join(words, " ") + " --force --bump-revision=1000000000 --mark-compacted"
+	command := strings.Join(words, " ") + " --force --bump-revision=" + bump + " --mark-compacted"
 	for _, path := range []string{dir, walDir} {
-		if path != "" && os.Getuid() > 0 { // root may run the command
+		if path != "" && os.Getuid() > 0 { // root may run the command, after the directory was moved away
 			command += fmt.Sprintf(" && chown -R %d:%d %s", os.Getuid(), os.Getgid(), shellquote.Word(path+"/"))
 		}
 	}
