@@ -2,6 +2,7 @@ package repair_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"io/fs"
 	"os"
@@ -15,6 +16,8 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"modernc.org/libc"
+	lib "modernc.org/sqlite/lib"
 
 	"github.com/keelson-io/keelson/pkg/cmd"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -111,6 +114,40 @@ func clone(t *testing.T, dir string) string {
 		t.Fatalf("cp: %v: %s", err, out)
 	}
 	return to
+}
+
+// execSQL runs a script as another program would, reserving bytes of each page in a VACUUM.
+// Only SQLite's C API can reserve them.
+func execSQL(t *testing.T, dir string, reserved int32, script string) {
+	t.Helper()
+	tls := libc.NewTLS()
+	var texts []uintptr
+	defer func() {
+		for _, p := range texts {
+			libc.Xfree(tls, p)
+		}
+		tls.Close()
+	}()
+	text := func(s string) uintptr {
+		p, err := libc.CString(s)
+		must(t, err)
+		texts = append(texts, p)
+		return p
+	}
+	ok := func(code int32) {
+		t.Helper()
+		if code != lib.SQLITE_OK {
+			t.Fatalf("%s: SQLite's error %d", script, code)
+		}
+	}
+	out := tls.Alloc(8)
+	defer tls.Free(8)
+	ok(lib.Xsqlite3_open(tls, text(filepath.Join(dir, db)), out))
+	conn := libc.AtomicLoadPUintptr(out)
+	binary.NativeEndian.PutUint32(libc.GoBytes(out, 4), uint32(reserved))
+	ok(lib.Xsqlite3_file_control(tls, conn, 0, lib.SQLITE_FCNTL_RESERVE_BYTES, out))
+	ok(lib.Xsqlite3_exec(tls, conn, text(script), 0, 0, 0))
+	ok(lib.Xsqlite3_close(tls, conn))
 }
 
 func read(t *testing.T, dir, name string) []byte {

@@ -34,7 +34,8 @@ var files = []string{sqlite.FileName, sqlite.FileName + "-wal", sqlite.FileName 
 
 var errInstall = errors.New("the repaired database could not be installed")
 
-// owner is the owner and the mode of the database. Files that root makes get them.
+// owner is the owner and the mode of the database. Files that root makes get them. If the
+// database is root's, the owner is that of its directory.
 type owner struct {
 	uid, gid int
 	mode     fs.FileMode
@@ -46,6 +47,11 @@ func ownerOf(path string) (owner, error) {
 		return owner{}, err
 	}
 	s := info.Sys().(*syscall.Stat_t)
+	if dir, err := os.Stat(filepath.Dir(path)); err == nil && s.Uid == 0 { // root has copied it there
+		if d := dir.Sys().(*syscall.Stat_t); d.Uid != 0 {
+			s = d
+		}
+	}
 	return owner{int(s.Uid), int(s.Gid), info.Mode().Perm()}, nil
 }
 

@@ -16,7 +16,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+
+	codes "modernc.org/sqlite/lib"
 
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -65,7 +68,7 @@ func (r *repair) rebuild(ctx context.Context, from, to string) (err error) {
 	if err := im.Finish(b.head); err != nil {
 		return err
 	}
-	return copyOtherTables(ctx, filepath.Join(from, sqlite.FileName), filepath.Join(to, sqlite.FileName))
+	return r.copyOtherTables(ctx, filepath.Join(from, sqlite.FileName), filepath.Join(to, sqlite.FileName))
 }
 
 // survey finds out what is lost. It fails if records are missing in the middle: they may
@@ -124,6 +127,9 @@ func (b *rebuilder) readJournal(path string, head eventlog.Head) error {
 	expected, err := expectsJournal(path)
 	if err != nil {
 		return err
+	}
+	if j.Torn && b.Bump > 0 { // the operator doubts that a crash has torn it
+		j.Uncertain = true
 	}
 	switch found := len(j.Batches)+len(j.Beyond) > 0; {
 	case expected && !j.InUse:
@@ -295,7 +301,7 @@ func flipUntil(b []byte, ok func() bool) bool {
 
 // copyOtherTables gives the new database exactly the tables that the old one has besides the
 // log, such as the one with the cluster ID.
-func copyOtherTables(ctx context.Context, from, to string) (err error) {
+func (r *repair) copyOtherTables(ctx context.Context, from, to string) (err error) {
 	uri := func(path, query string) string {
 		return (&url.URL{Scheme: "file", Path: path, RawQuery: query}).String()
 	}
@@ -309,13 +315,29 @@ func copyOtherTables(ctx context.Context, from, to string) (err error) {
 		return err
 	}
 	const others = `WHERE type = 'table' AND name NOT IN ('log', 'kept') AND name NOT GLOB 'sqlite_*'`
-	var script string
+	var create, names string
 	if err := db.QueryRowContext(ctx, `SELECT
 		(SELECT coalesce(group_concat(format('DROP TABLE main."%w";', name), ''), '') FROM main.sqlite_schema `+others+`) ||
-		(SELECT coalesce(group_concat(format('%s; INSERT INTO main."%w" SELECT * FROM old."%w";', sql, name, name), ''), '') FROM old.sqlite_schema `+others+`)`,
-	).Scan(&script); err != nil {
+		(SELECT coalesce(group_concat(sql || ';', ''), '') FROM old.sqlite_schema `+others+`),
+		(SELECT coalesce(group_concat(name, char(10)), '') FROM old.sqlite_schema `+others+`)`,
+	).Scan(&create, &names); err != nil {
 		return err
 	}
-	_, err = db.ExecContext(ctx, script+"PRAGMA main.wal_checkpoint(TRUNCATE)")
+	if _, err := db.ExecContext(ctx, create); err != nil {
+		return err
+	}
+	for name := range strings.FieldsFuncSeq(names, func(c rune) bool { return c == '\n' }) {
+		_, err := db.ExecContext(ctx, fmt.Sprintf(`INSERT INTO main."%[1]s" SELECT * FROM old."%[1]s"`, strings.ReplaceAll(name, `"`, `""`)))
+		var e interface{ Code() int }
+		switch damaged := errors.As(err, &e) && (e.Code()&0xff == codes.SQLITE_CORRUPT || e.Code()&0xff == codes.SQLITE_CONSTRAINT); {
+		case damaged && name == "cluster":
+			r.report.Dropped = append(r.report.Dropped, "the cluster ID; the next start derives it from --initial-cluster-token again")
+		case damaged:
+			r.report.Dropped = append(r.report.Dropped, fmt.Sprintf("the rows of table %q, which holds no keys", name))
+		case err != nil:
+			return err
+		}
+	}
+	_, err = db.ExecContext(ctx, "PRAGMA main.wal_checkpoint(TRUNCATE)")
 	return err
 }

@@ -2,6 +2,7 @@ package repair_test
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/clusterid"
 	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -24,9 +26,7 @@ var garbage = bytes.Repeat([]byte{0x5a, 0x13, 0xc7}, 8)
 func checkpoint(t *testing.T, dir string) {
 	t.Helper()
 	copied := clone(t, dir)
-	if out, err := exec.Command("sqlite3", filepath.Join(copied, db), "PRAGMA wal_checkpoint").CombinedOutput(); err != nil {
-		t.Fatalf("sqlite3: %v: %s", err, out)
-	}
+	execSQL(t, copied, 0, "PRAGMA wal_checkpoint")
 	write(t, dir, db, read(t, copied, db))
 }
 
@@ -211,7 +211,8 @@ func TestHeader(t *testing.T) {
 	for _, offset := range []int{3, 18, 69} {
 		dir := clone(t, sound)
 		flip(t, dir, db, "", offset, 1)
-		contains(t, succeeds(t, advised(t, fails(t, "check", "--data-dir="+dir))...), "nothing is lost")
+		advised(t, fails(t, "check", "--data-dir="+dir))
+		contains(t, succeeds(t, advised(t, refusal(t, dir))...), "nothing is lost")
 		serves(t, dir, 4, false)
 	}
 }
@@ -270,11 +271,10 @@ func TestNode(t *testing.T) {
 
 // TestForeignPages: a node refuses pages that another program has changed, and repair restores them.
 func TestForeignPages(t *testing.T) {
-	for _, change := range []string{".filectrl reserve_bytes 8", "PRAGMA page_size=8192"} {
+	for change, reserved := range map[string]int32{"": 8, "PRAGMA page_size=8192;": 0} {
 		dir := stopped(t)
-		if out, err := exec.Command("sqlite3", filepath.Join(dir, db), "PRAGMA journal_mode=DELETE", change, "VACUUM", "PRAGMA journal_mode=WAL").CombinedOutput(); err != nil {
-			t.Fatalf("sqlite3: %v: %s", err, out)
-		}
+		execSQL(t, dir, 0, "PRAGMA journal_mode=DELETE")
+		execSQL(t, dir, reserved, change+"VACUUM; PRAGMA journal_mode=WAL")
 		log := openLog(t, dir)
 		must(t, log.Append(t.Context(), batch(5)))
 		image := clone(t, dir)
@@ -296,4 +296,51 @@ func TestForeignPages(t *testing.T) {
 		must(t, err)
 		must(t, s.Close())
 	}
+}
+
+// TestTornJournalEntry: check notes the entry, and its advice keeps the revision from being reused.
+func TestTornJournalEntry(t *testing.T) {
+	dir := killed(t, 10)
+	flip(t, dir, journal, mark(10), 900, garbage...)
+	out := succeeds(t, "check", "--data-dir="+dir)
+	contains(t, out, "is incomplete", "revision 10")
+	contains(t, succeeds(t, advised(t, out)...), "unknown: whether revisions after 10,")
+	serves(t, dir, 9, true)
+}
+
+func TestClusterIDPage(t *testing.T) {
+	dir := stopped(t)
+	data := read(t, dir, db)
+	at := bytes.Index(data, []byte(clusterid.Format(clusterID))) / sqlitefile.PageSize * sqlitefile.PageSize
+	copy(data[at:], garbage)
+	write(t, dir, db, data)
+	contains(t, succeeds(t, advised(t, refusal(t, dir))...), "lost: the cluster ID", "kept: 4 keys")
+	log := openLog(t, dir)
+	_, err := log.ClusterID(t.Context(), clusterID) // as a start with the same token does
+	must(t, err)
+	must(t, log.Close())
+	serves(t, dir, 4, true)
+}
+
+// TestRootsCopy: a database that root has copied into a user's directory becomes that user's.
+func TestRootsCopy(t *testing.T) {
+	dir, uid := stopped(t), cmp.Or(os.Geteuid(), 4321)
+	must(t, os.Chown(dir, uid, -1))
+	succeeds(t, "repair", "--data-dir="+dir, "--bump-revision=1")
+	info, err := os.Stat(filepath.Join(dir, db))
+	must(t, err)
+	if got := int(info.Sys().(*syscall.Stat_t).Uid); got != uid {
+		t.Errorf("the database belongs to %d, want %d", got, uid)
+	}
+}
+
+// TestRepairElsewhere follows the advice for a disk that is too small, and for a damaged copy.
+func TestRepairElsewhere(t *testing.T) {
+	dir := killed(t, 10)
+	flip(t, dir, wal, mark(6), 100, 1)
+	must(t, os.Remove(filepath.Join(dir, db+".lock"))) // without it, the files are a copy
+	contains(t, fails(t, "import", "--from", filepath.Join(dir, db), "--to", t.TempDir()), "put its files into a directory")
+	moved := clone(t, dir) // with cp -a
+	contains(t, succeeds(t, "repair", "--data-dir="+moved), "nothing is lost")
+	serves(t, moved, 10, false)
 }

@@ -45,17 +45,25 @@ func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		return nil, fmt.Errorf("%w: stop that process or choose another --data-dir", err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, a.adviseRepair(err)
 	}
 	id, err := log.ClusterID(ctx, a.cfg.NewClusterID())
 	if err != nil {
-		return nil, errors.Join(err, log.Close())
+		return nil, errors.Join(a.adviseRepair(err), log.Close())
 	}
 	a.cfg.ReportClusterID(cmp.Or(id, clusterid.Legacy))
 	if err := etcddir.Mark(a.dir); err != nil {
 		a.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
 	return &aloneLog{Journaled: writebehind.NewJournaled(log), store: a}, nil
+}
+
+// adviseRepair adds the repair command to damage, unless the driver has said what to run.
+func (a *alone) adviseRepair(err error) error {
+	if !errors.Is(err, eventlog.ErrCorrupt) || strings.Contains(err.Error(), " run: ") || strings.Contains(err.Error(), "run it again") {
+		return err
+	}
+	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(filepath.Join(a.dir, sqlite.FileName)))
 }
 
 // Run implements driver.Backend.
@@ -86,10 +94,7 @@ type aloneLog struct {
 // Load implements eventlog.Log.
 func (l *aloneLog) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	head, err := l.Journaled.Load(ctx, fn)
-	if errors.Is(err, eventlog.ErrCorrupt) {
-		err = fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(filepath.Join(l.store.dir, sqlite.FileName)))
-	}
-	return head, err
+	return head, l.store.adviseRepair(err)
 }
 
 // Reopens implements driver.Log. It allows this only if the disk was full, which may

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/sqlitefile"
@@ -144,7 +145,21 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 	if batches > 0 {
 		c.Note("%s has the newest %d batches: the next start brings them to the database", sqlite.JournalName, batches)
 	}
-	return err
+	file, readErr := os.ReadFile(filepath.Join(filepath.Dir(c.path), sqlite.JournalName))
+	if err != nil || readErr != nil { // without err, there is no journal
+		return err
+	}
+	j := sqlitefile.ParseJournal(file, position)
+	for _, b := range j.Batches {
+		for _, r := range b.Records {
+			c.Revision = max(c.Revision, r.Revision.Main)
+		}
+	}
+	if j.Torn {
+		c.Note("the newest entry of %s is incomplete, and the next start drops it. After a crash or a power cut it was never acknowledged. Otherwise a write may be lost; so that its revision is not used again, run: %s",
+			sqlite.JournalName, sqlitefile.BumpCommand(c.path))
+	}
+	return nil
 }
 
 // database is a check.Source.
