@@ -40,8 +40,9 @@ const (
 // a transaction of several statements, the first of which compares and changes the head.
 func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	var p packer
+	maxPacket := c.maxPacket()
 	for i := range a.Rows {
-		if err := p.add(&a.Records[i], &a.Rows[i], c.l.maxPacket); err != nil {
+		if err := p.add(&a.Records[i], &a.Rows[i], maxPacket); err != nil {
 			return 0, err
 		}
 	}
@@ -153,7 +154,7 @@ func (p *packer) add(r *eventlog.Record, row *eventlog.Row, maxPacket int) error
 		begins = int64(r.Position)
 	}
 	const numbers = 256 // bytes of everything except header, key and value
-	room := maxPacket - 4096
+	room := maxPacket - statementOverhead
 	size := 2*int(row.Bytes()) + numbers // escapes may double the size
 	if size > room {
 		if size = 2*len(row.Header) + escaped(row.Key) + escaped(row.Value) + numbers; size > room {

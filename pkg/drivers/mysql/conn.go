@@ -6,16 +6,17 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -47,6 +48,9 @@ type connector struct {
 
 	// create lets the connector create the database if it does not exist.
 	create bool
+
+	monitor sqllog.SettingsMonitor
+	opened  atomic.Bool // the server has passed the checks of Open
 
 	mu     sync.Mutex
 	failed map[string]time.Time // mu; when a connection to each host failed last
@@ -98,6 +102,7 @@ func (c *connector) config() (*mysql.Config, error) {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
 	cfg.AllowFallbackToPlaintext = c.set.tls.mode == tlsPreferred
+	cfg.AllowCleartextPasswords, cfg.AllowNativePasswords = c.set.allowsCleartext(), !c.set.noNative
 	cfg.User, cfg.DBName = c.set.user, c.set.database
 	cfg.ConnectionAttributes = "program_name:keelson"
 	cfg.InterpolateParams = true // one round trip per statement
@@ -144,12 +149,13 @@ func (c *connector) connect(ctx context.Context, cfg *mysql.Config, timeout time
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, c.set.explainLogin(err)
 	}
-	if err := c.prepare(ctx, session{conn}); err != nil {
+	prepared, err := c.prepare(ctx, conn)
+	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return conn, nil
+	return prepared, nil
 }
 
 func dial(ctx context.Context, cfg *mysql.Config) (driver.Conn, error) {
@@ -170,109 +176,6 @@ func createDatabase(ctx context.Context, cfg *mysql.Config) error {
 	}
 	_, err = session{conn}.exec(ctx, "CREATE DATABASE IF NOT EXISTS `"+cfg.DBName+"`")
 	return errors.Join(err, conn.Close())
-}
-
-// sessionSettings are set for every connection, if the server has them. An administrator
-// or a proxy may have changed their defaults.
-var sessionSettings = []struct{ name, value string }{
-	// A statement that has waited for a lock reads what the other one has written.
-	{"transaction_isolation", "'READ-COMMITTED'"},
-	{"tx_isolation", "'READ-COMMITTED'"}, // the older name
-	{"autocommit", "1"},
-	{"sql_mode", "'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION'"},
-	{"innodb_lock_wait_timeout", "3"}, // less than the time of a call
-	{"lock_wait_timeout", "3"},
-	{"max_statement_time", "0"}, // in seconds; a backup lasts as long as its other end needs
-	{"max_execution_time", "0"},
-	{"net_write_timeout", "600"},
-	{"in_predicate_conversion_threshold", "0"}, // a long list of seqs must not become a temporary table
-	{"information_schema_stats_expiry", "0"},   // sizes must be current, not a day old
-
-	// In a Galera Cluster, a read waits until the node has everything that other nodes
-	// have committed.
-	{"wsrep_sync_wait", "1"},
-	{"wsrep_dirty_reads", "0"},
-	{"wsrep_retry_autocommit", "0"},
-	{"wsrep_trx_fragment_size", "0"},
-}
-
-// prepare prepares a new connection.
-func (c *connector) prepare(ctx context.Context, s session) error {
-	names := []string{"'read_only'", "'innodb_read_only'", "'wsrep_on'"}
-	for _, set := range sessionSettings {
-		names = append(names, "'"+set.name+"'")
-	}
-	has := make(map[string]string, len(names))
-	if err := s.query(ctx, "SHOW VARIABLES WHERE Variable_name IN ("+strings.Join(names, ",")+")", func(row []driver.Value) error {
-		has[text(row[0])] = text(row[1])
-		return nil
-	}); err != nil {
-		return err
-	}
-	if !c.replicas && (isOn(has["read_only"]) || isOn(has["innodb_read_only"])) {
-		return errReadOnly
-	}
-	if isOn(has["wsrep_on"]) {
-		if err := checkNode(ctx, s); err != nil {
-			return err
-		}
-	}
-	var sets []string
-	for _, set := range sessionSettings {
-		if _, ok := has[set.name]; ok {
-			sets = append(sets, "SESSION "+set.name+" = "+set.value)
-		}
-	}
-	_, err := s.exec(ctx, "SET "+strings.Join(sets, ", "))
-	return err
-}
-
-// checkNode refuses a node that is not connected to its Galera Cluster.
-func checkNode(ctx context.Context, s session) error {
-	return s.query(ctx, "SHOW STATUS LIKE 'wsrep_ready'", func(row []driver.Value) error {
-		if !isOn(text(row[1])) {
-			return errNotReady
-		}
-		return nil
-	})
-}
-
-func isOn(value string) bool { return value != "" && value != "OFF" && value != "0" }
-
-func text(v driver.Value) string {
-	switch v := v.(type) {
-	case []byte:
-		return string(v)
-	case int64:
-		return strconv.FormatInt(v, 10)
-	}
-	return fmt.Sprint(v)
-}
-
-// session is a connection that is not in a pool of database/sql yet.
-type session struct{ driver.Conn }
-
-func (s session) exec(ctx context.Context, statement string) (driver.Result, error) {
-	return s.Conn.(driver.ExecerContext).ExecContext(ctx, statement, nil)
-}
-
-func (s session) query(ctx context.Context, statement string, fn func([]driver.Value) error) error {
-	rows, err := s.Conn.(driver.QueryerContext).QueryContext(ctx, statement, nil)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for row := make([]driver.Value, len(rows.Columns())); ; {
-		switch err := rows.Next(row); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		}
-		if err := fn(row); err != nil {
-			return err
-		}
-	}
 }
 
 // list returns what n times, separated by commas.

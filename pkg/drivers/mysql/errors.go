@@ -91,6 +91,7 @@ var transientCodes = map[uint16]bool{
 	1317: true, 1927: true, 1969: true, 3024: true, // interrupted by an administrator or a limit
 	1412: true, 1615: true, // the table was rebuilt
 	3032: true, 3100: true, 3168: true, // offline, or not in its group yet
+	3101: true, 3796: true, 3797: true, 3798: true, // Group Replication: a conflict, or no majority
 	8005: true, 9001: true, 9002: true, 9005: true, 9007: true, // TiDB
 }
 

@@ -39,7 +39,7 @@ func (c conn) RaiseGuard(ctx context.Context) (int64, error) { return 0, c.Exec(
 
 func (c conn) InsertMark(ctx context.Context, a *sqllog.Append) error {
 	var p packer
-	if err := p.add(&a.Records[0], &a.Rows[0], c.l.maxPacket); err != nil {
+	if err := p.add(&a.Records[0], &a.Rows[0], c.maxPacket()); err != nil {
 		return err
 	}
 	return c.Exec(ctx, insertRecords+appendRow, p.rows...)

@@ -131,7 +131,7 @@ func (im *importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.Ba
 	if id != nil {
 		im.last = bytes.Clone(id[:])
 	}
-	if err := im.rows.add(r, &row, im.log.maxPacket); err != nil {
+	if err := im.rows.add(r, &row, im.conn.maxPacket()); err != nil {
 		return err
 	}
 	if im.rows.bytes < importBytes {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -47,7 +45,7 @@ type Log struct {
 	beside    *sql.DB // for calls that use a connection for a long time; keeps no idle ones
 	logger    *logrus.Entry
 
-	maxPacket int // how many bytes the server accepts in a statement; set by Open
+	maxPacket int // if not 0, replaces the server's max_allowed_packet; for tests
 }
 
 type operations = sqllog.Operations
@@ -100,73 +98,4 @@ func (l *Log) Reopen(ctx context.Context) (*Log, error) {
 		next.core.Resume(l.core)
 	}
 	return next, err
-}
-
-const (
-	// durable says whether a commit is durable when it ends: the server has synced its
-	// log and, if it has one, its binary log. After a crash the binary log decides what
-	// was committed.
-	durable = "(@@GLOBAL.innodb_flush_log_at_trx_commit IN (1, 3) AND (@@GLOBAL.log_bin = 0 OR @@GLOBAL.sync_binlog = 1))"
-
-	// selectServer returns the settings that a log needs, as text.
-	selectServer = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', 'wsrep_provider_options', 'max_allowed_packet', 'innodb_doublewrite', 'innodb_flush_method')"
-
-	// minPacket is large enough for an escaped request of the default size.
-	minPacket = 4 << 20
-
-	// maxStatement is more than any server allows.
-	maxStatement = 1 << 30
-)
-
-// splitBrain matches options that let a node of a Galera Cluster go on without a
-// majority.
-var splitBrain = regexp.MustCompile(`pc\.ignore_(quorum|sb) = (true|yes|on|1)\b`)
-
-// checkServer refuses a database that may lose acknowledged commits.
-func (l *Log) checkServer(ctx context.Context, c *sql.Conn) error {
-	var name, value, risks string
-	err := conn{c, l}.Each(ctx, selectServer, nil, []any{&name, &value}, func() error {
-		switch name {
-		case "wsrep_on":
-			if isOn(value) {
-				l.pool.SetConnMaxLifetime(nodeTime)
-			}
-		case "wsrep_provider_options":
-			if option := splitBrain.FindString(value); option != "" {
-				return fmt.Errorf("%w: the Galera Cluster has %s, so both parts of a split cluster would accept writes: SET GLOBAL wsrep_provider_options = '%s=false'",
-					ErrUnsuited, option, strings.Fields(option)[0])
-			}
-		case "max_allowed_packet":
-			_, err := fmt.Sscan(value, &l.maxPacket)
-			return err
-		case "innodb_doublewrite":
-			if value == "OFF" || value == "0" {
-				risks = "innodb_doublewrite=OFF"
-			}
-		case "innodb_flush_method":
-			if value == "nosync" {
-				risks = "innodb_flush_method=nosync"
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if l.maxPacket < minPacket {
-		return fmt.Errorf("%w: max_allowed_packet=%d is too small: SET GLOBAL max_allowed_packet = %d, or more", ErrUnsuited, l.maxPacket, 4*minPacket)
-	}
-	if risks != "" {
-		l.logger.Warnf("the database runs with %s: a power cut may lose acknowledged writes or damage the data", risks)
-	}
-	var safe bool
-	if err := c.QueryRowContext(ctx, "SELECT "+durable).Scan(&safe); err != nil || safe {
-		return err
-	}
-	return notDurable()
-}
-
-// notDurable is the error of a database that may lose acknowledged commits.
-func notDurable() error {
-	return fmt.Errorf("%w: a power cut would lose acknowledged writes: SET GLOBAL innodb_flush_log_at_trx_commit = 1, sync_binlog = 1", ErrNotDurable)
 }

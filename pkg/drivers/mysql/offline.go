@@ -24,23 +24,13 @@ func (p Place) History() archive.Blobs {
 	if err != nil {
 		return nil // Open says why
 	}
-	return &sharedlog.History{
+	return history{&sharedlog.History{
 		Open: func(standby bool) (*sql.DB, error) {
 			c := &connector{set: set, replicas: standby, failed: make(map[string]time.Time)}
 			return c.open(1, 1), nil
 		},
-		SQL: sharedlog.HistorySQL{
-			Exists: "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_history'",
-			Create: "CREATE TABLE IF NOT EXISTS keelson_history (name VARBINARY(128) NOT NULL PRIMARY KEY, origin VARBINARY(64) NOT NULL, data LONGBLOB NOT NULL) ENGINE=InnoDB",
-			Clear:  "DELETE FROM keelson_history WHERE origin <> (SELECT name FROM keelson_name WHERE id = 1)",
-			Insert: "INSERT IGNORE INTO keelson_history SELECT ?, name, ? FROM keelson_name WHERE id = 1",
-			List:   "SELECT name, OCTET_LENGTH(data) FROM keelson_history WHERE origin = (SELECT name FROM keelson_name WHERE id = 1)",
-			Get:    "SELECT data FROM keelson_history WHERE name = ?",
-			Delete: "DELETE FROM keelson_history WHERE name = ?",
-			Lock:   "DO GET_LOCK(CONCAT('keelson_history/', LEFT(DATABASE(), 40)), 60)",
-			Unlock: "DO RELEASE_ALL_LOCKS()",
-		},
-	}
+		SQL: historySQL,
+	}}
 }
 
 // Source implements driver.Offline. The data is one state of the database.

@@ -99,6 +99,7 @@ func (l *Log) migrate(ctx context.Context, c *sql.Conn) error {
 	}
 	if from == len(migrations) {
 		l.updateLive(ctx, c)
+		l.createHistory(ctx, c)
 		return nil // needs no right to create anything
 	}
 	for i, steps := range migrations[from:] {
@@ -119,6 +120,7 @@ func (l *Log) migrate(ctx context.Context, c *sql.Conn) error {
 	if _, err := c.ExecContext(ctx, createLive); err != nil {
 		l.logger.WithError(err).Info("cannot create the view keelson_live, which shows the keys to people")
 	}
+	l.createHistory(ctx, c)
 	if _, err := c.ExecContext(ctx, createVersion); err != nil {
 		return err
 	}

@@ -19,7 +19,9 @@ const (
 )
 
 // goModes translates the modes of Go's driver, which kine uses.
-var goModes = map[string]string{"true": tlsVerifyIdentity, "false": tlsDisabled, "skip-verify": tlsRequired, "preferred": tlsPreferred}
+var goModes = map[string]string{
+	"true": tlsVerifyIdentity, "1": tlsVerifyIdentity, "false": tlsDisabled, "0": tlsDisabled, "skip-verify": tlsRequired, "preferred": tlsPreferred,
+}
 
 // tlsSettings has the TLS parameters of a URL.
 type tlsSettings struct {

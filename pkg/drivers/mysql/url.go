@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/keelson-io/keelson/internal/secretfile"
 	"github.com/keelson-io/keelson/internal/sqllog"
@@ -29,10 +32,15 @@ const escapes = "in a password, write / as %2F, @ as %40, : as %3A, % as %25, # 
 
 // goPlace matches a place as Go's driver, and so kine, writes it: tcp(host:port) or
 // unix(path).
-var goPlace = regexp.MustCompile(`^(?:(.*)@)?(tcp|unix)\(([^()]*)\)(/.*)?$`)
+// The password is not escaped, and may contain any character.
+var goPlace = regexp.MustCompile(`^(?:(.*)@)?(tcp[46]?|unix)\(([^()]*)\)(?:/([^?]*))?(?:\?(.*))?$`)
 
-// databaseName allows names that need no escape in a URL, and only backquotes in SQL.
-var databaseName = regexp.MustCompile(`^[A-Za-z0-9_$-]{1,64}$`)
+// goLocal matches the same form without an address, with the same groups.
+var goLocal = regexp.MustCompile(`^(.*)@()()/([^?@]*)(?:\?([^@]*))?$`)
+
+// databaseName allows names that need only backquotes in SQL. A slash or space at either end
+// is a typing mistake, which must not create an empty database.
+var databaseName = regexp.MustCompile(`^[\pL\pN_$.+-](?:[\pL\pN_$.+/ -]{0,62}[\pL\pN_$.+-])?$`)
 
 // settings is a parsed URL.
 type settings struct {
@@ -44,6 +52,9 @@ type settings struct {
 	database string
 	conns    int
 	tls      tlsSettings
+
+	cleartext *bool // allowCleartextPasswords, if the URL has it
+	noNative  bool  // allowNativePasswords=false
 }
 
 // Is reports whether text is meant to be the URL of a MySQL or MariaDB database.
@@ -72,31 +83,23 @@ func readURL(raw string) (*settings, error) {
 		return nil, errors.New("write " + Driver{}.Usage())
 	}
 	_, rest, _ := strings.Cut(raw, "://")
-	s := &settings{database: DefaultDatabase, conns: defaultConns}
-	var params string
-	var err error
-	if place, query, _ := cutLast(rest, "?"); goPlace.MatchString(place) {
-		params = query
-		err = s.readGo(goPlace.FindStringSubmatch(place))
-	} else {
-		rest, params, _ = strings.Cut(rest, "?")
-		err = s.readPlace(rest)
+	s, err := readParts(rest, goPlace.FindStringSubmatch(rest))
+	if local := goLocal.FindStringSubmatch(rest); err != nil && local != nil {
+		s, err = readParts(rest, local)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := s.readParams(params); err != nil {
-		return nil, err
-	}
 	switch {
 	case !databaseName.MatchString(s.database):
-		return nil, errors.New("the database's name: use 1 to 64 letters, digits, _, $ and -")
+		return nil, errors.New("the database's name: use 1 to 64 letters, digits, _, $, ., + and -, with / and spaces only in between")
 	case s.socket != "" && len(s.hosts) > 0:
 		return nil, errors.New("host and socket are both set: remove one")
-	case s.socket == "" && len(s.hosts) == 0:
-		s.hosts = []string{net.JoinHostPort("localhost", defaultPort)}
 	case s.conns < minConns:
 		return nil, fmt.Errorf("pool_max_conns=%d is too low: use at least %d", s.conns, minConns)
+	}
+	if s.socket == "" && len(s.hosts) == 0 {
+		s.hosts = []string{net.JoinHostPort("localhost", defaultPort)}
 	}
 	if s.user == "" {
 		s.user = os.Getenv("USER")
@@ -104,21 +107,27 @@ func readURL(raw string) (*settings, error) {
 	return s, s.tls.check()
 }
 
-// cutLast is strings.Cut at the last sep. Go's driver does not escape passwords, so a
-// password may contain sep, too.
-func cutLast(s, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
+// readParts reads the text after the scheme. goParts is nil unless it has the form of Go's driver.
+func readParts(text string, goParts []string) (*settings, error) {
+	s := &settings{database: DefaultDatabase, conns: defaultConns}
+	place, params, _ := strings.Cut(text, "?")
+	var err error
+	if goParts != nil {
+		params, err = goParts[5], s.readGo(goParts)
+	} else {
+		err = s.readPlace(place)
 	}
-	return s[:i], s[i+len(sep):], true
+	if err != nil {
+		return nil, err
+	}
+	return s, s.readParams(params)
 }
 
-// readGo reads the parts of a goPlace, in which nothing is escaped.
+// readGo reads the parts of a goPlace.
 func (s *settings) readGo(parts []string) error {
 	s.user, s.password, _ = strings.Cut(parts[1], ":")
-	if database := strings.TrimPrefix(parts[4], "/"); database != "" {
-		s.database = database
+	if err := s.readDatabase(parts[4]); err != nil {
+		return err
 	}
 	if parts[2] == "unix" {
 		s.socket = parts[3]
@@ -143,12 +152,17 @@ func (s *settings) readPlace(text string) (err error) {
 		return errors.New("it has an unexpected @: " + escapes)
 	}
 	hosts, database, _ := strings.Cut(text, "/")
-	if database != "" {
-		if s.database, err = url.PathUnescape(database); err != nil {
-			return errors.New("the database's name has a % without two hexadecimal digits")
-		}
+	if err := s.readDatabase(database); err != nil {
+		return err
 	}
 	return s.readHosts(hosts)
+}
+
+func (s *settings) readDatabase(text string) (err error) {
+	if s.database, err = url.PathUnescape(cmp.Or(text, DefaultDatabase)); err != nil {
+		return errors.New("the database's name has a % without two hexadecimal digits")
+	}
+	return nil
 }
 
 func (s *settings) readHosts(text string) error {
@@ -172,7 +186,20 @@ func (s *settings) readHosts(text string) error {
 }
 
 // parameters lists the parameters of a URL, for people.
-const parameters = "ssl-mode, ssl-ca, ssl-cert, ssl-key, password-file, socket and pool_max_conns"
+const parameters = "ssl-mode, ssl-ca, ssl-cert, ssl-key, password-file, socket, pool_max_conns and allowCleartextPasswords"
+
+// goIgnored are parameters of Go's driver that a URL for kine may have. keelson chooses its
+// own encodings, timeouts and session, and ignoring them weakens no security.
+var goIgnored = []string{
+	"allowAllFiles", "allowFallbackToPlaintext", "allowOldPasswords", "charset", "checkConnLiveness", "clientFoundRows", "collation",
+	"columnsWithAlias", "compress", "connectionAttributes", "interpolateParams", "loc", "maxAllowedPacket", "multiStatements", "parseTime",
+	"readTimeout", "rejectReadOnly", "timeTruncate", "timeout", "writeTimeout", "time_zone",
+}
+
+func isIgnored(param string) bool {
+	return slices.ContainsFunc(goIgnored, func(name string) bool { return strings.EqualFold(name, param) }) ||
+		slices.ContainsFunc(variables, func(v variable) bool { return v.name == param })
+}
 
 // readParams reads the parameters. They have the names of the options of MySQL's
 // programs, with _ or -.
@@ -206,8 +233,22 @@ func (s *settings) readParams(text string) error {
 			if s.conns, err = strconv.Atoi(value); err != nil {
 				return errors.New("pool_max_conns is not a number")
 			}
+		case "allowcleartextpasswords":
+			allow, err := strconv.ParseBool(value)
+			if err != nil {
+				return errors.New("allowCleartextPasswords: use true or false")
+			}
+			s.cleartext = &allow
+		case "allownativepasswords":
+			allow, err := strconv.ParseBool(value)
+			if err != nil {
+				return errors.New("allowNativePasswords: use true or false")
+			}
+			s.noNative = !allow
 		default:
-			return errors.New("it has an unknown parameter: use only " + parameters)
+			if !isIgnored(name) {
+				return errors.New("it has an unknown parameter: use only " + parameters)
+			}
 		}
 	}
 	return nil
@@ -229,9 +270,9 @@ func (s *settings) place() string {
 // to the place.
 func (s *settings) shown() string {
 	if s.socket != "" {
-		return fmt.Sprintf("mysql://%s@/%s?socket=%s", s.user, s.database, s.socket)
+		return fmt.Sprintf("mysql://%s@/%s?socket=%s", s.user, url.PathEscape(s.database), s.socket)
 	}
-	return fmt.Sprintf("mysql://%s@%s/%s", s.user, s.place(), s.database)
+	return fmt.Sprintf("mysql://%s@%s/%s", s.user, s.place(), url.PathEscape(s.database))
 }
 
 // readPassword returns the password from the first of these that is set: the file, which
@@ -248,4 +289,26 @@ func (s *settings) readPassword() (string, error) {
 		return s.password, nil
 	}
 	return os.Getenv("MYSQL_PWD"), nil
+}
+
+// allowsCleartext reports whether the server may ask for the password itself, as it does for
+// tokens, PAM and LDAP. That needs a verified server or the user's consent, and never happens
+// over unencrypted TCP.
+func (s *settings) allowsCleartext() bool {
+	if s.cleartext == nil {
+		return s.socket == "" && s.tls.mode == tlsVerifyIdentity
+	}
+	return *s.cleartext && (s.socket != "" || s.tls.mode != tlsDisabled && s.tls.mode != tlsPreferred)
+}
+
+// explainLogin replaces the driver's advice for a refused cleartext login.
+func (s *settings) explainLogin(err error) error {
+	if !errors.Is(err, mysql.ErrCleartextPassword) {
+		return err
+	}
+	advice := "set ssl-mode=VERIFY_IDENTITY, and name the server's CA with ssl-ca unless this machine trusts it"
+	if s.socket != "" || s.cleartext != nil && !*s.cleartext {
+		advice = "set allowCleartextPasswords=true"
+	}
+	return fmt.Errorf("%w: the server asks for the password in clear text, as it does for tokens: %s", ErrURL, advice)
 }

@@ -22,6 +22,15 @@ func TestURL(t *testing.T) {
 		"mysql://u@db/d?ssl_ca=/ca.pem":              "u  db:3306 d VERIFY_IDENTITY",
 		"mysql://u@db/d?tls=skip-verify":             "u  db:3306 d REQUIRED",
 		"mysql://u@db/d?ssl-mode=DISABLED&tls=false": "u  db:3306 d DISABLED",
+
+		// URLs for kine.
+		"mysql://u:ab?cd@tcp(db)/d":                                           "u ab?cd db:3306 d PREFERRED",
+		"mysql://u:a?b=/@/d":                                                  "u a?b=/ localhost:3306 d PREFERRED",
+		"mysql://u@tcp(db)/k3s.prod?tls=0":                                    "u  db:3306 k3s.prod DISABLED",
+		"mysql://u@tcp4(db)/a%2Fb?tls=1&loc=Europe%2FRome":                    "u  db:3306 a/b VERIFY_IDENTITY",
+		"mysql://u@tcp(db)/d?parseTime=true&charset=utf8mb4,utf8&timeout=10s": "u  db:3306 d PREFERRED",
+		"mysql://u@tcp(db)/d?sql_mode=%27%27&ssl-ca=/ca.pem":                  "u  db:3306 d VERIFY_IDENTITY",
+
 		"mysql://": "me  localhost:3306 keelson PREFERRED",
 	} {
 		s, err := parseURL(raw)
@@ -37,13 +46,15 @@ func TestURL(t *testing.T) {
 		"mysql://u:secret/x@h/d":                   "write / as %2F",
 		"mysql://u:se%cret@h/d":                    "write / as %2F",
 		"mysql://u:secret@h:port/d":                "port",
-		"mysql://u:secret@h/a.b":                   "the database's name",
+		"mysql://u:secret@h/a%60b":                 "the database's name",
 		"mysql://u:secret@h/d?socket=/s":           "remove one",
-		"mysql://u:secret@h/d?charset=secret":      "use only ssl-mode",
+		"mysql://u:secret@h/d?serverPubKey=secret": "use only ssl-mode",
 		"mysql://u:secret@h/d?tls=secret":          "skip-verify",
 		"mysql://u:secret@h/d?ssl-mode=secret":     "VERIFY_IDENTITY",
 		"mysql://u:secret@h/d?ssl-cert=/c":         "set both",
 		"mysql://u:secret@h/d?ssl-ca=/c&tls=false": "has no effect",
+		"mysql://u:secret@h/d/":                    "the database's name",
+		"mysql://u:secret@/d?pool_max_conns=1":     "at least 3",
 		"mysql://u:secret@h/d?pool_max_conns=2":    "at least 3",
 	} {
 		if _, err := parseURL(raw); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {

@@ -23,6 +23,8 @@ const (
 	// The session's setting is compared inside the expression with $3, not in a condition
 	// of its own: such a condition makes the server plan the statement each time, which
 	// takes 0.1 ms.
+	//
+	// With array_nulls=off, NULL in the text of an array is a string; hence has_key and has_value.
 	appendBatch = `WITH moved AS (
 			UPDATE keelson.head
 			SET position = $1 + 1, seq = $4, revision = greatest(revision, $5), batch = $6, bytes = bytes + $7
@@ -31,9 +33,10 @@ const (
 			RETURNING position, bytes
 		), inserted AS (
 			INSERT INTO keelson.log (seq, position, revision, batch, header, key, value)
-			SELECT r.seq, moved.position, r.revision, CASE WHEN r.seq = $8 THEN $9::bytea END, r.header, r.key, r.value
-			FROM moved, unnest($10::bigint[], $11::bigint[], $12::bytea[], $13::bytea[], $14::bytea[])
-				AS r (seq, revision, header, key, value)
+			SELECT r.seq, moved.position, r.revision, CASE WHEN r.seq = $8 THEN $9::bytea END, r.header,
+				CASE WHEN r.has_key THEN r.key END, CASE WHEN r.has_value THEN r.value END
+			FROM moved, unnest($10::bigint[], $11::bigint[], $12::bytea[], $13::bytea[], $14::bytea[], $15::boolean[], $16::boolean[])
+				AS r (seq, revision, header, key, value, has_key, has_value)
 		)
 		SELECT CASE WHEN ` + synchronous + ` THEN (SELECT bytes FROM moved) ELSE -1 END,
 			CASE WHEN EXISTS (SELECT 1 FROM moved) THEN ` + hearWarnings + ` ELSE ` + unawaited + ` END`
@@ -43,13 +46,15 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	n := len(a.Rows)
 	seqs, revisions := make([]int64, n), make([]int64, n)
 	headers, keys, values := make([][]byte, n), make([][]byte, n), make([][]byte, n)
+	hasKey, hasValue := make([]bool, n), make([]bool, n)
 	for i, row := range a.Rows {
+		hasKey[i], hasValue[i] = row.Key != nil, row.Value != nil
 		seqs[i], revisions[i], headers[i], keys[i], values[i] = row.Seq, a.Records[i].Revision.Main, row.Header, row.Key, row.Value
 	}
 	var total *int64
 	err := commitAppend(c.pg, func() error {
 		err := c.QueryRow(ctx, c.l.sql.append, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
-			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values).Scan(&total, nil)
+			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
 		if err == nil && total != nil && *total < 0 {
 			return c.l.notDurable()
 		}

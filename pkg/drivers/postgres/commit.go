@@ -50,11 +50,7 @@ const (
 	// written again soon, and must not hang when the standby is missing.
 	unawaited = "set_config('synchronous_commit', 'off', true)"
 
-	selectDurable = "SELECT " + synchronous + ", " + risks
-
-	// risks names the settings with which a power cut may lose data.
-	risks = `concat_ws(' and ', CASE WHEN current_setting('fsync', true) = 'off' THEN 'fsync=off' END,
-		CASE WHEN current_setting('full_page_writes', true) = 'off' THEN 'full_page_writes=off' END)`
+	selectDurable = "SELECT " + synchronous
 
 	// announceTerm is how long a reader waits for the announcement that a batch is
 	// durable, before it checks this itself.
@@ -213,16 +209,4 @@ func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
 func (l *Log) notDurable() error {
 	return fmt.Errorf("%w: synchronous_commit is off for this user: ALTER ROLE %s SET synchronous_commit = on",
 		ErrNotDurable, pgx.Identifier{l.set.pool.ConnConfig.User}.Sanitize())
-}
-
-// warnOf logs risks if they have changed.
-func (l *Log) warnOf(risks string) {
-	before := l.risky.Load()
-	if before != nil && *before == risks {
-		return
-	}
-	l.risky.Store(&risks)
-	if risks != "" {
-		l.logger.Warnf("the database runs with %s: a power cut may lose acknowledged writes or damage the data", risks)
-	}
 }

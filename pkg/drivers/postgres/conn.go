@@ -129,5 +129,5 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 func (conn) List(numbers ...int64) []any { return []any{numbers} }
 
 func (c conn) Transaction(ctx context.Context, fn func() error) error {
-	return pgx.BeginFunc(ctx, c.pg, func(pgx.Tx) error { return fn() })
+	return pgx.BeginTxFunc(ctx, c.pg, readCommitted, func(pgx.Tx) error { return fn() })
 }

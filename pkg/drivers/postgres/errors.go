@@ -127,7 +127,9 @@ func isTransient(err error) bool {
 }
 
 // isFinal reports whether err is a sentinel for which a retry cannot help.
-func isFinal(err error) bool { return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrNotLessor) }
+func isFinal(err error) bool {
+	return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrNotLessor, errTooOld)
+}
 
 // notDone reports whether err proves that a statement has no effect and never will. The
 // statement was its own transaction.

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	selectHead = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, current_setting('transaction_read_only'), ` + risks + `,
+	selectHead = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, current_setting('transaction_read_only'),
 			` + replicated + `
 		FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1`
 
@@ -27,9 +27,9 @@ const (
 var errReadOnly = errors.New("the database is read-only")
 
 func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
-	var readOnly, risks string
+	var readOnly string
 	var replicated bool // commits wait for a standby, which may lack this head
-	h, err := sqllog.ScanHead(c.QueryRow(ctx, c.l.sql.head), &readOnly, &risks, &replicated)
+	h, err := sqllog.ScanHead(c.QueryRow(ctx, c.l.sql.head), &readOnly, &replicated)
 	if err != nil {
 		return h, err
 	}
@@ -37,7 +37,6 @@ func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 		c.l.pool.Reset()
 		return h, errReadOnly
 	}
-	c.l.warnOf(risks)
 	h.Provisional = replicated && !c.l.isDurable(h.Position)
 	return h, nil
 }

@@ -196,7 +196,7 @@ func (im *Importer) beginMigrated(ctx context.Context, c *pgx.Conn) error {
 			return err
 		}
 	}
-	if im.tx, err = c.Begin(ctx); err != nil {
+	if im.tx, err = c.BeginTx(ctx, readCommitted); err != nil {
 		return err
 	}
 	if _, err := im.tx.Exec(ctx, libpq.SetPatience); err != nil || !im.made {

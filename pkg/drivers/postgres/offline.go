@@ -37,8 +37,8 @@ func (p Place) History() archive.Blobs {
 			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
 		},
 		SQL: sharedlog.HistorySQL{
-			Exists: in("SELECT CASE WHEN to_regclass('keelson.history') IS NULL THEN 0 ELSE 1 END"),
-			Create: in("CREATE TABLE IF NOT EXISTS keelson.history (name text PRIMARY KEY, origin text NOT NULL, data bytea NOT NULL)"),
+			Exists: in(selectHistoryTable),
+			Create: in(createHistoryTable),
 			Clear:  in("DELETE FROM keelson.history WHERE origin <> (SELECT name FROM keelson.name WHERE id = 1)"),
 			Insert: in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
 			List:   in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),

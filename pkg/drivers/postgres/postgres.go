@@ -50,7 +50,6 @@ type Log struct {
 
 	notifies  bool // the database has NOTIFY; set by Open
 	listening atomic.Bool
-	risky     atomic.Pointer[string] // the settings that were logged as risky
 	announcer announcer
 
 	mu          sync.Mutex
@@ -133,14 +132,12 @@ func (l *Log) checkServer(ctx context.Context, c *pgx.Conn) error {
 	}
 	l.notifies = true
 	var durable bool
-	var risks string
-	if err := c.QueryRow(ctx, selectDurable).Scan(&durable, &risks); err != nil {
+	if err := c.QueryRow(ctx, selectDurable).Scan(&durable); err != nil {
 		return err
 	}
 	if !durable {
 		return l.notDurable()
 	}
-	l.warnOf(risks)
 	return nil
 }
 

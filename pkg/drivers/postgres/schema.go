@@ -176,13 +176,15 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 	}
 	if version == len(migrations) {
 		l.updateLive(ctx, c)
+		l.createHistory(ctx, c)
 		return nil // needs no right to create anything
 	}
-	if err := pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
+	if err := pgx.BeginTxFunc(ctx, c, readCommitted, func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
 		return err
 	}
 	l.tune(ctx, c)
 	l.updateLive(ctx, c)
+	l.createHistory(ctx, c)
 	return nil
 }
 
@@ -273,7 +275,7 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 		}
 	}
 	if version == 0 {
-		if err := exec(replaceLive + "; " + addClusterID); err != nil {
+		if err := exec(replaceLive + "; " + addClusterID + "; " + createHistoryTable); err != nil {
 			return fmt.Errorf("make the schema: %w", err)
 		}
 	}

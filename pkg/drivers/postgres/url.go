@@ -41,6 +41,8 @@ type settings struct {
 
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
 	latest sharedlog.Latest[pgx.ConnConfig]
+
+	monitor sqllog.SettingsMonitor
 }
 
 // String names the database without any secret.
@@ -95,7 +97,7 @@ func parseURL(raw string) (*settings, error) {
 		}
 		c.ConnectTimeout = connectTimeout / time.Duration(len(hosts))
 	}
-	s.pool.BeforeConnect, s.pool.AfterConnect = s.beforeConnect, s.afterConnect
+	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforeConnect, s.afterConnect, s.prepareConn
 	return s, nil
 }
 
@@ -133,9 +135,4 @@ func (s *settings) beforeConnect(_ context.Context, c *pgx.ConnConfig) error {
 	c.User, c.Password = fresh.User, fresh.Password
 	c.LookupFunc, c.DialFunc, c.AfterNetConnect = fresh.LookupFunc, fresh.DialFunc, fresh.AfterNetConnect
 	return nil
-}
-
-// afterConnect prepares each new connection, before anything else uses it.
-func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
-	return libpq.Prepare(ctx, c)
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 
 // History keeps the history of a database in a table there, for all servers. The first
-// segment creates the table. Each call has a connection of its own: there are few calls.
+// segment creates the table if the driver has not. Each call has a connection of its own: there are few calls.
 //
 // Segments belong to the name of the data, which each import changes.
 type History struct {
@@ -70,7 +71,9 @@ func (h *History) Put(ctx context.Context, name string, data []byte) error {
 	return h.with(false, func(db *sql.DB) error {
 		there, err := h.exists(ctx, db)
 		if err == nil && !there {
-			_, err = db.ExecContext(ctx, h.SQL.Create)
+			if _, err = db.ExecContext(ctx, h.SQL.Create); err != nil {
+				return fmt.Errorf("cannot create the history's table: start keelson once as a user who may create tables, then grant the rights again: %w", err)
+			}
 		}
 		if err == nil {
 			_, err = db.ExecContext(ctx, h.SQL.Clear)

@@ -1,0 +1,85 @@
+package sqllog
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/sirupsen/logrus"
+)
+
+// Server settings can change at any time, and pooled connections may lead to different
+// hosts. So each connection is checked when it is made, and again when it leaves the pool
+// after its last check has expired. There is no timer: an unused connection costs nothing.
+// Settings that can invalidate the very next commit are tested by the append statement.
+
+const (
+	// checkTerm is how long a check is valid.
+	checkTerm = 5 * time.Second
+
+	// clusterCheckTerm is well below the time that a database cluster needs to evict a node.
+	clusterCheckTerm = time.Second
+
+	// warningTerm is how long a warning must be absent before it is logged again.
+	warningTerm = time.Minute
+)
+
+// Findings is the result of reading a server's settings.
+type Findings struct {
+	Warnings  []string
+	Clustered bool // a setting could let this node split from its cluster
+}
+
+// SettingsCheck is the check of one connection. It belongs to the connection's user.
+type SettingsCheck struct {
+	// Read reads the settings. It returns an error if the connection must not be used.
+	Read func(ctx context.Context) (Findings, error)
+
+	expires time.Time
+}
+
+// SettingsMonitor runs the checks of a log's connections. The zero value is ready for use.
+type SettingsMonitor struct {
+	mu   sync.Mutex
+	seen map[string]time.Time // mu; when each warning was last found
+}
+
+// Check runs c unless its last result is still valid, and logs new warnings if logger is not
+// nil. After an error, the caller must discard the connection.
+func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *logrus.Entry) error {
+	now := time.Now()
+	if now.Before(c.expires) {
+		return nil
+	}
+	found, err := c.Read(ctx)
+	if err != nil {
+		return err
+	}
+	c.expires = now.Add(checkTerm)
+	if found.Clustered {
+		c.expires = now.Add(clusterCheckTerm)
+	}
+	for _, warning := range found.Warnings {
+		if logger != nil && m.isNew(warning, now) {
+			logger.Warn(warning)
+		}
+	}
+	return nil
+}
+
+func (m *SettingsMonitor) isNew(warning string, now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.seen == nil {
+		m.seen = make(map[string]time.Time)
+	}
+	last, ok := m.seen[warning]
+	m.seen[warning] = now
+	return !ok || now.Sub(last) > warningTerm
+}
+
+// PowerCutWarning returns the warning for a setting, given as name=value, that makes the
+// server's files unsafe.
+func PowerCutWarning(setting string) string {
+	return "the database runs with " + setting + ": a power cut may lose acknowledged writes or damage the data"
+}

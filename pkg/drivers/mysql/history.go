@@ -1,0 +1,129 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// No statement can write a value larger than max_allowed_packet. A blob that does not fit is
+// stored in the rows NAME#0000, NAME#0001 and so on, which older releases ignore.
+const (
+	historyOrigin = "(SELECT name FROM keelson_name WHERE id = 1)"
+	selectParts   = "SELECT data FROM keelson_history WHERE name > CONCAT(?, '#') AND name < CONCAT(?, '$') ORDER BY name"
+
+	// statementOverhead is more than the text of a statement without its values.
+	statementOverhead = 4096
+)
+
+var historySQL = sharedlog.HistorySQL{
+	Exists: "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_history'",
+	Create: "CREATE TABLE IF NOT EXISTS keelson_history (name VARBINARY(128) NOT NULL PRIMARY KEY, origin VARBINARY(64) NOT NULL, data LONGBLOB NOT NULL) ENGINE=InnoDB",
+	Clear:  "DELETE FROM keelson_history WHERE origin <> " + historyOrigin,
+	Insert: "INSERT IGNORE INTO keelson_history SELECT ?, name, ? FROM keelson_name WHERE id = 1",
+	List:   "SELECT SUBSTRING_INDEX(name, '#', 1), SUM(OCTET_LENGTH(data)) FROM keelson_history WHERE origin = " + historyOrigin + " GROUP BY 1",
+	Get:    "SELECT data FROM keelson_history WHERE name = ?",
+	Delete: "DELETE h FROM keelson_history h JOIN (SELECT CAST(? AS BINARY) AS name) b ON h.name >= b.name AND h.name < CONCAT(b.name, '$')",
+	Lock:   "DO GET_LOCK(CONCAT('keelson_history/', LEFT(DATABASE(), 40)), 60)",
+	Unlock: "DO RELEASE_ALL_LOCKS()",
+}
+
+// createHistory creates the history's table if it is missing, so that a user who cannot create
+// tables can keep a history later. Only the history needs the table, and it reports its errors.
+func (l *Log) createHistory(ctx context.Context, c *sql.Conn) {
+	var tables int
+	err := c.QueryRowContext(ctx, historySQL.Exists).Scan(&tables)
+	if err == nil && tables == 0 {
+		_, err = c.ExecContext(ctx, historySQL.Create)
+	}
+	if err != nil {
+		l.logger.WithError(err).Debug("cannot create the table for the history")
+	}
+}
+
+// history splits the blobs of a sharedlog.History that exceed the server's packet limit.
+type history struct{ *sharedlog.History }
+
+func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) error) error {
+	db, err := h.Open(standby)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	c, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return fn(c)
+}
+
+// Put implements archive.Blobs.
+func (h history) Put(ctx context.Context, name string, data []byte) error {
+	split := false
+	err := h.with(ctx, false, func(c *sql.Conn) error {
+		maxPacket, _, err := serverOf(c)
+		if split = escaped(data)+statementOverhead > maxPacket; err != nil || !split {
+			return err
+		}
+		return putParts(ctx, c, name, data, max(maxPacket/2-statementOverhead, statementOverhead))
+	})
+	if err != nil || split {
+		return err
+	}
+	return h.History.Put(ctx, name, data)
+}
+
+// putParts stores all parts or none.
+func putParts(ctx context.Context, c *sql.Conn, name string, data []byte, size int) error {
+	_, err := c.ExecContext(ctx, historySQL.Clear)
+	if isCode(err, codeNoTable) {
+		_, err = c.ExecContext(ctx, historySQL.Create)
+	}
+	if err != nil {
+		return err
+	}
+	tx, err := c.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // does nothing after a commit
+	for i, part := range slices.Collect(slices.Chunk(data, size)) {
+		result, err := tx.ExecContext(ctx, historySQL.Insert, fmt.Sprintf("%s#%04x", name, i), part)
+		if err != nil {
+			return err
+		}
+		if n, err := result.RowsAffected(); err != nil || n == 0 { // the name is already stored
+			return err
+		}
+	}
+	return tx.Commit()
+}
+
+// Get implements archive.Blobs.
+func (h history) Get(ctx context.Context, name string) ([]byte, error) {
+	data, err := h.History.Get(ctx, name)
+	if !errors.Is(err, archive.ErrDropped) {
+		return data, err
+	}
+	read := func(c *sql.Conn) error {
+		var part sql.RawBytes
+		data = nil
+		return conn{my: c}.Each(ctx, selectParts, []any{name, name}, []any{&part}, func() error {
+			data = append(data, part...)
+			return nil
+		})
+	}
+	if err := h.with(ctx, false, read); err != nil && h.with(ctx, true, read) != nil {
+		return nil, err
+	}
+	if data == nil {
+		return nil, archive.ErrDropped
+	}
+	return data, nil
+}

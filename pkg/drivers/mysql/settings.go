@@ -1,0 +1,211 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+)
+
+const (
+	// durable says whether a commit is durable when it ends: the server has synced its
+	// log and, if it has one, its binary log. After a crash the binary log decides what
+	// was committed.
+	durable = "(@@GLOBAL.innodb_flush_log_at_trx_commit IN (1, 3) AND (@@GLOBAL.log_bin = 0 OR @@GLOBAL.sync_binlog = 1))"
+
+	// minPacket is large enough for an escaped request of the default size.
+	minPacket = 4 << 20
+
+	// maxStatement is more than any server allows.
+	maxStatement = 1 << 30
+
+	codeSyntax = 1064
+)
+
+// watched are the global variables that readSettings reads.
+var watched = []string{
+	"max_allowed_packet", "wsrep_provider_options", "innodb_doublewrite", "innodb_flush_method",
+	"rpl_semi_sync_master_enabled", "rpl_semi_sync_master_wait_point", "rpl_semi_sync_source_enabled", "rpl_semi_sync_source_wait_point",
+}
+
+// splitBrain matches options that let a node of a Galera Cluster continue without a
+// majority.
+var splitBrain = regexp.MustCompile(`(?i)(pc\.ignore_(?:quorum|sb)) = (?:true|yes|on|1)\b`)
+
+// errPacketChanged retires a connection: only new sessions get the server's new limit.
+var errPacketChanged = errors.New("max_allowed_packet has changed")
+
+// admit checks the server of a new connection, whose variables are in has.
+func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err error) {
+	if err := p.checkVersion(ctx, has["version"]); err != nil {
+		return err
+	}
+	if !p.connector.replicas && (isOn(has["read_only"]) || isOn(has["innodb_read_only"])) {
+		return errReadOnly
+	}
+	if p.galera = isOn(has["wsrep_on"]); p.galera {
+		if err := checkNode(ctx, session{p}); err != nil {
+			return err
+		}
+	}
+	p.watched = slices.DeleteFunc(slices.Clone(watched), func(name string) bool {
+		_, ok := has[name]
+		return !ok
+	})
+	if p.maxPacket, err = strconv.Atoi(has["max_allowed_packet"]); err != nil {
+		return fmt.Errorf("read max_allowed_packet: %w", err)
+	}
+	return nil
+}
+
+// checkVersion refuses a server without window functions, which every read of values uses.
+func (p *preparedConn) checkVersion(ctx context.Context, version string) error {
+	var major, minor int
+	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor) // an unknown format counts as old
+	tooOld := fmt.Errorf("%w: the server's version, %s, is too old: keelson needs MySQL 8.0 or MariaDB 10.6, or newer", ErrUnsuited, version)
+	switch mariaDB := strings.Contains(version, "MariaDB"); {
+	case mariaDB && major > 0 && (major < 10 || major == 10 && minor < 2):
+		return tooOld
+	case mariaDB && major == 10 && minor < 6:
+		p.warnings = append(p.warnings, "the server's version, "+version+", is not supported: upgrade to MariaDB 10.6 or newer")
+	case major < 8: // TiDB and Vitess may report 5.7, and still have window functions
+		_, err := session{p}.exec(ctx, "SELECT SUM(1) OVER ()")
+		if isCode(err, codeSyntax) {
+			return tooOld
+		}
+		return err
+	}
+	return nil
+}
+
+// checkNode refuses a node that is not connected to its Galera Cluster.
+func checkNode(ctx context.Context, s session) error {
+	return s.query(ctx, "SHOW STATUS LIKE 'wsrep_ready'", func(row []driver.Value) error {
+		if !isOn(text(row[1])) {
+			return errNotReady
+		}
+		return nil
+	})
+}
+
+// checkMember refuses a Group Replication member that cannot reach its group. Such a member
+// stays writable, and its state in performance_schema needs a privilege. But it blocks every
+// read of a table, for at most wait_timeout: a short one keeps abandoned probes from using up
+// its connections.
+func checkMember(ctx context.Context, s session) error {
+	for _, statement := range []string{
+		"SET SESSION wait_timeout = 5",
+		"SELECT 1 FROM information_schema.schemata LIMIT 1",
+		"SET SESSION wait_timeout = " + waitTimeout,
+	} {
+		if _, err := s.exec(ctx, statement); err != nil {
+			return fmt.Errorf("the Group Replication member does not reach a majority of its group, or is catching up: %w", err)
+		}
+	}
+	return nil
+}
+
+// readSettings implements sqllog.SettingsCheck. It selects the variables by name, because
+// SHOW VARIABLES evaluates all of the server's.
+func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error) {
+	found := sqllog.Findings{Warnings: slices.Clone(p.warnings), Clustered: p.galera}
+	if p.connector.replicas { // these settings only affect writes
+		return found, nil
+	}
+	has := make(map[string]string, len(p.watched))
+	if err := (session{p}).query(ctx, "SELECT @@GLOBAL."+strings.Join(p.watched, ", @@GLOBAL."), func(row []driver.Value) error {
+		for i, name := range p.watched {
+			has[name] = text(row[i])
+		}
+		return nil
+	}); err != nil {
+		return found, err
+	}
+	if option := splitBrain.FindStringSubmatch(has["wsrep_provider_options"]); option != nil {
+		return found, fmt.Errorf("%w: the Galera Cluster has %s, so both parts of a split cluster would accept writes: SET GLOBAL wsrep_provider_options = '%s=false'",
+			ErrUnsuited, option[0], option[1])
+	}
+	if p.globalPacket != "" && p.globalPacket != has["max_allowed_packet"] {
+		return found, errPacketChanged
+	}
+	p.globalPacket = has["max_allowed_packet"]
+	if p.maxPacket < minPacket && p.connector.opened.Load() { // Open refuses it
+		found.Warnings = append(found.Warnings, "large writes will fail: "+smallPacket(p.maxPacket))
+	}
+	found.Warnings = append(found.Warnings, risks(has)...)
+	return found, nil
+}
+
+// risks returns warnings for the settings that may lose data.
+func risks(has map[string]string) (warnings []string) {
+	if value, ok := has["innodb_doublewrite"]; ok && !isOn(value) {
+		warnings = append(warnings, sqllog.PowerCutWarning("innodb_doublewrite=OFF"))
+	}
+	if has["innodb_flush_method"] == "nosync" {
+		warnings = append(warnings, sqllog.PowerCutWarning("innodb_flush_method=nosync"))
+	}
+	for _, prefix := range []string{"rpl_semi_sync_master_", "rpl_semi_sync_source_"} {
+		if isOn(has[prefix+"enabled"]) && has[prefix+"wait_point"] == "AFTER_COMMIT" {
+			warnings = append(warnings, "the database shows commits before a semi-synchronous replica has them, so a failover may lose writes that clients have read: "+
+				"SET GLOBAL "+prefix+"wait_point = 'AFTER_SYNC'")
+		}
+	}
+	return warnings
+}
+
+func smallPacket(bytes int) string {
+	return fmt.Sprintf("max_allowed_packet=%d is too small: SET GLOBAL max_allowed_packet = %d, or more", bytes, 4*minPacket)
+}
+
+// serverOf returns what prepare has learned about the server of c.
+func serverOf(c *sql.Conn) (maxPacket int, galera bool, err error) {
+	err = c.Raw(func(raw any) error {
+		p := raw.(*preparedConn)
+		maxPacket, galera = p.maxPacket, p.galera
+		return nil
+	})
+	return maxPacket, galera, err
+}
+
+// maxPacket returns how many bytes the session accepts in a statement.
+func (c conn) maxPacket() int {
+	maxPacket, _, _ := serverOf(c.my) // on a closed connection, the statement fails too
+	return cmp.Or(c.l.maxPacket, maxPacket, minPacket)
+}
+
+// checkServer refuses settings with which a log must not start. A running log tolerates them:
+// it serves reads, and refuses the writes that they affect.
+func (l *Log) checkServer(ctx context.Context, c *sql.Conn) error {
+	maxPacket, galera, err := serverOf(c)
+	if err != nil {
+		return err
+	}
+	if galera {
+		l.pool.SetConnMaxLifetime(nodeTime)
+	}
+	if maxPacket < minPacket {
+		return fmt.Errorf("%w: %s", ErrUnsuited, smallPacket(maxPacket))
+	}
+	var safe bool
+	if err := c.QueryRowContext(ctx, "SELECT "+durable).Scan(&safe); err != nil {
+		return err
+	}
+	if !safe {
+		return notDurable()
+	}
+	l.connector.opened.Store(true)
+	return nil
+}
+
+// notDurable is the error of a database that may lose acknowledged commits.
+func notDurable() error {
+	return fmt.Errorf("%w: a power cut would lose acknowledged writes: SET GLOBAL innodb_flush_log_at_trx_commit = 1, sync_binlog = 1", ErrNotDurable)
+}

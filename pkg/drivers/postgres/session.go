@@ -1,0 +1,141 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+)
+
+// Behind a pooler in transaction mode, a SET would stay with a server session that other
+// clients use next, and PgBouncer rejects most startup parameters. So correctness never depends
+// on the variables below: transactions name their isolation level, and statements work with
+// any value. Direct connections set them, to avoid needless failures and slow plans. Pooled
+// connections only warn.
+
+// variable is a setting of the session that ALTER ROLE, ALTER DATABASE or postgresql.conf may
+// have changed.
+type variable struct {
+	name, value string
+	tolerated   []string // other values that need no warning
+}
+
+// variables are set if the server has them. docs/postgres.md lists them.
+var variables = []variable{
+	{"default_transaction_isolation", "read committed", []string{"read uncommitted"}}, // stricter levels abort concurrent statements
+	{"exit_on_error", "off", nil},                        // would make the outcome of a failed append unknown
+	{"extra_float_digits", "1", []string{"0", "2", "3"}}, // the remaining time of leases
+	{"idle_session_timeout", "0", nil},
+	{"enable_indexscan", "on", nil},
+	{"enable_nestloop", "on", nil},
+	{"jit", "off", []string{"on"}}, // compiling takes longer than any of the statements
+}
+
+// watched are the other settings that readSettings reads.
+var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names"}
+
+const (
+	minVersion = 13
+	checkKey   = "keelson/settings"
+)
+
+// readCommitted is for transactions that write. A statement that has waited for a lock must
+// see what the lock's holder has committed.
+var readCommitted = pgx.TxOptions{IsoLevel: pgx.ReadCommitted}
+
+var errTooOld = errors.New("postgres: the server is too old")
+
+// afterConnect sets up and checks each new connection, before anything else uses it.
+func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
+	if err := libpq.Prepare(ctx, c); err != nil || isCockroach(c) {
+		return err
+	}
+	if err := checkVersion(c.PgConn().ParameterStatus("server_version")); err != nil {
+		return err
+	}
+	if _, err := c.PgConn().Exec(ctx, setVariables(c)).ReadAll(); err != nil {
+		return fmt.Errorf("set up the session: %w", err)
+	}
+	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) { return readSettings(ctx, c) }}
+	c.PgConn().CustomData()[checkKey] = check
+	return s.monitor.Check(ctx, check, s.logger)
+}
+
+// prepareConn checks a connection that leaves the pool. If it returns false, the pool discards
+// the connection and tries another.
+func (s *settings) prepareConn(ctx context.Context, c *pgx.Conn) (bool, error) {
+	check, ok := c.PgConn().CustomData()[checkKey].(*sqllog.SettingsCheck)
+	return !ok || s.monitor.Check(ctx, check, s.logger) == nil, nil
+}
+
+// checkVersion refuses a server without gen_random_uuid. YugabyteDB reports the version from
+// which it was forked.
+func checkVersion(version string) error {
+	var major int
+	if _, err := fmt.Sscanf(version, "%d", &major); err == nil && major < minVersion && !strings.Contains(version, "-YB-") {
+		return fmt.Errorf("%w: it has version %s, and keelson needs PostgreSQL %d or newer", errTooOld, version, minVersion)
+	}
+	return nil
+}
+
+// setVariables returns the statement that sets the variables. A pooler gives its clients
+// process IDs of its own, and then the statement does nothing.
+func setVariables(c *pgx.Conn) string {
+	var rows []string
+	for _, v := range variables {
+		rows = append(rows, "('"+v.name+"', '"+v.value+"')")
+	}
+	set := "SELECT set_config(name, value, false) FROM (VALUES " + strings.Join(rows, ", ") + ") AS v (name, value) " +
+		"WHERE current_setting(name, true) <> value AND pg_backend_pid() = " + strconv.FormatUint(uint64(c.PgConn().PID()), 10)
+	// pgx's simple protocol needs this one. Poolers track it for each client.
+	if c.PgConn().ParameterStatus("standard_conforming_strings") == "off" {
+		set += "; SET standard_conforming_strings = on"
+	}
+	return set
+}
+
+// readSettings implements sqllog.SettingsCheck. It prepares no statement, so it works behind
+// a pooler in every query mode.
+func readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err error) {
+	names := slices.Clone(watched)
+	for _, v := range variables {
+		names = append(names, v.name)
+	}
+	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
+	if err != nil {
+		return found, err
+	}
+	row := results[0].Rows[0]
+	has := make(map[string]string, len(names))
+	for i, name := range names {
+		has[name] = string(row[2+i])
+	}
+	// This form overrides the defaults of the role, the database and the server.
+	advice := func(name, value string) string {
+		return fmt.Sprintf("run ALTER ROLE %s IN DATABASE %s SET %s = '%s'; then restart keelson and any connection pooler",
+			pgx.Identifier{string(row[0])}.Sanitize(), pgx.Identifier{string(row[1])}.Sanitize(), name, value)
+	}
+	for _, name := range []string{"fsync", "full_page_writes"} {
+		if has[name] == "off" {
+			found.Warnings = append(found.Warnings, sqllog.PowerCutWarning(name+"=off"))
+		}
+	}
+	if has["synchronous_commit"] == "local" && has["synchronous_standby_names"] != "" {
+		found.Warnings = append(found.Warnings, "with synchronous_commit=local, commits do not wait for the synchronous standby, so a failover may lose acknowledged writes: "+
+			advice("synchronous_commit", "on"))
+	}
+	for _, v := range variables {
+		if value := has[v.name]; value != "" && value != v.value && !slices.Contains(v.tolerated, value) {
+			found.Warnings = append(found.Warnings, fmt.Sprintf("%s is %s, which can slow down or fail requests, and keelson cannot change it through a connection pooler: %s",
+				v.name, value, advice(v.name, v.value)))
+		}
+	}
+	return found, nil
+}
