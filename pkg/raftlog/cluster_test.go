@@ -246,6 +246,7 @@ func TestReplay(t *testing.T) {
 // TestMarks: what the database has made durable is not kept in the WAL, nor
 // read at a restart.
 func TestMarks(t *testing.T) {
+	raftlog.SkipLarge(t)
 	t.Parallel()
 	dir := t.TempDir()
 	value := make([]byte, 200<<10)
@@ -301,6 +302,8 @@ func TestOldDatabase(t *testing.T) {
 			}
 		}
 	}
+	right, err := os.ReadFile(database)
+	must(t, err)
 	if err := os.WriteFile(database, old, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -316,6 +319,10 @@ func TestOldDatabase(t *testing.T) {
 			t.Errorf("%s with an old database: %v, want ErrCorrupt", name, err)
 		}
 	}
+	must(t, os.WriteFile(database, right, 0o600)) // as the error advises
+	n := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
+	appendTo(t, n, head, "with the right database")
+	must(t, n.Close())
 }
 
 // TestForeign: the Raft log of another node is refused.

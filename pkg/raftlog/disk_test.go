@@ -76,7 +76,7 @@ func TestDamagedWAL(t *testing.T) {
 			end += int(length>>56) & 7
 		}
 	}
-	const tries = 400 / Sparse
+	tries := 400 / Sparse
 	same, rnd := 0, testaid.NewRandom(t)
 	for range tries {
 		at, bit := rnd.IntN(end), rnd.IntN(8)

@@ -42,7 +42,7 @@ func TestBadNetwork(t *testing.T) {
 	for _, seed := range seeds(t, 2) { // three nodes if it is even, otherwise five
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			b := &badNetwork{t: t, network: briskNetwork(), dir: t.TempDir(), size: 3 + 2*int(seed%2)}
-			b.run(rand.New(rand.NewPCG(seed, 0)), 4*time.Second)
+			b.run(rand.New(rand.NewPCG(seed, 0)), max(time.Second, 4*time.Second/time.Duration(raftlog.Sparse)))
 		})
 	}
 }

@@ -32,6 +32,9 @@ func TestMain(m *testing.M) {
 	wal.SegmentSizeBytes = 1 << 20
 	testaid.Quiet()
 	logrus.SetLevel(logrus.ErrorLevel) // nodes warn of what the tests do to them
+	if flag.Parse(); testing.Short() {
+		raftlog.Sparse = 15
+	}
 	if flag.Lookup("rapid.checks").Value.String() == "100" {
 		_ = flag.Set("rapid.checks", strconv.Itoa(max(1, 34/raftlog.Sparse)))
 	}

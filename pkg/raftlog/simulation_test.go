@@ -52,9 +52,9 @@ var simRegressions = []uint64{
 }
 
 // TestSimulation runs KEELSON_SEEDS seeds, from KEELSON_SEED on. Without either variable it
-// also runs simRegressions. A single seed prints its trace.
+// also runs simRegressions, unless Sparse reduces the seeds. A single seed prints its trace.
 func TestSimulation(t *testing.T) {
-	first, count := envNumber(t, "KEELSON_SEED", 1), uint64(simSeeds)
+	first, count := envNumber(t, "KEELSON_SEED", 1), uint64(simSeeds/Sparse)
 	if os.Getenv("KEELSON_SEED") != "" {
 		count = 1
 	}
@@ -63,7 +63,7 @@ func TestSimulation(t *testing.T) {
 	for i := range count {
 		seeds = append(seeds, first+i)
 	}
-	if os.Getenv("KEELSON_SEED")+os.Getenv("KEELSON_SEEDS") == "" {
+	if Sparse == 1 && os.Getenv("KEELSON_SEED")+os.Getenv("KEELSON_SEEDS") == "" {
 		seeds = slices.Compact(slices.Sorted(slices.Values(append(seeds, simRegressions...))))
 	}
 	seen := map[string]int{}
@@ -97,7 +97,7 @@ var simMilestones = []string{
 }
 
 func TestSimulationIsDeterministic(t *testing.T) {
-	for seed := uint64(1); seed <= 3; seed++ {
+	for seed := uint64(1); seed <= uint64(max(1, 3/Sparse)); seed++ {
 		first, second := simulate(t, seed, true).trace, simulate(t, seed, true).trace
 		for i := range min(len(first), len(second)) {
 			if first[i] != second[i] {

@@ -204,7 +204,7 @@ func eachTail(t *testing.T, fn func(name string, x tail)) {
 func TestFlippedTail(t *testing.T) {
 	t.Parallel()
 	eachTail(t, func(name string, x tail) {
-		for i := x.at; i < x.end; i++ {
+		for i := x.at; i < x.end; i += Sparse {
 			for bit := range 8 {
 				if i > x.at+40 && i < x.end-16 && (i%13 != 0 || bit != i%8) {
 					continue

@@ -1,6 +1,0 @@
-//go:build !race
-
-package raftlog
-
-// Sparse: see the one with the race detector.
-const Sparse = 1
