@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -65,6 +66,9 @@ type Node struct {
 	trips  roundTrips
 	opened bool // the log was opened before
 	gate   gate
+
+	founded  time.Time    // when this process began with an empty data directory; else zero
+	strayLog atomic.Int64 // when a node of another cluster was last logged, in Unix seconds
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
@@ -112,6 +116,9 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(),
 	}
 	n.waitsFor.Store(new(waitsForLeader))
+	if err := n.checkClaimed(); err != nil {
+		return nil, err
+	}
 	if set.makes {
 		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, "fixtures", "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
 			return nil, durable.Explain(err, dir)
@@ -220,6 +227,11 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 
 // connect opens connections to the members, and closes those to removed nodes.
 func (n *Node) connect(ms raftlog.Members) {
+	if len(ms.Members)+len(ms.Removed) > 1 {
+		if err := nodefile.Share(n.dir); err != nil {
+			n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")
+		}
+	}
 	if self, ok := ms.Member(n.id.Node); ok {
 		n.peers.Advertise(addresses(self.PeerURLs)...)
 	}
@@ -266,12 +278,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.cancel = cancel
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
-	n.running.Go(func() {
-		n.awaitReady(ctx, ready)
-		if n.set.InitialCorruptCheck {
-			failed(n.compareFirst(ctx))
-		}
-	})
+	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
 	if n.set.CorruptCheckTime > 0 {
 		n.running.Go(func() { n.compareOften(ctx) })
 	}

@@ -15,14 +15,32 @@ const (
 	waitsForData   = "the cluster's data, from its leader"
 	waitsForRest   = "committed entries that this node does not have yet"
 	waitsForURLs   = "the member list to have this node's name and client URLs"
+	waitsForCheck  = "the initial corruption check"
 )
 
-// maxPatience is how long awaitReady waits for an answer before it asks again.
+// maxPatience is how long catchUp waits for an answer before it asks again.
 const maxPatience = 10 * time.Second
 
-// awaitReady calls ready when this node answers linearizable reads for the first time and
-// is published, and logs what it waits for until then.
-func (n *Node) awaitReady(ctx context.Context, ready func()) {
+// becomeReady calls ready once the node has caught up and passed its initial corruption check.
+func (n *Node) becomeReady(ctx context.Context, ready func()) error {
+	n.catchUp(ctx)
+	if n.set.InitialCorruptCheck && ctx.Err() == nil {
+		n.waitsFor.Store(new(waitsForCheck))
+		n.log.Info("not ready yet: waiting for " + waitsForCheck)
+		if err := n.compareFirst(ctx); err != nil {
+			return err
+		}
+	}
+	if ctx.Err() == nil {
+		n.waitsFor.Store(new(string))
+		ready()
+	}
+	return nil
+}
+
+// catchUp returns when this node answers linearizable reads for the first time and is
+// published, or when ctx ends. It logs what it waits for until then.
+func (n *Node) catchUp(ctx context.Context) {
 	said := ""
 	for patience := n.set.ElectionTimeout; ; patience = min(2*patience, maxPatience) {
 		trying, cancel := context.WithTimeout(ctx, patience)
@@ -38,8 +56,6 @@ func (n *Node) awaitReady(ctx context.Context, ready func()) {
 		}
 		cancel()
 		if err == nil {
-			n.waitsFor.Store(new(string))
-			ready()
 			return
 		}
 		if missing != said && ctx.Err() == nil {

@@ -2,14 +2,35 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+const (
+	// claimedFile, in the data directory, keeps a supervisor from restarting a node that
+	// claimed has stopped.
+	claimedFile = "raft/claimed"
+
+	// foundingTime is how long a cluster of one that began empty is not yet established.
+	foundingTime = 10 * time.Minute
+
+	// Headers of Raft's streams. A cluster has an origin once it has committed something.
+	headerCluster, headerOrigin = "keelson-cluster", "keelson-origin"
+
+	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -39,21 +60,61 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 		return nil
 	}
 	from, known := n.peers.Caller(ctx)
-	if !known && strings.HasPrefix(method, raftService) {
-		return nil // the handler refuses it, and says why
-	}
 	// A node that is replaying its log may not have reached the other members yet.
 	waiting, cancel := context.WithTimeout(ctx, n.set.ElectionTimeout)
 	defer cancel()
-	_, err := n.newest().Head(waiting)
+	head, err := n.newest().Head(waiting)
 	if !n.alwaysAlone() {
 		return nil
+	}
+	if !known && strings.HasPrefix(method, raftService) {
+		if err == nil {
+			failed(n.claimed(ctx, head == 0))
+		}
+		return nil // the handler refuses it, and says why
 	}
 	if err == nil && known {
 		failed(fmt.Errorf(`%w: node %x takes this node for a member of its cluster, but this data directory has never had other members, so it is new or an old copy: check --data-dir, and that its disk is mounted. If the data is lost, see "A damaged node" in docs/cluster.md. To begin a new cluster here on purpose, stop the old nodes first`,
 			driver.ErrConfig, from))
 	}
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
+}
+
+// claimed handles a call from a node of another cluster. Either this node has lost its data
+// and founded a cluster at its old address, or the caller is a stray. A stray must not stop
+// an established cluster. So the result, with which the node stops, is nil unless the node
+// has no writes, or has only just begun empty and the caller's cluster has been running.
+func (n *Node) claimed(ctx context.Context, unwritten bool) error {
+	md, _ := metadata.FromIncomingContext(ctx)
+	cluster := md.Get(headerCluster)
+	if len(cluster) != 1 {
+		return nil
+	}
+	what := fmt.Sprintf("a node of cluster %.16s takes this node for one of its members, but this node has founded a cluster of its own", cluster[0])
+	young := !n.founded.IsZero() && time.Since(n.founded) < foundingTime
+	if unwritten || young && len(md.Get(headerOrigin)) > 0 {
+		return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, claimedFile), []byte(what)))
+	}
+	if now, last := time.Now().Unix(), n.strayLog.Load(); now-last >= 60 && n.strayLog.CompareAndSwap(last, now) {
+		n.log.Errorf("%s, and keeps serving it. If this node belongs to the other cluster, stop it now: its writes never reach that cluster. Then %s. Otherwise stop the other cluster's nodes, or remove this address from their members", what, wayBack)
+	}
+	return nil
+}
+
+func (n *Node) errClaimed(what string) error {
+	return fmt.Errorf("%w: %s, probably because its data directory was empty. Writes that it has taken are only in %s. To return to the other cluster, %s. To keep the new cluster instead, stop the other cluster's nodes, and delete %s",
+		driver.ErrConfig, what, n.dir, wayBack, filepath.Join(n.dir, claimedFile))
+}
+
+// checkClaimed refuses a start after claimed has stopped the node, and notes an empty start.
+func (n *Node) checkClaimed() error {
+	if what, err := os.ReadFile(filepath.Join(n.dir, claimedFile)); err == nil {
+		return n.errClaimed(string(what))
+	}
+	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+		n.founded = time.Now()
+	}
+	return nil
 }
 
 // alwaysAlone reports whether this node is the only member that its cluster has ever had.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -47,6 +48,11 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	_, node, idErr := raftlog.Identify(dir)
 	c.node = node || idErr != nil
 	c.Advice = c.advice
+	if errors.Is(idErr, nodefile.ErrRestoring) {
+		c.Advice = func(check.Kind) string { return "run the restore again" }
+		c.Found(KindFile, nodefile.Name, "a restore into this directory was interrupted")
+		return &c.Report, nil
+	}
 	in, err := sqlite.Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
 		c.Damaged(KindFile, sqlite.FileName, err)
@@ -68,6 +74,8 @@ type checker struct {
 	*check.Checker
 	path string // of the database
 	node bool   // of a cluster
+
+	batch check.Row // the row that begins the newest batch, without its value
 }
 
 // advice returns what to do about a finding. It covers cluster nodes, whose data other
@@ -121,7 +129,7 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 	if err != nil {
 		newest = check.Unknown
 	}
-	rows, err := c.Check(ctx, database{in}, newest, k)
+	rows, err := c.Check(ctx, database{in, &c.batch}, newest, k)
 	if err != nil {
 		return 0, err
 	}
@@ -163,11 +171,18 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 }
 
 // database is a check.Source.
-type database struct{ *sqlite.Inspector }
+type database struct {
+	*sqlite.Inspector
+	batch *check.Row // see checker
+}
 
 // Rows implements check.Source.
 func (d database) Rows(ctx context.Context, from int64, limit int, fn func(*check.Row)) error {
 	return d.Inspector.Rows(ctx, from, limit, func(s *sqlite.Stored) error {
+		if b := d.batch; s.Batch != nil {
+			b.Seq, b.Header, b.Batch = s.Seq, append(b.Header[:0], s.Header...), append(b.Batch[:0], s.Batch...)
+			b.Key = append(b.Key[:0], s.Key...)
+		}
 		fn(&check.Row{Row: s.Row, Revision: s.Revision})
 		return nil
 	})
@@ -184,6 +199,18 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 		return
 	}
 	c.ends(in, position)
+	first := eventlog.Record{Seq: c.batch.Seq, Key: c.batch.Key}
+	if _, err := eventlog.DecodeHeader(c.batch.Header, &first); err == nil && in.Contradicts(first.Position, c.batch.Batch) {
+		c.Found(KindRaft, "raft", "the database and the Raft log have different writes at position %d: one of them comes from another cluster", first.Position)
+	}
+	if in.Truncated {
+		c.Found(KindRaft, "raft", "%s", in.End)
+	} else if in.End != "" {
+		c.Note("%s", in.End)
+	}
+	if !in.HasOrigin && in.Members > 1 {
+		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster.md`)
+	}
 	c.Note("node %x of cluster %x, %d members, entries %d to %d, the last of term %d, committed up to %d",
 		in.Node.Node, in.Node.Cluster, in.Members, in.Mark, in.Last, in.LastTerm, in.Commit)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/cluster"
 )
 
@@ -64,11 +65,17 @@ func (p Place) Directory() string { return string(p) }
 // Validate implements driver.Location.
 func (p Place) Validate(cfg *driver.Config) error {
 	_, err := cluster.Is(string(p), cfg)
+	if errors.Is(err, nodefile.ErrRestoring) {
+		return nil // an import of etcd's data resumes before Open, which reports any other case
+	}
 	return err
 }
 
 // Open implements driver.Location.
 func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
+	if err := nodefile.RemoveStale(string(p)); err != nil {
+		return nil, err
+	}
 	node, err := cluster.Is(string(p), cfg)
 	switch {
 	case err != nil:

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -30,7 +31,8 @@ type target struct {
 
 // Target implements driver.Offline.
 func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
-	t := &target{dir: string(p), replace: replace}
+	unfinished := errors.Is(nodefile.Check(string(p), true), nodefile.ErrRestoring) // there is no data to protect
+	t := &target{dir: string(p), replace: replace || unfinished}
 	if cfg.Cluster.InitialCluster == "" {
 		t.clusterID = cfg.ImportClusterID()
 		return t, nil
@@ -63,8 +65,11 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 	if err := cmp.Or(t.explain(nil), t.checkWALDir()); err != nil {
 		return nil, err
 	}
-	im := &importer{}
-	opt := sqlite.ImportOptions{Dir: t.dir, Replace: t.replace, OnReplace: func() error { return errors.Join(raftlog.Forget(t.dir), archive.Forget(t.dir)) }}
+	if err := nodefile.RemoveStale(t.dir); err != nil {
+		return nil, err
+	}
+	im := &importer{target: t}
+	opt := sqlite.ImportOptions{Dir: t.dir, Replace: t.replace, OnReplace: t.forget}
 	opt.ClusterID = t.clusterID
 	if t.cluster != nil {
 		im.digest = sha256.New()
@@ -77,6 +82,15 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 		return nil, t.explain(err)
 	}
 	return im, nil
+}
+
+// forget removes what belongs to the replaced database.
+func (t *target) forget() error {
+	mark := nodefile.Remove
+	if t.cluster != nil {
+		mark = nodefile.BeginRestore
+	}
+	return errors.Join(mark(t.dir), raftlog.Forget(t.dir), archive.Forget(t.dir))
 }
 
 // explain turns an error of the driver into one of package datalog, or says that the
@@ -99,6 +113,7 @@ func (t *target) explain(err error) error {
 // importer is an import into a data directory.
 type importer struct {
 	*sqlite.Importer
+	target  *target
 	head    eventlog.Head // of Finish
 	digest  hash.Hash     // of the records; nil without a cluster
 	scratch []byte
@@ -121,6 +136,11 @@ func (im *importer) Add(_ context.Context, r *eventlog.Record, id *eventlog.Batc
 // Finish implements datalog.Import.
 func (im *importer) Finish(_ context.Context, head eventlog.Head) error {
 	im.head = head
+	if t := im.target; t.cluster != nil && !t.replace { // else not before the old data is gone: see forget
+		if err := nodefile.BeginRestore(t.dir); err != nil {
+			return errors.Join(err, im.Abort())
+		}
+	}
 	return im.Importer.Finish(head)
 }
 
@@ -153,7 +173,7 @@ func resolveNew(cfg *driver.Config) (*newCluster, error) {
 }
 
 // begin makes dir, which already has the data, the data directory of the node. Until
-// then a node refuses it, since it is not empty.
+// then a server refuses it: see nodefile.BeginRestore.
 func (c *newCluster) begin(dir string, position eventlog.Position, digest []byte) error {
 	cluster, members := raftlog.NewMembers(fmt.Sprintf("%s %x", c.token, digest), c.members)
 	at := slices.IndexFunc(members, func(m raftlog.Member) bool { return m.Name == c.name })
@@ -161,5 +181,8 @@ func (c *newCluster) begin(dir string, position eventlog.Position, digest []byte
 	if err := raftlog.Begin(dir, c.walDir, position, id, raftlog.Members{Members: members}); err != nil {
 		return fmt.Errorf("the data is restored, but making it a cluster node's has failed; run the restore again: %w", err)
 	}
-	return nil
+	if len(members) == 1 {
+		return nodefile.Remove(dir)
+	}
+	return nodefile.Share(dir)
 }

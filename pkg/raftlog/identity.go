@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/clusterspec"
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -26,8 +27,15 @@ type Identity struct {
 const identityFile = "node.json"
 
 // Identify returns who the node in data directory dir is; false if it has not
-// been part of a cluster.
-func Identify(dir string) (Identity, bool, error) { return identifyIn(filepath.Join(dir, raftDir)) }
+// been part of a cluster. An eventlog.ErrCorrupt means that it is a node's, but
+// the identity is damaged or lost.
+func Identify(dir string) (Identity, bool, error) {
+	id, known, err := identifyIn(filepath.Join(dir, raftDir))
+	if err == nil {
+		err = nodefile.Check(dir, known)
+	}
+	return id, known && err == nil, err
+}
 
 // identifyIn is Identify for dir, that of the Raft log.
 func identifyIn(dir string) (Identity, bool, error) {

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,7 +28,35 @@ type Inspection struct {
 	// which is where the log leads to; nil is not known.
 	Durable, Reached *eventlog.Position
 
+	// End describes an incomplete end of the newest file, or is empty. That is damage if
+	// Truncated is set, and otherwise what a power cut leaves.
+	End       string
+	Truncated bool
+
+	// HasOrigin says that the node can tell its cluster from another with the same IDs.
+	HasOrigin bool
+
 	entries []*raftpb.Entry // after the mark
+}
+
+// Contradicts reports whether the database's batch id, at position at, cannot come from this
+// Raft log: the log has batches for that position, and id is none of them.
+func (in *Inspection) Contradicts(at eventlog.Position, id []byte) (others bool) {
+	if in.Durable != nil && at <= *in.Durable { // its entry is before the mark
+		return false
+	}
+	for _, e := range in.entries {
+		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
+			continue
+		}
+		if batch, err := eventlog.DecodeBatch(e.Data); err == nil && batch.Position() == at {
+			if bytes.HasPrefix(id, batch.ID[:]) {
+				return false
+			}
+			others = true
+		}
+	}
+	return others
 }
 
 // LeadsTo returns the position that a database at position from reaches once it has
@@ -64,6 +93,8 @@ func Inspect(dir string) (_ *Inspection, err error) {
 	if err := checkEnd(d.walDir()); err != nil {
 		return nil, damaged(err)
 	}
+	end := findRagged(d.walDir())
+	in.End, in.Truncated, in.HasOrigin = end.String(), end.truncated, readOrigin(d.dir) != ""
 	mark, err := d.newestMark()
 	if err != nil {
 		return nil, damaged(err)

@@ -80,6 +80,10 @@ type Options struct {
 	// SnapshotCount is the largest number of entries between two marks.
 	SnapshotCount uint64
 
+	// ForceBump, unless 0, is how far ForceNewCluster raises the revision if other nodes
+	// may have writes that this one lacks. It also compacts up to the new revision.
+	ForceBump int64
+
 	// Space watches the disk that Dir is on; nil: nobody does.
 	Space *space.Watch
 
@@ -140,7 +144,7 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 	if err != nil {
 		return nil, errors.Join(err, local.Close())
 	}
-	d, err := openDisk(filepath.Join(opt.Dir, raftDir), id, Members{Members: opt.Members})
+	d, err := openAndReport(opt, id, Members{Members: opt.Members})
 	if err != nil {
 		return nil, errors.Join(err, local.Close())
 	}

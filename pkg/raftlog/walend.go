@@ -3,10 +3,12 @@ package raftlog
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"math"
 	"os"
+	"path/filepath"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -57,6 +59,64 @@ func checkEnd(dir string) error {
 		}
 	}
 	return nil
+}
+
+// ragged describes a newest file of the WAL that does not end in order.
+type ragged struct {
+	file string
+	end  int // of its valid records
+
+	torn bool // an incomplete record follows, as after a power cut
+
+	// The file is shorter than it was allocated, and ends in its records. No crash does that.
+	truncated bool
+}
+
+// findRagged reads the newest file of the WAL in dir. Errors are left to whoever opens it.
+func findRagged(dir string) (r ragged) {
+	files, _ := durable.Match(dir, "*.wal")
+	if len(files) == 0 {
+		return r
+	}
+	r.file = files[len(files)-1]
+	data, err := os.ReadFile(r.file)
+	if err != nil {
+		return r
+	}
+	r.end, _ = validRecords(data)
+	r.torn = !isZero(data[r.end:])
+	r.truncated = int64(len(data)) < wal.SegmentSizeBytes && (r.torn || len(data)-r.end < walFrame)
+	return r
+}
+
+// String says what is wrong, or is empty.
+func (r ragged) String() string {
+	switch {
+	case r.truncated:
+		return fmt.Sprintf("%s has been truncated: its records end at byte %d, and acknowledged entries may be missing", r.file, r.end)
+	case r.torn:
+		return fmt.Sprintf("%s ends with an incomplete record at byte %d, as after a power cut; a start drops it", r.file, r.end)
+	}
+	return ""
+}
+
+// openAndReport is openDisk for the node of opt. It logs what it drops at the end of the WAL.
+func openAndReport(opt Options, id Identity, members Members) (*disk, error) {
+	dir := filepath.Join(opt.Dir, raftDir)
+	r := findRagged(filepath.Join(dir, "wal"))
+	d, err := openDisk(dir, id, members)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.truncated:
+		opt.Logger.Warnf(`%v. They are lost unless other nodes have them. If this node does not catch up, see "A damaged node" in docs/cluster.md`, r)
+		if err := os.Truncate(r.file, wal.SegmentSizeBytes); err != nil { // else it would look truncated again
+			return nil, errors.Join(err, d.close())
+		}
+	case r.torn:
+		opt.Logger.Info(r.String())
+	}
+	return d, nil
 }
 
 // validRecords returns where the valid records of a file end, and their checksum.

@@ -1,0 +1,82 @@
+// Package nodefile keeps a file beside a cluster node's database that says the database is
+// not to be used without its Raft log. Without the file, a node that has lost the directory
+// raft would look like a single server. Older versions ignore it.
+package nodefile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Name is the file's name in the data directory.
+const Name = "cluster-node"
+
+// The contents of the file.
+const (
+	shared    = "This database belongs to a cluster. keelson does not use it without the directory raft.\n"
+	restoring = "The restore of this cluster node has not finished. Run it again.\n"
+)
+
+// ErrRestoring means that the restore of a node was interrupted.
+var ErrRestoring = fmt.Errorf("%w: a restore into this directory was interrupted: run it again", eventlog.ErrCorrupt)
+
+// Check returns an eventlog.ErrCorrupt if the database in dir must not be used. hasRaft says
+// whether dir has a node's identity.
+func Check(dir string, hasRaft bool) error {
+	text, err := os.ReadFile(filepath.Join(dir, Name))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case string(text) == restoring:
+		return ErrRestoring
+	case hasRaft || lacksDatabase(dir):
+		return nil
+	}
+	return fmt.Errorf(`%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes: put the directory raft back. If that is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, rescue its database`,
+		eventlog.ErrCorrupt, dir, filepath.Join(dir, "raft", "node.json"))
+}
+
+// Share records that the node in dir has, or has had, other members.
+func Share(dir string) error {
+	path := filepath.Join(dir, Name)
+	if text, _ := os.ReadFile(path); string(text) == shared {
+		return nil
+	}
+	return durable.Write(path, []byte(shared))
+}
+
+// BeginRestore makes Check fail until Share or Remove is called.
+func BeginRestore(dir string) error {
+	return durable.Write(filepath.Join(dir, Name), []byte(restoring))
+}
+
+// Remove removes the file, if there is one.
+func Remove(dir string) error {
+	err := os.Remove(filepath.Join(dir, Name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, durable.Sync(dir))
+}
+
+// RemoveStale removes a file that has outlived its database, before a new database is made.
+func RemoveStale(dir string) error {
+	if text, _ := os.ReadFile(filepath.Join(dir, Name)); string(text) != shared || !lacksDatabase(dir) {
+		return nil
+	}
+	return Remove(dir)
+}
+
+func lacksDatabase(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, sqlite.FileName))
+	return errors.Is(err, fs.ErrNotExist)
+}
