@@ -25,24 +25,29 @@ type Config struct {
 	ScanStarts int // how many Scans may be in Pool.HoldCompaction at once
 	DeleteRows int // how many records one transaction deletes
 
-	ErrUnavailable, ErrLost, ErrNotDurable error // the driver's sentinels
+	ErrUnavailable, ErrLost, ErrNotDurable, ErrExists, ErrInUse error // the driver's sentinels
 }
 
 // SQL has the statements whose parameters and columns are the same in every database.
 type SQL struct {
-	Counters string // -> the fields of sharedlog.Counters
-	Lineage  string // position -> epoch, batch id at that position
-	Load     string // after seq, limit -> seq, header, key
-	Scan     string // from seq, through seq, rows, bytes -> seq, header, key, value
-	Missing  string // List of a seq -> floor, newest seq, number of rows with that seq
-	Batches  string // List of two positions -> position, batch id
-	Size     string // -> bytes on disk
-	LockHead string // -> position, seq, revision, epoch, batch id
-	NewEpoch string // position, seq, revision, batch id, added bytes; also raises the guard
-	Release  string // instance; frees the lessor row
-	Leave    string // instance; deletes its report
-	Prune    string // deletes old reports; empty if Conn.Report does
-	CatchUp  string // returns once the server has applied all commits; empty if it never lags
+	Counters  string // -> the fields of sharedlog.Counters
+	Lineage   string // position -> epoch, batch id at that position
+	Load      string // after seq, limit -> seq, header, key
+	Scan      string // from seq, through seq, rows, bytes -> seq, header, key, value
+	Missing   string // List of a seq -> floor, newest seq, number of rows with that seq
+	Batches   string // List of two positions -> position, batch id
+	Size      string // -> bytes on disk
+	LockHead  string // -> position, seq, revision, epoch, batch id, appended bytes
+	NewEpoch  string // position, seq, revision, batch id, appended bytes; also raises the guard
+	Name      string // -> the name of the data
+	Rows      string // from seq, limit -> seq, position, revision, header, key, batch id, value
+	Newest    string // -> seq of the last row
+	Instances string // seconds -> number of reports within that time of now
+	Expired   string // -> lease
+	Release   string // instance; frees the lessor row
+	Leave     string // instance; deletes its report
+	Prune     string // deletes old reports; empty if Conn.Report does
+	CatchUp   string // returns once the server has applied all commits; empty if it never lags
 }
 
 // Pool has the connections to the primary. Its methods are safe for concurrent use, and do
@@ -56,10 +61,24 @@ type Pool interface {
 	OpenSnapshot(ctx context.Context) (q Querier, end func(), err error)
 	// HoldCompaction calls fn with the head while no instance can delete records.
 	HoldCompaction(ctx context.Context, fn func(head eventlog.Position) error) error
+	// BeginImport begins a transaction on current tables. It may take arbitrarily long.
+	BeginImport(ctx context.Context) (ImportTx, error)
 	// RequestReports asks other instances to report now, if the database can notify them.
 	RequestReports()
 	// Reset discards the pooled connections.
 	Reset()
+	Close()
+}
+
+// ImportTx is the transaction of an import.
+type ImportTx interface {
+	Conn
+	// Clear deletes all records and leases, counts them as compacted, and renames the data.
+	Clear(ctx context.Context, seq, bytes int64) error
+	SetClusterID(ctx context.Context, id string) error
+	// Commit commits durably. It ignores the end of ctx, which would leave the outcome unknown.
+	Commit(ctx context.Context) error
+	// Close rolls back unless Commit has succeeded, and releases the connection.
 	Close()
 }
 
@@ -79,6 +98,7 @@ type Class struct {
 	Transient    bool // the same call may succeed soon
 	Outdated     bool // the other pooled connections probably fail in the same way
 	Unauthorized bool // the server rejected a password or certificate
+	Damage       bool // the database cannot read its stored data
 	NotDone      bool // the statement has no effect and never will
 }
 
@@ -112,7 +132,7 @@ type Querier interface {
 type Row interface{ Scan(dest ...any) error }
 
 // Conn is a pooled connection with the operations whose SQL differs in shape between
-// databases. None of them retries; all except Append and InsertMark are safe to repeat.
+// databases. None of them retries; all except Append and Insert are safe to repeat.
 type Conn interface {
 	Querier
 	Reader
@@ -139,8 +159,8 @@ type Writer interface {
 	Append(ctx context.Context, a *Append) (total int64, err error)
 	// RaiseGuard raises the guard durably. It returns the new one, or 0 if it is not known.
 	RaiseGuard(ctx context.Context) (guard int64, err error)
-	// InsertMark inserts the only record of a, in the caller's transaction.
-	InsertMark(ctx context.Context, a *Append) error
+	// Insert inserts the rows of a in the caller's transaction. It does not change the head.
+	Insert(ctx context.Context, a *Append) error
 	// Delete deletes records, and returns the number of bytes ever freed, or 0 if not known.
 	Delete(ctx context.Context, seqs []int64) (freed int64, err error)
 }
@@ -161,7 +181,9 @@ type Leases interface {
 	Claim(ctx context.Context, first bool) (held bool, err error)
 	// Renew durably extends the leases that have not expired, and returns those.
 	Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error)
-	Expired(ctx context.Context) ([]int64, error)
+	// Expire durably expires the leases that nobody has renewed, and returns the time left
+	// of the others. It fails unless this instance is the lessor.
+	Expire(ctx context.Context, ids []int64) (map[int64]time.Duration, error)
 	Forget(ctx context.Context, ids []int64) error
 	SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error
 	// SecondsLeft has one column, which is NULL if the lease has no deadline.

@@ -2,6 +2,7 @@ package sqllog
 
 import (
 	"context"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -36,6 +37,16 @@ func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
 		return err
 	})
 	return h.Position, err
+}
+
+// Poll calls notify with the head until ctx ends or the log fails. interval returns the
+// pause after a query.
+func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval func(head eventlog.Position) time.Duration) error {
+	p := sharedlog.Poll{Status: l.Status, Logger: l.Logger, Head: l.Head, Wait: interval, Final: func(err error) bool { return l.Errors.Class(err).Final }}
+	if err := p.Run(ctx, notify); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return l.Err()
 }
 
 // queryHead reads the head and checks it for lost commits.

@@ -44,11 +44,37 @@ func (l *Log) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool
 	return call.Renewed[id], err
 }
 
+// ExpireLeases implements lease.Notes. It returns the leases that another instance has
+// renewed, with the time they have left. Nobody can renew the others from now on, even if
+// this instance dies before it has revoked them.
+func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (left map[int64]time.Duration, err error) {
+	ids = slices.Sorted(slices.Values(ids)) // so that two instances do not deadlock
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		left, err = c.Expire(ctx, ids)
+		return err
+	})
+	return left, err
+}
+
+// ReadTimesLeft adds to left the rows of a query for lease and seconds.
+func ReadTimesLeft(ctx context.Context, q Querier, left map[int64]time.Duration, sql string, args ...any) error {
+	var id int64
+	var seconds float64
+	return q.Each(ctx, sql, args, []any{&id, &seconds}, func() error {
+		left[id] = sharedlog.Left(seconds)
+		return nil
+	})
+}
+
 // ExpiredLeases implements lease.Notes.
 func (l *Log) ExpiredLeases(ctx context.Context) (ids []int64, err error) {
-	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
-		ids, err = c.Expired(ctx)
-		return err
+	err = l.try(ctx, func(ctx context.Context, c Conn) error {
+		var id int64
+		ids = nil
+		return c.Each(ctx, l.SQL.Expired, nil, []any{&id}, func() error {
+			ids = append(ids, id)
+			return nil
+		})
 	})
 	return ids, err
 }

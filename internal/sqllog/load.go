@@ -48,15 +48,6 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	return ld.Result(), nil
 }
 
-// LoadFrom is Load in the caller's snapshot. It writes nothing and needs no Pool.
-func (l *Log) LoadFrom(ctx context.Context, q Querier, fn func(*eventlog.Record) error) (eventlog.Head, error) {
-	var ld loader
-	if err := l.load(ctx, q, &ld, fn); err != nil {
-		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
-	}
-	return ld.Result(), nil
-}
-
 // Counters reads the head and what compaction has deleted.
 func (l *Log) Counters(ctx context.Context, q Querier) (c sharedlog.Counters, err error) {
 	err = q.QueryRow(ctx, l.SQL.Counters).Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)

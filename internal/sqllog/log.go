@@ -37,10 +37,12 @@ type Operations interface {
 	Scan(ctx context.Context, begin func(eventlog.Position) (int64, error)) (eventlog.Scan, error)
 	Compact(ctx context.Context, seqs []int64) error
 	Size() eventlog.Size
+	Name(ctx context.Context) (string, error)
 	Close() error
 
 	Lead(ctx context.Context, run func(context.Context) error) error
 	RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error)
+	ExpireLeases(ctx context.Context, ids []int64) (map[int64]time.Duration, error)
 	ExpiredLeases(ctx context.Context) ([]int64, error)
 	ForgetLeases(ctx context.Context, ids []int64) error
 	NoteLeases(ctx context.Context, left map[int64]time.Duration) error

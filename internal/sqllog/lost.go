@@ -37,7 +37,7 @@ func (l *Log) failIfLost(cause error) error {
 // it, unless another instance already has. proven means that the loss is certain.
 func (l *Log) newEpoch(ctx context.Context, c Conn, seen *sharedlog.Past, proven bool) error {
 	return c.Transaction(ctx, func() error {
-		h, err := l.LockHead(ctx, c)
+		h, err := l.lockHead(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -54,17 +54,17 @@ func (l *Log) newEpoch(ctx context.Context, c Conn, seen *sharedlog.Past, proven
 			return err
 		}
 		a, mark := encode(batch, h.Place), &batch.Records[0]
-		if err := c.Exec(ctx, l.SQL.NewEpoch, int64(mark.Position), mark.Seq, mark.Revision.Main, batch.ID[:], a.Bytes); err != nil {
+		if err := c.Exec(ctx, l.SQL.NewEpoch, int64(mark.Position), mark.Seq, mark.Revision.Main, batch.ID[:], h.Appended+a.Bytes); err != nil {
 			return err
 		}
-		return c.InsertMark(ctx, a)
+		return c.Insert(ctx, a)
 	})
 }
 
-// LockHead locks the head until q's transaction ends, and returns its place and epoch.
-func (l *Log) LockHead(ctx context.Context, q Querier) (h Head, err error) {
+// lockHead locks the head until q's transaction ends.
+func (l *Log) lockHead(ctx context.Context, q Querier) (h Head, err error) {
 	var id []byte
-	err = q.QueryRow(ctx, l.SQL.LockHead).Scan(&h.Position, &h.Seq, &h.Revision, &h.Epoch, &id)
+	err = q.QueryRow(ctx, l.SQL.LockHead).Scan(&h.Position, &h.Seq, &h.Revision, &h.Epoch, &id, &h.Appended)
 	copy(h.ID[:], id)
 	return h, err
 }

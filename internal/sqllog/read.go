@@ -49,6 +49,23 @@ func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Pag
 	return p, provisional, err
 }
 
+// ReadPage runs the query for t's next page, which starts at seq from.
+func ReadPage(ctx context.Context, q Querier, sql string, t *sharedlog.Tail, from any) (p *sharedlog.Page, provisional bool, err error) {
+	p = &sharedlog.Page{}
+	var seq *int64 // NULL in the only row of an empty page
+	var r eventlog.Row
+	err = q.Each(ctx, sql, []any{int64(t.After), from, t.Rows(), int64(eventlog.ReadBytes)}, []any{
+		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
+	}, func() error {
+		if seq != nil {
+			r.Seq = *seq
+			p.Rows = append(p.Rows, r)
+		}
+		return nil
+	})
+	return p, provisional, err
+}
+
 // Values implements eventlog.Log.
 func (l *Log) Values(ctx context.Context, seqs []int64, _ *eventlog.Loan) ([][]byte, error) {
 	return l.values.Read(ctx, seqs)

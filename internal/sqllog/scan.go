@@ -61,11 +61,6 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 	return s, nil
 }
 
-// ScanFrom is Scan in the caller's snapshot. It needs no Pool.
-func (l *Log) ScanFrom(q Querier, through int64) eventlog.Scan {
-	return &scan{log: l, through: through, snapshot: q}
-}
-
 // Scanning reports whether a Scan is open.
 func (l *Log) Scanning() bool { return len(l.scans) > 0 }
 

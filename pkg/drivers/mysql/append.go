@@ -6,8 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"iter"
-	"slices"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -39,14 +37,10 @@ const (
 // Append sends a in one statement, which is its own transaction. If a is too large, it uses
 // a transaction of several statements, the first of which compares and changes the head.
 func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
-	var p packer
-	maxPacket := c.maxPacket()
-	for i := range a.Rows {
-		if err := p.add(&a.Records[i], &a.Rows[i], maxPacket); err != nil {
-			return 0, err
-		}
+	parts, err := pack(a, c.maxPacket())
+	if err != nil {
+		return 0, err
 	}
-	parts := slices.Collect(p.statements())
 	exec := func(i int) error {
 		values := list(appendRow, len(parts[i])/rowColumns)
 		if i > 0 {
@@ -70,6 +64,14 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 		}
 		return nil
 	})
+}
+
+func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
+	parts, err := pack(a, c.maxPacket())
+	for i := 0; err == nil && i < len(parts); i++ {
+		err = c.Exec(ctx, insertRecords+list(appendRow, len(parts[i])/rowColumns), parts[i]...)
+	}
+	return err
 }
 
 // uncommittedError is the error of a transaction that did not reach its COMMIT: it has no
@@ -138,51 +140,30 @@ func (l *Log) findBatch(ctx context.Context, a *sqllog.Append, head eventlog.Pos
 	return nil
 }
 
-// packer makes rows from records, and splits them into statements that the server
-// accepts.
-type packer struct {
-	rows    []any // the values of appendRow for each record
-	parts   []int // where each full statement ends
-	bytes   int64 // of all rows
-	pending int   // bytes of the statement that is being filled
-}
-
-// add adds r, encoded as row. It keeps the row's bytes until they are sent.
-func (p *packer) add(r *eventlog.Record, row *eventlog.Row, maxPacket int) error {
-	var begins any
-	if row.Batch != nil {
-		begins = int64(r.Position)
-	}
+// pack splits the rows of a into statements that the server accepts, and returns the
+// arguments of each.
+func pack(a *sqllog.Append, maxPacket int) (parts [][]any, err error) {
 	const numbers = 256 // bytes of everything except header, key and value
-	room := maxPacket - statementOverhead
-	size := 2*int(row.Bytes()) + numbers // escapes may double the size
-	if size > room {
-		if size = 2*len(row.Header) + escaped(row.Key) + escaped(row.Value) + numbers; size > room {
-			return fmt.Errorf("%w: a value of %d bytes takes %d in a statement, but max_allowed_packet is %d: raise max_allowed_packet", ErrUnsuited, len(r.Value), size, maxPacket)
-		}
-	}
-	if p.pending+size > room {
-		p.parts = append(p.parts, len(p.rows))
-		p.pending = 0
-	}
-	counted := sqllog.RowOverhead + row.Bytes()
-	p.pending += size
-	p.bytes += counted
-	p.rows = append(p.rows, r.Seq, int64(r.Position), r.Revision.Main, row.Batch, begins, row.Header, row.Key, row.Value, counted)
-	return nil
-}
-
-// statements returns the arguments of each statement.
-func (p *packer) statements() iter.Seq[[]any] {
-	return func(yield func([]any) bool) {
-		from := 0
-		for _, end := range append(p.parts, len(p.rows)) {
-			if end > from && !yield(p.rows[from:end:end]) {
-				return
+	limit, used := maxPacket-statementOverhead, 0
+	var args []any
+	for i := range a.Rows {
+		row, r := &a.Rows[i], &a.Records[i]
+		size := 2*int(row.Bytes()) + numbers // escapes may double the size
+		if size > limit {
+			if size = 2*len(row.Header) + escaped(row.Key) + escaped(row.Value) + numbers; size > limit {
+				return nil, fmt.Errorf("%w: a value of %d bytes takes %d in a statement, but max_allowed_packet is %d: raise max_allowed_packet", ErrUnsuited, len(row.Value), size, maxPacket)
 			}
-			from = end
 		}
+		if used += size; used > limit {
+			parts, args, used = append(parts, args), nil, size
+		}
+		var begins any
+		if row.Batch != nil {
+			begins = int64(r.Position)
+		}
+		args = append(args, row.Seq, int64(r.Position), r.Revision.Main, row.Batch, begins, row.Header, row.Key, row.Value, sqllog.RowOverhead+row.Bytes())
 	}
+	return append(parts, args), nil
 }
 
 // rowColumns is the number of values in an appendRow.

@@ -40,11 +40,3 @@ func (l *Log) clusterID(ctx context.Context, initial uint64) (uint64, error) {
 	}
 	return clusterid.Parse(text)
 }
-
-// setClusterID makes id the cluster ID when the import commits. With 0 the ID stays.
-func (im *importer) setClusterID(ctx context.Context, id uint64) error {
-	if id == 0 {
-		return nil
-	}
-	return im.conn.Exec(ctx, updateClusterID, clusterid.Format(id))
-}

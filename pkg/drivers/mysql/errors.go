@@ -104,8 +104,10 @@ var damageCodes = map[uint16]bool{
 type classifier struct{}
 
 func (classifier) Class(err error) sqllog.Class {
+	e := serverError(err)
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err), Outdated: isOutdated(err), Unauthorized: isCode(err, codeAccessDenied),
+		Damage: e != nil && damageCodes[e.Number],
 	}
 }
 
@@ -167,12 +169,6 @@ func isOutdated(err error) bool {
 	}
 	var timeout net.Error
 	return errors.Is(err, errReadOnly) || errors.Is(err, errNotReady) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()
-}
-
-// isDamage reports whether err says that the database cannot read its stored data.
-func isDamage(err error) bool {
-	e := serverError(err)
-	return e != nil && damageCodes[e.Number] || errors.Is(err, eventlog.ErrCorrupt)
 }
 
 // classify adds the sentinel that says what a server's error means for the data, or adds

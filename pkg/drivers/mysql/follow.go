@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -22,7 +21,7 @@ const (
 // others write. notify must not block.
 func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error {
 	var busy time.Time // when the newest batch of another instance was found
-	p := sharedlog.Poll{Status: l.Status, Logger: l.logger, Head: l.Head, Final: isFinal, Wait: func(head eventlog.Position) time.Duration {
+	return l.core.Poll(ctx, notify, func(head eventlog.Position) time.Duration {
 		if head > l.core.Seen().Given.Position {
 			busy = time.Now()
 		}
@@ -33,9 +32,5 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 			return pollOthers
 		}
 		return pollAlone
-	}}
-	if err := p.Run(ctx, notify); err != nil && ctx.Err() == nil {
-		return err
-	}
-	return l.Err()
+	})
 }

@@ -19,8 +19,8 @@ const (
 
 	updateGuard = "UPDATE keelson_log SET fence = fence + 1 WHERE seq = 0"
 
-	lockHead   = "SELECT position, newest, revision, epoch, batch FROM keelson_log WHERE seq = 0 FOR UPDATE"
-	updateLost = "UPDATE keelson_log SET position = ?, newest = ?, revision = ?, batch = ?, bytes = bytes + ?, epoch = epoch + 1, fence = fence + 1 WHERE seq = 0"
+	lockHead    = "SELECT position, newest, revision, epoch, batch, bytes FROM keelson_log WHERE seq = 0 FOR UPDATE"
+	updateEpoch = "UPDATE keelson_log SET position = ?, newest = ?, revision = ?, batch = ?, bytes = ?, epoch = epoch + 1, fence = fence + 1 WHERE seq = 0"
 
 	selectBatches = "SELECT begins, batch FROM keelson_log WHERE begins IN (?, ?)"
 )
@@ -36,11 +36,3 @@ func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 }
 
 func (c conn) RaiseGuard(ctx context.Context) (int64, error) { return 0, c.Exec(ctx, updateGuard) }
-
-func (c conn) InsertMark(ctx context.Context, a *sqllog.Append) error {
-	var p packer
-	if err := p.add(&a.Records[0], &a.Rows[0], c.maxPacket()); err != nil {
-		return err
-	}
-	return c.Exec(ctx, insertRecords+appendRow, p.rows...)
-}

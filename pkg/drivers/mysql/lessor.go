@@ -3,7 +3,6 @@ package mysql
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"slices"
 	"time"
 
@@ -108,35 +107,22 @@ func (c conn) Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, 
 // expired.
 func (c conn) timeLeft(ctx context.Context, ids []int64) (map[int64]time.Duration, error) {
 	left := make(map[int64]time.Duration)
-	var id int64
-	var seconds float64
-	return left, c.Each(ctx, selectLeft+"("+numbers(ids)+")", nil, []any{&id, &seconds}, func() error {
-		left[id] = sharedlog.Left(seconds)
-		return nil
-	})
+	return left, sqllog.ReadTimesLeft(ctx, c, left, selectLeft+"("+numbers(ids)+")")
 }
 
-// ExpireLeases decides about leases whose time is over, as far as the lessor knows. It
-// returns the leases that another instance has renewed, with the time they have left.
-// Nobody can renew the other leases from now on, even if this instance dies before it has
-// revoked them. ErrNotLessor: this instance is not the lessor any more.
-func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (left map[int64]time.Duration, err error) {
-	ids = slices.Sorted(slices.Values(ids)) // so that two instances do not deadlock
-	err = l.try(ctx, func(ctx context.Context, my *sql.Conn) error {
-		c := conn{my, l}
-		return c.Transaction(ctx, func() (err error) {
-			if held, err := c.update(ctx, holdLessor, l.core.Instance); !held {
-				return cmp.Or(err, ErrNotLessor)
-			}
-			if len(ids) == 0 {
-				return nil
-			}
-			if err := c.Exec(ctx, insertRenewals+list(expiry, len(ids))+orExpire, c.List(ids...)...); err != nil {
-				return err
-			}
-			left, err = c.timeLeft(ctx, ids)
+func (c conn) Expire(ctx context.Context, ids []int64) (left map[int64]time.Duration, err error) {
+	err = c.Transaction(ctx, func() (err error) {
+		if held, err := c.update(ctx, holdLessor, c.l.core.Instance); !held {
+			return cmp.Or(err, ErrNotLessor)
+		}
+		if len(ids) == 0 {
+			return nil
+		}
+		if err := c.Exec(ctx, insertRenewals+list(expiry, len(ids))+orExpire, c.List(ids...)...); err != nil {
 			return err
-		})
+		}
+		left, err = c.timeLeft(ctx, ids)
+		return err
 	})
 	return left, err
 }
@@ -146,21 +132,7 @@ func (c conn) Forget(ctx context.Context, ids []int64) error {
 		return nil
 	}
 	in := "(" + numbers(slices.Sorted(slices.Values(ids))) + ")"
-	return c.Transaction(ctx, func() error {
-		if err := c.Exec(ctx, deleteRenewals+in); err != nil {
-			return err
-		}
-		return c.Exec(ctx, deleteDeadlines+in)
-	})
-}
-
-func (c conn) Expired(ctx context.Context) (ids []int64, err error) {
-	var id int64
-	err = c.Each(ctx, selectExpired, nil, []any{&id}, func() error {
-		ids = append(ids, id)
-		return nil
-	})
-	return ids, err
+	return c.Transaction(ctx, func() error { return c.execAll(ctx, deleteRenewals+in, deleteDeadlines+in) })
 }
 
 func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 // DefaultTimeout is the default of Options.Timeout.
@@ -80,11 +81,12 @@ func newLog(set *settings, opt Options) *Log {
 		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectState, Lineage: selectPast, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
-			Size: selectSize, LockHead: lockHead, NewEpoch: updateLost, Release: releaseLessor, Leave: deleteReader, Prune: forgetReaders,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: forgetReaders,
+			Name: selectName, Rows: selectStored, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			CatchUp: updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
-		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable,
+		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrExists: datalog.ErrExists, ErrInUse: datalog.ErrInUse,
 	})
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l

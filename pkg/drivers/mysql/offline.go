@@ -52,9 +52,7 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 	if err != nil {
 		return nil, err
 	}
-	c := check.New("mysql", progress)
-	err = sharedlog.Check(ctx, c, in, sqllog.RowOverhead)
-	return &c.Report, errors.Join(err, in.Close())
+	return sqllog.Check(ctx, in.inspector, "mysql", progress)
 }
 
 // target writes the data of a database.

@@ -30,15 +30,17 @@ func (l *Log) withOf(ctx context.Context, db *sql.DB, fn func(*sql.Conn) error) 
 // beginSnapshot begins a read-only transaction that sees one state of the database. Closing
 // the connection ends it.
 func (l *Log) beginSnapshot(ctx context.Context) (conn, error) {
+	return l.begin(ctx, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+}
+
+// begin opens a connection outside the pool and runs statements on it.
+func (l *Log) begin(ctx context.Context, statements ...string) (conn, error) {
 	my, err := l.beside.Conn(ctx)
 	if err != nil {
 		return conn{}, cmp.Or(l.Check(), err)
 	}
 	c := conn{my, l}
-	if err = c.Exec(ctx, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"); err == nil {
-		err = c.Exec(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
-	}
-	if err != nil {
+	if err = c.execAll(ctx, statements...); err != nil {
 		c.close()
 	}
 	return c, err
@@ -105,6 +107,15 @@ func (c conn) close() { _ = c.my.Close() }
 func (c conn) Exec(ctx context.Context, query string, args ...any) error {
 	_, err := c.my.ExecContext(ctx, query, args...)
 	return err
+}
+
+func (c conn) execAll(ctx context.Context, statements ...string) error {
+	for _, statement := range statements {
+		if err := c.Exec(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c conn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {

@@ -39,7 +39,7 @@ var (
 	// selectTail returns at least one row, with the state of the log and, if it still
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
-	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log WHERE begins = ?)," +
+	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log WHERE begins = ?), FALSE," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
 		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding < ?" +
@@ -63,18 +63,7 @@ func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, p
 	if err != nil {
 		return nil, false, err
 	}
-	p = &sharedlog.Page{}
-	var seq *int64
-	var r eventlog.Row
-	err = c.Each(ctx, selectTail, []any{int64(t.After), from, t.Rows(), int64(eventlog.ReadBytes)}, []any{
-		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
-	}, func() error {
-		if seq != nil {
-			r.Seq = *seq
-			p.Rows = append(p.Rows, r)
-		}
-		return nil
-	})
+	p, _, err = sqllog.ReadPage(ctx, c, selectTail, t, from)
 	slices.SortFunc(p.Rows, func(a, b eventlog.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	if len(p.Rows) > 0 && p.Rows[0].Seq != from { // the first record is deleted, so the batch is not whole
 		p.Rows = nil

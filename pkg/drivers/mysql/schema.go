@@ -146,13 +146,3 @@ func newName() string {
 	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
 	return hex.EncodeToString(b[:])
 }
-
-// Name returns the name that distinguishes the data from all other data: 16 hexadecimal
-// digits, which are chosen when the tables are made, and again by each import. Copies of
-// the database have the same name.
-func (l *Log) Name(ctx context.Context) (name string, err error) {
-	err = l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-		return c.QueryRowContext(ctx, "SELECT name FROM keelson_name WHERE id = 1").Scan(&name)
-	})
-	return name, err
-}

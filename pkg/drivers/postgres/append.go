@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -53,7 +55,7 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	}
 	var total *int64
 	err := commitAppend(c.pg, func() error {
-		err := c.QueryRow(ctx, c.l.sql.append, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
+		err := c.QueryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
 			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
 		if err == nil && total != nil && *total < 0 {
 			return c.l.notDurable()
@@ -73,6 +75,15 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 		return 0, sqllog.ErrRefused
 	}
 	return *total, nil
+}
+
+func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
+	columns := []string{"seq", "position", "revision", "batch", "header", "key", "value"}
+	_, err := c.pg.CopyFrom(ctx, pgx.Identifier{c.l.set.schema, "log"}, columns, pgx.CopyFromSlice(len(a.Rows), func(i int) ([]any, error) {
+		row, r := &a.Rows[i], &a.Records[i]
+		return []any{row.Seq, int64(r.Position), r.Revision.Main, row.Batch, row.Header, row.Key, row.Value}, nil
+	}))
+	return err
 }
 
 // commits implements sqllog.Commits.

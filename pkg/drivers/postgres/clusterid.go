@@ -23,11 +23,11 @@ const (
 func (l *Log) clusterID(ctx context.Context, initial uint64) (uint64, error) {
 	var text *string
 	err := l.tryCommit(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		err := c.QueryRow(ctx, inSchema(selectClusterID, l.set.schema)).Scan(&text)
+		err := c.QueryRow(ctx, l.qualify(selectClusterID)).Scan(&text)
 		if err != nil || text == nil || *text != "" {
 			return err
 		}
-		return c.QueryRow(ctx, inSchema(firstClusterID, l.set.schema), clusterid.Format(initial)).Scan(&text)
+		return c.QueryRow(ctx, l.qualify(firstClusterID), clusterid.Format(initial)).Scan(&text)
 	})
 	if err != nil || text == nil {
 		return clusterid.Legacy, err
@@ -35,19 +35,14 @@ func (l *Log) clusterID(ctx context.Context, initial uint64) (uint64, error) {
 	return clusterid.Parse(*text)
 }
 
-// setClusterID makes id the cluster ID when the import commits. With 0 the ID stays.
-func (im *Importer) setClusterID(ctx context.Context, id uint64) error {
-	if id == 0 {
-		return nil
-	}
-	schema := im.log.set.schema
+func (im *importTx) SetClusterID(ctx context.Context, id string) error {
 	var text *string
-	err := im.tx.QueryRow(ctx, inSchema(selectClusterID, schema)).Scan(&text)
+	err := im.QueryRow(ctx, selectClusterID).Scan(&text)
 	if err == nil && text == nil {
-		_, err = im.tx.Exec(ctx, inSchema(addClusterID, schema))
+		err = im.Exec(ctx, addClusterID)
 	}
-	if err == nil {
-		_, err = im.tx.Exec(ctx, inSchema(updateClusterID, schema), clusterid.Format(id))
+	if err != nil {
+		return err
 	}
-	return err
+	return im.Exec(ctx, updateClusterID, id)
 }

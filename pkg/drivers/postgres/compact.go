@@ -25,7 +25,7 @@ const (
 )
 
 func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error) {
-	err = c.QueryRow(ctx, c.l.sql.compact, seqs, int64(sqllog.RowOverhead)).Scan(&freed)
+	err = c.QueryRow(ctx, deleteRecords, seqs, int64(sqllog.RowOverhead)).Scan(&freed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, nil
 	}

@@ -81,7 +81,7 @@ func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) err
 				return err
 			}
 			var head eventlog.Position
-			if err := c.QueryRow(ctx, p.l.sql.holdKept).Scan(&head); err != nil {
+			if err := c.QueryRow(ctx, lockKept).Scan(&head); err != nil {
 				return err
 			}
 			return fn(head)
@@ -105,12 +105,12 @@ type conn struct {
 }
 
 func (c conn) Exec(ctx context.Context, query string, args ...any) error {
-	_, err := c.pg.Exec(ctx, query, args...)
+	_, err := c.pg.Exec(ctx, c.l.qualify(query), args...)
 	return err
 }
 
 func (c conn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {
-	return c.pg.QueryRow(ctx, query, args...)
+	return c.pg.QueryRow(ctx, c.l.qualify(query), args...)
 }
 
 func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func() error) error {
@@ -119,7 +119,7 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 			dest[i] = (*pgtype.DriverBytes)(raw)
 		}
 	}
-	rows, err := c.pg.Query(ctx, query, args...)
+	rows, err := c.pg.Query(ctx, c.l.qualify(query), args...)
 	if err == nil {
 		_, err = pgx.ForEachRow(rows, dest, fn)
 	}

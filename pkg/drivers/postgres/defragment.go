@@ -44,18 +44,18 @@ func (l *Log) Defragment(ctx context.Context) error {
 func (l *Log) vacuum(ctx context.Context, c *pgx.Conn) error {
 	var allowed bool
 	var owner string
-	if err := c.QueryRow(ctx, inSchema(selectMayVacuum, l.set.schema)).Scan(&allowed, &owner); err != nil {
+	if err := c.QueryRow(ctx, l.qualify(selectMayVacuum)).Scan(&allowed, &owner); err != nil {
 		return err
 	}
 	if !allowed {
-		return fmt.Errorf("this role may not vacuum the log: as its owner %s, run: %s", owner, l.sql.vacuum)
+		return fmt.Errorf("this role may not vacuum the log: as its owner %s, run: %s", owner, l.qualify(vacuumLog))
 	}
 	defer disconnect(c)
 	if _, err := c.Exec(ctx, disableTimeouts, int64(c.PgConn().PID())); err != nil {
 		return err
 	}
-	if _, err := c.Exec(ctx, l.sql.vacuum); err != nil {
-		return fmt.Errorf("%s: %w", l.sql.vacuum, err)
+	if _, err := c.Exec(ctx, l.qualify(vacuumLog)); err != nil {
+		return fmt.Errorf("%s: %w", l.qualify(vacuumLog), err)
 	}
 	return nil
 }

@@ -75,6 +75,7 @@ func (classifier) Class(err error) sqllog.Class {
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
 		Outdated:     e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
+		Damage:       e != nil && strings.HasPrefix(e.Code, classDamage),
 		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),
 	}
 }

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -33,21 +32,16 @@ const (
 // moved it, until ctx ends or the log fails. Without it the log does not notice what
 // others write. notify must not block.
 func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return l.poll(ctx, notify) })
+	var listener sync.WaitGroup
+	defer listener.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	if l.notifies {
-		group.Go(func() error { l.listen(ctx, notify); return nil })
+		listener.Go(func() { l.listen(ctx, notify) })
 	}
-	if err := group.Wait(); err != nil && ctx.Err() == nil {
-		return err
-	}
-	return l.Err()
-}
-
-func (l *Log) poll(ctx context.Context, notify func(eventlog.Position)) error {
 	var before, looked eventlog.Position
 	var unheard time.Time // when the newest batch was found that nobody had announced
-	p := sharedlog.Poll{Status: l.Status, Logger: l.logger, Head: l.Head, Final: isFinal, Wait: func(head eventlog.Position) time.Duration {
+	return l.core.Poll(ctx, notify, func(head eventlog.Position) time.Duration {
 		if before > looked && !l.isDurable(before) { // there was time to announce it
 			unheard = time.Now()
 		}
@@ -56,8 +50,7 @@ func (l *Log) poll(ctx context.Context, notify func(eventlog.Position)) error {
 			return pollNotified
 		}
 		return pollAlone
-	}}
-	return p.Run(ctx, notify)
+	})
 }
 
 // listen passes notifications on. It has its own connection, and makes a new one if that

@@ -15,10 +15,10 @@ const (
 
 	updateGuard = "UPDATE keelson.head SET fence = fence + 1 WHERE id = 1 RETURNING fence, position, " + awaited
 
-	lockHead   = "SELECT position, seq, revision, epoch, batch FROM keelson.head WHERE id = 1 FOR UPDATE"
-	updateLost = `UPDATE keelson.head
-		SET position = $1, seq = $2, revision = $3, batch = $4, bytes = bytes + $5, epoch = epoch + 1, fence = fence + 1 WHERE id = 1`
-	insertMark = "INSERT INTO keelson.log (seq, position, revision, batch, header) VALUES ($1, $2, 0, $3, $4)"
+	lockHead    = "SELECT position, seq, revision, epoch, batch, bytes FROM keelson.head WHERE id = 1 FOR UPDATE"
+	updateEpoch = `UPDATE keelson.head
+		SET position = $1, seq = $2, revision = $3, batch = $4, bytes = $5, epoch = epoch + 1, fence = fence + 1 WHERE id = 1
+		RETURNING ` + hearWarnings
 
 	selectBatches = "SELECT position, batch FROM keelson.log WHERE position = ANY($1) AND batch IS NOT NULL"
 )
@@ -29,7 +29,7 @@ var errReadOnly = errors.New("the database is read-only")
 func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 	var readOnly string
 	var replicated bool // commits wait for a standby, which may lack this head
-	h, err := sqllog.ScanHead(c.QueryRow(ctx, c.l.sql.head), &readOnly, &replicated)
+	h, err := sqllog.ScanHead(c.QueryRow(ctx, selectHead), &readOnly, &replicated)
 	if err != nil {
 		return h, err
 	}
@@ -43,14 +43,10 @@ func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 
 func (c conn) RaiseGuard(ctx context.Context) (guard int64, err error) {
 	var position eventlog.Position
-	err = commit(c.pg, func() error { return c.QueryRow(ctx, c.l.sql.raiseGuard).Scan(&guard, &position, nil) })
+	err = commit(c.pg, func() error { return c.QueryRow(ctx, updateGuard).Scan(&guard, &position, nil) })
 	if err == nil {
 		c.l.learnDurable(position)
 		c.l.announce(0)
 	}
 	return guard, err
-}
-
-func (c conn) InsertMark(ctx context.Context, a *sqllog.Append) error {
-	return c.Exec(ctx, c.l.sql.insert, a.Place.Seq, int64(a.Place.Position), a.Rows[0].Batch, a.Rows[0].Header)
 }

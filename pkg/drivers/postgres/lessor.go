@@ -3,11 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -62,7 +58,7 @@ const (
 		WHERE lease = ANY($1) AND NOT expired`
 
 	selectHolds   = "SELECT count(*) > 0 FROM keelson.lessor WHERE id = 1 AND holder = $1 AND until > now()"
-	selectExpired = "SELECT lease, NULL FROM keelson.renewal WHERE expired"
+	selectExpired = "SELECT lease FROM keelson.renewal WHERE expired ORDER BY lease"
 
 	// noteLeases writes deadlines for other instances to show.
 	noteLeases = `WITH noted AS (
@@ -82,12 +78,12 @@ const (
 
 func (c conn) Claim(ctx context.Context, first bool) (bool, error) {
 	var claimed int
-	err := c.QueryRow(ctx, c.l.sql.claim, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, (sharedlog.ClaimTerm+sharedlog.ClockSlack).Seconds()).Scan(&claimed, nil)
+	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, (sharedlog.ClaimTerm+sharedlog.ClockSlack).Seconds()).Scan(&claimed, nil)
 	return claimed > 0, err
 }
 
 func (c conn) Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error) {
-	return c.leaseIDs(ctx, c.l.sql.renew, ids, seconds)
+	return c.leaseIDs(ctx, renewLeases, ids, seconds)
 }
 
 // leaseIDs commits a statement and returns the ids in the first of its two columns.
@@ -102,59 +98,34 @@ func (c conn) leaseIDs(ctx context.Context, query string, args ...any) (map[int6
 	})
 }
 
-// ExpireLeases decides about leases whose time is over, as far as the lessor knows. It
-// returns the leases that another instance has renewed, with the time they have left.
-// Nobody can renew the other leases from now on, even if this instance dies before it has
-// revoked them. ErrNotLessor: this instance is not the lessor any more.
-func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (map[int64]time.Duration, error) {
-	ids = slices.Clone(ids)
-	slices.Sort(ids)
-	var expired map[int64]bool
-	if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		expired, err = conn{c, l}.leaseIDs(ctx, l.sql.expire, ids, l.core.Instance)
-		return err
-	}); err != nil {
+func (c conn) Expire(ctx context.Context, ids []int64) (map[int64]time.Duration, error) {
+	expired, err := c.leaseIDs(ctx, expireLeases, ids, c.l.core.Instance)
+	if err != nil || len(expired) == len(ids) {
 		return nil, err
+	}
+	var holds bool
+	if err := c.QueryRow(ctx, selectHolds, c.l.core.Instance).Scan(&holds); err != nil || !holds {
+		return nil, errors.Join(err, ErrNotLessor)
 	}
 	left := make(map[int64]time.Duration)
 	for _, id := range ids {
 		if !expired[id] {
-			left[id] = 0 // until the query below returns the time
+			left[id] = 0 // unless the query finds a renewal
 		}
 	}
-	if len(left) == 0 {
-		return nil, nil
-	}
-	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		var holds bool
-		if err := c.QueryRow(ctx, l.sql.holds, l.core.Instance).Scan(&holds); err != nil || !holds {
-			return errors.Join(err, ErrNotLessor)
-		}
-		var id int64
-		var seconds float64
-		return conn{c, l}.Each(ctx, l.sql.left, []any{ids}, []any{&id, &seconds}, func() error {
-			left[id] = sharedlog.Left(seconds)
-			return nil
-		})
-	})
-	return left, err
+	return left, sqllog.ReadTimesLeft(ctx, c, left, selectLeft, ids)
 }
 
-func (c conn) Forget(ctx context.Context, ids []int64) error { return c.Exec(ctx, c.l.sql.forget, ids) }
-
-func (c conn) Expired(ctx context.Context) ([]int64, error) {
-	ids, err := c.leaseIDs(ctx, c.l.sql.expired)
-	return slices.Sorted(maps.Keys(ids)), err
-}
+func (c conn) Forget(ctx context.Context, ids []int64) error { return c.Exec(ctx, forgetLeases, ids) }
 
 func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error {
 	seconds := make([]float64, len(left))
 	for i, d := range left {
 		seconds[i] = d.Seconds()
 	}
-	return c.Exec(ctx, c.l.sql.note, ids, seconds)
+	return c.Exec(ctx, noteLeases, ids, seconds)
 }
 
 func (c conn) SecondsLeft(ctx context.Context, id int64) sqllog.Row {
-	return c.QueryRow(ctx, c.l.sql.noted, id)
+	return c.QueryRow(ctx, selectNoted, id)
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -66,6 +68,16 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 		return nil, err
 	}
 	return sharedlog.NewSource(ctx, log, logger)
+}
+
+// Check implements driver.Offline. It checks one state of the data; instances may run
+// meanwhile.
+func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
+	in, err := Inspect(ctx, string(p))
+	if err != nil {
+		return nil, err
+	}
+	return sqllog.Check(ctx, in.inspector, "postgres", progress)
 }
 
 // target writes the data of a schema.

@@ -45,8 +45,9 @@ type Log struct {
 	opt    Options
 	pool   *pgxpool.Pool
 	set    *settings
-	sql    *statements
 	logger *logrus.Entry
+
+	statements sync.Map // see qualify
 
 	notifies  bool // the database has NOTIFY; set by Open
 	listening atomic.Bool
@@ -98,17 +99,17 @@ func connect(ctx context.Context, opt Options) (*Log, error) {
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
-	s := newStatements(set.schema)
-	l := &Log{opt: opt, set: set, sql: s, logger: logger, moreDurable: make(chan struct{})}
+	l := &Log{opt: opt, set: set, logger: logger, moreDurable: make(chan struct{})}
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
-			Counters: s.loadState, Lineage: s.scanState, Load: s.load, Scan: s.scan, Missing: s.missing, Batches: s.batches,
-			Size: s.size, LockHead: s.lockHead, NewEpoch: s.restart, Release: s.release, Leave: s.leave,
+			Counters: selectState, Lineage: selectPast, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
+			Name: selectName, Rows: selectStored, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
-		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable,
+		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrExists: ErrExists, ErrInUse: ErrInUse,
 	})
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l

@@ -78,26 +78,15 @@ const (
 )
 
 func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
-	var from, seq *int64
+	var from *int64
 	if t.Next > 0 {
 		from = &t.Next
 	}
-	p = &sharedlog.Page{}
-	var r eventlog.Row
-	err = c.Each(ctx, c.l.sql.tail, []any{int64(t.After), from, t.Rows(), int64(eventlog.ReadBytes)}, []any{
-		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
-	}, func() error {
-		if seq != nil {
-			r.Seq = *seq
-			p.Rows = append(p.Rows, r)
-		}
-		return nil
-	})
-	return p, provisional, err
+	return sqllog.ReadPage(ctx, c, selectTail, t, from)
 }
 
 func (c conn) Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *sqllog.Lineage) error {
 	var r eventlog.Row
-	return c.Each(ctx, c.l.sql.values, []any{f.Seqs, int64(f.Limit), lineage.Position},
+	return c.Each(ctx, selectValues, []any{f.Seqs, int64(f.Limit), lineage.Position},
 		[]any{&r.Seq, &r.Header, &r.Key, &r.Value, &lineage.Epoch, &lineage.Batch}, func() error { return f.Add(&r, len(r.Value)) })
 }

@@ -35,12 +35,12 @@ const (
 
 func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {
 	err = commit(c.pg, func() error {
-		return c.QueryRow(ctx, c.l.sql.report, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
+		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
 	})
 	return others, err
 }
 
 func (c conn) Behind(ctx context.Context, patient bool) (seq int64, err error) {
-	err = c.QueryRow(ctx, c.l.sql.behind, c.l.core.Instance, sharedlog.ReaderTerm.Seconds(), patient).Scan(&seq)
+	err = c.QueryRow(ctx, selectBehind, c.l.core.Instance, sharedlog.ReaderTerm.Seconds(), patient).Scan(&seq)
 	return seq, err
 }

@@ -121,45 +121,13 @@ const (
 	updateVersion = "UPDATE keelson.version SET version = $1"
 )
 
-// statements has the SQL statements that name a table. The constants use the default
-// schema; these use the log's.
-type statements struct {
-	append, head, raiseGuard                    string
-	load, loadState, tail, values, missing      string
-	compact, vacuum, size                       string
-	holdKept, scanState, scan                   string
-	claim, release, renew, expire, left, forget string
-	report, leave, behind                       string
-	lockHead, restart, insert, batches          string
-	holds, expired, note, noted                 string
-
-	// Those of an import.
-	readers, bytes, deleteLog, deleteLeases, deleteLapsed, updateKept, updateImported, rename string
-
-	name string
-}
-
-func newStatements(schema string) *statements {
-	in := func(sql string) string { return inSchema(sql, schema) }
-	return &statements{
-		append: in(appendBatch), head: in(selectHead), raiseGuard: in(updateGuard),
-		load: in(selectLoad), loadState: in(selectState),
-		tail: in(selectTail), values: in(selectValues), missing: in(selectMissing),
-		holdKept: in(lockKept), scanState: in(selectPast), scan: in(selectScan),
-		compact: in(deleteRecords), vacuum: in(vacuumLog), size: in(selectSize),
-		claim: in(claimLessor), release: in(releaseLessor),
-		renew: in(renewLeases), expire: in(expireLeases), left: in(selectLeft), forget: in(forgetLeases),
-		report: in(reportReader), leave: in(deleteReader), behind: in(selectBehind),
-		lockHead: in(lockHead), restart: in(updateLost), insert: in(insertMark), batches: in(selectBatches),
-		holds: in(selectHolds), expired: in(selectExpired), note: in(noteLeases), noted: in(selectNoted),
-
-		readers: in(selectReaders), bytes: in(selectBytes),
-		deleteLog: in(deleteLog), deleteLeases: in(deleteLeases), deleteLapsed: in(deleteLapsed),
-		updateKept: in(updateKept), updateImported: in(updateImported),
-		rename: in(updateName),
-
-		name: in(selectName),
+// qualify is inSchema with a cache. Statements are constants that name the default schema.
+func (l *Log) qualify(sql string) string {
+	qualified, ok := l.statements.Load(sql)
+	if !ok {
+		qualified, _ = l.statements.LoadOrStore(sql, inSchema(sql, l.set.schema))
 	}
+	return qualified.(string)
 }
 
 // inSchema returns sql with the log's schema instead of the default one.
@@ -207,7 +175,7 @@ func (l *Log) tune(ctx context.Context, c *pgx.Conn) {
 	if isCockroach(c) {
 		return
 	}
-	if _, err := c.Exec(ctx, inSchema(tuning, l.set.schema), pgx.QueryExecModeSimpleProtocol); err != nil {
+	if _, err := c.Exec(ctx, l.qualify(tuning), pgx.QueryExecModeSimpleProtocol); err != nil {
 		l.logger.WithError(err).Info("cannot set autovacuum for the tables; they keep the database's defaults")
 	}
 }
@@ -215,7 +183,7 @@ func (l *Log) tune(ctx context.Context, c *pgx.Conn) {
 // updateLive runs replaceLive if the schema has the old view. The server works without it.
 func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 	var old int
-	sql := inSchema(replaceLive, l.set.schema)
+	sql := l.qualify(replaceLive)
 	err := c.QueryRow(ctx, selectOldLive, l.set.schema).Scan(&old)
 	if err == nil && old > 0 {
 		err = pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error {
@@ -243,7 +211,7 @@ func (l *Log) version(ctx context.Context, q querier) (int, error) {
 	if err := q.QueryRow(ctx, selectTable, l.set.schema).Scan(&tables); err != nil || tables == 0 {
 		return 0, err
 	}
-	if err := q.QueryRow(ctx, inSchema(selectVersion, l.set.schema)).Scan(&version); err != nil {
+	if err := q.QueryRow(ctx, l.qualify(selectVersion)).Scan(&version); err != nil {
 		return 0, err
 	}
 	if version > len(migrations) {
@@ -279,6 +247,6 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 			return fmt.Errorf("make the schema: %w", err)
 		}
 	}
-	_, err := tx.Exec(ctx, inSchema(updateVersion, l.set.schema), len(migrations))
+	_, err := tx.Exec(ctx, l.qualify(updateVersion), len(migrations))
 	return err
 }

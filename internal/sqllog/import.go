@@ -1,0 +1,159 @@
+package sqllog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/clusterid"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// importBytes and importRows limit how much an Importer buffers.
+const (
+	importBytes = 4 << 20
+	importRows  = 10_000
+)
+
+// Importer replaces the data in one transaction. It implements datalog.Import.
+//
+// Running instances notice the new epoch and load the data again. The seqs and positions of
+// the new records continue those of the old ones, so a reader of an old record never finds a
+// new one instead.
+type Importer struct {
+	log  *Log
+	tx   ImportTx        // nil after Abort
+	base sharedlog.Place // the head before the import
+	size int64           // bytes appended before and by this import
+	last []byte          // id of the newest batch
+
+	pending Append
+	arena   []byte // holds the bytes of pending
+}
+
+// Import begins an import, which blocks the appends of other instances. The Importer owns l,
+// and an error closes l. Without replace, the errors are those of CheckEmpty. A clusterID of
+// 0 keeps the current one.
+func (l *Log) Import(ctx context.Context, replace bool, clusterID uint64) (*Importer, error) {
+	im := &Importer{log: l}
+	if err := im.begin(ctx, replace, clusterID); err != nil {
+		return nil, errors.Join(fmt.Errorf("import into %s: %w", l.Database, l.Errors.Wrap(err)), im.Abort())
+	}
+	return im, nil
+}
+
+// CheckEmpty returns ErrExists if there is data, and ErrInUse if instances are running.
+func (l *Log) CheckEmpty(ctx context.Context, q Querier) error {
+	c, err := l.Counters(ctx, q)
+	if err != nil {
+		return err
+	}
+	if c.Position > 0 {
+		return l.ErrExists
+	}
+	n, err := l.countInstances(ctx, q)
+	if n > 0 {
+		return fmt.Errorf("%w: %d keelson servers use it, or crashed less than %v ago", l.ErrInUse, n, sharedlog.ReaderTerm)
+	}
+	return err
+}
+
+func (l *Log) countInstances(ctx context.Context, q Querier) (n int, err error) {
+	err = q.QueryRow(ctx, l.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n)
+	return n, err
+}
+
+func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64) (err error) {
+	l := im.log
+	if im.tx, err = l.Pool.BeginImport(ctx); err != nil {
+		return err
+	}
+	head, err := l.lockHead(ctx, im.tx)
+	if err == nil && !replace {
+		err = l.CheckEmpty(ctx, im.tx)
+	}
+	if err != nil {
+		return err
+	}
+	im.base, im.last, im.size = head.Place, head.HeadID(), head.Appended
+	if err := im.tx.Clear(ctx, head.Seq, head.Appended); err != nil || clusterID == 0 {
+		return err
+	}
+	return im.tx.SetClusterID(ctx, clusterid.Format(clusterID))
+}
+
+// Base returns the position and seq that the records continue.
+func (im *Importer) Base() (eventlog.Position, int64) { return im.base.Position, im.base.Seq }
+
+// Add adds the next record. id is the id of the batch that begins with it, or nil. Add does
+// not keep r.
+func (im *Importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.BatchID) error {
+	if id != nil {
+		im.last = bytes.Clone(id[:])
+	}
+	var row eventlog.Row
+	row, im.arena = eventlog.AppendRow(im.arena, r, id)
+	row.Key, row.Value = im.clone(row.Key), im.clone(row.Value)
+	p := &im.pending
+	p.Rows, p.Records = append(p.Rows, row), append(p.Records, eventlog.Record{Position: r.Position, Revision: r.Revision})
+	if p.Bytes += RowOverhead + row.Bytes(); p.Bytes < importBytes && len(p.Rows) < importRows {
+		return nil
+	}
+	return im.flush(ctx)
+}
+
+// clone copies b into the arena. nil stays nil.
+func (im *Importer) clone(b []byte) []byte {
+	if b == nil {
+		return nil
+	}
+	im.arena = append(im.arena, b...)
+	return slices.Clip(im.arena[len(im.arena)-len(b):])
+}
+
+func (im *Importer) flush(ctx context.Context) error {
+	p := &im.pending
+	if len(p.Rows) == 0 {
+		return nil
+	}
+	err := im.tx.Insert(ctx, p)
+	im.size += p.Bytes
+	p.Rows, p.Records, p.Bytes, im.arena = p.Rows[:0], p.Records[:0], 0, im.arena[:0]
+	return im.log.Errors.Wrap(err)
+}
+
+// Finish commits the import durably and closes the Importer. After an error nothing has
+// changed, unless the error is an eventlog.ErrUnknown.
+func (im *Importer) Finish(ctx context.Context, head eventlog.Head) error {
+	l := im.log
+	err := im.flush(ctx)
+	if err == nil {
+		err = im.tx.Exec(ctx, l.SQL.NewEpoch, int64(head.Position), head.Seq, head.Revision, im.last, im.size)
+	}
+	if err == nil {
+		err = im.tx.Commit(ctx)
+		if err != nil && !errors.Is(err, eventlog.ErrUnknown) && !l.Errors.Class(err).NotDone {
+			err = fmt.Errorf("%w: the connection was lost during the commit; check whether the data is there: %w", eventlog.ErrUnknown, err)
+		}
+	}
+	return errors.Join(err, im.Abort())
+}
+
+// Abort ends an import without changing anything.
+func (im *Importer) Abort() error {
+	if im.tx != nil {
+		im.tx.Close()
+		im.tx = nil
+	}
+	return im.log.Close()
+}
+
+// Name returns the name that identifies the data: 16 hexadecimal digits, chosen with the
+// tables and again by each import. Copies of the database have the same name.
+func (l *Log) Name(ctx context.Context) (name string, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Name).Scan(&name) })
+	return name, err
+}

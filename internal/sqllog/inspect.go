@@ -1,0 +1,98 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Inspector reads one snapshot of a database that may be damaged. It needs no Pool and
+// writes nothing. It implements sharedlog.Inspector and sharedlog.Snapshot.
+type Inspector struct {
+	log   *Log
+	q     Querier
+	close func() error
+}
+
+// Inspect returns an Inspector for the snapshot q, which end closes.
+func (l *Log) Inspect(q Querier, end func() error) *Inspector { return &Inspector{l, q, end} }
+
+// Check looks for damage, and closes in. driver names the datastore in the report.
+func Check(ctx context.Context, in *Inspector, driver string, progress check.Progress) (*check.Report, error) {
+	c := check.New(driver, progress)
+	err := sharedlog.Check(ctx, c, in, RowOverhead)
+	return &c.Report, errors.Join(err, in.Close())
+}
+
+// savepoint runs fn so that its error does not abort the snapshot.
+func (in *Inspector) savepoint(ctx context.Context, fn func() error) error {
+	if err := in.q.Exec(ctx, "SAVEPOINT inspect"); err != nil {
+		return err
+	}
+	if err := fn(); err != nil {
+		_ = in.q.Exec(ctx, "ROLLBACK TO SAVEPOINT inspect") // if this fails, so does the next call
+		return err
+	}
+	return in.q.Exec(ctx, "RELEASE SAVEPOINT inspect")
+}
+
+// Newest returns the seq of the last row; 0 if there is none.
+func (in *Inspector) Newest(ctx context.Context) (seq int64, err error) {
+	err = in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Newest).Scan(&seq) })
+	return seq, err
+}
+
+// Counters returns the rows of head and kept, or sql.ErrNoRows if one is missing.
+func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err error) {
+	err = in.savepoint(ctx, func() (err error) {
+		c, err = in.log.Counters(ctx, in.q)
+		return err
+	})
+	return c, err
+}
+
+// Rows implements check.Source.
+func (in *Inspector) Rows(ctx context.Context, from int64, limit int, fn func(*check.Row)) error {
+	r := check.Row{Position: new(int64)}
+	return in.savepoint(ctx, func() error {
+		return in.q.Each(ctx, in.log.SQL.Rows, []any{from, limit}, []any{&r.Seq, r.Position, &r.Revision, &r.Header, &r.Key, &r.Batch, &r.Value}, func() error {
+			fn(&r)
+			return nil
+		})
+	})
+}
+
+// Damage reports whether err says that the database cannot read its stored data.
+func (in *Inspector) Damage(err error) bool {
+	return err != nil && in.log.Errors.Class(err).Damage || errors.Is(err, eventlog.ErrCorrupt)
+}
+
+// Load implements sharedlog.Snapshot.
+func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
+	var ld loader
+	if err := in.log.load(ctx, in.q, &ld, fn); err != nil {
+		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, in.log.Errors.Wrap(err))
+	}
+	return ld.Result(), nil
+}
+
+// Scan implements sharedlog.Snapshot.
+func (in *Inspector) Scan(through int64) eventlog.Scan {
+	return &scan{log: in.log, through: through, snapshot: in.q}
+}
+
+// InUse implements sharedlog.Snapshot.
+func (in *Inspector) InUse(ctx context.Context) bool {
+	var n int
+	return in.savepoint(ctx, func() (err error) {
+		n, err = in.log.countInstances(ctx, in.q)
+		return err
+	}) != nil || n > 0
+}
+
+// Close ends the snapshot.
+func (in *Inspector) Close() error { return in.close() }
