@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Compact implements eventlog.Log.
@@ -29,16 +31,22 @@ func (l *Log) Compact(ctx context.Context, seqs []int64) error {
 	return nil
 }
 
-// Behind returns how far all other instances have read; see Progress.
+// Behind returns how far all other instances have read. A report dated in the future comes
+// from the clock of a server before a failover. It counts while patient is set, so that a
+// running instance has time to report again, and is deleted otherwise.
 func (l *Log) Behind(ctx context.Context, patient bool) (seq int64, err error) {
-	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
-		seq, err = c.Behind(ctx, patient)
-		return err
+	err = l.try(ctx, func(ctx context.Context, c Conn) error {
+		if !patient {
+			if err := c.Exec(ctx, l.SQL.DeleteFuture, l.Instance, sharedlog.ReaderTerm.Seconds()); err != nil {
+				return err
+			}
+		}
+		return c.QueryRow(ctx, l.SQL.Behind, l.Instance, sharedlog.ReaderTerm.Seconds()).Scan(&seq)
 	})
 	return seq, err
 }
 
-// Report stores how far this instance has read; see Progress.
+// Report stores how far this instance has read.
 func (l *Log) Report(ctx context.Context, durable bool) error {
 	seq := l.Seen().Given.Seq
 	return l.try(ctx, func(ctx context.Context, c Conn) error {

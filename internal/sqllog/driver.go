@@ -30,24 +30,29 @@ type Config struct {
 
 // SQL has the statements whose parameters and columns are the same in every database.
 type SQL struct {
-	Counters  string // -> the fields of sharedlog.Counters
-	Lineage   string // position -> epoch, batch id at that position
-	Load      string // after seq, limit -> seq, header, key
-	Scan      string // from seq, through seq, rows, bytes -> seq, header, key, value
-	Missing   string // List of a seq -> floor, newest seq, number of rows with that seq
-	Batches   string // List of two positions -> position, batch id
-	Size      string // -> bytes on disk
-	LockHead  string // -> position, seq, revision, epoch, batch id, appended bytes
-	NewEpoch  string // position, seq, revision, batch id, appended bytes; also raises the guard
-	Name      string // -> the name of the data
-	Rows      string // from seq, limit -> seq, position, revision, header, key, batch id, value
-	Newest    string // -> seq of the last row
-	Instances string // seconds -> number of reports within that time of now
-	Expired   string // -> lease
-	Release   string // instance; frees the lessor row
-	Leave     string // instance; deletes its report
-	Prune     string // deletes old reports; empty if Conn.Report does
-	CatchUp   string // returns once the server has applied all commits; empty if it never lags
+	Counters      string // -> the fields of sharedlog.Counters
+	Lineage       string // position -> epoch, batch id at that position
+	Load          string // after seq, limit -> seq, header, key
+	Scan          string // from seq, through seq, rows, bytes -> seq, header, key, value
+	Missing       string // List of a seq -> floor, newest seq, number of rows with that seq
+	Batches       string // List of two positions -> position, batch id
+	Size          string // -> bytes on disk
+	LockHead      string // -> position, seq, revision, epoch, batch id, appended bytes
+	NewEpoch      string // position, seq, revision, batch id, appended bytes; also raises the guard
+	Name          string // -> the name of the data
+	Rows          string // from seq, limit -> seq, position, revision, header, key, batch id, value
+	Newest        string // -> seq of the last row
+	Instances     string // seconds -> number of reports within that time of now
+	Expired       string // -> lease
+	TimeLeft      string // lease, the same lease -> seconds, or NULL without a deadline
+	Behind        string // instance, seconds -> lowest seq in the others' reports since then
+	DeleteFuture  string // instance, seconds; deletes the others' reports dated further ahead
+	ClusterID     string // -> the ID; empty if not set yet, NULL if an old release made the tables
+	InitClusterID string // ID; sets it if it is empty
+	Release       string // instance; frees the lessor row
+	Leave         string // instance; deletes its report
+	Prune         string // deletes old reports; empty if Conn.Report does
+	CatchUp       string // returns once the server has applied all commits; empty if it never lags
 }
 
 // Pool has the connections to the primary. Its methods are safe for concurrent use, and do
@@ -55,9 +60,8 @@ type SQL struct {
 type Pool interface {
 	// With runs fn on a pooled connection.
 	With(ctx context.Context, fn func(Conn) error) error
-	// WithSnapshot runs fn in a read-only transaction that sees one state of the database.
-	WithSnapshot(ctx context.Context, fn func(Querier) error) error
-	// OpenSnapshot begins such a transaction on a connection that Close does not wait for.
+	// OpenSnapshot begins a read-only transaction that sees one state of the database, on a
+	// connection that Close does not wait for.
 	OpenSnapshot(ctx context.Context) (q Querier, end func(), err error)
 	// HoldCompaction calls fn with the head while no instance can delete records.
 	HoldCompaction(ctx context.Context, fn func(head eventlog.Position) error) error
@@ -137,7 +141,6 @@ type Conn interface {
 	Querier
 	Reader
 	Writer
-	Progress
 	Leases
 }
 
@@ -151,7 +154,7 @@ type Reader interface {
 	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error
 }
 
-// Writer changes the log.
+// Writer changes the database.
 type Writer interface {
 	// Append commits a durably, or returns ErrRefused if the head is not a's base and guard.
 	// total is the number of bytes ever appended, or 0 if the database does not return it.
@@ -163,16 +166,9 @@ type Writer interface {
 	Insert(ctx context.Context, a *Append) error
 	// Delete deletes records, and returns the number of bytes ever freed, or 0 if not known.
 	Delete(ctx context.Context, seqs []int64) (freed int64, err error)
-}
-
-// Progress exchanges how far the instances have read.
-type Progress interface {
-	// Report stores seq for this instance and counts the others. With durable, all earlier
-	// commits are durable when it returns.
+	// Report stores how far this instance has read, and counts the others. With durable, all
+	// earlier commits are durable when it returns.
 	Report(ctx context.Context, seq int64, durable bool) (others int, err error)
-	// Behind returns the lowest seq of the others. Reports dated in the future count if
-	// patient is set, and are deleted otherwise.
-	Behind(ctx context.Context, patient bool) (seq int64, err error)
 }
 
 // Leases reads and writes the lease tables; see lease.Notes.
@@ -186,6 +182,4 @@ type Leases interface {
 	Expire(ctx context.Context, ids []int64) (map[int64]time.Duration, error)
 	Forget(ctx context.Context, ids []int64) error
 	SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error
-	// SecondsLeft has one column, which is NULL if the lease has no deadline.
-	SecondsLeft(ctx context.Context, id int64) Row
 }

@@ -157,3 +157,22 @@ func (l *Log) Name(ctx context.Context) (name string, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Name).Scan(&name) })
 	return name, err
 }
+
+// ClusterID returns the cluster ID of the data. New data gets initial, unless another
+// instance is faster.
+func (l *Log) ClusterID(ctx context.Context, initial uint64) (uint64, error) {
+	var text *string
+	err := l.try(ctx, func(ctx context.Context, c Conn) error {
+		if err := c.QueryRow(ctx, l.SQL.ClusterID).Scan(&text); err != nil || text == nil || *text != "" {
+			return err
+		}
+		if err := c.Exec(ctx, l.SQL.InitClusterID, clusterid.Format(initial)); err != nil {
+			return err
+		}
+		return c.QueryRow(ctx, l.SQL.ClusterID).Scan(&text)
+	})
+	if err != nil || text == nil {
+		return clusterid.Legacy, err
+	}
+	return clusterid.Parse(*text)
+}

@@ -33,7 +33,12 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		return eventlog.Head{}, err
 	}
 	var ld loader
-	if err := l.Pool.WithSnapshot(ctx, func(q Querier) error { return l.load(ctx, q, &ld, fn) }); err != nil {
+	q, end, err := l.Pool.OpenSnapshot(ctx)
+	if err == nil {
+		err = l.load(ctx, q, &ld, fn)
+		end()
+	}
+	if err != nil {
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
 	}
 	l.observeHead(ld.head)

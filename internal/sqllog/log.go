@@ -134,17 +134,7 @@ func (l *Log) bestEffort(ctx context.Context, sql string, args ...any) {
 }
 
 // AcquireReader reserves a connection for a long read, until ReleaseReader.
-func (l *Log) AcquireReader(ctx context.Context) error {
-	if err := l.Ready(ctx); err != nil {
-		return err
-	}
-	select {
-	case l.readers <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func (l *Log) AcquireReader(ctx context.Context) error { return l.acquire(ctx, l.readers) }
 
 // ReleaseReader undoes AcquireReader.
 func (l *Log) ReleaseReader() { <-l.readers }

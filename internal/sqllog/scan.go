@@ -27,9 +27,6 @@ type scan struct {
 // Scan implements eventlog.Log. Compaction is held off until the snapshot has begun, so that
 // nothing that begin relies on is deleted.
 func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, error)) (_ eventlog.Scan, err error) {
-	if err := l.Ready(ctx); err != nil {
-		return nil, err
-	}
 	if err := l.acquire(ctx, l.scans); err != nil {
 		return nil, err
 	}
@@ -65,6 +62,9 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 func (l *Log) Scanning() bool { return len(l.scans) > 0 }
 
 func (l *Log) acquire(ctx context.Context, semaphore chan<- struct{}) error {
+	if err := l.Ready(ctx); err != nil {
+		return err
+	}
 	select {
 	case semaphore <- struct{}{}:
 		return nil

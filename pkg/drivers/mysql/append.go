@@ -94,17 +94,17 @@ func (c commits) Refused(ctx context.Context, a *sqllog.Append, h sqllog.Head) e
 	case h.Unsynced:
 		return notDurable()
 	case h.Guard == a.Guard:
-		if err := c.l.checkEnd(ctx); err != nil {
+		if err := c.l.checkBeyondHead(ctx); err != nil {
 			return err
 		}
 	}
 	return sqllog.Retry("it refuses the append repeatedly, although the append follows the head")
 }
 
-// checkEnd makes sure that no record has a higher seq than the head names. If there is
+// checkBeyondHead makes sure that no record has a higher seq than the head names. If there is
 // none, a node of a Galera Cluster refused the Append because it did not have the newest
 // head yet.
-func (l *Log) checkEnd(ctx context.Context) error {
+func (l *Log) checkBeyondHead(ctx context.Context) error {
 	return l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
 		var seq int64
 		err := c.QueryRowContext(ctx, selectBeyond).Scan(&seq)

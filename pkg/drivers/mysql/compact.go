@@ -1,15 +1,29 @@
 package mysql
 
-import "context"
+import (
+	"context"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
 
 const (
 	// lockKept orders those who delete. Another instance may have deleted some records
 	// before; each counts only what still exists.
 	lockKept = "SELECT freed FROM keelson_kept WHERE id = 1 FOR UPDATE"
 
-	selectGone = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM keelson_log WHERE seq > 0 AND seq IN "
-	deleteGone = "DELETE FROM keelson_log WHERE seq > 0 AND seq IN "
-	updateKept = "UPDATE keelson_kept SET floor = GREATEST(floor, ?), deleted = deleted + ?, freed = freed + ? WHERE id = 1"
+	selectDeleted = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM keelson_log WHERE seq > 0 AND seq IN "
+	deleteRecords = "DELETE FROM keelson_log WHERE seq > 0 AND seq IN "
+	updateKept    = "UPDATE keelson_kept SET floor = GREATEST(floor, ?), deleted = deleted + ?, freed = freed + ? WHERE id = 1"
+
+	reportReader = "INSERT INTO keelson_reader (instance, seq, at) VALUES (?, ?, UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE seq = VALUES(seq), at = VALUES(at)"
+	countReaders = "SELECT COUNT(*) FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) - INTERVAL ? SECOND"
+
+	// pruneReaders deletes the reports of instances that ended long ago.
+	pruneReaders = "DELETE FROM keelson_reader WHERE at < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"
+	deleteReader = "DELETE FROM keelson_reader WHERE instance = ?"
+
+	deleteFuture = "DELETE FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) + INTERVAL ? SECOND"
+	selectBehind = "SELECT COALESCE(MIN(seq), 9223372036854775807) FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) - INTERVAL ? SECOND"
 )
 
 func (c conn) Delete(ctx context.Context, seqs []int64) (int64, error) {
@@ -19,13 +33,20 @@ func (c conn) Delete(ctx context.Context, seqs []int64) (int64, error) {
 		if err := c.QueryRow(ctx, lockKept).Scan(&freed); err != nil {
 			return err
 		}
-		if err := c.QueryRow(ctx, selectGone+in).Scan(&newest, &records, &bytes); err != nil || records == 0 {
+		if err := c.QueryRow(ctx, selectDeleted+in).Scan(&newest, &records, &bytes); err != nil || records == 0 {
 			return err
 		}
-		if err := c.Exec(ctx, deleteGone+in); err != nil {
+		if err := c.Exec(ctx, deleteRecords+in); err != nil {
 			return err
 		}
 		return c.Exec(ctx, updateKept, newest, records, bytes)
 	})
 	return freed + bytes, err
+}
+
+func (c conn) Report(ctx context.Context, seq int64, _ bool) (others int, err error) {
+	if err = c.Exec(ctx, reportReader, c.l.core.Instance, seq); err == nil {
+		err = c.QueryRow(ctx, countReaders, c.l.core.Instance, sharedlog.ReaderTerm.Seconds()).Scan(&others)
+	}
+	return others, err
 }

@@ -56,8 +56,10 @@ func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared
 // Open implements driver.Location.
 func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
 	return &sharedlog.Store[*Log]{
-		First:      func(ctx context.Context) (*Log, error) { return Open(ctx, Options{URL: string(p), Logger: cfg.Logger}) },
-		ClusterID:  (*Log).clusterID,
+		First: func(ctx context.Context) (*Log, error) { return Open(ctx, Options{URL: string(p), Logger: cfg.Logger}) },
+		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
+			return l.core.ClusterID(ctx, initial)
+		},
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil

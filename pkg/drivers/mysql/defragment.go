@@ -45,7 +45,7 @@ func (l *Log) Defragment(ctx context.Context) error {
 				return ctx.Err()
 			}
 		}
-		err := l.withOf(ctx, l.beside, func(c *sql.Conn) error { return rebuild(ctx, conn{c, l}) })
+		err := l.withOf(ctx, l.unpooled, func(c *sql.Conn) error { return rebuild(ctx, conn{c, l}) })
 		if err == nil {
 			return l.core.MeasureSize(ctx)
 		}

@@ -120,10 +120,8 @@ func (classifier) Unavailable(err error) error {
 // serverError returns the server's own error in err, or nil.
 func serverError(err error) *mysql.MySQLError {
 	var e *mysql.MySQLError
-	if errors.As(err, &e) {
-		return e
-	}
-	return nil
+	errors.As(err, &e)
+	return e
 }
 
 // isCode reports whether err is the server's error with that number.

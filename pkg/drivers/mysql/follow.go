@@ -12,8 +12,8 @@ import (
 const (
 	pollAlone  = 200 * time.Millisecond // no other instance is known
 	pollOthers = 25 * time.Millisecond
-	pollBusy   = 5 * time.Millisecond // others have written within busyTerm
-	busyTerm   = time.Second
+	pollBusy   = 5 * time.Millisecond // others have written within busyPeriod
+	busyPeriod = time.Second
 )
 
 // Follow calls notify with the position of the head whenever another instance may have
@@ -26,7 +26,7 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 			busy = time.Now()
 		}
 		switch {
-		case time.Since(busy) < busyTerm:
+		case time.Since(busy) < busyPeriod:
 			return pollBusy
 		case l.core.Others.Load():
 			return pollOthers

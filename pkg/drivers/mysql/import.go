@@ -17,6 +17,16 @@ const (
 	updateReplaced = "UPDATE keelson_kept SET floor = ?, deleted = ?, freed = ? WHERE id = 1"
 )
 
+// The cluster ID is row 2 of keelson_name, so that an import can set it in its transaction.
+// It is empty until the first server sets it. Tables without the row are from a release that
+// stored no ID, and those releases ignore the row.
+const (
+	addClusterID    = "INSERT IGNORE INTO keelson_name VALUES (2, '')"
+	selectClusterID = "SELECT (SELECT name FROM keelson_name WHERE id = 2)"
+	updateClusterID = "REPLACE INTO keelson_name VALUES (2, ?)"
+	initClusterID   = "UPDATE keelson_name SET name = ? WHERE id = 2 AND name = ''"
+)
+
 // Check implements datalog.Target.
 func (t target) Check(ctx context.Context) error {
 	c, err := openSnapshot(ctx, t.url)

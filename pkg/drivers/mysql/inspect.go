@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	selectStored = "SELECT seq, position, revision, header, `key`, batch, value FROM keelson_log WHERE seq >= GREATEST(?, 1) ORDER BY seq LIMIT ?"
+	selectRows   = "SELECT seq, position, revision, header, `key`, batch, value FROM keelson_log WHERE seq >= GREATEST(?, 1) ORDER BY seq LIMIT ?"
 	selectNewest = "SELECT COALESCE(MAX(seq), 0) FROM keelson_log"
 )
 

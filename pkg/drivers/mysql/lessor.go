@@ -48,7 +48,7 @@ const (
 	insertDeadlines = "INSERT INTO keelson_deadline (lease, until) VALUES "
 	deadline        = "(?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)"
 	orMove          = " ON DUPLICATE KEY UPDATE until = VALUES(until)"
-	selectNoted     = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6 FROM (" +
+	selectTimeLeft  = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6 FROM (" +
 		"SELECT until FROM keelson_renewal WHERE lease = ? UNION ALL SELECT until FROM keelson_deadline WHERE lease = ?) n"
 
 	deleteDeadlines = "DELETE FROM keelson_deadline WHERE lease IN "
@@ -141,8 +141,4 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 		args = append(args, id, left[i].Microseconds())
 	}
 	return c.Exec(ctx, insertDeadlines+list(deadline, len(ids))+orMove, args...)
-}
-
-func (c conn) SecondsLeft(ctx context.Context, id int64) sqllog.Row {
-	return c.QueryRow(ctx, selectNoted, id, id)
 }

@@ -43,7 +43,7 @@ type Log struct {
 	set       *settings
 	connector *connector
 	pool      *sql.DB
-	beside    *sql.DB // for calls that use a connection for a long time; keeps no idle ones
+	unpooled  *sql.DB // for calls that use a connection for a long time; keeps no idle ones
 	logger    *logrus.Entry
 
 	maxPacket int // if not 0, replaces the server's max_allowed_packet; for tests
@@ -76,13 +76,14 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger())).WithField("database", set.database)
 	c := &connector{set: set, logger: logger, create: true, failed: make(map[string]time.Time)}
-	l := &Log{opt: opt, set: set, connector: c, pool: c.open(set.conns, set.conns), beside: c.open(0, -1), logger: logger}
+	l := &Log{opt: opt, set: set, connector: c, pool: c.open(set.conns, set.conns), unpooled: c.open(0, -1), logger: logger}
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
-			Counters: selectState, Lineage: selectPast, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
-			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: forgetReaders,
-			Name: selectName, Rows: selectStored, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
+			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: pruneReaders,
+			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
+			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			CatchUp: updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,

@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 }
 
 var suite = sharedtest.Suite[*mysql.Log]{
-	Server: harmed{},
+	Server: faults{},
 	Open: func(url string, timeout time.Duration, logger *logrus.Entry) (*mysql.Log, error) {
 		return mysql.Open(context.Background(), mysql.Options{URL: url, Timeout: timeout, Logger: logger})
 	},

@@ -35,7 +35,7 @@ func (l *Log) beginSnapshot(ctx context.Context) (conn, error) {
 
 // begin opens a connection outside the pool and runs statements on it.
 func (l *Log) begin(ctx context.Context, statements ...string) (conn, error) {
-	my, err := l.beside.Conn(ctx)
+	my, err := l.unpooled.Conn(ctx)
 	if err != nil {
 		return conn{}, cmp.Or(l.Check(), err)
 	}
@@ -53,22 +53,13 @@ func (p pool) With(ctx context.Context, fn func(sqllog.Conn) error) error {
 	return p.l.withOf(ctx, p.l.pool, func(c *sql.Conn) error { return fn(conn{c, p.l}) })
 }
 
-func (p pool) WithSnapshot(ctx context.Context, fn func(sqllog.Querier) error) error {
-	c, err := p.l.beginSnapshot(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	return fn(c)
-}
-
 func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) {
 	c, err := p.l.beginSnapshot(ctx)
 	return c, c.close, err
 }
 
 func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) error) error {
-	return p.l.withOf(ctx, p.l.beside, func(my *sql.Conn) error {
+	return p.l.withOf(ctx, p.l.unpooled, func(my *sql.Conn) error {
 		c := conn{my, p.l}
 		return c.Transaction(ctx, func() error {
 			if err := c.Exec(ctx, holdKept); err != nil {
@@ -92,7 +83,7 @@ func (p pool) Reset() {
 
 func (p pool) Close() {
 	_ = p.l.pool.Close() // errors of closing connections do not matter
-	_ = p.l.beside.Close()
+	_ = p.l.unpooled.Close()
 }
 
 // conn implements sqllog.Conn.

@@ -21,15 +21,15 @@ const (
 
 	selectFirst = "SELECT seq FROM keelson_log WHERE begins = ?"
 
-	selectState = "SELECT h.position, h.newest, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.floor, k.deleted, k.freed" +
+	selectCounters = "SELECT h.position, h.newest, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.floor, k.deleted, k.freed" +
 		" FROM keelson_log h CROSS JOIN keelson_kept k WHERE h.seq = 0 AND k.id = 1"
 	selectLoad = "SELECT seq, header, `key` FROM keelson_log WHERE seq > ? ORDER BY seq LIMIT ?"
 
 	// holdKept makes every Compact of any instance wait before it deletes.
 	holdKept = "SELECT id FROM keelson_kept WHERE id = 1 FOR UPDATE"
 
-	// selectPast tells whether the log is still the one that was read before.
-	selectPast = "SELECT epoch, (SELECT batch FROM keelson_log WHERE begins = ?) FROM keelson_log WHERE seq = 0"
+	// selectLineage tells whether the log is still the one that was read before.
+	selectLineage = "SELECT epoch, (SELECT batch FROM keelson_log WHERE begins = ?) FROM keelson_log WHERE seq = 0"
 
 	selectSize = "SELECT COALESCE(DATA_LENGTH + INDEX_LENGTH + DATA_FREE, 0) FROM information_schema.TABLES" +
 		" WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'keelson_log'"

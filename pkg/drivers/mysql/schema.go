@@ -76,7 +76,7 @@ func (l *Log) updateLive(ctx context.Context, c *sql.Conn) {
 	var old int
 	err := c.QueryRowContext(ctx, selectOldLive).Scan(&old)
 	if err == nil && old > 0 {
-		err = l.withOf(ctx, l.beside, func(c *sql.Conn) error {
+		err = l.withOf(ctx, l.unpooled, func(c *sql.Conn) error {
 			// A reader of the view must not hold up the start.
 			if _, err := c.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil {
 				return err

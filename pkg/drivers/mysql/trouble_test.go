@@ -94,42 +94,13 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-// TestRights: a user who may neither create nor change tables can run keelson once the
-// tables exist.
-func TestRights(t *testing.T) {
-	suite.Opened(t, t.Name())
-	execSQL(t, "CREATE USER modest IDENTIFIED BY '"+mytest.Password+"'")
-	t.Cleanup(func() { execSQL(t, "DROP USER modest") })
-	execSQL(t, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+database(t.Name())+".* TO modest")
-	raw := strings.Replace(url(t, t.Name()), mytest.User+":", "modest:", 1)
-	log, err := mysql.Open(context.Background(), mysql.Options{URL: raw, Logger: sharedtest.Quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	sharedtest.Load(t, log)
-	head := eventlog.Head{}
-	sharedtest.AppendPut(t, log, &head, "a")
-	if size := log.Size(); size.Total == 0 {
-		t.Errorf("Size: %+v", size)
-	}
-	none := strings.Replace(raw, database(t.Name()), "none", 1)
-	if _, err := mysql.Open(context.Background(), mysql.Options{URL: none, Logger: sharedtest.Quiet()}); err == nil || strings.Contains(err.Error(), mytest.Password) {
-		t.Errorf("a database that cannot be made: %v", err)
-	}
-}
-
 // TestRefused: URLs that Open refuses.
 func TestRefused(t *testing.T) {
-	suite.Opened(t, t.Name())
-	execSQL(t, "UPDATE "+database(t.Name())+".keelson_version SET version = 99")
 	suite.Refused(t, map[string]sharedtest.Refused{
-		"newer":          {URL: url(t, t.Name()), Want: mysql.ErrNewer},
-		"scheme":         {URL: "postgres://u:" + mytest.Password + "@h/d", Want: mysql.ErrURL},
-		"port":           {URL: "mysql://u:" + mytest.Password + "@h:x/d", Want: mysql.ErrURL},
-		"slash":          {URL: "mysql://u:a/" + mytest.Password + "@h/d", Want: mysql.ErrURL},
-		"parameter":      {URL: "mysql://u:" + mytest.Password + "@h/d?ssl-mode=" + mytest.Password, Want: mysql.ErrURL},
-		"no parameter":   {URL: "mysql://u:" + mytest.Password + "@h/d?" + mytest.Password + "=1", Want: mysql.ErrURL},
-		"wrong password": {URL: strings.Replace(url(t, "refused"), mytest.Password, "secret", 1), Want: nil},
-	}, mytest.Password, "secret")
+		"scheme":       {URL: "postgres://u:" + mytest.Password + "@h/d", Want: mysql.ErrURL},
+		"port":         {URL: "mysql://u:" + mytest.Password + "@h:x/d", Want: mysql.ErrURL},
+		"slash":        {URL: "mysql://u:a/" + mytest.Password + "@h/d", Want: mysql.ErrURL},
+		"parameter":    {URL: "mysql://u:" + mytest.Password + "@h/d?ssl-mode=" + mytest.Password, Want: mysql.ErrURL},
+		"no parameter": {URL: "mysql://u:" + mytest.Password + "@h/d?" + mytest.Password + "=1", Want: mysql.ErrURL},
+	}, mytest.Password)
 }

@@ -24,7 +24,7 @@ import (
 // Therefore no cancel request is sent for an Append, and the outcome of a commit with a
 // warning is unknown. Readers cannot trust what they see either: Tail and Load return
 // only batches that are known to be durable. The instance that appended a batch announces
-// that it is durable (see announce.go). Without an announcement, the reader makes a
+// that it is durable (see notify.go). Without an announcement, the reader makes a
 // commit of its own: once the standby has that commit, it has everything before it.
 
 const (
@@ -52,9 +52,9 @@ const (
 
 	selectDurable = "SELECT " + synchronous
 
-	// announceTerm is how long a reader waits for the announcement that a batch is
+	// notifyTimeout is how long a reader waits for the announcement that a batch is
 	// durable, before it checks this itself.
-	announceTerm = 10 * time.Millisecond
+	notifyTimeout = 10 * time.Millisecond
 )
 
 // session is the state of a connection of the pool.
@@ -159,10 +159,10 @@ func (l *Log) isDurable(position eventlog.Position) bool {
 	return l.durable >= position
 }
 
-// hearDurable waits for a short time for the announcement that the log is durable up to
+// waitDurable waits for a short time for the announcement that the log is durable up to
 // position.
-func (l *Log) hearDurable(position eventlog.Position) bool {
-	late := time.After(announceTerm)
+func (l *Log) waitDurable(position eventlog.Position) bool {
+	late := time.After(notifyTimeout)
 	for {
 		l.mu.Lock()
 		durable, more := l.durable >= position, l.moreDurable
@@ -179,7 +179,7 @@ func (l *Log) hearDurable(position eventlog.Position) bool {
 }
 
 func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
-	if c.l.hearDurable(p.Position) {
+	if c.l.waitDurable(p.Position) {
 		return nil
 	}
 	if err := c.ProveDurable(ctx, p); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -22,6 +23,25 @@ const (
 		SET floor = greatest(floor, counted.seq), deleted = deleted + counted.records, freed = freed + counted.bytes
 		FROM counted WHERE id = 1 AND counted.records > 0
 		RETURNING freed`
+
+	// reportReader also deletes the rows of instances that ended long ago, and counts the
+	// other instances.
+	reportReader = `WITH gone AS (
+			DELETE FROM keelson.reader WHERE instance <> $1 AND at < now() - interval '1 hour'
+		), reported AS (
+			INSERT INTO keelson.reader (instance, seq, at) VALUES ($1, $2, now())
+			ON CONFLICT (instance) DO UPDATE SET seq = excluded.seq, at = excluded.at
+		)
+		SELECT count(*), CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
+		FROM keelson.reader WHERE instance <> $1 AND at > now() - $3 * interval '1 second'`
+
+	deleteReader = "DELETE FROM keelson.reader WHERE instance = $1 RETURNING " + unawaited
+
+	deleteFuture = "DELETE FROM keelson.reader WHERE instance <> $1 AND at > now() + $2 * interval '1 second'"
+	selectBehind = "SELECT coalesce(min(seq), 9223372036854775807) FROM keelson.reader WHERE instance <> $1 AND at > now() - $2 * interval '1 second'"
+
+	// reportRequest is a notification that asks other instances to report at once.
+	reportRequest = "report"
 )
 
 func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error) {
@@ -30,4 +50,11 @@ func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error)
 		return 0, nil
 	}
 	return freed, err
+}
+
+func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {
+	err = commit(c.pg, func() error {
+		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
+	})
+	return others, err
 }

@@ -47,17 +47,6 @@ func (p pool) With(ctx context.Context, fn func(sqllog.Conn) error) error {
 	return p.l.with(ctx, func(c *pgx.Conn) error { return fn(conn{c, p.l}) })
 }
 
-func (p pool) WithSnapshot(ctx context.Context, fn func(sqllog.Querier) error) error {
-	return p.l.with(ctx, func(c *pgx.Conn) error {
-		return pgx.BeginTxFunc(ctx, c, snapshotTx, func(tx pgx.Tx) error {
-			if _, err := tx.Exec(ctx, libpq.SetPatience); err != nil {
-				return err
-			}
-			return fn(conn{c, p.l})
-		})
-	})
-}
-
 func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) {
 	pooled, err := p.l.pool.Acquire(ctx)
 	if err != nil {

@@ -8,7 +8,7 @@
 // that the position has moved. In stricter modes, and in compatible databases, the server
 // reports a serialization failure. Both become ErrStale.
 //
-// Notifications wake the other instances after each commit (announce.go). A notification
+// Notifications wake the other instances after each commit (notify.go). A notification
 // may be lost, so the instances also poll.
 //
 // # Durability

@@ -42,10 +42,10 @@ func (l *Log) Behind(patient bool) (int64, error) {
 
 // Mute sets whether batches are appended without notifications.
 func (l *Log) Mute(on bool) {
-	l.announcer.mu.Lock()
-	defer l.announcer.mu.Unlock()
-	l.announcer.quiet = time.Time{}
+	l.notifier.mu.Lock()
+	defer l.notifier.mu.Unlock()
+	l.notifier.quiet = time.Time{}
 	if on {
-		l.announcer.quiet = time.Now().Add(time.Hour)
+		l.notifier.quiet = time.Now().Add(time.Hour)
 	}
 }

@@ -18,12 +18,12 @@ const (
 	pollNotified = time.Second
 	pollAlone    = 50 * time.Millisecond
 
-	// unheardTerm is for how long polling is fast after a batch that was not announced:
+	// fastPollPeriod is for how long polling is fast after a batch that was not announced:
 	// the other instance may be unable to announce.
-	unheardTerm = 10 * time.Second
+	fastPollPeriod = 10 * time.Second
 
 	probeTimeout  = 2 * time.Second  // how long a probe may take to come back
-	probeAgain    = time.Minute      // the pause after a probe that did not come back
+	probeBackoff  = time.Minute      // the pause after a probe that did not come back
 	reconnectWait = time.Second      // the pause after a lost connection
 	idlePing      = 10 * time.Second // the pause between two checks of the connection
 )
@@ -46,7 +46,7 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 			unheard = time.Now()
 		}
 		looked, before = before, head
-		if l.listening.Load() && time.Since(unheard) > unheardTerm {
+		if l.listening.Load() && time.Since(unheard) > fastPollPeriod {
 			return pollNotified
 		}
 		return pollAlone
@@ -62,7 +62,7 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 		l.listening.Store(false)
 		wait := reconnectWait
 		if errors.Is(err, errNoProbe) || serverError(err) != nil && !isTransient(err) {
-			wait = probeAgain
+			wait = probeBackoff
 			if !said {
 				l.logger.WithError(err).Infof("notifications from the database do not arrive, probably because of a connection pooler: this server polls for other instances' writes every %v", pollAlone)
 			}
@@ -103,7 +103,7 @@ func (l *Log) listenOnce(ctx context.Context, notify func(eventlog.Position)) er
 		cancel()
 		switch {
 		case err == nil:
-			if position, ok := l.takeNotification(n.Payload); ok {
+			if position, ok := l.handleNotification(n.Payload); ok {
 				notify(position)
 			}
 		case ctx.Err() != nil || !expired:

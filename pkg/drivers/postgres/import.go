@@ -22,6 +22,16 @@ const (
 	updateKept = "UPDATE keelson.kept SET floor = $1, deleted = $1, freed = $2 WHERE id = 1"
 )
 
+// The cluster ID is a column of the table name, so existing grants cover it. It is empty
+// until the first server sets it. It is not a migration: a schema without it is from a
+// release that stored no ID, and those releases ignore the column.
+const (
+	addClusterID    = "ALTER TABLE keelson.name ADD COLUMN cluster_id text NOT NULL DEFAULT ''"
+	selectClusterID = "SELECT to_jsonb(n) ->> 'cluster_id' FROM keelson.name n WHERE id = 1" // NULL without the column
+	updateClusterID = "UPDATE keelson.name SET cluster_id = $1 WHERE id = 1"
+	initClusterID   = "UPDATE keelson.name SET cluster_id = $1 WHERE id = 1 AND cluster_id = ''"
+)
+
 // clearData deletes instead of truncating, which would disturb open snapshots.
 var clearData = []string{
 	"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline",
@@ -138,6 +148,18 @@ func (im *importTx) Clear(ctx context.Context, seq, bytes int64) error {
 		}
 	}
 	return im.Exec(ctx, updateKept, seq, bytes)
+}
+
+func (im *importTx) SetClusterID(ctx context.Context, id string) error {
+	var text *string
+	err := im.QueryRow(ctx, selectClusterID).Scan(&text)
+	if err == nil && text == nil {
+		err = im.Exec(ctx, addClusterID)
+	}
+	if err != nil {
+		return err
+	}
+	return im.Exec(ctx, updateClusterID, id)
 }
 
 func (im *importTx) Commit(ctx context.Context) error {

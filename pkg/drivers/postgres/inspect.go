@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	selectStored = `SELECT seq, position, revision, header, key, batch, value FROM keelson.log
+	selectRows = `SELECT seq, position, revision, header, key, batch, value FROM keelson.log
 		WHERE seq >= $1 ORDER BY seq LIMIT $2`
 	// setIndexOnly makes the server read rows one by one in the order of the index, so
 	// that a damaged page costs only the rows on it. Without an index the planner would

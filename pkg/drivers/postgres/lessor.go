@@ -60,16 +60,16 @@ const (
 	selectHolds   = "SELECT count(*) > 0 FROM keelson.lessor WHERE id = 1 AND holder = $1 AND until > now()"
 	selectExpired = "SELECT lease FROM keelson.renewal WHERE expired ORDER BY lease"
 
-	// noteLeases writes deadlines for other instances to show.
-	noteLeases = `WITH noted AS (
+	// upsertDeadlines writes deadlines for other instances to show.
+	upsertDeadlines = `WITH noted AS (
 			INSERT INTO keelson.deadline (lease, until)
 			SELECT lease, now() + seconds * interval '1 second' FROM unnest($1::bigint[], $2::double precision[]) AS r (lease, seconds)
 			ON CONFLICT (lease) DO UPDATE SET until = excluded.until
 		)
 		SELECT ` + unawaited
-	selectNoted = `SELECT extract(epoch FROM max(until) - now())::double precision FROM (
+	selectTimeLeft = `SELECT extract(epoch FROM max(until) - now())::double precision FROM (
 			SELECT until FROM keelson.renewal WHERE lease = $1
-			UNION ALL SELECT until FROM keelson.deadline WHERE lease = $1
+			UNION ALL SELECT until FROM keelson.deadline WHERE lease = $2
 		) n`
 
 	forgetLeases = `WITH shown AS (DELETE FROM keelson.deadline WHERE lease = ANY($1))
@@ -123,9 +123,5 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 	for i, d := range left {
 		seconds[i] = d.Seconds()
 	}
-	return c.Exec(ctx, noteLeases, ids, seconds)
-}
-
-func (c conn) SecondsLeft(ctx context.Context, id int64) sqllog.Row {
-	return c.QueryRow(ctx, selectNoted, id)
+	return c.Exec(ctx, upsertDeadlines, ids, seconds)
 }

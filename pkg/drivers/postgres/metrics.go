@@ -24,9 +24,9 @@ type Stats struct {
 // Stats returns the present counts.
 func (l *Log) Stats() Stats {
 	s := l.pool.Stat()
-	l.announcer.mu.Lock()
-	missed := l.announcer.missed
-	l.announcer.mu.Unlock()
+	l.notifier.mu.Lock()
+	missed := l.notifier.missed
+	l.notifier.mu.Unlock()
 	return Stats{
 		MaxConns: int(s.MaxConns()), Conns: int(s.TotalConns()), Used: int(s.AcquiredConns()),
 		Opened: s.NewConnsCount(), Acquires: s.AcquireCount(), Waits: s.EmptyAcquireCount(), WaitTime: s.EmptyAcquireWaitTime(),

@@ -46,15 +46,15 @@ func (p Place) History() archive.Blobs {
 			List:   in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
 			Get:    in("SELECT data FROM keelson.history WHERE name = $1"),
 			Delete: in("DELETE FROM keelson.history WHERE name = $1"),
-			Lock:   fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", historyLock(set.schema)),
+			Lock:   fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", advisoryLock("keelson/history/"+set.schema)),
 		},
 	}
 }
 
-// historyLock is the number of the lock that a server has while it keeps what is deleted.
-func historyLock(schema string) int64 {
+// advisoryLock returns the number of the lock with that name.
+func advisoryLock(name string) int64 {
 	lock := fnv.New64a()
-	_, _ = lock.Write([]byte("keelson/history/" + schema)) // never fails
+	_, _ = lock.Write([]byte(name)) // never fails
 	return int64(lock.Sum64())
 }
 

@@ -51,7 +51,7 @@ type Log struct {
 
 	notifies  bool // the database has NOTIFY; set by Open
 	listening atomic.Bool
-	announcer announcer
+	notifier  notifier
 
 	mu          sync.Mutex
 	durable     eventlog.Position // mu; the log is known to be durable up to here; see commit.go
@@ -103,9 +103,10 @@ func newLog(set *settings, opt Options) *Log {
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
-			Counters: selectState, Lineage: selectPast, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
+			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
-			Name: selectName, Rows: selectStored, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
+			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
+			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock

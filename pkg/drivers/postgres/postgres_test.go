@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 }
 
 var suite = sharedtest.Suite[*postgres.Log]{
-	Server: harmed{},
+	Server: faults{},
 	Open: func(url string, timeout time.Duration, logger *logrus.Entry) (*postgres.Log, error) {
 		return postgres.Open(context.Background(), postgres.Options{URL: url, Timeout: timeout, Logger: logger})
 	},

@@ -43,7 +43,7 @@ const (
 	selectMissing = `SELECT k.floor, h.seq, (SELECT count(*) FROM keelson.log WHERE seq = ANY($1))
 		FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1`
 
-	selectState = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.floor, k.deleted, k.freed
+	selectCounters = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.floor, k.deleted, k.freed
 		FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1`
 	selectLoad = "SELECT seq, header, key FROM keelson.log WHERE seq > $1 ORDER BY seq LIMIT $2"
 
@@ -51,8 +51,8 @@ const (
 	lockKept = `SELECT h.position FROM keelson.head h CROSS JOIN keelson.kept k
 		WHERE h.id = 1 AND k.id = 1 FOR SHARE OF k`
 
-	// selectPast tells whether the log is still the one that was read before.
-	selectPast = `SELECT h.epoch, (SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL)
+	// selectLineage tells whether the log is still the one that was read before.
+	selectLineage = `SELECT h.epoch, (SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL)
 		FROM keelson.head h WHERE h.id = 1`
 
 	// selectScan returns a page of records from seq $1 to $2: at most $3 records, and no

@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -158,9 +157,7 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 
 // migrateIn migrates in a transaction.
 func (l *Log) migrateIn(ctx context.Context, tx pgx.Tx) error {
-	lock := fnv.New64a()
-	_, _ = lock.Write([]byte("keelson/" + l.set.schema)) // never fails
-	if _, err := tx.Exec(ctx, lockSchema, int64(lock.Sum64())); err != nil {
+	if _, err := tx.Exec(ctx, lockSchema, advisoryLock("keelson/"+l.set.schema)); err != nil {
 		return err
 	}
 	version, err := l.version(ctx, tx)

@@ -2,7 +2,6 @@ package postgres_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -59,45 +58,17 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestRights: a role that may create nothing and owns nothing can run keelson once the
-// tables exist.
-func TestRights(t *testing.T) {
-	suite.Opened(t, t.Name())
-	s := schema(t.Name())
-	execSQL(t, fmt.Sprintf(`DROP ROLE IF EXISTS modest; CREATE ROLE modest LOGIN PASSWORD '%[2]s'; GRANT USAGE ON SCHEMA %[1]s TO modest;
-		GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA %[1]s TO modest`, s, pgtest.Password))
-	raw := strings.Replace(url(t, t.Name()), pgtest.User+":", "modest:", 1)
-	log, err := postgres.Open(context.Background(), postgres.Options{URL: raw, Logger: sharedtest.Quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	sharedtest.Load(t, log)
-	head := eventlog.Head{}
-	sharedtest.AppendPut(t, log, &head, "a")
-	if size := log.Size(); size.Total == 0 {
-		t.Errorf("Size: %+v", size)
-	}
-	if _, err := postgres.Open(context.Background(), postgres.Options{URL: raw + "x", Logger: sharedtest.Quiet()}); err == nil || strings.Contains(err.Error(), pgtest.Password) {
-		t.Errorf("a schema that cannot be made: %v", err)
-	}
-}
-
 // TestRefused: URLs that Open refuses.
 func TestRefused(t *testing.T) {
-	suite.Opened(t, t.Name())
-	execSQL(t, "UPDATE "+schema(t.Name())+".version SET version = 99")
-	execSQL(t, "DROP ROLE IF EXISTS hasty; CREATE ROLE hasty LOGIN SUPERUSER PASSWORD '"+pgtest.Password+"'; ALTER ROLE hasty SET synchronous_commit = off")
 	good := url(t, "refused")
+	execSQL(t, "DROP ROLE IF EXISTS hasty; CREATE ROLE hasty LOGIN SUPERUSER PASSWORD '"+pgtest.Password+"'; ALTER ROLE hasty SET synchronous_commit = off")
 	suite.Refused(t, map[string]sharedtest.Refused{
-		"newer":          {URL: url(t, t.Name()), Want: postgres.ErrNewer},
-		"not durable":    {URL: strings.Replace(good, pgtest.User+":", "hasty:", 1), Want: postgres.ErrNotDurable},
-		"scheme":         {URL: "mysql://u:" + pgtest.Password + "@h/d", Want: postgres.ErrURL},
-		"port":           {URL: "postgres://u:" + pgtest.Password + "@h:x/d", Want: postgres.ErrURL},
-		"parameter":      {URL: "postgres://u:" + pgtest.Password + "@h/d?sslmode=" + pgtest.Password, Want: postgres.ErrURL},
-		"schema":         {URL: "postgres://u:" + pgtest.Password + "@h/d?schema=a.b", Want: postgres.ErrURL},
-		"wrong password": {URL: strings.Replace(good, pgtest.Password, "secret", 1), Want: nil},
-	}, pgtest.Password, "secret")
+		"not durable": {URL: strings.Replace(good, pgtest.User+":", "hasty:", 1), Want: postgres.ErrNotDurable},
+		"scheme":      {URL: "mysql://u:" + pgtest.Password + "@h/d", Want: postgres.ErrURL},
+		"port":        {URL: "postgres://u:" + pgtest.Password + "@h:x/d", Want: postgres.ErrURL},
+		"parameter":   {URL: "postgres://u:" + pgtest.Password + "@h/d?sslmode=" + pgtest.Password, Want: postgres.ErrURL},
+		"schema":      {URL: "postgres://u:" + pgtest.Password + "@h/d?schema=a.b", Want: postgres.ErrURL},
+	}, pgtest.Password)
 }
 
 // TestNotifyQueueFull: while the queue of notifications is full, batches are appended

@@ -37,8 +37,8 @@ type HistorySQL struct {
 
 var _ archive.Blobs = (*History)(nil)
 
-// lockTime is how long a server waits while another one keeps what a compaction frees.
-const lockTime = time.Minute
+// lockTimeout is how long a server waits while another one keeps what a compaction frees.
+const lockTimeout = time.Minute
 
 func (h *History) with(standby bool, fn func(*sql.DB) error) error {
 	db, err := h.Open(standby)
@@ -145,7 +145,7 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 		return func() {}
 	}
 	none := func() { _ = db.Close() }
-	waiting, cancel := context.WithTimeout(ctx, lockTime)
+	waiting, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	tx, err := db.BeginTx(context.WithoutCancel(ctx), nil)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 // instance that has not reported for ReaderTerm, which has most likely ended. If such an
 // instance comes back and records are missing, its store fails and is loaded again.
 const (
-	ReportInterval = 2 * time.Second
-	ReaderTerm     = 15 * time.Second
-	behindPause    = 50 * time.Millisecond
+	ReportInterval     = 2 * time.Second
+	ReaderTerm         = 15 * time.Second
+	readerPollInterval = 50 * time.Millisecond
 )
 
 // KeepReporting calls report regularly, and whenever now receives a value, until the log
@@ -45,7 +45,7 @@ func (l *Life) WaitForReaders(ctx context.Context, seq int64, behind func(ctx co
 			ask()
 		}
 		select {
-		case <-time.After(behindPause):
+		case <-time.After(readerPollInterval):
 		case <-l.done:
 			return fmt.Errorf("waiting until other instances have read the log: %w", l.Check())
 		case <-ctx.Done():

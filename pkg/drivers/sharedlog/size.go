@@ -8,8 +8,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// measureAfter is how long a measured size is used.
-const measureAfter = time.Second
+// sizeMaxAge is how long a measured size is used.
+const sizeMaxAge = time.Second
 
 // Size knows the size of the data. The database counts the bytes in use with every batch
 // and deletion of all instances. The size of its files is measured from time to time.
@@ -29,7 +29,7 @@ func (s *Size) Get(life *Life, measure func(context.Context) (int64, error)) eve
 	case at == 0:
 		s.measured.Store(time.Now().UnixNano())      // also after an error, to avoid immediate retries
 		_ = s.Measure(context.Background(), measure) // after an error, a later one may succeed
-	case time.Since(time.Unix(0, at)) > measureAfter && s.measuring.CompareAndSwap(false, true):
+	case time.Since(time.Unix(0, at)) > sizeMaxAge && s.measuring.CompareAndSwap(false, true):
 		life.Spawn(func() {
 			defer s.measuring.Store(false)
 			s.measured.Store(time.Now().UnixNano())

@@ -24,18 +24,18 @@ const (
 	// log.
 	notify = "SELECT pg_notify($1, $2), " + unawaited
 
-	// announcePause is between two notifications, so that one can announce several
+	// notifyInterval is between two notifications, so that one can announce several
 	// batches.
-	announcePause = 2 * time.Millisecond
+	notifyInterval = 2 * time.Millisecond
 
-	// announceAgain is how long announcing stops after the database has refused it.
-	announceAgain = 10 * time.Second
+	// notifyBackoff is how long announcing stops after the database has refused it.
+	notifyBackoff = 10 * time.Second
 
 	probePrefix = "probe "
 )
 
-// announcer tells other instances that this one has appended batches.
-type announcer struct {
+// notifier tells other instances that this one has appended batches.
+type notifier struct {
 	mu      sync.Mutex
 	running bool      // mu
 	due     bool      // mu; there is something to announce
@@ -51,7 +51,7 @@ func (l *Log) announce(batches int64) {
 	if !l.notifies || !l.core.Others.Load() {
 		return
 	}
-	a := &l.announcer
+	a := &l.notifier
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if time.Now().Before(a.quiet) {
@@ -67,7 +67,7 @@ func (l *Log) announce(batches int64) {
 
 // sendAnnouncements sends notifications until nothing is due.
 func (l *Log) sendAnnouncements() {
-	a := &l.announcer
+	a := &l.notifier
 	for {
 		a.mu.Lock()
 		if !a.due {
@@ -86,7 +86,7 @@ func (l *Log) sendAnnouncements() {
 		err := l.sendNotification(payload)
 		l.announced(batches, err)
 		select {
-		case <-time.After(announcePause):
+		case <-time.After(notifyInterval):
 		case <-l.Done():
 		}
 	}
@@ -105,7 +105,7 @@ func (l *Log) sendNotification(payload string) error {
 // notifications, because its queue is full or the role has no right, none is sent for a
 // while. This is logged once.
 func (l *Log) announced(batches int64, err error) {
-	a := &l.announcer
+	a := &l.notifier
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err == nil {
@@ -117,7 +117,7 @@ func (l *Log) announced(batches int64, err error) {
 	if e == nil || isTransient(err) {
 		return
 	}
-	a.quiet = time.Now().Add(announceAgain)
+	a.quiet = time.Now().Add(notifyBackoff)
 	if a.refused == e.Code {
 		return
 	}
@@ -129,9 +129,9 @@ func (l *Log) announced(batches int64, err error) {
 	l.logger.WithError(err).Warnf("the database refuses notifications, so other instances see writes up to %v later", pollNotified)
 }
 
-// takeNotification does what a notification asks for. If the notification announces
+// handleNotification does what a notification asks for. If the notification announces
 // another instance's batches, it returns their position.
-func (l *Log) takeNotification(payload string) (eventlog.Position, bool) {
+func (l *Log) handleNotification(payload string) (eventlog.Position, bool) {
 	if payload == reportRequest {
 		l.core.ReportNow()
 		return 0, false

@@ -2,7 +2,6 @@ package mysql_test
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,105 +9,12 @@ import (
 	"testing"
 	"time"
 
-	logrustest "github.com/sirupsen/logrus/hooks/test"
-
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
-
-// cut ends all connections of a user.
-func cut(t *testing.T, user string) {
-	t.Helper()
-	db, err := sql.Open("mysql", server.DSN(""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	rows, err := db.Query("SELECT id FROM information_schema.processlist WHERE user = ?", user)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	var ids []int
-	for rows.Next() {
-		var id int
-		if err := rows.Scan(&id); err != nil {
-			t.Fatal(err)
-		}
-		ids = append(ids, id)
-	}
-	if err := rows.Err(); err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range ids {
-		_, _ = db.Exec(fmt.Sprintf("KILL %d", id)) // the connection may have ended already
-	}
-}
-
-// TestRenewedPassword: a password changes in the database, and shortly later in its file.
-// The next connection uses the new one, and no request fails meanwhile.
-func TestRenewedPassword(t *testing.T) {
-	at := url(t, t.Name())
-	file := filepath.Join(t.TempDir(), "password")
-	write := func(password string) {
-		// A new file replaces the old one, as with mounted secrets.
-		if err := os.WriteFile(file+".new", []byte(password+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(file+".new", file); err != nil {
-			t.Fatal(err)
-		}
-	}
-	execSQL(t, "CREATE USER renewed IDENTIFIED BY 'first'")
-	t.Cleanup(func() { execSQL(t, "DROP USER renewed") })
-	execSQL(t, "GRANT ALL ON "+database(t.Name())+".* TO renewed")
-	write("first")
-	logger, logged := logrustest.NewNullLogger()
-	log, err := mysql.Open(context.Background(), mysql.Options{
-		URL:     strings.Replace(at, mytest.User+":"+mytest.Password+"@", "renewed@", 1) + "&password-file=" + file,
-		Timeout: time.Minute, Logger: logger.WithField("", ""),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	sharedtest.Load(t, log)
-	head := eventlog.Head{}
-	sharedtest.AppendPut(t, log, &head, "a")
-
-	execSQL(t, "ALTER USER renewed IDENTIFIED BY 'second'")
-	cut(t, "renewed")
-	done := make(chan error, 1)
-	go func() {
-		_, err := log.Head(context.Background())
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		t.Fatalf("Head has not waited for the new password: %v", err)
-	case <-time.After(200 * time.Millisecond):
-	}
-	write("second")
-	if err := <-done; err != nil {
-		t.Fatalf("Head: %v", err)
-	}
-
-	// The password was read before the file was removed.
-	if err := os.Remove(file); err != nil {
-		t.Fatal(err)
-	}
-	cut(t, "renewed")
-	if _, err := log.Head(context.Background()); err != nil {
-		t.Errorf("Head without the file: %v", err)
-	}
-	if e := logged.LastEntry(); e == nil || !strings.HasPrefix(e.Message, "cannot read the files") {
-		t.Errorf("logged last: %v", e)
-	}
-}
 
 // TestTLS connects with the usual parameters. It refuses a server with the wrong
 // certificate.

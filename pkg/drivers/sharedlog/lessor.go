@@ -12,12 +12,12 @@ import (
 
 // One instance at a time expires leases. A row of the database has its name and the time
 // until which it holds this role, by the database's clock. The holder claims the row
-// again every ClaimInterval. If it fails to do so for stepDown, it stops expiring leases;
+// again every ClaimInterval. If it fails to do so for renewDeadline, it stops expiring leases;
 // after ClaimTerm, other instances can take the row. In between, the old holder finishes
 // the revokes that it has begun.
 const (
 	ClaimInterval = 2 * time.Second
-	stepDown      = 6 * time.Second
+	renewDeadline = 6 * time.Second
 	ClaimTerm     = 15 * time.Second
 
 	// ClockSlack is how far the times of two transactions that wait for each other may
@@ -75,7 +75,7 @@ func (l *Lead) lead(ctx context.Context, since time.Time, run func(context.Conte
 		held, err := l.claim(term, false)
 		if err == nil && held {
 			since = asked
-		} else if err == nil || time.Since(since) > stepDown {
+		} else if err == nil || time.Since(since) > renewDeadline {
 			break
 		}
 	}

@@ -10,18 +10,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// harmed implements sharedtest.Server for the server of the tests.
-type harmed struct{}
+// faults implements sharedtest.Server for the server of the tests.
+type faults struct{}
 
-func (harmed) Kill() error  { return server.Kill() }
-func (harmed) Start() error { return server.Start() }
+func (faults) Kill() error  { return server.Kill() }
+func (faults) Start() error { return server.Start() }
 
-func (harmed) SetReadOnly(t testing.TB, on bool) {
+func (faults) SetReadOnly(t testing.TB, on bool) {
 	t.Helper()
 	execSQL(t, "SET GLOBAL read_only = ?", on)
 }
 
-func (harmed) HoldHead(t testing.TB, name string) (release func()) {
+func (faults) HoldHead(t testing.TB, name string) (release func()) {
 	t.Helper()
 	db, err := sql.Open("mysql", server.DSN(database(name)))
 	if err != nil {
@@ -40,7 +40,7 @@ func (harmed) HoldHead(t testing.TB, name string) (release func()) {
 	}
 }
 
-func (harmed) Terminate(t testing.TB, _ string) {
+func (faults) Terminate(t testing.TB, _ string) {
 	t.Helper()
 	db, err := sql.Open("mysql", server.DSN(""))
 	if err != nil {
@@ -68,25 +68,25 @@ func (harmed) Terminate(t testing.TB, _ string) {
 	t.Fatal("nobody waits for the head's row")
 }
 
-func (harmed) LowerGuard(t testing.TB, name string) {
+func (faults) LowerGuard(t testing.TB, name string) {
 	t.Helper()
 	execSQL(t, "UPDATE "+database(name)+".keelson_log SET fence = fence - 1 WHERE seq = 0")
 }
 
-func (harmed) FallBack(t testing.TB, name string, position eventlog.Position) {
+func (faults) FallBack(t testing.TB, name string, position eventlog.Position) {
 	t.Helper()
 	in := database(name) + ".keelson_log"
 	execSQL(t, "DELETE FROM "+in+" WHERE position > ? AND seq > 0", position)
 	execSQL(t, "UPDATE "+in+" h JOIN "+in+" r ON r.begins = ? SET h.position = r.begins, h.newest = r.begins, h.revision = r.begins, h.batch = SUBSTR(r.batch, 1, 16) WHERE h.seq = 0", position)
 }
 
-func (harmed) SetLessor(t testing.TB, name, holder string, left time.Duration) {
+func (faults) SetLessor(t testing.TB, name, holder string, left time.Duration) {
 	t.Helper()
 	execSQL(t, "UPDATE "+database(name)+".keelson_lessor SET holder = IF(? = '', holder, ?), until = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND",
 		holder, holder, left.Microseconds())
 }
 
-func (harmed) SetAhead(t testing.TB, name string) {
+func (faults) SetAhead(t testing.TB, name string) {
 	t.Helper()
 	in := database(name)
 	execSQL(t, "UPDATE "+in+".keelson_lessor SET until = until + INTERVAL 1 DAY")

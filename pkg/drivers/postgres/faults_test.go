@@ -11,13 +11,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// harmed implements sharedtest.Server for the server of the tests.
-type harmed struct{}
+// faults implements sharedtest.Server for the server of the tests.
+type faults struct{}
 
-func (harmed) Kill() error  { return server.Kill() }
-func (harmed) Start() error { return server.Start() }
+func (faults) Kill() error  { return server.Kill() }
+func (faults) Start() error { return server.Start() }
 
-func (harmed) SetReadOnly(t testing.TB, on bool) {
+func (faults) SetReadOnly(t testing.TB, on bool) {
 	t.Helper()
 	if !on {
 		execSQL(t, "BEGIN READ WRITE; ALTER DATABASE postgres RESET default_transaction_read_only; COMMIT")
@@ -27,7 +27,7 @@ func (harmed) SetReadOnly(t testing.TB, on bool) {
 	execSQL(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'keelson'")
 }
 
-func (harmed) HoldHead(t testing.TB, name string) (release func()) {
+func (faults) HoldHead(t testing.TB, name string) (release func()) {
 	t.Helper()
 	c, err := pgx.Connect(context.Background(), server.URL("postgres"))
 	if err != nil {
@@ -39,7 +39,7 @@ func (harmed) HoldHead(t testing.TB, name string) (release func()) {
 	return func() { _ = c.Close(context.Background()) }
 }
 
-func (harmed) Terminate(t testing.TB, name string) {
+func (faults) Terminate(t testing.TB, name string) {
 	t.Helper()
 	c, err := pgx.Connect(context.Background(), server.URL("postgres"))
 	if err != nil {
@@ -59,24 +59,24 @@ func (harmed) Terminate(t testing.TB, name string) {
 	t.Fatal("nobody waits for the head row")
 }
 
-func (harmed) LowerGuard(t testing.TB, name string) {
+func (faults) LowerGuard(t testing.TB, name string) {
 	t.Helper()
 	execSQL(t, "UPDATE "+schema(name)+".head SET fence = fence - 1")
 }
 
-func (harmed) FallBack(t testing.TB, name string, position eventlog.Position) {
+func (faults) FallBack(t testing.TB, name string, position eventlog.Position) {
 	t.Helper()
 	execSQL(t, fmt.Sprintf(`DELETE FROM %[1]s.log WHERE position > %[2]d;
 		UPDATE %[1]s.head SET position = %[2]d, seq = %[2]d, revision = %[2]d,
 			batch = (SELECT substr(batch, 1, 16) FROM %[1]s.log WHERE position = %[2]d)`, schema(name), position))
 }
 
-func (harmed) SetLessor(t testing.TB, name, holder string, left time.Duration) {
+func (faults) SetLessor(t testing.TB, name, holder string, left time.Duration) {
 	t.Helper()
 	execSQL(t, "UPDATE "+schema(name)+".lessor SET holder = coalesce(nullif($1, ''), holder), until = now() + $2", holder, left)
 }
 
-func (harmed) SetAhead(t testing.TB, name string) {
+func (faults) SetAhead(t testing.TB, name string) {
 	t.Helper()
 	s := schema(name)
 	execSQL(t, "UPDATE "+s+".lessor SET until = until + interval '1 day'; UPDATE "+s+".renewal SET until = until + interval '1 day'; "+

@@ -8,7 +8,7 @@ import (
 
 // Pauses between the attempts of a call.
 const (
-	firstPause = 5 * time.Millisecond
+	minBackoff = 5 * time.Millisecond
 	LastPause  = 250 * time.Millisecond
 )
 
@@ -25,7 +25,7 @@ func Try(parent context.Context, timeout time.Duration, check func() error, fn f
 	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
 	var cause error // of the last attempt that the timeout did not interrupt
-	for pause := firstPause; ; pause = min(2*pause, LastPause) {
+	for pause := minBackoff; ; pause = min(2*pause, LastPause) {
 		if err := errors.Join(check(), parent.Err()); err != nil {
 			return err
 		}
