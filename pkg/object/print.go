@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strconv"
 	"unicode/utf8"
+
+	"go.yaml.in/yaml/v2"
 )
 
 // YAML returns what kubectl get -o yaml prints, without managedFields.
@@ -26,14 +28,7 @@ func List(objects []Object) Object {
 
 // PrintYAML returns all fields in kubectl's YAML, as kubectl get
 // --show-managed-fields does.
-func PrintYAML(fields map[string]any) ([]byte, error) {
-	if len(fields) == 0 {
-		return []byte("{}\n"), nil
-	}
-	y := yamlWriter{out: make([]byte, 0, 4096)}
-	err := y.mapping(fields, 0)
-	return y.out, err
-}
+func PrintYAML(fields map[string]any) ([]byte, error) { return yaml.Marshal(yamlValue(fields)) }
 
 // yamlValue returns a value as kubectl has it when it prints YAML: it makes
 // JSON first, and reads that as YAML, which finds other types of numbers. Where
