@@ -96,6 +96,7 @@ func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, 
 	return FilterAuth(src, a.WithoutAuth), nil
 }
 
+// openLocation may return a typed nil together with an error.
 func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
 	switch p.Kind {
 	case KindData:
@@ -109,37 +110,26 @@ func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Lo
 	case KindS3:
 		return a.OpenS3(ctx, cmd, p)
 	}
-	src, err := OpenFile(ctx, cmd, p.Address, a.SkipHashCheck || strings.HasSuffix(p.Address, etcddir.Database))
-	if err != nil { // src is a nil of type *etcdfile.Reader
-		return nil, err
-	}
-	return src, nil
+	return OpenFile(ctx, cmd, p.Address, a.SkipHashCheck || strings.HasSuffix(p.Address, etcddir.Database))
 }
 
-func (a *AccessFlags) openKine(ctx context.Context, p Location) (snapshot.Source, error) {
-	var (
-		src *kine.Source
-		err error
-	)
-	if strings.Contains(p.Address, "://") {
-		opt := kine.Options{WhileRunning: a.WhileRunning, Aside: a.TempDir}
-		if opt.TLS, err = a.TLS(); err != nil {
+func (a *AccessFlags) openKine(ctx context.Context, p Location) (*kine.Source, error) {
+	if !strings.Contains(p.Address, "://") {
+		path, err := kine.FindFile(p.Address)
+		if err != nil {
 			return nil, err
 		}
-		src, err = kine.OpenURL(ctx, p.Address, opt)
-	} else {
-		var path string
-		if path, err = kine.FindFile(p.Address); err == nil {
-			src, err = kine.OpenFile(ctx, path, a.TempDir)
-		}
+		return kine.OpenFile(ctx, path, a.TempDir)
 	}
-	switch {
-	case errors.Is(err, kine.ErrURL):
-		return nil, config.Usagef("%s", err)
-	case err != nil: // src is a nil of type *kine.Source
+	tlsConfig, err := a.TLS()
+	if err != nil {
 		return nil, err
 	}
-	return src, nil
+	src, err := kine.OpenURL(ctx, p.Address, kine.Options{WhileRunning: a.WhileRunning, Aside: a.TempDir, TLS: tlsConfig})
+	if errors.Is(err, kine.ErrURL) {
+		return nil, config.Usagef("%s", err)
+	}
+	return src, err
 }
 
 // S3Options returns the options of the storage that the AWS variables describe. A server
@@ -222,6 +212,7 @@ func WarnIfPassword(cmd *cobra.Command, text, instead string) {
 	}
 }
 
+// LookupEnviron returns the value of a variable in environ, or "".
 func LookupEnviron(environ []string, name string) string {
 	for _, pair := range environ {
 		if value, ok := strings.CutPrefix(pair, name+"="); ok {

@@ -49,23 +49,16 @@ func (warningFormatter) Format(e *logrus.Entry) ([]byte, error) {
 	return fmt.Appendf(nil, warningLine, text), nil
 }
 
-// interruptions returns the signals that end a command. With nohup, a closing terminal
-// does not.
-func interruptions() []os.Signal {
-	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) {
-		signals = append(signals, syscall.SIGHUP)
-	}
-	return signals
-}
-
 // Interruptible returns a context that ends with the first signal. A second signal ends
 // the process at once. Ending the context does not wait for the goroutine that receives
 // signals; signal.Stop would. Long waits in the context are reported on stderr.
 func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, interruptions()...)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup, a closing terminal does not interrupt
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	go func() {
 		defer signal.Stop(signals)
 		defer cancel()
@@ -83,6 +76,11 @@ func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 // Printf prints a result on stdout.
 func Printf(cmd *cobra.Command, format string, args ...any) {
 	fmt.Fprintf(cmd.OutOrStdout(), format+"\n", args...)
+}
+
+// Notef prints a remark on stderr.
+func Notef(cmd *cobra.Command, format string, args ...any) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "keelson: "+format+"\n", args...)
 }
 
 // warningLine is the format of a command's warnings.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,13 +65,9 @@ func (s *ServerFlags) Add(f *pflag.FlagSet) {
 // serverFlagNames are the flags of ServerFlags.
 var serverFlagNames = []string{"endpoints", "cacert", "cert", "key", "insecure-skip-tls-verify", "user", "password", "dial-timeout"}
 
+// Changed reports whether any of the flags is on the command line.
 func (s *ServerFlags) Changed(cmd *cobra.Command) bool {
-	for _, name := range serverFlagNames {
-		if cmd.Flags().Changed(name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(serverFlagNames, cmd.Flags().Changed)
 }
 
 // Complete reads etcdctl's variables for flags that were not typed.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,12 +35,7 @@ func AddDataFlags(cmd *cobra.Command) *DataFlags {
 
 // Changed reports whether the command line selects the data.
 func (d *DataFlags) Changed() bool {
-	for _, name := range dataFlagNames {
-		if name != "name" && d.Flags.Changed(name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(dataFlagNames, func(name string) bool { return name != "name" && d.Flags.Changed(name) })
 }
 
 // Location returns where the data is. If the command line names a directory, exactly this

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -49,12 +50,8 @@ func StartByteProgress(w io.Writer, verb string) *Progress {
 func newProgress(w io.Writer, verb string, total int64, bytes bool) *Progress {
 	p := &Progress{w: w, verb: verb, total: total, bytes: bytes, lastLine: time.Now()}
 	p.Wait = waiting.NewReporter(w).For("progress in " + verb + ": a disk, database or server is slow or does not answer, or another process holds a lock")
-	if f, ok := w.(*os.File); ok && isatty.IsTerminal(f.Fd()) {
-		length := total
-		if length == 0 {
-			length = -1 // shows a spinner
-		}
-		p.bar = progressbar.NewOptions64(length,
+	if IsTerminal(w) {
+		p.bar = progressbar.NewOptions64(cmp.Or(total, -1), // -1 shows a spinner
 			progressbar.OptionSetWriter(w), progressbar.OptionSetDescription(verb), progressbar.OptionFullWidth(),
 			progressbar.OptionShowCount(), progressbar.OptionShowBytes(bytes), progressbar.OptionUseIECUnits(true),
 			progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish(),
@@ -116,4 +113,10 @@ func (p *Progress) End() {
 		_ = p.bar.Finish()
 		p.bar = nil
 	}
+}
+
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && isatty.IsTerminal(file.Fd())
 }

@@ -9,6 +9,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -188,42 +189,28 @@ func (c *Config) warnOfSmallSizes(fs *pflag.FlagSet) {
 // zeroIsOff translates etcd's 0 for "off" to embed's notation, where 0 is the
 // default.
 func (c *Config) zeroIsOff() {
-	if c.Server.GRPCKeepAliveInterval == 0 {
-		c.Server.GRPCKeepAliveInterval = -1
+	for _, d := range []*time.Duration{&c.Server.GRPCKeepAliveInterval, &c.Server.GRPCKeepAliveTimeout, &c.Server.WarningUnaryRequestDuration} {
+		*d = cmp.Or(*d, -1)
 	}
-	if c.Server.WarningUnaryRequestDuration == 0 {
-		c.Server.WarningUnaryRequestDuration = -1
-	}
-	if c.Server.GRPCKeepAliveTimeout == 0 {
-		c.Server.GRPCKeepAliveTimeout = -1
-	}
-	if c.Server.AuthToken == "" {
-		c.Server.AuthToken = auth.NoTokens
-	}
+	c.Server.AuthToken = cmp.Or(c.Server.AuthToken, auth.NoTokens)
 }
 
 // reason returns the problem with a value, without the flag's name that pflag puts
 // before it.
 func reason(err error) string {
-	var invalid *pflag.InvalidValueError
-	if errors.As(err, &invalid) && invalid.Unwrap() != nil {
-		return explain(invalid.GetFlag(), invalid.Unwrap())
-	}
-	return err.Error()
-}
-
-// explain puts the errors of package strconv into words.
-func explain(f *pflag.Flag, err error) string {
-	if number := new(strconv.NumError); !errors.As(err, &number) && f.Value.Type() != "bool" {
+	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok || invalid.Unwrap() == nil {
 		return err.Error()
 	}
-	switch f.Value.Type() {
+	switch invalid.GetFlag().Value.Type() {
 	case "int64", "uint", "uint32", "uint64", "int":
-		return "not a whole number in range"
+		if errors.As(err, new(*strconv.NumError)) {
+			return "not a whole number in range"
+		}
 	case "bool":
 		return "not true or false"
 	}
-	return err.Error()
+	return invalid.Unwrap().Error()
 }
 
 // FlagError turns an error of the flag parser into one that helps; args are

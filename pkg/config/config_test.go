@@ -266,7 +266,7 @@ func TestEveryEtcdFlagHasATreatment(t *testing.T) {
 	}
 	names := strings.Fields(helpNames)
 	for _, name := range names {
-		if _, ok := etcdFlagNamed(name); !ok {
+		if !isEtcdFlag(name) {
 			t.Errorf("etcdFlags has no row for --%s", name)
 		}
 	}

@@ -16,12 +16,6 @@ const (
 	EtcdEnvPrefix = "ETCD_"
 )
 
-// ownFlags are the flags that etcd does not have, or not as a variable.
-var ownFlags = []string{"import-etcd", "datastore", "unix-socket-mode", "unix-socket-group", "cache-bytes", "response-bytes", "memory-bytes", "quota-user-bytes", "drain-timeout", "timer-slack",
-	"history-retention", "history-max-bytes", "history-events",
-	"snapshot-schedule", "snapshot-dir", "snapshot-retention", "snapshot-s3-endpoint", "snapshot-s3-region", "snapshot-s3-ca-file", "snapshot-s3-path-style",
-	"help", "version"}
-
 // notSettings are variables of etcd's that no flag stands for.
 var notSettings = []string{"ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY", "ETCD_CLIENT_DEBUG"}
 
@@ -114,7 +108,7 @@ func (c *Config) checkEnviron(fs *pflag.FlagSet, env *environment) {
 			c.warnf("%s is ignored, because --config-file is set: put %s there, or use %s", v.name, flag, envName(flag))
 			continue
 		}
-		if given == nil || slices.Contains(ownFlags, flag) {
+		if given == nil || !isEtcdFlag(flag) {
 			delete(env.etcd, flag)
 			c.warnOfUnknown(fs, flag, v)
 			continue
@@ -136,7 +130,7 @@ func (c *Config) warnOfUnknown(fs *pflag.FlagSet, flag string, v variable) {
 	switch near := Nearest(flag, fs); {
 	case near == "":
 		c.warnf("%s is not known", v.name)
-	case slices.Contains(ownFlags, near):
+	case !isEtcdFlag(near):
 		c.warnf("%s is not known; did you mean %s?", v.name, envName(near))
 	default:
 		c.warnf("%s is not known; did you mean %s?", v.name, EtcdEnvPrefix+envSuffix(near))

@@ -102,15 +102,16 @@ func TestAsEtcdIsStarted(t *testing.T) {
 	}
 }
 
-// Every flag is etcd's, and then read from its variable, or keelson's own.
+// Each of etcd's flags is read from its ETCD_* variable, and keelson's own flags are not.
 func TestEveryFlagIsEtcdsOrOwn(t *testing.T) {
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	New().AddFlags(fs)
-	fs.VisitAll(func(f *pflag.Flag) {
-		if _, etcds := etcdFlagNamed(f.Name); etcds == slices.Contains(ownFlags, f.Name) {
-			t.Errorf("--%s: of etcd: %v, listed as own: %v", f.Name, etcds, !etcds)
-		}
-	})
+	c := New()
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.AddFlags(all)
+	if err := c.Read(all, []string{"ETCD_DRAIN_TIMEOUT=7s"}); err != nil || all.Changed("drain-timeout") || len(c.Warnings) != 1 {
+		t.Errorf("ETCD_DRAIN_TIMEOUT must only cause a warning: %v, %q", err, c.Warnings)
+	}
 	for _, name := range strings.Fields(helpNames) {
 		if fs.Lookup(name) == nil || name == "config-file" {
 			continue

@@ -184,13 +184,9 @@ var etcdFlags = []etcdFlag{
 	{name: "wait-cluster-ready-timeout", older: true, treatment: idle, takes: "duration", usual: "5s", why: "a node serves requests that need no leader at once"},
 }
 
-// etcdFlagNamed returns the row of a flag.
-func etcdFlagNamed(name string) (etcdFlag, bool) {
-	at := slices.IndexFunc(etcdFlags, func(f etcdFlag) bool { return f.name == name })
-	if at < 0 {
-		return etcdFlag{}, false
-	}
-	return etcdFlags[at], true
+// isEtcdFlag reports whether etcd has the flag. Only those are read from ETCD_* variables.
+func isEtcdFlag(name string) bool {
+	return slices.ContainsFunc(etcdFlags, func(f etcdFlag) bool { return f.name == name })
 }
 
 // othersFlags are the flags of etcd that no field of Config stands for. The help does
@@ -240,7 +236,7 @@ func (v *otherValue) String() string { return v.text }
 func (c *Config) applyEtcd() error {
 	var wrong []string
 	c.others.VisitAll(func(f *pflag.Flag) {
-		row, _ := etcdFlagNamed(f.Name)
+		row := etcdFlags[slices.IndexFunc(etcdFlags, func(row etcdFlag) bool { return row.name == f.Name })]
 		switch value := f.Value.String(); {
 		case !f.Changed || value == row.usual || value == "":
 		case row.treatment == refused && !c.sameHere(f.Name, value):
@@ -266,13 +262,7 @@ func (c *Config) applyEtcd() error {
 // sameHere reports whether a setting that is refused otherwise asks for what keelson does.
 func (c *Config) sameHere(flag, value string) bool {
 	peer := &c.Server.Cluster.PeerTLS
-	switch flag {
-	case "peer-client-cert-file":
-		return value == peer.CertFile
-	case "peer-client-key-file":
-		return value == peer.KeyFile
-	}
-	return false
+	return flag == "peer-client-cert-file" && value == peer.CertFile || flag == "peer-client-key-file" && value == peer.KeyFile
 }
 
 const walDirFlag = "wal-dir"
@@ -359,8 +349,7 @@ func modern(name, value string, fs *pflag.FlagSet) (string, string) {
 	if gate, ok := gateFlags[name]; ok {
 		return gatesFlag, gate + "=" + value
 	}
-	plain, experimental := strings.CutPrefix(name, "experimental-")
-	if _, known := etcdFlagNamed(plain); experimental && known && fs.Lookup(plain) != nil {
+	if plain, ok := strings.CutPrefix(name, "experimental-"); ok && isEtcdFlag(plain) && fs.Lookup(plain) != nil {
 		return plain, value
 	}
 	return name, value

@@ -43,7 +43,7 @@ func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 		return nil, Usagef("%s: write one YAML document, not several", path)
 	}
 	root := doc.Content[0]
-	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" {
+	if isNull(root) {
 		return nil, nil
 	}
 	if root.Kind != yaml.MappingNode {

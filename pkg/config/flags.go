@@ -58,7 +58,7 @@ func (c *Config) clientFlags(f *pflag.FlagSet) {
 	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, octal `mode` (default 0600, with a group 0660)")
 	f.StringVar(&s.SocketGroup, "unix-socket-group", "", "`group` of unix sockets, name or number")
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
-	f.Var((*unsetValue)(&s.NoGRPCGateway), "enable-grpc-gateway", "also serve the JSON API, at /v3/ of the client URLs")
+	f.Var((*notValue)(&s.NoGRPCGateway), "enable-grpc-gateway", "also serve the JSON API, at /v3/ of the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"
 	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` that HTTP requests without TLS may name, against DNS rebinding (default all)")
 	listVar(f, &s.CORS, "cors", "`origins`, such as https://ui.example.com, whose web pages may use the JSON API (default: the server's own)")
@@ -298,18 +298,3 @@ func (m *metricsValue) String() string {
 	}
 	return "basic"
 }
-
-// unsetValue is a switch that sets what it points to when it is off.
-type unsetValue bool
-
-func (u *unsetValue) Set(text string) error {
-	on, err := strconv.ParseBool(text)
-	if err != nil {
-		return errors.New("use true or false")
-	}
-	*u = unsetValue(!on)
-	return nil
-}
-
-func (u *unsetValue) Type() string   { return "bool" }
-func (u *unsetValue) String() string { return strconv.FormatBool(!bool(*u)) }

@@ -122,7 +122,7 @@ func FuzzFlags(f *testing.F) {
 		}
 		checkSame(t, c, nil, environ)
 		for i, name := range slices.Sorted(maps.Keys(settings)) {
-			if !slices.Contains(ownFlags, name) {
+			if isEtcdFlag(name) {
 				environ[i] = EtcdEnvPrefix + envSuffix(name) + "=" + settings[name]
 			} else {
 				environ[i] = envName(name) + "=" + settings[name]

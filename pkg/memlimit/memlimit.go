@@ -1,151 +1,99 @@
-// Package memlimit finds out how much memory this process may take, and divides
-// it among those who hold much of it.
+// Package memlimit finds the memory limit of this process and divides it into budgets.
 //
-//	flag ─┐
-//	control groups ─┼─▶ Find ─▶ Limit ─▶ Divide ─▶ Parts ─▶ collector, cache,
-//	machine ─┘                                              requests, responses, watchers
+//	cgroups, or the machine ─▶ Find ─▶ Limit ─▶ Divide ─▶ Parts
 //
-// Both are pure: Find reads files of the given tree, Divide only counts.
+// Find only reads the file system that it is given, and Divide only does arithmetic.
 package memlimit
 
 import (
-	"bytes"
 	"io/fs"
-	"math"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-// Limit is how much memory the process may take: beyond it the kernel kills.
+// Limit is the amount of memory beyond which the kernel kills or throttles the process.
 type Limit struct {
-	Bytes  int64  // 0: unknown
-	Source string // the file that says so
-	Shared bool   // it is the whole machine's, which others need, too
+	Bytes  int64  // 0 if unknown
+	Source string // the file that sets the limit
+	Shared bool   // the limit is the machine's memory, which other programs also use
 }
 
-// Find returns the smallest limit that the control groups of this process have,
-// its own and those above it, or else the memory of the machine. root is the
-// file system from / on.
+// noLimit exceeds the memory of any machine. Cgroup v1 reports "unlimited" as a huge number.
+const noLimit = 1 << 60
+
+// Find returns the smallest limit of this process's cgroups and their ancestors, or the
+// machine's memory if that is smaller. root is the root of the file system.
 func Find(root fs.FS) Limit {
-	least := Limit{Bytes: math.MaxInt64}
-	for _, g := range groups(root) {
-		for _, file := range g.files() {
-			if n := g.limit(root, file); n < least.Bytes {
-				least = Limit{Bytes: n, Source: "/" + file}
-			}
+	var least Limit
+	for _, file := range limitFiles(root) {
+		n, err := strconv.ParseInt(strings.TrimSpace(read(root, file)), 10, 64) // fails for "max"
+		if path.Base(file) == "memory.stat" {
+			n, err = field(root, file, "hierarchical_memory_limit")
+		}
+		if err == nil && n > 0 && n <= noLimit && (least.Bytes == 0 || n < least.Bytes) {
+			least = Limit{Bytes: n, Source: "/" + file}
 		}
 	}
-	machine := field(root, "proc/meminfo", "MemTotal:") << 10
-	switch {
-	case machine > 0 && machine <= least.Bytes: // groups without a limit have a huge one
-		return Limit{Bytes: machine, Source: "/proc/meminfo", Shared: true}
-	case least.Bytes > noLimit:
-		return Limit{}
+	if kib, err := field(root, "proc/meminfo", "MemTotal:"); err == nil && kib > 0 && (least.Bytes == 0 || kib<<10 <= least.Bytes) {
+		return Limit{Bytes: kib << 10, Source: "/proc/meminfo", Shared: true}
 	}
 	return least
 }
 
-// noLimit is more than any machine has: version 1 writes "none" as the highest
-// number of pages.
-const noLimit = 1 << 60
-
-// group is a control group of this process that may limit memory.
-type group struct {
-	mount   string // of its hierarchy
-	below   string // the group's path below mount
-	unified bool   // version 2
-}
-
-// files returns the files that may have a limit, from the group up to where the
-// hierarchy is mounted.
-func (g group) files() (files []string) {
-	names := []string{"memory.limit_in_bytes"}
-	if g.unified {
-		// Above "high" the kernel slows the process down until nothing goes on.
-		names = []string{"memory.max", "memory.high"}
-	}
-	for dir := g.below; ; dir = path.Dir(dir) {
-		for _, name := range names {
-			files = append(files, path.Join(g.mount, dir, name))
-		}
-		if dir == "." {
-			break
-		}
-	}
-	if !g.unified { // in a container the groups above are not mounted; this field knows them
-		files = append(files, path.Join(g.mount, g.below, "memory.stat"))
-	}
-	return files
-}
-
-// limit is what a file says, or more than noLimit.
-func (g group) limit(root fs.FS, file string) int64 {
-	if path.Base(file) == "memory.stat" {
-		if n := field(root, file, "hierarchical_memory_limit"); n > 0 {
-			return n
-		}
-		return math.MaxInt64
-	}
-	text, err := fs.ReadFile(root, file)
-	if err != nil {
-		return math.MaxInt64
-	}
-	n, err := strconv.ParseInt(string(bytes.TrimSpace(text)), 10, 64)
-	if err != nil || n <= 0 { // "max"
-		return math.MaxInt64
-	}
-	return n
-}
-
-// groups returns the groups whose limits count. Both versions may be mounted;
-// the controller is in one of them, and the other has no such files.
-func groups(root fs.FS) (found []group) {
-	own, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return nil
-	}
-	mounts, err := fs.ReadFile(root, "proc/self/mountinfo")
-	if err != nil {
-		return nil
-	}
-	for line := range strings.Lines(string(own)) { // 4:memory:/a/b, or 0::/a/b
+// limitFiles returns the files that may hold a limit, from the process's cgroup up to the
+// mount point. If both cgroup versions are mounted, only one of them has these files.
+func limitFiles(root fs.FS) (files []string) {
+	mounts := read(root, "proc/self/mountinfo")
+	for line := range strings.Lines(read(root, "proc/self/cgroup")) { // 4:memory:/a/b, or 0::/a/b
 		part := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(part) != 3 {
 			continue
 		}
-		unified := part[0] == "0" && part[1] == ""
-		if !unified && !has(part[1], "memory") {
+		v2 := part[0] == "0" && part[1] == ""
+		mount, top, ok := findMount(mounts, v2)
+		if !ok || !v2 && !hasMemory(part[1]) {
 			continue
 		}
-		if mount, top, ok := mountOf(string(mounts), unified); ok {
-			found = append(found, group{mount: mount, below: below(part[2], top), unified: unified})
+		names := []string{"memory.limit_in_bytes"}
+		if v2 { // above memory.high, the kernel throttles the process to a standstill
+			names = []string{"memory.max", "memory.high"}
+		}
+		group := relative(part[2], top)
+		for dir := group; ; dir = path.Dir(dir) {
+			for _, name := range names {
+				files = append(files, path.Join(mount, dir, name))
+			}
+			if dir == "." {
+				break
+			}
+		}
+		if !v2 { // a container does not mount the ancestors, but this file includes their limit
+			files = append(files, path.Join(mount, group, "memory.stat"))
 		}
 	}
-	return found
+	return files
 }
 
-// mountOf returns where the hierarchy is mounted, without the first slash, and
-// which group is the top of what is there.
-func mountOf(mounts string, unified bool) (mount, top string, ok bool) {
+// findMount returns the mount point of a cgroup hierarchy, without the leading slash, and
+// the cgroup that is mounted there.
+func findMount(mounts string, v2 bool) (mount, top string, ok bool) {
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 	for line := range strings.Lines(mounts) {
 		// 35 31 0:32 /top /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory
 		left, right, _ := strings.Cut(strings.TrimSpace(line), " - ")
 		l, r := strings.Fields(left), strings.Fields(right)
-		if len(l) < 5 || len(r) < 3 {
-			continue
-		}
-		if unified && r[0] == "cgroup2" || !unified && r[0] == "cgroup" && has(r[2], "memory") {
+		if len(l) >= 5 && len(r) >= 3 && (v2 && r[0] == "cgroup2" || !v2 && r[0] == "cgroup" && hasMemory(r[2])) {
 			return strings.TrimPrefix(unescape(l[4]), "/"), unescape(l[3]), true
 		}
 	}
 	return "", "", false
 }
 
-// below returns the path of a group below top, "." if it is not there: a
-// container may see its own group as the top of what is mounted and yet by its
-// name outside.
-func below(group, top string) string {
+// relative returns the path of group below top, or "." if it is elsewhere. A container may
+// have its own cgroup mounted as the top and still see the host's name for it.
+func relative(group, top string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(top, "/"))
 	if !ok || rest != "" && rest[0] != '/' || strings.Contains(rest, "..") {
 		return "."
@@ -153,29 +101,20 @@ func below(group, top string) string {
 	return path.Join(".", rest)
 }
 
-// unescape replaces the octal numbers by which mountinfo writes spaces.
-func unescape(name string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(name)
+func hasMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
+
+// read returns the content of a file. A file that cannot be read sets no limit.
+func read(root fs.FS, file string) string {
+	text, _ := fs.ReadFile(root, file)
+	return string(text)
 }
 
-func has(list, item string) bool {
-	return strings.Contains(","+list+",", ","+item+",")
-}
-
-// field returns the number after a name in a file of lines, or 0.
-func field(root fs.FS, file, name string) int64 {
-	text, err := fs.ReadFile(root, file)
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(text)) {
+// field returns the number that follows name on a line of file, or 0 if there is no such line.
+func field(root fs.FS, file, name string) (int64, error) {
+	for line := range strings.Lines(read(root, file)) {
 		if f := strings.Fields(line); len(f) >= 2 && f[0] == name {
-			n, err := strconv.ParseInt(f[1], 10, 64)
-			if err != nil {
-				return 0
-			}
-			return n
+			return strconv.ParseInt(f[1], 10, 64)
 		}
 	}
-	return 0
+	return 0, nil
 }

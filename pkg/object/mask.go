@@ -3,6 +3,8 @@ package object
 import (
 	"encoding/json"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/nested"
 )
 
 // lastApplied is where kubectl apply keeps what it was given.
@@ -16,8 +18,7 @@ const masked = "***"
 func (o Object) MaskSecrets() {
 	if items, ok := o.Fields["items"].([]any); ok && strings.HasSuffix(o.Kind(), "List") {
 		for _, item := range items {
-			fields, _ := item.(map[string]any)
-			Object{Fields: fields}.MaskSecrets()
+			Object{Fields: nested.Map(item)}.MaskSecrets()
 		}
 		return
 	}
@@ -25,7 +26,7 @@ func (o Object) MaskSecrets() {
 		return
 	}
 	maskValues(o.Fields)
-	annotations, _ := o.metadata()["annotations"].(map[string]any)
+	annotations := nested.Map(o.Fields, "metadata", "annotations")
 	applied, ok := annotations[lastApplied].(string)
 	if !ok {
 		return

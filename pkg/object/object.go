@@ -13,6 +13,8 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/nested"
 )
 
 // ErrEncrypted: the value is encrypted, and Keys.Decrypt had no key for it.
@@ -96,23 +98,13 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 }
 
 // APIVersion returns the group and version, as apps/v1.
-func (o Object) APIVersion() string { return text(o.Fields, "apiVersion") }
+func (o Object) APIVersion() string { return nested.String(o.Fields, "apiVersion") }
 
 // Kind returns the kind, as Deployment.
-func (o Object) Kind() string { return text(o.Fields, "kind") }
+func (o Object) Kind() string { return nested.String(o.Fields, "kind") }
 
 // Namespace returns the namespace, which is empty for objects of the cluster.
-func (o Object) Namespace() string { return text(o.metadata(), "namespace") }
+func (o Object) Namespace() string { return nested.String(o.Fields, "metadata", "namespace") }
 
 // Name returns the name.
-func (o Object) Name() string { return text(o.metadata(), "name") }
-
-func (o Object) metadata() map[string]any {
-	metadata, _ := o.Fields["metadata"].(map[string]any)
-	return metadata
-}
-
-func text(fields map[string]any, name string) string {
-	s, _ := fields[name].(string)
-	return s
-}
+func (o Object) Name() string { return nested.String(o.Fields, "metadata", "name") }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/nested"
 )
 
 const widget = `{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","namespace":"shop","uid":"u",` +
@@ -191,11 +193,11 @@ func TestDecodeShort(t *testing.T) {
 	managed := message(1, "x", 17, message(1, "kubectl", 7, message(1, `{"f:data":{}}`)))
 	value := stored("v1", "ConfigMap", message(1, managed, 2, message(1, "a", 2, "b")))
 	whole, err := Decode(value, 1)
-	if err != nil || whole.metadata()[managedFields] == nil {
+	if err != nil || nested.Map(whole.Fields, "metadata")[managedFields] == nil {
 		t.Fatalf("%v, %v", whole, err)
 	}
 	short, err := DecodeShort(value, 1)
-	if err != nil || short.metadata()[managedFields] != nil {
+	if err != nil || nested.Map(short.Fields, "metadata")[managedFields] != nil {
 		t.Fatalf("%v, %v", short, err)
 	}
 	want, _ := whole.YAML()

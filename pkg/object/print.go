@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v2"
+
+	"github.com/keelson-io/keelson/internal/nested"
 )
 
 // YAML returns what kubectl get -o yaml prints, without managedFields.
@@ -87,14 +89,13 @@ func (o Object) withoutManagedFields() Object {
 	if items, ok := o.Fields["items"].([]any); ok && o.Kind() == "List" {
 		short := make([]any, len(items))
 		for i, item := range items {
-			fields, _ := item.(map[string]any)
-			short[i] = Object{Fields: fields}.withoutManagedFields().Fields
+			short[i] = Object{Fields: nested.Map(item)}.withoutManagedFields().Fields
 		}
 		o.Fields = maps.Clone(o.Fields)
 		o.Fields["items"] = short
 		return o
 	}
-	if metadata := o.metadata(); metadata[managedFields] != nil {
+	if metadata := nested.Map(o.Fields, "metadata"); metadata[managedFields] != nil {
 		metadata = maps.Clone(metadata)
 		delete(metadata, managedFields)
 		o.Fields = maps.Clone(o.Fields)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 
@@ -34,14 +35,12 @@ func CustomResource(crd Object) (r Resource, ok bool) {
 	if crd.Kind() != "CustomResourceDefinition" {
 		return r, false
 	}
-	spec, _ := crd.Fields["spec"].(map[string]any)
-	names, _ := spec["names"].(map[string]any)
+	spec, names := nested.Map(crd.Fields, "spec"), nested.Map(crd.Fields, "spec", "names")
 	r = Resource{
-		Group: text(spec, "group"), Name: text(names, "plural"), Singular: text(names, "singular"), Kind: text(names, "kind"),
-		Namespaced: text(spec, "scope") == "Namespaced",
+		Group: nested.String(spec, "group"), Name: nested.String(names, "plural"), Singular: nested.String(names, "singular"), Kind: nested.String(names, "kind"),
+		Namespaced: nested.String(spec, "scope") == "Namespaced",
 	}
-	short, _ := names["shortNames"].([]any)
-	for _, name := range short {
+	for _, name := range nested.List(names, "shortNames") {
 		if name, ok := name.(string); ok {
 			r.Short = append(r.Short, name)
 		}

@@ -1,17 +1,19 @@
 package object
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/keelson-io/keelson/internal/nested"
+)
 
 // asServed changes an object as kube-apiserver does between reading and
 // answering, where that shows in what it has written itself.
 func asServed(fields map[string]any) {
-	switch text(fields, "apiVersion") + " " + text(fields, "kind") {
+	switch nested.String(fields, "apiVersion") + " " + nested.String(fields, "kind") {
 	case "v1 PersistentVolumeClaim":
 		pending(fields)
 	case "apps/v1 StatefulSet":
-		spec, _ := fields["spec"].(map[string]any)
-		templates, _ := spec["volumeClaimTemplates"].([]any)
-		for _, template := range templates {
+		for _, template := range nested.List(fields, "spec", "volumeClaimTemplates") {
 			if claim, ok := template.(map[string]any); ok {
 				claim["apiVersion"], claim["kind"] = "v1", "PersistentVolumeClaim"
 				pending(claim)
@@ -28,7 +30,7 @@ func asServed(fields map[string]any) {
 
 func pending(claim map[string]any) {
 	if status, ok := claim["status"].(map[string]any); ok {
-		status["phase"] = cmp.Or(text(status, "phase"), "Pending")
+		status["phase"] = cmp.Or(nested.String(status, "phase"), "Pending")
 	}
 }
 
@@ -36,7 +38,7 @@ func pending(claim map[string]any) {
 // v1beta1, which has at the top what all versions have in common.
 func definitionSpec(spec map[string]any) {
 	versions, _ := spec["versions"].([]any)
-	if name := text(spec, "version"); len(versions) == 0 && name != "" {
+	if name := nested.String(spec, "version"); len(versions) == 0 && name != "" {
 		versions = []any{map[string]any{"name": name, "served": true, "storage": true}}
 		spec["versions"] = versions
 	}
@@ -55,9 +57,7 @@ func definitionSpec(spec map[string]any) {
 	}
 	delete(spec, "version")
 	for _, version := range versions {
-		version, _ := version.(map[string]any)
-		columns, _ := version["additionalPrinterColumns"].([]any)
-		for _, column := range columns {
+		for _, column := range nested.List(version, "additionalPrinterColumns") {
 			if column, ok := column.(map[string]any); ok && column["JSONPath"] != nil {
 				column["jsonPath"] = column["JSONPath"]
 				delete(column, "JSONPath")

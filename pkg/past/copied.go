@@ -65,15 +65,14 @@ func newCopied(aside snapshot.Aside) *copied {
 // begin takes in the first Reader.
 func (c *copied) begin(ctx context.Context, r Reader) error {
 	c.newest, c.compacted = r.Revisions()
-	return r.Versions(ctx, In(Prefix("")), func(v *Version) error {
-		s, err := c.store(v, maphash.Bytes(c.seed, v.Value))
-		if err != nil {
-			return err
-		}
-		before := c.versions[string(v.Key)]
-		c.versions[string(v.Key)] = append(before, s)
-		return nil
-	})
+	return r.Versions(ctx, In(Prefix("")), c.add)
+}
+
+// add appends a version to its key.
+func (c *copied) add(v *Version) error {
+	s, err := c.store(v, maphash.Bytes(c.seed, v.Value))
+	c.versions[string(v.Key)] = append(c.versions[string(v.Key)], s)
+	return err
 }
 
 func (c *copied) store(v *Version, sum uint64) (s stored, err error) {

@@ -78,13 +78,7 @@ func (l *lasting) Versions(ctx context.Context, sel Selection, fn func(*Version)
 func (l *lasting) collect(ctx context.Context, sel Selection) (*copied, error) {
 	c := newCopied(l.aside)
 	c.newest, c.compacted = l.Revisions()
-	err := l.everything(ctx, sel, func(v *Version) error {
-		s, err := c.store(v, 0)
-		key := string(v.Key)
-		c.versions[key] = append(c.versions[key], s)
-		return err
-	})
-	if err != nil {
+	if err := l.everything(ctx, sel, c.add); err != nil {
 		return nil, c.values.close(err)
 	}
 	for key, versions := range c.versions {

@@ -35,10 +35,15 @@ type Part struct {
 	Open func(ctx context.Context) (Reader, error)
 }
 
+// openPart is a Part with its Reader, which is nil unless the part is waiting to be read.
+type openPart struct {
+	Part
+	reader Reader
+}
+
 // joiner is a Join in progress.
 type joiner struct {
-	parts []Part // the highest revision first
-	open  []Reader
+	parts []openPart // the highest revision first
 	leave func(p *Part, why error) error
 
 	newest int // index of the part with the latest time
@@ -58,16 +63,15 @@ type joiner struct {
 // The changes between the end of a part and the compact revision of the next part are not
 // fully known: see Version.Unseen.
 func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p *Part, why error) error) (_ Reader, err error) {
-	j := &joiner{parts: slices.Clone(parts), leave: leave, ids: make(map[string]bool)}
-	j.open = make([]Reader, len(parts))
+	j := &joiner{leave: leave, ids: make(map[string]bool)}
 	defer func() {
-		for _, r := range j.open {
-			if r != nil {
-				err = errors.Join(err, r.Close())
+		for _, p := range j.parts {
+			if p.reader != nil {
+				err = errors.Join(err, p.reader.Close())
 			}
 		}
 	}()
-	if err := j.order(ctx); err != nil {
+	if err := j.order(ctx, parts); err != nil {
 		return nil, err
 	}
 	for i := range j.parts {
@@ -85,37 +89,28 @@ func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p 
 }
 
 // order sorts the parts by their newest revisions, the latest first.
-func (j *joiner) order(ctx context.Context) error {
+func (j *joiner) order(ctx context.Context, parts []Part) (err error) {
 	now := time.Now()
-	type opened struct {
-		Part
-		Reader
-	}
-	var all []opened
-	for i := range j.parts {
-		p := &j.parts[i]
+	for _, p := range parts {
 		if p.Taken.IsZero() {
 			p.Taken = now
 		}
+		var r Reader
 		if p.Revision == 0 {
-			r, err := p.Open(ctx)
-			if err != nil {
-				if err := j.without(ctx, p, err); err != nil {
+			if r, err = p.Open(ctx); err != nil {
+				if err := j.without(ctx, &p, err); err != nil {
 					return err
 				}
 				continue
 			}
-			j.open[i] = r
 			p.Revision, _ = r.Revisions()
 		}
-		all = append(all, opened{*p, j.open[i]})
+		j.parts = append(j.parts, openPart{p, r})
 	}
-	slices.SortStableFunc(all, func(a, b opened) int {
+	slices.SortStableFunc(j.parts, func(a, b openPart) int {
 		return cmp.Or(cmp.Compare(b.Revision, a.Revision), b.Taken.Compare(a.Taken))
 	})
-	j.parts, j.open = make([]Part, len(all)), make([]Reader, len(all))
-	for i, o := range all {
-		j.parts[i], j.open[i] = o.Part, o.Reader
+	for i, o := range j.parts {
 		if o.Taken.After(j.parts[j.newest].Taken) {
 			j.newest = i
 		}
@@ -125,19 +120,18 @@ func (j *joiner) order(ctx context.Context) error {
 
 // take adds a part. The parts before it have later revisions.
 func (j *joiner) take(ctx context.Context, i int, aside snapshot.Aside) error {
-	p := &j.parts[i]
-	if j.joined != nil && j.joined.compacted == 0 && j.ids[p.ID] && j.open[i] == nil {
+	p, r := &j.parts[i].Part, j.parts[i].reader
+	if j.joined != nil && j.joined.compacted == 0 && j.ids[p.ID] && r == nil {
 		j.joined.mark(p) // the joined parts already have every revision since the first
 		return nil
 	}
-	r := j.open[i]
 	if r == nil {
 		var err error
 		if r, err = p.Open(ctx); err != nil {
 			return j.without(ctx, p, err)
 		}
 	}
-	j.open[i] = nil
+	j.parts[i].reader = nil
 	p.Revision, _ = r.Revisions()
 	if err := errors.Join(j.read(ctx, i, r, aside), r.Close()); err != nil {
 		return j.without(ctx, p, err)
@@ -168,7 +162,7 @@ func (j *joiner) read(ctx context.Context, i int, r Reader, aside snapshot.Aside
 		// The parts so far are older, but have later revisions: they are from before a
 		// restore.
 		for _, n := range j.used {
-			if err := j.leave(&j.parts[n], err); err != nil {
+			if err := j.leave(&j.parts[n].Part, err); err != nil {
 				return err
 			}
 		}

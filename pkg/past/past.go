@@ -123,8 +123,3 @@ type Reader interface {
 	// Close releases what the reader holds.
 	Close() error
 }
-
-var (
-	_ Reader = (*server)(nil)
-	_ Reader = (*source)(nil)
-)

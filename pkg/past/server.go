@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -55,8 +56,7 @@ func (s *server) open(ctx context.Context, opt remote.ReadOptions) (err error) {
 	}
 	// Nothing but a watch that asks for too much tells the compact revision.
 	err = s.changes(ctx, In(Key(cmp.Or(opt.Key, "\x00"))), 1, func(*mvccpb.Event) error { return nil })
-	var compacted *compactedError
-	if errors.As(err, &compacted) {
+	if compacted, ok := errors.AsType[*compactedError](err); ok {
 		s.compacted = compacted.revision
 		return nil
 	}
@@ -157,8 +157,7 @@ func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) 
 
 // explain says what to do if the server has compacted what is read.
 func explain(err error) error {
-	var compacted *compactedError
-	if errors.As(err, &compacted) || errors.Is(err, rpctypes.ErrCompacted) {
+	if errors.As(err, new(*compactedError)) || errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("the history was compacted while it was read: try again: %w", err)
 	}
 	return err
@@ -202,13 +201,8 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 		cancel(fmt.Errorf("the server does not say how far its history is: there was no answer within %v", silence))
 	})
 	defer quiet.Stop()
-	created := make(chan struct{})
-	asked := make(chan struct{})
-	go func() {
-		defer close(asked)
-		askProgress(ctx, stream, created)
-	}()
-	defer func() { cancel(nil); <-asked }()
+	var progress sync.WaitGroup
+	defer func() { cancel(nil); progress.Wait() }()
 	awaited := remote.Awaited(strings.Join(s.client.Endpoints(), ","))
 	for {
 		wait := waiting.For(ctx, awaited)
@@ -227,7 +221,7 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 		case resp.Canceled:
 			return fmt.Errorf("the server does not show its history: %s", resp.CancelReason)
 		case resp.Created:
-			close(created)
+			progress.Go(func() { askProgress(ctx, stream) })
 			continue
 		}
 		for _, ev := range resp.Events {
@@ -250,21 +244,15 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 
 // askProgress asks how far the watch is, since nothing else tells that there are no
 // more events. A server may leave it unanswered while the watch is behind.
-func askProgress(ctx context.Context, stream pb.Watch_WatchClient, created <-chan struct{}) {
-	select {
-	case <-created:
-	case <-ctx.Done():
-		return
-	}
-	again := time.NewTicker(askEvery)
-	defer again.Stop()
+func askProgress(ctx context.Context, stream pb.Watch_WatchClient) {
+	tick := time.Tick(askEvery)
 	for {
 		err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 		if err != nil {
 			return // Recv has the reason
 		}
 		select {
-		case <-again.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

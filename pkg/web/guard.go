@@ -51,11 +51,11 @@ func (g *guard) protect(next, open http.Handler) http.Handler {
 		switch {
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			h.Set("Allow", "GET, HEAD")
-			refuse(w, http.StatusMethodNotAllowed, "This page only reads.")
+			http.Error(w, "This page only reads.", http.StatusMethodNotAllowed)
 		case !g.knows(r.Host):
-			refuse(w, http.StatusMisdirectedRequest, "The address has another name than this page: use 127.0.0.1 or localhost.")
+			http.Error(w, "The address has another name than this page: use 127.0.0.1 or localhost.", http.StatusMisdirectedRequest)
 		case !fromHere(r):
-			refuse(w, http.StatusForbidden, "Another page has asked for this.")
+			http.Error(w, "Another page has asked for this.", http.StatusForbidden)
 		case r.URL.Path == "/" && r.URL.Query().Has("token"):
 			g.enter(w, r)
 		case g.has(r):
@@ -99,7 +99,7 @@ func (g *guard) has(r *http.Request) bool {
 func (g *guard) enter(w http.ResponseWriter, r *http.Request) {
 	if !g.has(r) {
 		if r.Method != http.MethodGet || !same(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
-			refuse(w, http.StatusForbidden, "This address lets somebody in once, and was used. Start keelson web again for another one.")
+			http.Error(w, "This address lets somebody in once, and was used. Start keelson web again for another one.", http.StatusForbidden)
 			return
 		}
 		http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
@@ -107,5 +107,3 @@ func (g *guard) enter(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	_, _ = w.Write([]byte(`<!doctype html><meta http-equiv="refresh" content="0;url=/"><title>keelson</title><a href="/">Go on</a>`))
 }
-
-func refuse(w http.ResponseWriter, code int, why string) { http.Error(w, why, code) }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"bytes"
-	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -39,7 +38,7 @@ func (p *Page) Handler() http.Handler {
 			files.ServeHTTP(w, r)
 			return
 		}
-		refuse(w, http.StatusForbidden, "Use the address that keelson web has printed. If somebody has used it, start keelson web again.")
+		http.Error(w, "Use the address that keelson web has printed. If somebody has used it, start keelson web again.", http.StatusForbidden)
 	}))
 }
 
@@ -238,7 +237,7 @@ func (i Item) Title() string {
 	if i.Kind == "" {
 		return i.Name
 	}
-	return cmp.Or(i.Kind, i.Resource) + "/" + i.Name
+	return i.Kind + "/" + i.Name
 }
 
 // Previous returns the revision of the version before that of a line, or 0.

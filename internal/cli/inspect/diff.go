@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -95,7 +96,7 @@ func (m *moments) compare(ctx context.Context, cmd *cobra.Command, flags *object
 		return 0, err
 	}
 	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: %s, so earlier changes are not shown; a backup may have them (--from)\n", m.first.historyStart())
+		cli.Notef(cmd, "%s, so earlier changes are not shown; a backup may have them (--from)", m.first.historyStart())
 	}
 	differing, err := m.differing(ctx, what.selection())
 	if err != nil || len(differing) == 0 {
@@ -269,8 +270,7 @@ func maskDifference(a, b *entry, show bool) {
 		if e == nil || e.object.Kind() != "Secret" {
 			return nil
 		}
-		values, _ := e.object.Fields["data"].(map[string]any)
-		return values
+		return nested.Map(e.object.Fields, "data")
 	}
 	for name, value := range data(b) {
 		if before, ok := data(a)[name]; ok && before != value {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -141,7 +142,7 @@ func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
 			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.at))
 		}
 		if n == 0 && err == nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "keelson: no objects found at revision %d of %s\n", cmp.Or(revision, newest), all.at)
+			cli.Notef(cmd, "no objects found at revision %d of %s", cmp.Or(revision, newest), all.at)
 		}
 		return err
 	})

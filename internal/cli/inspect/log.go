@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -92,7 +93,7 @@ func newLog(environ []string) *cobra.Command {
 			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.at)
 		}
 		if compacted > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "keelson: older versions than revision %d are compacted; a backup may have them (--from)\n", compacted)
+			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
 		}
 		return nil
 	})

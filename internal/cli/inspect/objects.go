@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -324,19 +325,11 @@ func (t targets) match(key []byte) bool {
 }
 
 // without returns the targets that select none of the keys.
-func (t targets) without(keys map[string]bool) (others targets) {
-	for _, one := range t {
-		has := false
-		for key := range keys {
-			if has = one.takes([]byte(key)); has {
-				break
-			}
-		}
-		if !has {
-			others = append(others, one)
-		}
-	}
-	return others
+func (t targets) without(keys map[string]bool) targets {
+	all := slices.Collect(maps.Keys(keys))
+	return slices.DeleteFunc(slices.Clone(t), func(one target) bool {
+		return slices.ContainsFunc(all, func(key string) bool { return one.takes([]byte(key)) })
+	})
 }
 
 // single reports whether the target is one object or key.

@@ -6,13 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
 
-	"github.com/mattn/go-isatty"
-
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -95,7 +94,7 @@ func (d *documents) add(e *entry) error {
 		}
 	}
 	d.n++
-	if isTerminal(d.w) { // escapes control characters that YAML leaves
+	if cli.IsTerminal(d.w) { // escapes control characters that YAML leaves
 		printed = escapeLines(printed)
 	}
 	_, err = d.out.WriteString(printed)
@@ -145,7 +144,7 @@ func (p *plain) add(e *entry) error {
 		return errors.Join(d.add(e), d.end())
 	}
 	value := e.Value
-	if isTerminal(p.w) {
+	if cli.IsTerminal(p.w) {
 		value = []byte(escapeLines(string(value)) + "\n")
 	}
 	_, err := p.w.Write(value)
@@ -202,8 +201,7 @@ func (t *table) end() error { return t.out.Flush() }
 
 // created returns the creation time in the object's metadata, or why it is not known.
 func (e *entry) created() string {
-	metadata, _ := e.object.Fields["metadata"].(map[string]any)
-	at, _ := metadata["creationTimestamp"].(string)
+	at := nested.String(e.object.Fields, "metadata", "creationTimestamp")
 	switch {
 	case errors.Is(e.err, object.ErrEncrypted):
 		return "encrypted"
@@ -217,8 +215,3 @@ func (e *entry) created() string {
 
 // escape and escapeLines make stored text safe to print on a terminal.
 var escape, escapeLines = printable.Line, printable.Lines
-
-func isTerminal(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	return ok && isatty.IsTerminal(file.Fd())
-}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/internal/units"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -71,7 +72,7 @@ func (m *momentFlags) resolve(ctx context.Context, cmd *cobra.Command, all *obje
 	}
 	revision, err := all.revisionAt(ctx, until)
 	if err == nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: using revision %d, the newest one known to be from %s or earlier\n", revision, until.Format(time.RFC3339))
+		cli.Notef(cmd, "using revision %d, the newest one known to be from %s or earlier", revision, until.Format(time.RFC3339))
 	}
 	return revision, err
 }
@@ -129,16 +130,10 @@ func (o *objects) writtenAt(v *past.Version) (at time.Time, lease bool) {
 	if !lease && v.Created != v.Revision {
 		return at, lease
 	}
-	fields := o.entryOf(v).object.Fields
 	from, name := "metadata", "creationTimestamp"
 	if lease {
 		from, name = "spec", "renewTime"
 	}
-	inner, _ := fields[from].(map[string]any)
-	text, _ := inner[name].(string)
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return time.Time{}, lease
-	}
+	at, _ = time.Parse(time.RFC3339, nested.String(o.entryOf(v).object.Fields, from, name)) // zero if it is missing
 	return at, lease
 }

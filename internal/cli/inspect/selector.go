@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 )
@@ -48,8 +49,7 @@ func parseSelector(text string) (selector, error) {
 
 // takes reports whether the labels of an object match.
 func (s selector) takes(o object.Object) bool {
-	metadata, _ := o.Fields["metadata"].(map[string]any)
-	labels, _ := metadata["labels"].(map[string]any)
+	labels := nested.Map(o.Fields, "metadata", "labels")
 	for _, r := range s {
 		value, has := labels[r.label].(string)
 		if has && r.values != nil {

@@ -152,10 +152,7 @@ func (o *objects) topWrites(ctx context.Context, cmd *cobra.Command, show int) e
 		if c.At.After(last) {
 			last = c.At
 		}
-		by := writer{unknown, e.group().resource}
-		if len(c.By) > 0 {
-			by.by = strings.Join(c.By, ",")
-		}
+		by := writer{cmp.Or(strings.Join(c.By, ","), unknown), e.group().resource}
 		if writers[by] == nil {
 			writers[by] = &amount{}
 		}

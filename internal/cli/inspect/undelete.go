@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -366,8 +367,7 @@ func (u *undeletion) lives(ctx context.Context, owner manifest.Owner) bool {
 	}
 	there := false
 	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {
-		metadata, _ := u.entryOf(v).object.Fields["metadata"].(map[string]any)
-		there = metadata["uid"] == owner.UID
+		there = nested.Map(u.entryOf(v).object.Fields, "metadata")["uid"] == owner.UID
 		return nil
 	})
 	return err == nil && there
@@ -375,20 +375,17 @@ func (u *undeletion) lives(ctx context.Context, owner manifest.Owner) bool {
 
 // report prints on stderr what the manifests lack, and what to do about it.
 func (u *undeletion) report(cmd *cobra.Command) error {
-	tell := func(format string, args ...any) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "keelson: "+format+"\n", args...)
-	}
 	if u.printed == 0 && len(u.left) == 0 && u.lost == 0 && len(u.unreadable) == 0 {
 		newest, compacted := u.Revisions()
 		return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; a backup may have them (--from)", compacted, newest, u.at)
 	}
-	tell("objects printed: %d", u.printed)
+	cli.Notef(cmd, "objects printed: %d", u.printed)
 	for _, reason := range slices.Sorted(maps.Keys(u.left)) {
 		var kinds []string
 		for _, kind := range slices.Sorted(maps.Keys(u.left[reason])) {
 			kinds = append(kinds, fmt.Sprintf("%d %s", u.left[reason][kind], escape(kind)))
 		}
-		tell("left out: %s (%s)", strings.Join(kinds, ", "), reason)
+		cli.Notef(cmd, "left out: %s (%s)", strings.Join(kinds, ", "), reason)
 	}
 	if u.secrets > 0 && !u.flags.secrets {
 		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", u.secrets)

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -42,20 +43,14 @@ func (o *objects) readVolumes(ctx context.Context) (*volumes, error) {
 		})
 	}
 	err := each("persistentvolumes", func(e *entry) {
-		spec, _ := e.object.Fields["spec"].(map[string]any)
-		ref, _ := spec["claimRef"].(map[string]any)
-		one := volume{unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", hasVersion: ref["resourceVersion"] != nil}
-		one.namespace, _ = ref["namespace"].(string)
-		one.claim, _ = ref["name"].(string)
-		one.uid, _ = ref["uid"].(string)
-		v.byName[e.name] = one
+		spec, ref := nested.Map(e.object.Fields, "spec"), nested.Map(e.object.Fields, "spec", "claimRef")
+		v.byName[e.name] = volume{
+			unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", hasVersion: ref["resourceVersion"] != nil,
+			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
+		}
 	})
 	if err == nil && o.live && len(v.byName) > 0 {
-		err = each("persistentvolumeclaims", func(e *entry) {
-			metadata, _ := e.object.Fields["metadata"].(map[string]any)
-			uid, _ := metadata["uid"].(string)
-			v.living[uid] = true
-		})
+		err = each("persistentvolumeclaims", func(e *entry) { v.living[nested.String(e.object.Fields, "metadata", "uid")] = true })
 	}
 	if v.hidden = errors.Is(err, rpctypes.ErrPermissionDenied); v.hidden {
 		return v, nil

@@ -7,7 +7,6 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -61,33 +60,27 @@ func setGCLimit(limit memlimit.Limit) int64 {
 	return debug.SetMemoryLimit(-1)
 }
 
-// watchMemoryPressure logs once that the collector has too little memory, until stop is
-// called. The collector then runs all the time, and the server is slow.
-func watchMemoryPressure(log *logrus.Entry) (stop func()) {
-	end := make(chan struct{})
-	var done sync.WaitGroup
-	done.Go(func() {
-		const often = 5 // seconds in a row: short peaks do not count
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		look := time.NewTicker(time.Second)
-		defer look.Stop()
-		for short := 0; short < often; {
-			select {
-			case <-look.C:
-			case <-end:
-				return
-			}
-			metrics.Read(live)
-			if short++; live[0].Value.Uint64() < uint64(debug.SetMemoryLimit(-1)/4*3) {
-				short = 0
-			}
+// watchMemoryPressure warns once if the live heap stays close to the garbage collector's
+// limit. The garbage collector then runs constantly and slows the server down.
+func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
+	const sustained = 5 // seconds in a row: short peaks do not count
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	tick := time.Tick(time.Second)
+	for short := 0; short < sustained; {
+		select {
+		case <-tick:
+		case <-done:
+			return
 		}
-		used := int64(live[0].Value.Uint64())
-		log.WithFields(logrus.Fields{
-			"used": inMiB(used), "collector": inMiB(debug.SetMemoryLimit(-1)), "enough": inMiB(memlimit.Around(2 * used)),
-		}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit, or store less data")
-	})
-	return func() { close(end); done.Wait() }
+		metrics.Read(live)
+		if short++; live[0].Value.Uint64() < uint64(debug.SetMemoryLimit(-1)/4*3) {
+			short = 0
+		}
+	}
+	used := int64(live[0].Value.Uint64())
+	log.WithFields(logrus.Fields{
+		"used": inMiB(used), "collector": inMiB(debug.SetMemoryLimit(-1)), "enough": inMiB(memlimit.Around(2 * used)),
+	}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit, or store less data")
 }
 
 // LimitGC sets the garbage collector's limit from the memory that the process may use.

@@ -3,11 +3,13 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -27,9 +29,7 @@ func Run(ctx context.Context, c *config.Config) error {
 	if err != nil {
 		return err
 	}
-	if ctx == nil {
-		ctx = context.Background()
-	}
+	ctx = cmp.Or(ctx, context.Background())
 	log := logrus.NewEntry(logger)
 	redirectGRPCLog(log)
 	log.WithFields(logrus.Fields{"version": version.Version(), "commit": version.Commit(), "pid": os.Getpid()}).Info("starting keelson")
@@ -52,14 +52,14 @@ func Run(ctx context.Context, c *config.Config) error {
 	c.Server.Logger = log
 	applyTimerSlack(log, c.TimerSlack)
 	limitMemory(log, &c.Server)
-	defer watchMemoryPressure(log)()
+	defer background(func(done <-chan struct{}) { watchMemoryPressure(log, done) })()
 	// A signal may interrupt the start. Afterwards only Close stops the server.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	starting := context.AfterFunc(ctx, end)
-	patience := extendStartTimeout(log)
+	stopExtending := background(func(done <-chan struct{}) { extendStartTimeout(log, done) })
 	server, err := embed.Start(life, c.Server)
-	patience()
+	stopExtending()
 	starting()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		log.Info("stopped by a signal before it was ready")
@@ -91,4 +91,12 @@ func Run(ctx context.Context, c *config.Config) error {
 func fail(log *logrus.Entry, err error, what string) error {
 	log.WithError(err).Error(what)
 	return &cli.LoggedError{Err: err}
+}
+
+// background runs fn in a goroutine. stop closes done and waits for fn to return.
+func background(fn func(done <-chan struct{})) (stop func()) {
+	done := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() { fn(done) })
+	return func() { close(done); running.Wait() }
 }

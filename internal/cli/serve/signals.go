@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"os/signal"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,29 +28,25 @@ type hangupHandler struct {
 // terminal has closed.
 func handleHangups(h *hangupHandler, closed func()) (end func()) {
 	h.foreground = !signal.Ignored(syscall.SIGHUP) && inForeground()
-	signals, ended := make(chan os.Signal, 1), make(chan struct{})
+	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
-	var answering sync.WaitGroup
-	answering.Go(func() {
+	return background(func(done <-chan struct{}) {
+		defer signal.Stop(signals)
 		for {
 			select {
 			case <-signals:
-			case <-ended:
+			case <-done:
 				return
 			}
 			if h.foreground && terminalCloses() {
 				h.log.Info("the terminal has closed")
 				closed()
+				<-done // keep catching SIGHUP during the shutdown: a closing terminal sends it twice
 				return
 			}
 			h.reload()
 		}
 	})
-	return func() {
-		signal.Stop(signals)
-		close(ended)
-		answering.Wait()
-	}
 }
 
 // reload reads files again that may have changed, and logs the result.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -18,27 +17,16 @@ import (
 // systemd is asked to wait for twice as long.
 const statusInterval = 10 * time.Second
 
-// extendStartTimeout asks systemd to wait while the server starts, until the returned
-// function is called. The server may have much to load, or may join a cluster that is not
-// running yet.
-func extendStartTimeout(log *logrus.Entry) (end func()) {
-	done := make(chan struct{})
-	var asking sync.WaitGroup
-	asking.Go(func() {
-		again := time.NewTicker(statusInterval)
-		defer again.Stop()
-		for {
-			select {
-			case <-again.C:
-				notify(log, fmt.Sprintf("STATUS=starting: the log says what it waits for\nEXTEND_TIMEOUT_USEC=%d", 2*statusInterval.Microseconds()))
-			case <-done:
-				return
-			}
+// extendStartTimeout asks systemd to wait until done is closed. The server may have a lot
+// to load, or may be joining a cluster that is not running yet.
+func extendStartTimeout(log *logrus.Entry, done <-chan struct{}) {
+	for tick := time.Tick(statusInterval); ; {
+		select {
+		case <-tick:
+			notify(log, fmt.Sprintf("STATUS=starting: the log says what it waits for\nEXTEND_TIMEOUT_USEC=%d", 2*statusInterval.Microseconds()))
+		case <-done:
+			return
 		}
-	})
-	return func() {
-		close(done)
-		asking.Wait()
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/nested"
 )
 
 // Change is what happened from one version of an object to the next.
@@ -39,7 +41,7 @@ type step struct {
 
 // Created is the Change that made an object: the first version that it ever had.
 func Created(fields map[string]any) Change {
-	c := Change{At: timeOf(metadata(fields)["creationTimestamp"])}
+	c := Change{At: timeOf(nested.Map(fields, "metadata")["creationTimestamp"])}
 	for _, e := range entries(fields) {
 		c.By = append(c.By, e.manager)
 	}
@@ -75,7 +77,7 @@ func Between(before, after map[string]any) Change {
 	if len(c.By) == 0 {
 		c.By, c.At = withinSecond(old, entries(after), c.Fields)
 	}
-	if began := DeletionBegan(after); !began.IsZero() && metadata(before)["deletionTimestamp"] == nil {
+	if began := DeletionBegan(after); !began.IsZero() && nested.Map(before, "metadata")["deletionTimestamp"] == nil {
 		c.By, c.At = nil, began // who deletes is noted nowhere
 	}
 	c.By = unique(c.By)
@@ -85,7 +87,7 @@ func Between(before, after map[string]any) Change {
 // DeletionBegan returns when somebody asked for the deletion of an object that waits for
 // its end; zero if nobody did.
 func DeletionBegan(fields map[string]any) time.Time {
-	m := metadata(fields)
+	m := nested.Map(fields, "metadata")
 	at := timeOf(m["deletionTimestamp"]) // when the grace period is over
 	if seconds, ok := m["deletionGracePeriodSeconds"].(int64); ok && !at.IsZero() {
 		at = at.Add(-time.Duration(seconds) * time.Second)
@@ -102,12 +104,10 @@ type entry struct {
 
 func entries(fields map[string]any) map[string]entry {
 	all := make(map[string]entry)
-	managed, _ := metadata(fields)["managedFields"].([]any)
-	for _, item := range managed {
-		m, _ := item.(map[string]any)
-		e := entry{manager: text(m["manager"]), at: timeOf(m["time"])}
-		e.id = fmt.Sprintf("%q %q %q %q", e.manager, text(m["operation"]), text(m["apiVersion"]), text(m["subresource"]))
-		e.fields, _ = m["fieldsV1"].(map[string]any)
+	for _, item := range nested.List(fields, "metadata", "managedFields") {
+		m := nested.Map(item)
+		e := entry{manager: nested.String(m, "manager"), at: timeOf(m["time"]), fields: nested.Map(m, "fieldsV1")}
+		e.id = fmt.Sprintf("%q %q %q %q", e.manager, nested.String(m, "operation"), nested.String(m, "apiVersion"), nested.String(m, "subresource"))
 		if e.manager != "" {
 			all[e.id] = e
 		}
@@ -196,7 +196,11 @@ func compare(path []step, before, after any, differ func(Field)) {
 		differ(Field{join(path), before, after, path})
 		return
 	}
-	each(a, b, func(name string) { compare(append(slices.Clip(path), step{name, items}), a[name], b[name], differ) })
+	all := maps.Clone(a)
+	maps.Copy(all, b)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		compare(append(slices.Clip(path), step{name, items}), a[name], b[name], differ)
+	}
 }
 
 // join writes a path as people do.
@@ -215,14 +219,6 @@ func join(path []step) string {
 	return b.String()
 }
 
-func each(a, b map[string]any, fn func(name string)) {
-	all := maps.Clone(a)
-	maps.Copy(all, b)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		fn(name)
-	}
-}
-
 // named returns a list by the names of its items, or by their types, as conditions have
 // them; nil if they have none.
 func named(value any) map[string]any {
@@ -233,8 +229,7 @@ func named(value any) map[string]any {
 	for _, field := range []string{"name", "type"} {
 		all := make(map[string]any)
 		for _, item := range list {
-			m, _ := item.(map[string]any)
-			if name := text(m[field]); name != "" {
+			if name := nested.String(item, field); name != "" {
 				all[name] = item
 			}
 		}
@@ -245,21 +240,8 @@ func named(value any) map[string]any {
 	return nil
 }
 
-func metadata(fields map[string]any) map[string]any {
-	m, _ := fields["metadata"].(map[string]any)
-	return m
-}
-
-func text(value any) string {
-	s, _ := value.(string)
-	return s
-}
-
 func timeOf(value any) time.Time {
-	at, err := time.Parse(time.RFC3339, text(value))
-	if err != nil {
-		return time.Time{}
-	}
+	at, _ := time.Parse(time.RFC3339, nested.String(value)) // zero if it is missing or invalid
 	return at
 }
 

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -44,10 +45,10 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 		return object.Object{}, left
 	}
 	fields, _ := clone(o.Fields).(map[string]any)
-	metadata := inner(fields, "metadata")
+	metadata := nested.Map(fields, "metadata")
 	m.cleanMetadata(metadata)
 	delete(fields, "status")
-	spec := inner(fields, "spec")
+	spec := nested.Map(fields, "spec")
 	switch o.Kind() {
 	case "Namespace":
 		delete(fields, "spec") // has only a finalizer, which each namespace gets
@@ -60,15 +61,15 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	case "PersistentVolumeClaim":
 		m.cleanClaim(spec, metadata)
 	case "PersistentVolume":
-		remove(inner(spec, "claimRef"), "uid", "resourceVersion")
+		remove(nested.Map(spec, "claimRef"), "uid", "resourceVersion")
 	case "Secret":
 		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that gets another identity
 			delete(fields, "data")
-			remove(inner(metadata, "annotations"), "kubernetes.io/service-account.uid")
+			remove(nested.Map(metadata, "annotations"), "kubernetes.io/service-account.uid")
 		}
 	}
 	for _, name := range []string{"annotations", "labels"} {
-		if len(inner(metadata, name)) == 0 {
+		if len(nested.Map(metadata, name)) == 0 {
 			delete(metadata, name)
 		}
 	}
@@ -77,11 +78,11 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 
 // leftOut says why an object is left out, or nothing.
 func (m *Maker) leftOut(o object.Object) string {
-	metadata, spec := inner(o.Fields, "metadata"), inner(o.Fields, "spec")
-	labels, annotations := inner(metadata, "labels"), inner(metadata, "annotations")
+	metadata, spec := nested.Map(o.Fields, "metadata"), nested.Map(o.Fields, "spec")
+	labels, annotations := nested.Map(metadata, "labels"), nested.Map(metadata, "annotations")
 	switch o.Kind() {
 	case "Service":
-		if len(inner(spec, "selector")) > 0 {
+		if len(nested.Map(spec, "selector")) > 0 {
 			if m.selecting == nil {
 				m.selecting = make(map[string]bool)
 			}
@@ -122,8 +123,8 @@ func (m *Maker) leftOut(o object.Object) string {
 // Customized reports whether a ServiceAccount has more than a new one. A new namespace has
 // one called default already, which must be changed and not created.
 func Customized(o object.Object) bool {
-	metadata := inner(o.Fields, "metadata")
-	return len(inner(metadata, "annotations")) > 0 || len(inner(metadata, "labels")) > 0 ||
+	metadata := nested.Map(o.Fields, "metadata")
+	return len(nested.Map(metadata, "annotations")) > 0 || len(nested.Map(metadata, "labels")) > 0 ||
 		o.Fields["imagePullSecrets"] != nil || o.Fields["automountServiceAccountToken"] != nil
 }
 
@@ -132,19 +133,15 @@ func Customized(o object.Object) bool {
 // lose. What others own may have what they cannot make again, such as passwords, unless
 // it is a workload.
 func controlled(o object.Object) bool {
-	owners, _ := inner(o.Fields, "metadata")["ownerReferences"].([]any)
-	for _, item := range owners {
-		owner, _ := item.(map[string]any)
-		if owner["controller"] != true || o.Kind() == "PersistentVolumeClaim" {
+	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
+		if !nested.Get[bool](owner, "controller") || o.Kind() == "PersistentVolumeClaim" {
 			continue
 		}
-		kind, _ := owner["kind"].(string)
-		apiVersion, _ := owner["apiVersion"].(string)
-		group, _, grouped := strings.Cut(apiVersion, "/")
+		group, _, grouped := strings.Cut(nested.String(owner, "apiVersion"), "/")
 		if !grouped {
 			group = ""
 		}
-		r, known := object.FindResource(kind)
+		r, known := object.FindResource(nested.String(owner, "kind"))
 		if known && r.Group == group || slices.Contains([]string{"Pod", "ReplicaSet", "Job", "ControllerRevision"}, o.Kind()) {
 			return true
 		}
@@ -154,13 +151,12 @@ func controlled(o object.Object) bool {
 
 // ended reports whether an object is a Job or a Pod that would do its work once more.
 func ended(o object.Object) bool {
-	status := inner(o.Fields, "status")
+	status := nested.Map(o.Fields, "status")
 	switch o.Kind() {
 	case "Pod":
 		return status["phase"] == "Succeeded" || status["phase"] == "Failed"
 	case "Job":
-		conditions, _ := status["conditions"].([]any)
-		return slices.ContainsFunc(conditions, func(item any) bool {
+		return slices.ContainsFunc(nested.List(status, "conditions"), func(item any) bool {
 			c, _ := item.(map[string]any)
 			return c["status"] == "True" && (c["type"] == "Complete" || c["type"] == "Failed")
 		})
@@ -172,13 +168,12 @@ func ended(o object.Object) bool {
 func (m *Maker) cleanMetadata(metadata map[string]any) {
 	remove(metadata, "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "managedFields",
 		"deletionTimestamp", "deletionGracePeriodSeconds")
-	remove(inner(metadata, "annotations"), "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
+	remove(nested.Map(metadata, "annotations"), "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
 	filter(metadata, "finalizers", func(item any) bool { // these are how it was deleted
 		return item != "foregroundDeletion" && item != "orphan"
 	})
 	filter(metadata, "ownerReferences", func(item any) bool {
-		owner, _ := item.(map[string]any)
-		text := func(name string) string { s, _ := owner[name].(string); return s }
+		text := func(name string) string { return nested.String(item, name) }
 		return m.Lives != nil && m.Lives(Owner{text("apiVersion"), text("kind"), text("name"), text("uid")})
 	})
 }
@@ -189,17 +184,12 @@ func cleanService(o object.Object, spec map[string]any) {
 	if spec["clusterIP"] != "None" && !asked(o, "f:spec", "f:clusterIP") && !asked(o, "f:spec", "f:clusterIPs") {
 		remove(spec, "clusterIP", "clusterIPs")
 	}
-	if !asked(o, "f:spec", "f:ipFamilies") {
-		remove(spec, "ipFamilies")
+	for _, name := range []string{"ipFamilies", "ipFamilyPolicy", "healthCheckNodePort"} {
+		if !asked(o, "f:spec", "f:"+name) {
+			delete(spec, name)
+		}
 	}
-	if !asked(o, "f:spec", "f:ipFamilyPolicy") {
-		remove(spec, "ipFamilyPolicy")
-	}
-	if !asked(o, "f:spec", "f:healthCheckNodePort") {
-		remove(spec, "healthCheckNodePort")
-	}
-	ports, _ := spec["ports"].([]any)
-	for _, item := range ports {
+	for _, item := range nested.List(spec, "ports") {
 		if port, ok := item.(map[string]any); ok && !asked(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
 			remove(port, "nodePort")
 		}
@@ -215,18 +205,8 @@ func portKey(port map[string]any) string {
 
 // asked reports whether a program has set a field, and not the API server by itself.
 func asked(o object.Object, path ...string) bool {
-	managed, _ := inner(o.Fields, "metadata")["managedFields"].([]any)
-	return slices.ContainsFunc(managed, func(item any) bool {
-		entry, _ := item.(map[string]any)
-		fields := inner(entry, "fieldsV1")
-		for _, name := range path {
-			next, ok := fields[name].(map[string]any)
-			if !ok {
-				return false
-			}
-			fields = next
-		}
-		return true
+	return slices.ContainsFunc(nested.List(o.Fields, "metadata", "managedFields"), func(entry any) bool {
+		return nested.Map(nested.Map(entry, "fieldsV1"), path...) != nil
 	})
 }
 
@@ -234,19 +214,10 @@ func asked(o object.Object, path ...string) bool {
 // under a name that it makes.
 func cleanPod(spec map[string]any) {
 	remove(spec, "nodeName", "ephemeralContainers")
-	token := func(item any) bool {
-		m, _ := item.(map[string]any)
-		name, _ := m["name"].(string)
-		return strings.HasPrefix(name, "kube-api-access-")
-	}
-	filter(spec, "volumes", func(item any) bool { return !token(item) })
-	for _, list := range []string{"containers", "initContainers"} {
-		containers, _ := spec[list].([]any)
-		for _, item := range containers {
-			if container, ok := item.(map[string]any); ok {
-				filter(container, "volumeMounts", func(item any) bool { return !token(item) })
-			}
-		}
+	keep := func(item any) bool { return !strings.HasPrefix(nested.String(item, "name"), "kube-api-access-") }
+	filter(spec, "volumes", keep)
+	for _, container := range slices.Concat(nested.List(spec, "containers"), nested.List(spec, "initContainers")) {
+		filter(nested.Map(container), "volumeMounts", keep)
 	}
 }
 
@@ -257,23 +228,17 @@ func cleanJob(spec, metadata map[string]any) {
 	}
 	delete(spec, "selector")
 	own := []string{"controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name"}
-	remove(inner(metadata, "labels"), own...)
-	remove(inner(inner(inner(spec, "template"), "metadata"), "labels"), own...)
+	remove(nested.Map(metadata, "labels"), own...)
+	remove(nested.Map(spec, "template", "metadata", "labels"), own...)
 }
 
 // cleanClaim lets a claim find a volume, unless its own has kept the data.
 func (m *Maker) cleanClaim(spec, metadata map[string]any) {
-	remove(inner(metadata, "annotations"), "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller",
+	remove(nested.Map(metadata, "annotations"), "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller",
 		"volume.kubernetes.io/selected-node", "volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
 	if volume, _ := spec["volumeName"].(string); volume != "" && (m.Retained == nil || !m.Retained(volume)) {
 		delete(spec, "volumeName")
 	}
-}
-
-// inner returns the fields in a field; those of one that is not there are none.
-func inner(fields map[string]any, name string) map[string]any {
-	m, _ := fields[name].(map[string]any)
-	return m
 }
 
 func remove(fields map[string]any, names ...string) {

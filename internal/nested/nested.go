@@ -1,0 +1,21 @@
+// Package nested reads fields of decoded JSON, such as Kubernetes objects.
+package nested
+
+// Get returns the value at path, or the zero value if it is missing or not a T.
+func Get[T any](value any, path ...string) T {
+	for _, name := range path {
+		fields, _ := value.(map[string]any)
+		value = fields[name]
+	}
+	found, _ := value.(T)
+	return found
+}
+
+// Map returns the object at path, or nil.
+func Map(value any, path ...string) map[string]any { return Get[map[string]any](value, path...) }
+
+// List returns the array at path, or nil.
+func List(value any, path ...string) []any { return Get[[]any](value, path...) }
+
+// String returns the string at path, or "".
+func String(value any, path ...string) string { return Get[string](value, path...) }
