@@ -104,6 +104,7 @@ func headOf(t *testing.T, log *raftlog.Log) (head eventlog.Position, err error) 
 // TestPeers: three nodes over gRPC go on without one, and bring it up to date
 // when it is back, with entries larger than gRPC's usual limit.
 func TestPeers(t *testing.T) {
+	raftlog.SkipLarge(t)
 	t.Parallel()
 	dir := t.TempDir()
 	var all []*remote

@@ -251,6 +251,9 @@ func TestLog(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			if size > 1 {
+				raftlog.SkipLarge(t)
+			}
 			t.Parallel()
 			logtest.Run(t, logtest.Harness{
 				Open: func(t testing.TB, dir string) eventlog.Log { return openCluster(t, newNetwork(), dir, size) },

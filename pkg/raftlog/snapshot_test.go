@@ -105,6 +105,7 @@ func startNode(t *testing.T, net *network, dir string, id uint64, members []raft
 // TestSnapshot: a follower that is so far behind that memory has not what it
 // lacks gets the whole, while the leader goes on, and then follows.
 func TestSnapshot(t *testing.T) {
+	raftlog.SkipLarge(t)
 	t.Parallel()
 	net, dir := newNetwork(), t.TempDir()
 	nodes := nodesOf(t, net, dir, 3)

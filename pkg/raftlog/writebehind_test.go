@@ -26,6 +26,7 @@ func behindNetwork() *network {
 
 // TestLogWriteBehind: a log whose database is behind is one as any other.
 func TestLogWriteBehind(t *testing.T) {
+	raftlog.SkipLarge(t)
 	t.Parallel()
 	logtest.Run(t, logtest.Harness{
 		Open: func(t testing.TB, dir string) eventlog.Log { return openCluster(t, behindNetwork(), dir, 1) },
@@ -254,6 +255,7 @@ func TestCrashPending(t *testing.T) {
 // TestPendingBound: more than some megabytes are never pending, although nobody
 // asks for them to be written.
 func TestPendingBound(t *testing.T) {
+	raftlog.SkipLarge(t)
 	t.Parallel()
 	n := leaderOf(t, nodesOf(t, behindNetwork(), t.TempDir(), 1)...)
 	var head eventlog.Head
