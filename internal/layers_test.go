@@ -1,0 +1,83 @@
+package internal
+
+import (
+	"go/build"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestLayers: the picture in ARCHITECTURE.md names every package once, and imports point down in it.
+func TestLayers(t *testing.T) {
+	t.Chdir("..")
+	depth := pictured(t)
+	imports := packages(t)
+	for pkg := range depth {
+		if _, ok := imports[pkg]; !ok {
+			t.Errorf("ARCHITECTURE.md shows %s, which does not exist", pkg)
+		}
+	}
+	for pkg, paths := range imports {
+		if depth[pkg] == 0 {
+			t.Errorf("add %s to a layer, in ARCHITECTURE.md and in .golangci.yml", pkg)
+			continue
+		}
+		for _, path := range paths {
+			other := strings.TrimPrefix(path, "github.com/keelson-io/keelson/")
+			if depth[other] != 0 && depth[other] < depth[pkg] {
+				t.Errorf("%s imports %s, which is in a higher layer", pkg, other)
+			}
+		}
+	}
+}
+
+// pictured returns the layer of each package in the picture, counted from 1 at the top.
+func pictured(t *testing.T) map[string]int {
+	page, err := os.ReadFile("ARCHITECTURE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, picture, _ := strings.Cut(string(page), "┌─")
+	picture, _, _ = strings.Cut(picture, "└─")
+	names := regexp.MustCompile(`\b((?:pkg|internal)/[\w/]*)(?:\{([\w/,]+)\})?`) // pkg/a or pkg/{a,b}
+	depth := map[string]int{}
+	for i, layer := range strings.Split(picture, "├─") {
+		for _, match := range names.FindAllStringSubmatch(layer, -1) {
+			for last := range strings.SplitSeq(match[2], ",") {
+				pkg := match[1] + last
+				if depth[pkg] != 0 {
+					t.Errorf("ARCHITECTURE.md shows %s twice", pkg)
+				}
+				depth[pkg] = i + 1
+			}
+		}
+	}
+	return depth
+}
+
+// packages returns the imports of each package under pkg and internal, without those of tests.
+func packages(t *testing.T) map[string][]string {
+	imports := map[string][]string{}
+	for _, root := range []string{"pkg", "internal"} {
+		err := filepath.WalkDir(root, func(dir string, e fs.DirEntry, err error) error {
+			if err != nil || !e.IsDir() {
+				return err
+			}
+			if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil || e.Name() == "testdata" {
+				return fs.SkipDir
+			}
+			// A directory without Go files is an error here; the compiler reports all others.
+			if p, _ := build.ImportDir(dir, 0); len(p.GoFiles) > 0 {
+				imports[filepath.ToSlash(dir)] = p.Imports
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return imports
+}
