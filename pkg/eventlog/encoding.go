@@ -297,13 +297,8 @@ func (d *decoder) uint32() uint32 {
 }
 
 func (d *decoder) varint() int64 {
-	v, n := binary.Varint(d.buf)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.buf = d.buf[n:]
-	return v
+	v := d.uvarint()
+	return int64(v>>1) ^ -int64(v&1) // zigzag, as in binary.Varint
 }
 
 func (d *decoder) uvarint() uint64 {

@@ -76,37 +76,27 @@ const (
 // IsAuth reports whether records of this kind are of users, roles and logins.
 func (k Kind) IsAuth() bool { return k >= KindAuthEnable && k <= KindLogin }
 
+var kindNames = [...]string{
+	KindPut:         "put",
+	KindDelete:      "delete",
+	KindLeaseGrant:  "lease-grant",
+	KindLeaseRevoke: "lease-revoke",
+	KindCompact:     "compact",
+	KindAlarmRaise:  "alarm-raise",
+	KindAlarmDisarm: "alarm-disarm",
+	KindAuthEnable:  "auth-enable",
+	KindAuthDisable: "auth-disable",
+	KindUserSet:     "user-set",
+	KindUserDelete:  "user-delete",
+	KindRoleSet:     "role-set",
+	KindRoleDelete:  "role-delete",
+	KindLogin:       "login",
+}
+
 // String returns the kind's name for messages.
 func (k Kind) String() string {
-	switch k {
-	case KindPut:
-		return "put"
-	case KindDelete:
-		return "delete"
-	case KindLeaseGrant:
-		return "lease-grant"
-	case KindLeaseRevoke:
-		return "lease-revoke"
-	case KindCompact:
-		return "compact"
-	case KindAlarmRaise:
-		return "alarm-raise"
-	case KindAlarmDisarm:
-		return "alarm-disarm"
-	case KindAuthEnable:
-		return "auth-enable"
-	case KindAuthDisable:
-		return "auth-disable"
-	case KindUserSet:
-		return "user-set"
-	case KindUserDelete:
-		return "user-delete"
-	case KindRoleSet:
-		return "role-set"
-	case KindRoleDelete:
-		return "role-delete"
-	case KindLogin:
-		return "login"
+	if k >= KindPut && int(k) < len(kindNames) {
+		return kindNames[k]
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }

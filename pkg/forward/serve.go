@@ -105,8 +105,10 @@ func newForwardStream(cfg *Config, methods map[Kind]Method, stream grpc.ServerSt
 
 // serve answers requests until the stream ends.
 func (fs *forwardStream) serve() error {
-	if md, _ := metadata.FromIncomingContext(fs.stream.Context()); !isFor(md, fs.cfg) {
-		return status.Errorf(codes.PermissionDenied, "keelson: the requests are for another node: this is %s", forwardedTo(fs.cfg.ClusterID, fs.cfg.NodeID))
+	// The stream may be meant for another node that had this address before.
+	self := forwardedTo(fs.cfg.ClusterID, fs.cfg.NodeID)
+	if to := metadata.ValueFromIncomingContext(fs.stream.Context(), forwardedKey); len(to) != 1 || to[0] != self {
+		return status.Errorf(codes.PermissionDenied, "keelson: the requests are for another node: this is %s", self)
 	}
 	if err := fs.stream.SendHeader(nil); err != nil { // the other node sends nothing before it has the header
 		return err
@@ -118,13 +120,6 @@ func (fs *forwardStream) serve() error {
 	close(fs.work)
 	fs.running.Wait()
 	return err
-}
-
-// isFor reports whether a stream is meant for this node, whose address may have been
-// another node's before.
-func isFor(md metadata.MD, cfg *Config) bool {
-	to := md.Get(forwardedKey)
-	return len(to) == 1 && to[0] == forwardedTo(cfg.ClusterID, cfg.NodeID)
 }
 
 // receive hands requests to workers.

@@ -134,12 +134,8 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 	if opt.Clock == nil {
 		opt.Clock = SystemClock()
 	}
-	if opt.RevokeRate == 0 {
-		opt.RevokeRate = defaultRevokeRate
-	}
-	if opt.RetryInterval == 0 {
-		opt.RetryInterval = defaultRetryInterval
-	}
+	opt.RevokeRate = cmp.Or(opt.RevokeRate, defaultRevokeRate)
+	opt.RetryInterval = cmp.Or(opt.RetryInterval, defaultRetryInterval)
 	if opt.Logger == nil {
 		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -59,15 +60,6 @@ type Certs struct {
 
 // contents are those of the certificate, key, CA and revocation files.
 type contents [4][]byte
-
-func (c contents) equal(other contents) bool {
-	for i := range c {
-		if !bytes.Equal(c[i], other[i]) {
-			return false
-		}
-	}
-	return true
-}
 
 // loaded is the configuration from usable files.
 type loaded struct {
@@ -131,14 +123,11 @@ func (c *Certs) load(found contents) (*loaded, error) {
 	config := &tls.Config{
 		Certificates: []tls.Certificate{pair},
 		NextProtos:   []string{"h2", "http/1.1"},
-		MinVersion:   c.files.MinVersion,
+		MinVersion:   cmp.Or(c.files.MinVersion, tls.VersionTLS12),
 		MaxVersion:   c.files.MaxVersion,
 		CipherSuites: c.files.CipherSuites,
 
 		SessionTicketsDisabled: true, // see config
-	}
-	if config.MinVersion == 0 {
-		config.MinVersion = tls.VersionTLS12
 	}
 	l := &loaded{config: config, cert: expiryOfChain(pair)}
 	l.damage[0] = checkWhole(c.files.CertFile, found[0])
@@ -212,7 +201,7 @@ func (c *Certs) look() (*loaded, error) {
 func (c *Certs) follow() {
 	found, err := c.readFiles()
 	if err == nil {
-		if !found.equal(c.content) {
+		if !slices.EqualFunc(found[:], c.content[:], bytes.Equal) {
 			c.content = found
 			c.use(found)
 		}

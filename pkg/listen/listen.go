@@ -10,6 +10,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,20 +72,15 @@ func listenUnix(ctx context.Context, path string, opt SocketOptions) (net.Listen
 	if len(path) > MaxSocketPath {
 		return nil, fmt.Errorf("listen on unix://%s: the path has %d bytes, and a unix socket's path may have %d: choose a shorter one with --listen-client-urls", path, len(path), MaxSocketPath)
 	}
-	mode := opt.Mode.Perm()
-	gid := -1
+	mode, gid := DefaultSocketMode, -1
 	if opt.Group != "" {
 		var err error
 		if gid, err = lookupGroup(opt.Group); err != nil {
 			return nil, err
 		}
-		if mode == 0 {
-			mode = DefaultGroupSocketMode
-		}
+		mode = DefaultGroupSocketMode
 	}
-	if mode == 0 {
-		mode = DefaultSocketMode
-	}
+	mode = cmp.Or(opt.Mode.Perm(), mode)
 	if err := makeDir(filepath.Dir(path), gid); err != nil {
 		return nil, fmt.Errorf("create the directory of unix socket %s: %w", path, err)
 	}

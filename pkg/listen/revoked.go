@@ -46,17 +46,6 @@ func parseRevocations(path string, text []byte) (revocations, error) {
 	return found, nil
 }
 
-// check refuses the other side's certificate if it, or an authority that it shows, is
-// revoked.
-func (r revocations) check(state *tls.ConnectionState) error {
-	for _, cert := range state.PeerCertificates {
-		if r[cert.SerialNumber.String()] {
-			return fmt.Errorf("the certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)
-		}
-	}
-	return nil
-}
-
 // verifier checks what the signature of a trusted CA does not show: whether a
 // certificate is revoked, and whether its common name is an allowed one.
 func (c *Certs) verifier(revoked revocations) func(tls.ConnectionState) error {
@@ -68,6 +57,11 @@ func (c *Certs) verifier(revoked revocations) func(tls.ConnectionState) error {
 		if allowed := c.files.AllowedCNs; len(allowed) > 0 && !slices.Contains(allowed, name) {
 			return fmt.Errorf("the certificate's common name, %q, is not one of %s", name, strings.Join(allowed, ", "))
 		}
-		return revoked.check(&state)
+		for _, cert := range state.PeerCertificates { // the leaf and every CA sent with it
+			if revoked[cert.SerialNumber.String()] {
+				return fmt.Errorf("the certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)
+			}
+		}
+		return nil
 	}
 }

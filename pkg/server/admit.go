@@ -134,17 +134,12 @@ func fields(message []byte, see func(n protowire.Number, value []byte)) {
 			return
 		}
 		message = message[size:]
-		if kind == protowire.BytesType {
-			value, size := protowire.ConsumeBytes(message)
-			if size < 0 {
-				return
-			}
-			see(n, value)
-			message = message[size:]
-			continue
-		}
 		if size = protowire.ConsumeFieldValue(n, kind, message); size < 0 {
 			return
+		}
+		if kind == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(message)
+			see(n, value)
 		}
 		message = message[size:]
 	}

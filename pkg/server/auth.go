@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
@@ -68,18 +69,12 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 
 func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	header, err := s.change(ctx, "enabled authentication", nil, (*auth.State).Enable)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthEnableResponse{Header: header}, nil
+	return &pb.AuthEnableResponse{Header: header}, err
 }
 
 func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
 	header, err := s.change(ctx, "disabled authentication", nil, (*auth.State).Disable)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthDisableResponse{Header: header}, nil
+	return &pb.AuthDisableResponse{Header: header}, err
 }
 
 // hasPassword tells a client's login from one that another node passes on. That node
@@ -138,7 +133,7 @@ func (s *Server) comparePassword(ctx context.Context, st *auth.State, user, pass
 	revision, err = s.logins.passwords.Compare(ctx, st, user, password, addressOf(ctx))
 	// Each compared password gets a log line: these are few. The refused attempts may be
 	// thousands a second.
-	if err != nil && !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (errors.Is(err, auth.ErrFailed) || s.refused.come(refusalLines)) {
+	if err != nil && !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (errors.Is(err, auth.ErrFailed) || s.refused.come(refusalLines, time.Second)) {
 		s.log.WithError(err).WithField("user", logged(user)).WithField("remote-addr", addressOf(ctx)).Warn("invalid authentication was requested")
 	}
 	return revision, err
@@ -193,10 +188,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	header, err := s.change(ctx, "added a user", map[string]any{"user": r.Name}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.AddUser(r.Name, hash, r.Options.GetNoPassword())
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserAddResponse{Header: header}, nil
+	return &pb.AuthUserAddResponse{Header: header}, err
 }
 
 // UserChangePassword takes a hash from the client if the request has no password.
@@ -216,40 +208,28 @@ func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 		}
 		return st.SetPassword(r.Name, hash)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserChangePasswordResponse{Header: header}, nil
+	return &pb.AuthUserChangePasswordResponse{Header: header}, err
 }
 
 func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
 	header, err := s.change(ctx, "deleted a user", map[string]any{"user": r.Name}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.DeleteUser(r.Name)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserDeleteResponse{Header: header}, nil
+	return &pb.AuthUserDeleteResponse{Header: header}, err
 }
 
 func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
 	header, err := s.change(ctx, "granted a role to a user", map[string]any{"user": r.User, "role": r.Role}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.GrantRole(r.User, r.Role)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserGrantRoleResponse{Header: header}, nil
+	return &pb.AuthUserGrantRoleResponse{Header: header}, err
 }
 
 func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
 	header, err := s.change(ctx, "revoked a role from a user", map[string]any{"user": r.Name, "role": r.Role}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.RevokeRole(r.Name, r.Role)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserRevokeRoleResponse{Header: header}, nil
+	return &pb.AuthUserRevokeRoleResponse{Header: header}, err
 }
 
 func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {

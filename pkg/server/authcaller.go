@@ -1,12 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"net"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -37,7 +39,7 @@ type logins struct {
 
 func (s *Server) newLogins() (*logins, error) {
 	l := &logins{AuthConfig: s.cfg.Auth}
-	orDefault(&l.Tokens, auth.SimpleTokens)
+	l.Tokens = cmp.Or(l.Tokens, auth.SimpleTokens)
 	var unknown []string
 	var err error
 	if l.kind, l.signer, unknown, err = auth.ParseTokens(l.Tokens); err != nil {
@@ -50,7 +52,7 @@ func (s *Server) newLogins() (*logins, error) {
 		s.log.WithField("cost", l.BcryptCost).Warnf("--bcrypt-cost must be between %d and %d; %d is used instead", auth.MinCost, auth.MaxCost, auth.DefaultCost)
 		l.BcryptCost = 0
 	}
-	orDefault(&l.BcryptCost, auth.DefaultCost)
+	l.BcryptCost = cmp.Or(l.BcryptCost, auth.DefaultCost)
 	l.passwords = auth.NewPasswords(l.BcryptCost)
 	return l, nil
 }
@@ -101,10 +103,9 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 }
 
 func (s *Server) invalidToken(ctx context.Context, token string) error {
-	if !s.invalid.come(refusalLines) {
-		return auth.ErrInvalidToken
+	if s.invalid.come(refusalLines, time.Second) {
+		s.log.WithField("token-fingerprint", auth.Fingerprint(token)).WithField("remote-addr", addressOf(ctx)).Warn("invalid auth token")
 	}
-	s.log.WithField("token-fingerprint", auth.Fingerprint(token)).WithField("remote-addr", addressOf(ctx)).Warn("invalid auth token")
 	return auth.ErrInvalidToken
 }
 
@@ -122,30 +123,19 @@ func tokenOf(ctx context.Context) (string, bool) {
 // belong to their client.
 const gatewayKey = "grpcgateway-accept"
 
-// certificateCaller returns the caller without a token at an auth revision.
+// certificateCaller returns the user that the client's certificate names, at an auth
+// revision. The caller is unknown if no certificate identifies the client.
 func (s *Server) certificateCaller(ctx context.Context, revision int64) auth.Caller {
-	name, known := s.certificateName(ctx)
-	if !known {
+	if !s.logins.ClientCertAuth || ctx.Value(nodeKey{}) != nil || len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0 {
 		return auth.Caller{}
 	}
-	return auth.Caller{Known: true, User: name, Revision: revision}
-}
-
-// certificateName returns the common name of the client's certificate, if that
-// identifies the client.
-func (s *Server) certificateName(ctx context.Context) (string, bool) {
-	if !s.logins.ClientCertAuth || ctx.Value(nodeKey{}) != nil || len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0 {
-		return "", false
+	if p, _ := peer.FromContext(ctx); p != nil {
+		info, _ := p.AuthInfo.(credentials.TLSInfo)
+		if name, ok := commonName(&info.State); ok {
+			return auth.Caller{Known: true, User: name, Revision: revision}
+		}
 	}
-	p, _ := peer.FromContext(ctx)
-	if p == nil {
-		return "", false
-	}
-	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok {
-		return "", false
-	}
-	return commonName(&info.State)
+	return auth.Caller{}
 }
 
 func commonName(state *tls.ConnectionState) (string, bool) {

@@ -156,18 +156,19 @@ const (
 // logTurn limits the log lines of one kind.
 type logTurn struct {
 	mu    sync.Mutex
-	began time.Time // mu; when the current second began
-	lines int       // mu; in that second
+	began time.Time // mu; start of the current interval
+	lines int       // mu; in that interval
 }
 
-func (l *logTurn) come(most int) bool {
+// come reports whether a line may be logged now, given a limit of lines per interval.
+func (l *logTurn) come(limit int, interval time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.began) >= time.Second {
+	if time.Since(l.began) >= interval {
 		l.began, l.lines = time.Now(), 0
 	}
 	l.lines++
-	return l.lines <= most
+	return l.lines <= limit
 }
 
 // logRefused logs who was refused, if err says that. asked is the context that ask has
@@ -180,8 +181,7 @@ func (s *Server) logRefused(ctx, asked context.Context, m *method, err error) {
 	if r := auth.RequestOf(asked); r != nil {
 		user = r.User
 	}
-	if !s.refused.come(refusalLines) {
-		return
+	if s.refused.come(refusalLines, time.Second) {
+		s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx)).WithField("method", m.name).WithError(err).Warn("refused a request")
 	}
-	s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx)).WithField("method", m.name).WithError(err).Warn("refused a request")
 }

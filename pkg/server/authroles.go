@@ -14,20 +14,14 @@ func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb
 	header, err := s.change(ctx, "created a role", map[string]any{"role": r.Name}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.AddRole(r.Name)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleAddResponse{Header: header}, nil
+	return &pb.AuthRoleAddResponse{Header: header}, err
 }
 
 func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
 	header, err := s.change(ctx, "deleted a role", map[string]any{"role": r.Role}, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.DeleteRole(r.Role)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleDeleteResponse{Header: header}, nil
+	return &pb.AuthRoleDeleteResponse{Header: header}, err
 }
 
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
@@ -35,10 +29,7 @@ func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGran
 	header, err := s.change(ctx, "granted a permission to a role", fields, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.GrantPermission(r.Name, r.Perm)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleGrantPermissionResponse{Header: header}, nil
+	return &pb.AuthRoleGrantPermissionResponse{Header: header}, err
 }
 
 func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
@@ -46,10 +37,7 @@ func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRev
 	header, err := s.change(ctx, "revoked a permission on range", fields, func(st *auth.State) ([]eventlog.Record, error) {
 		return st.RevokePermission(r.Role, r.Key, r.RangeEnd)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleRevokePermissionResponse{Header: header}, nil
+	return &pb.AuthRoleRevokePermissionResponse{Header: header}, err
 }
 
 func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {

@@ -32,14 +32,9 @@ func newClaims(s *Server) claims {
 	return claims{s, &kvServer{Server: s}, &leaseServer{Server: s}}
 }
 
-// txn and delete change something: in a cluster the leader does that. Every node can
-// wait and read.
+// txn runs a write transaction, on the leader in a cluster.
 func (s *claims) txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return through(ctx, s.Server, pb.KV_Txn_FullMethodName, r, s.kv.Txn)
-}
-
-func (s *claims) delete(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	return through(ctx, s.Server, pb.KV_DeleteRange_FullMethodName, r, s.kv.DeleteRange)
 }
 
 // read is a linearizable range, which every node answers.

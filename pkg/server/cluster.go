@@ -45,8 +45,8 @@ func (s *clusterServer) change(ctx context.Context, fn func(context.Context) err
 const singleMember = "this server runs without peers: its only member cannot be "
 
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	if _, err := types.NewURLs(r.PeerURLs); err != nil {
-		return nil, rpctypes.ErrGRPCMemberBadURLs
+	if err := checkMemberURLs(r); err != nil {
+		return nil, err
 	}
 	if c := s.cfg.Cluster; c != nil {
 		resp := &pb.MemberAddResponse{}
@@ -62,10 +62,8 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	if c := s.cfg.Cluster; c != nil {
-		resp := &pb.MemberRemoveResponse{}
-		var err error
-		resp.Header, resp.Members, err = s.change(ctx, func(ctx context.Context) error { return c.RemoveMember(ctx, r.ID) })
-		return resp, err
+		header, members, err := s.change(ctx, func(ctx context.Context) error { return c.RemoveMember(ctx, r.ID) })
+		return &pb.MemberRemoveResponse{Header: header, Members: members}, err
 	}
 	if r.ID != s.cfg.MemberID {
 		return nil, rpctypes.ErrGRPCMemberNotFound
@@ -81,10 +79,8 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 			}
 			return nil, rpctypes.ErrGRPCMemberNotFound
 		}
-		resp := &pb.MemberUpdateResponse{}
-		var err error
-		resp.Header, resp.Members, err = s.change(ctx, func(ctx context.Context) error { return c.UpdateMember(ctx, r.ID, r.PeerURLs) })
-		return resp, err
+		header, members, err := s.change(ctx, func(ctx context.Context) error { return c.UpdateMember(ctx, r.ID, r.PeerURLs) })
+		return &pb.MemberUpdateResponse{Header: header, Members: members}, err
 	}
 	if r.ID != s.cfg.MemberID {
 		return nil, rpctypes.ErrGRPCMemberNotFound
@@ -94,10 +90,8 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	if c := s.cfg.Cluster; c != nil {
-		resp := &pb.MemberPromoteResponse{}
-		var err error
-		resp.Header, resp.Members, err = s.change(ctx, func(ctx context.Context) error { return c.PromoteMember(ctx, r.ID) })
-		return resp, err
+		header, members, err := s.change(ctx, func(ctx context.Context) error { return c.PromoteMember(ctx, r.ID) })
+		return &pb.MemberPromoteResponse{Header: header, Members: members}, err
 	}
 	if r.ID != s.cfg.MemberID {
 		return nil, rpctypes.ErrGRPCMemberNotFound

@@ -66,6 +66,12 @@ type bufferGiver interface {
 	GiveBuffers() mem.BufferSlice
 }
 
+// encodedMessage is a message that is already encoded.
+type encodedMessage mem.BufferSlice
+
+// GiveBuffers implements bufferGiver.
+func (m encodedMessage) GiveBuffers() mem.BufferSlice { return mem.BufferSlice(m) }
+
 // bufferTaker is a message that decodes itself: a part of a node's data, or forwarded
 // requests.
 type bufferTaker interface {

@@ -99,13 +99,14 @@ func ask[Q, R any](ctx context.Context, data Data, method func(Store, context.Co
 	return method(g.Store, ctx, r)
 }
 
-// rangePairs is Store.RangePairs of the store that serves.
-func (s *Server) rangePairs(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
-	g, err := s.data.Serving(ctx)
+// respond turns a result of the store into that of an RPC: it completes the header of resp,
+// or converts err to a gRPC status.
+func respond[R any, P response[R]](ctx context.Context, s *Server, resp P, err error) (P, error) {
 	if err != nil {
-		return nil, store.Pairs{}, err
+		return nil, toStatus(ctx, err)
 	}
-	return g.Store.RangePairs(ctx, r)
+	s.fill(resp.GetHeader())
+	return resp, nil
 }
 
 // reachHead is Store.Fence of the store that serves.

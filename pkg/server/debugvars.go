@@ -26,9 +26,6 @@ type raftStatus struct {
 }
 
 func (s *Server) serveDebugVars(w http.ResponseWriter, r *http.Request) {
-	if !allowGet(w, r) {
-		return
-	}
 	status, err := (&maintenanceServer{Server: s}).Status(r.Context(), &pb.StatusRequest{})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,7 +29,7 @@ func (s *Server) MetricsHandler() http.Handler { return s.routes(s.metricsOf(s.c
 
 func (s *Server) routes(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/health", s.serveHealth)
+	handleGet(mux, "/health", s.serveHealth)
 	s.install(mux, "livez", []check{
 		{"serializable_read", s.checkSerializable},
 	})
@@ -40,8 +39,8 @@ func (s *Server) routes(metrics http.Handler) http.Handler {
 		{"non_learner", s.checkLearner},
 		{"serializable_read", s.checkSerializable},
 	})
-	mux.HandleFunc("/version", s.serveVersion)
-	mux.HandleFunc("/debug/vars", s.serveDebugVars)
+	handleGet(mux, "/version", s.serveVersion)
+	handleGet(mux, "/debug/vars", s.serveDebugVars)
 	mux.Handle("/metrics", metrics)
 	return mux
 }
@@ -56,34 +55,17 @@ func (s *Server) checkLearner(context.Context) error {
 	return nil
 }
 
-// allowGet reports whether a request is a GET, and answers it if not.
-func allowGet(w http.ResponseWriter, r *http.Request) bool {
-	if r.Method == http.MethodGet {
-		return true
-	}
-	w.Header().Set("Allow", http.MethodGet)
-	http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
-	return false
-}
-
-// failing says whether there may be another line about a failed check: one a minute for
-// each kind, since a kubelet asks every second.
-type failing struct {
-	mu   sync.Mutex
-	said map[string]time.Time // mu; by kind
-}
-
-func (f *failing) come(kind string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if time.Since(f.said[kind]) < time.Minute {
-		return false
-	}
-	if f.said == nil {
-		f.said = make(map[string]time.Time)
-	}
-	f.said[kind] = time.Now()
-	return true
+// handleGet registers a handler for GET requests. Unlike a "GET /path" pattern it refuses
+// HEAD, as etcd does.
+func handleGet(mux *http.ServeMux, path string, handler http.HandlerFunc) {
+	mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			w.Header().Set("Allow", http.MethodGet)
+			http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
+			return
+		}
+		handler(w, r)
+	})
 }
 
 // healthBody is the answer of /health.
@@ -95,9 +77,6 @@ type healthBody struct {
 // serveHealth is the older health check. It fails if an alarm is raised that the
 // request does not exclude, if there is no leader, or if a read fails.
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	if !allowGet(w, r) {
-		return
-	}
 	reason := s.illness(r)
 	if reason == "" {
 		s.checks.healthOK.Inc()
@@ -106,7 +85,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.checks.healthFailed.Inc()
-	if s.failing.come("health") {
+	if s.failing["health"].come(1, time.Minute) {
 		s.log.WithField("reason", reason).Warn("/health answers false")
 	}
 	body, _ := json.Marshal(healthBody{Health: "false", Reason: reason})
@@ -120,11 +99,8 @@ func (s *Server) illness(r *http.Request) string {
 		if slices.Contains(excluded, alarm.Alarm.String()) {
 			continue
 		}
-		switch alarm.Alarm {
-		case pb.AlarmType_NOSPACE:
-			return "ALARM NOSPACE"
-		case pb.AlarmType_CORRUPT:
-			return "ALARM CORRUPT"
+		if alarm.Alarm == pb.AlarmType_NOSPACE || alarm.Alarm == pb.AlarmType_CORRUPT {
+			return "ALARM " + alarm.Alarm.String()
 		}
 		return "ALARM UNKNOWN"
 	}
@@ -152,7 +128,10 @@ var errNotReady = errors.New("the server is starting or stopping")
 func (s *Server) checkSerializable(ctx context.Context) error {
 	ctx, cancel := s.bound(ctx)
 	defer cancel()
-	_, _, err := s.rangePairs(auth.Internal(ctx), &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: true})
+	g, err := s.data.Serving(ctx)
+	if err == nil {
+		_, _, err = g.Store.RangePairs(auth.Internal(ctx), &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: true})
+	}
 	return err
 }
 
@@ -176,7 +155,7 @@ func (s *Server) checkCorruption(context.Context) error {
 
 // install serves /kind, which runs all checks, and /kind/name, which runs one.
 func (s *Server) install(mux *http.ServeMux, kind string, checks []check) {
-	mux.HandleFunc("/"+kind, func(w http.ResponseWriter, r *http.Request) {
+	handleGet(mux, "/"+kind, func(w http.ResponseWriter, r *http.Request) {
 		excluded := r.URL.Query()["exclude"]
 		wanted := slices.DeleteFunc(slices.Clone(checks), func(c check) bool {
 			return slices.Contains(excluded, c.name)
@@ -184,16 +163,13 @@ func (s *Server) install(mux *http.ServeMux, kind string, checks []check) {
 		s.serveChecks(w, r, kind, wanted)
 	})
 	for _, c := range checks {
-		mux.HandleFunc("/"+kind+"/"+c.name, func(w http.ResponseWriter, r *http.Request) {
+		handleGet(mux, "/"+kind+"/"+c.name, func(w http.ResponseWriter, r *http.Request) {
 			s.serveChecks(w, r, kind, []check{c})
 		})
 	}
 }
 
 func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string, checks []check) {
-	if !allowGet(w, r) {
-		return
-	}
 	var report strings.Builder
 	failed := false
 	for _, c := range checks {
@@ -207,7 +183,7 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 		}
 	}
 	if failed {
-		if s.failing.come(kind) {
+		if s.failing[kind].come(1, time.Minute) {
 			s.log.WithField("report", report.String()).Warnf("/%s fails", kind)
 		}
 		http.Error(w, report.String(), http.StatusServiceUnavailable)
@@ -221,10 +197,7 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 	_, _ = fmt.Fprint(w, "ok\n")
 }
 
-func (s *Server) serveVersion(w http.ResponseWriter, r *http.Request) {
-	if !allowGet(w, r) {
-		return
-	}
+func (s *Server) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	body, _ := json.Marshal(etcdversion.Versions{
 		Server:  s.cfg.Version,
 		Cluster: minorVersion(s.cfg.Version) + ".0",
@@ -265,22 +238,4 @@ func (m *checkMetrics) record(kind, name string, err error) {
 	}
 	m.last.WithLabelValues(kind, name).Set(value)
 	m.total.WithLabelValues(kind, name, status).Inc()
-}
-
-func (m *checkMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.healthOK, m.healthFailed, m.last, m.total}
-}
-
-// Describe implements prometheus.Collector.
-func (m *checkMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range m.collectors() {
-		c.Describe(ch)
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (m *checkMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range m.collectors() {
-		c.Collect(ch)
-	}
 }

@@ -279,7 +279,7 @@ func TestFailedReadMetrics(t *testing.T) {
 func TestMetricsLint(t *testing.T) {
 	m := startMember(t, memberOptions{})
 	pedantic := prometheus.NewPedanticRegistry()
-	for _, c := range []prometheus.Collector{m.server.rpcs, m.server.checks, &stateMetrics{m.server}} {
+	for _, c := range m.server.collectors() {
 		if err := pedantic.Register(c); err != nil {
 			t.Fatal(err)
 		}

@@ -41,22 +41,28 @@ func (s *Server) whileLed(stream grpc.ServerStream, serve func(grpc.ServerStream
 	if lost == nil {
 		return serve(stream)
 	}
-	ctx, cancel := context.WithCancelCause(stream.Context())
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel(nil)
-	watching.Go(func() {
-		select {
-		case <-lost:
-			cancel(rpctypes.ErrGRPCNoLeader)
-		case <-ctx.Done():
-		}
-	})
+	ctx, stop := cancelOnClose(stream.Context(), lost, rpctypes.ErrGRPCNoLeader)
+	defer stop()
 	err := serve(ledStream{stream, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), rpctypes.ErrGRPCNoLeader) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return err
+}
+
+// cancelOnClose returns a context that is canceled with cause when signal is closed. The
+// caller must call stop.
+func cancelOnClose(ctx context.Context, signal <-chan struct{}, cause error) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case <-signal:
+			cancel(cause)
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() { cancel(nil); watching.Wait() }
 }
 
 // ledStream is a stream whose context ends when the leader is lost.

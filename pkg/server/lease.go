@@ -32,22 +32,14 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		return nil, toStatus(ctx, err)
 	}
 	resp, err := g.Store.LeaseGrant(bounded, r.ID, max(r.TTL, s.cfg.MinLeaseTTL))
-	if err != nil {
-		return nil, toStatus(ctx, err)
-	}
-	s.fill(resp.Header)
-	return resp, nil
+	return respond(ctx, s.Server, resp, err)
 }
 
 func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
 	bounded, cancel := s.bound(ctx)
 	defer cancel()
 	resp, err := ask(bounded, s.data, Store.LeaseRevoke, r.ID)
-	if err != nil {
-		return nil, toStatus(ctx, err)
-	}
-	s.fill(resp.Header)
-	return resp, nil
+	return respond(ctx, s.Server, resp, err)
 }
 
 // LeaseKeepAlive answers each request with one response, in order.

@@ -41,7 +41,7 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 
 // Unlock deletes a key that Lock returned.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
-	resp, err := s.delete(ctx, &pb.DeleteRangeRequest{Key: r.Key})
+	resp, err := through(ctx, s.Server, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: r.Key}, s.kv.DeleteRange)
 	if err != nil {
 		return nil, asClient(err)
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -64,11 +65,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	bounded, cancel := s.bound(ctx)
 	defer cancel()
 	resp, err := ask(bounded, s.data, Store.Alarm, r)
-	if err != nil {
-		return nil, toStatus(ctx, err)
-	}
-	s.fill(resp.Header)
-	return resp, nil
+	return respond(ctx, s.Server, resp, err)
 }
 
 // defrags counts the defragmentations that clients ask for.
@@ -133,31 +130,25 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 // MoveLeader works only on the leader. Without a cluster it succeeds if the target is
 // this node.
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if c := s.cfg.Cluster; c != nil {
+	c := s.cfg.Cluster
+	if c != nil {
 		if leader, _ := c.Leader(); !leader.Here {
 			return nil, rpctypes.ErrGRPCNotLeader
 		}
-		for _, m := range c.Members() {
-			if m.ID != r.TargetID || m.IsLearner {
-				continue
-			}
-			bounded, cancel := s.bound(ctx)
-			defer cancel()
-			err := c.MoveLeader(bounded, r.TargetID)
-			if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-				return nil, errTransferTimeout
-			}
-			if err != nil {
-				return nil, toStatus(ctx, err)
-			}
-			return &pb.MoveLeaderResponse{}, nil
-		}
+	}
+	if !slices.ContainsFunc(s.members(), func(m *pb.Member) bool { return m.ID == r.TargetID && !m.IsLearner }) {
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
-	if r.TargetID != s.cfg.MemberID {
-		return nil, rpctypes.ErrGRPCBadLeaderTransferee
+	if c == nil {
+		return &pb.MoveLeaderResponse{}, nil
 	}
-	return &pb.MoveLeaderResponse{}, nil
+	bounded, cancel := s.bound(ctx)
+	defer cancel()
+	err := c.MoveLeader(bounded, r.TargetID)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return nil, errTransferTimeout
+	}
+	return &pb.MoveLeaderResponse{}, toStatus(ctx, err)
 }
 
 // Downgrade refuses what etcd refuses, with etcd's errors. A request to cancel

@@ -3,7 +3,6 @@ package server
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"runtime"
 	"strconv"
 	"strings"
@@ -124,7 +123,7 @@ func (m *rpcMetrics) Collect(ch chan<- prometheus.Metric) {
 	counter := func(d *prometheus.Desc, v *atomic.Int64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v.Load()), labels...)
 	}
-	for r := range m.used() {
+	collect := func(r *rpcMethod) {
 		counter(rpcStarted, &r.started, r.service, r.method, r.kind)
 		counter(rpcReceived, &r.received, r.service, r.method, r.kind)
 		counter(rpcSent, &r.sent, r.service, r.method, r.kind)
@@ -134,22 +133,14 @@ func (m *rpcMetrics) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 	}
+	for _, r := range m.methods {
+		collect(r)
+	}
+	if m.other.started.Load() > 0 {
+		collect(m.other)
+	}
 	if m.seconds != nil {
 		m.seconds.Collect(ch)
-	}
-}
-
-// used returns the known methods, and other only if it was called.
-func (m *rpcMetrics) used() iter.Seq[*rpcMethod] {
-	return func(yield func(*rpcMethod) bool) {
-		for _, r := range m.methods {
-			if !yield(r) {
-				return
-			}
-		}
-		if m.other.started.Load() > 0 {
-			yield(m.other)
-		}
 	}
 }
 
@@ -237,8 +228,29 @@ func (m *rpcMetrics) succeeded(fullName string) int64 {
 	return m.method(fullName).handled[codes.OK].Load()
 }
 
-// stateMetrics shows the state of the store, the hub and the lessor.
-type stateMetrics struct{ server *Server }
+// collectors returns all metrics of the server.
+func (s *Server) collectors() []prometheus.Collector {
+	return []prometheus.Collector{
+		s.rpcs, s.snapshots.seconds, s.defrags.seconds,
+		s.checks.healthOK, s.checks.healthFailed, s.checks.last, s.checks.total,
+		prometheus.CollectorFunc(s.collectState),
+		collector{s.collectMembers, []*prometheus.Desc{knownPeers, alarms}},
+		collector{s.collectUsers, []*prometheus.Desc{usedBytes, quotaBytes, openBytes, userLeases}},
+	}
+}
+
+// collector is a prometheus.CollectorFunc for metrics that may have no series at first.
+type collector struct {
+	prometheus.CollectorFunc
+	descs []*prometheus.Desc
+}
+
+// Describe implements prometheus.Collector.
+func (c collector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range c.descs {
+		ch <- d
+	}
+}
 
 // role is the member's role in its cluster, and how far it is. A single member always
 // leads, and positions in its log take the place of Raft's indices.
@@ -270,8 +282,7 @@ type sample struct {
 	value      float64
 }
 
-func (m *stateMetrics) samples() []sample {
-	s := m.server
+func (s *Server) samples() []sample {
 	newest := s.data.Newest()
 	size := newest.Store.Size()
 	current, compacted := newest.Store.Revision()
@@ -338,45 +349,24 @@ func (m *stateMetrics) samples() []sample {
 	}
 }
 
-func (x sample) desc() *prometheus.Desc {
-	return prometheus.NewDesc(x.name, x.help, nil, x.labels)
-}
-
-// Describe implements prometheus.Collector.
-func (m *stateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, x := range m.samples() {
-		ch <- x.desc()
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, x := range m.samples() {
+// collectState reports the state of the store, the hub and the lessor.
+func (s *Server) collectState(ch chan<- prometheus.Metric) {
+	for _, x := range s.samples() {
 		kind := prometheus.GaugeValue
 		if x.counter {
 			kind = prometheus.CounterValue
 		}
-		ch <- prometheus.MustNewConstMetric(x.desc(), kind, x.value)
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(x.name, x.help, nil, x.labels), kind, x.value)
 	}
 }
-
-// memberMetrics shows the members and their alarms.
-type memberMetrics struct{ server *Server }
 
 var (
 	knownPeers = prometheus.NewDesc("etcd_network_known_peers", "The members that this one knows, itself included.", []string{"Local", "Remote"}, nil)
 	alarms     = prometheus.NewDesc("etcd_debugging_server_alarms", "The alarms that are raised, by the member that they are about.", []string{"server_id", "alarm_type"}, nil)
 )
 
-// Describe implements prometheus.Collector.
-func (memberMetrics) Describe(ch chan<- *prometheus.Desc) {
-	ch <- knownPeers
-	ch <- alarms
-}
-
-// Collect implements prometheus.Collector.
-func (m memberMetrics) Collect(ch chan<- prometheus.Metric) {
-	s := m.server
+// collectMembers reports the members and their alarms.
+func (s *Server) collectMembers(ch chan<- prometheus.Metric) {
 	local := types.ID(s.cfg.MemberID).String()
 	for _, member := range s.members() {
 		ch <- prometheus.MustNewConstMetric(knownPeers, prometheus.GaugeValue, 1, local, types.ID(member.ID).String())
@@ -386,28 +376,29 @@ func (m memberMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// usageMetrics shows how much of their quota users have used, if there is a quota for
-// users.
-type usageMetrics struct{ data Data }
-
 var (
 	usageLabels = []string{"user", "key"}
 	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "The size of the range of keys that the user may write, beginning with this key, with its history, in bytes.", usageLabels, nil)
 	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota for this range of keys, in bytes.", usageLabels, nil)
+	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "The memory that the connections and watches of the user take, in bytes.", []string{"user"}, nil)
+	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases of the user.", []string{"user"}, nil)
 )
 
-// Describe implements prometheus.Collector.
-func (usageMetrics) Describe(ch chan<- *prometheus.Desc) {
-	ch <- usedBytes
-	ch <- quotaBytes
-}
-
-// Collect implements prometheus.Collector.
-func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, u := range m.data.Newest().Store.Usages() {
+// collectUsers reports each user's quota usage, memory for connections and watches, and leases.
+func (s *Server) collectUsers(ch chan<- prometheus.Metric) {
+	newest := s.data.Newest().Store
+	for _, u := range newest.Usages() {
 		user, key := asLabel(u.User), asLabel(u.Key)
 		ch <- prometheus.MustNewConstMetric(usedBytes, prometheus.GaugeValue, float64(u.Bytes), user, key)
 		ch <- prometheus.MustNewConstMetric(quotaBytes, prometheus.GaugeValue, float64(u.QuotaBytes), user, key)
+	}
+	for user, bytes := range s.cfg.Open.Users() {
+		ch <- prometheus.MustNewConstMetric(openBytes, prometheus.GaugeValue, float64(bytes), asLabel(user))
+	}
+	for _, user := range newest.Auth().Users() {
+		if n := newest.LeasesOf(user); n > 0 {
+			ch <- prometheus.MustNewConstMetric(userLeases, prometheus.GaugeValue, float64(n), asLabel(user))
+		}
 	}
 }
 

@@ -4,9 +4,6 @@ import (
 	"net"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
 
@@ -42,35 +39,4 @@ type countedConn struct {
 func (c *countedConn) Close() error {
 	defer c.free()
 	return c.Conn.Close()
-}
-
-// openMetrics shows what users keep open, and their leases.
-type openMetrics struct {
-	room *share.Room
-	data Data
-}
-
-var (
-	openLabels = []string{"user"}
-	openBytes  = prometheus.NewDesc("keelson_user_open_bytes", "The memory that the connections and watches of the user take, in bytes.", openLabels, nil)
-	userLeases = prometheus.NewDesc("keelson_user_leases", "The number of leases of the user.", openLabels, nil)
-)
-
-// Describe implements prometheus.Collector.
-func (openMetrics) Describe(ch chan<- *prometheus.Desc) {
-	ch <- openBytes
-	ch <- userLeases
-}
-
-// Collect implements prometheus.Collector.
-func (m openMetrics) Collect(ch chan<- prometheus.Metric) {
-	for user, bytes := range m.room.Users() {
-		ch <- prometheus.MustNewConstMetric(openBytes, prometheus.GaugeValue, float64(bytes), asLabel(user))
-	}
-	now := m.data.Newest().Store
-	for _, user := range now.Auth().Users() {
-		if n := now.LeasesOf(user); n > 0 {
-			ch <- prometheus.MustNewConstMetric(userLeases, prometheus.GaugeValue, float64(n), asLabel(user))
-		}
-	}
 }

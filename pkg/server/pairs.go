@@ -63,15 +63,9 @@ func copyPairs(resp *pb.RangeResponse, pairs *store.Pairs, size int) mem.BufferS
 	return data
 }
 
-// encodedResponse is a response that a handler has encoded itself.
-type encodedResponse mem.BufferSlice
-
-// GiveBuffers implements bufferGiver.
-func (r encodedResponse) GiveBuffers() mem.BufferSlice { return mem.BufferSlice(r) }
-
-// answerGet returns resp with its single pair. A small answer is encoded at once, so that
+// encodeGet returns resp with its single pair. A small answer is encoded at once, so that
 // the next get can use the memory of a value that is not cached.
-func answerGet(resp *pb.RangeResponse, pairs *store.Pairs) any {
+func encodeGet(resp *pb.RangeResponse, pairs *store.Pairs) any {
 	var kv mvccpb.KeyValue
 	pairs.Get(0, &kv)
 	size := sizeRange(resp) + sizeNested(sizeKV(&kv))
@@ -80,7 +74,7 @@ func answerGet(resp *pb.RangeResponse, pairs *store.Pairs) any {
 		return resp
 	}
 	defer pairs.Release()
-	return encodedResponse(copyPairs(resp, pairs, size))
+	return encodedMessage(copyPairs(resp, pairs, size))
 }
 
 // cutPairs divides pairs into parts, and returns these and their total size.

@@ -19,6 +19,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,29 +143,22 @@ type Config struct {
 	Auth AuthConfig
 }
 
-func orDefault[T comparable](v *T, def T) {
-	var zero T
-	if *v == zero {
-		*v = def
-	}
-}
-
 func (c *Config) setDefaults() error {
 	if c.Data == nil || c.MemberID == 0 {
 		return errors.New("server: Config needs Data and a MemberID")
 	}
-	orDefault(&c.Version, version.Etcd)
-	orDefault(&c.MinLeaseTTL, lease.MinTTL)
-	orDefault(&c.MaxRequestBytes, DefaultMaxRequestBytes)
-	orDefault(&c.MaxTxnOps, DefaultMaxTxnOps)
-	orDefault(&c.QuotaBytes, DefaultQuotaBytes)
-	orDefault(&c.MaxConcurrentStreams, math.MaxUint32)
-	orDefault(&c.KeepAliveMinTime, DefaultKeepAliveMinTime)
-	orDefault(&c.KeepAliveInterval, DefaultKeepAliveInterval)
-	orDefault(&c.KeepAliveTimeout, DefaultKeepAliveTimeout)
-	orDefault(&c.RequestTimeout, DefaultRequestTimeout)
-	orDefault(&c.SlowRequest, DefaultSlowRequest)
-	orDefault(&c.LargeBytes, maxLargeBytes)
+	c.Version = cmp.Or(c.Version, version.Etcd)
+	c.MinLeaseTTL = cmp.Or(c.MinLeaseTTL, lease.MinTTL)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes)
+	c.MaxTxnOps = cmp.Or(c.MaxTxnOps, DefaultMaxTxnOps)
+	c.QuotaBytes = cmp.Or(c.QuotaBytes, DefaultQuotaBytes)
+	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, math.MaxUint32)
+	c.KeepAliveMinTime = cmp.Or(c.KeepAliveMinTime, DefaultKeepAliveMinTime)
+	c.KeepAliveInterval = cmp.Or(c.KeepAliveInterval, DefaultKeepAliveInterval)
+	c.KeepAliveTimeout = cmp.Or(c.KeepAliveTimeout, DefaultKeepAliveTimeout)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, DefaultRequestTimeout)
+	c.SlowRequest = cmp.Or(c.SlowRequest, DefaultSlowRequest)
+	c.LargeBytes = cmp.Or(c.LargeBytes, maxLargeBytes)
 	if c.Responses == nil {
 		c.Responses = NewResponseBudget(0)
 	}
@@ -173,6 +167,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Leader == nil {
 		c.Leader = func() (<-chan struct{}, bool) { return nil, true }
+	}
+	if c.ClientClusterID == nil {
+		c.ClientClusterID = func() uint64 { return c.ClusterID }
 	}
 	if c.Term == nil {
 		c.Term = func() uint64 { return 1 }
@@ -202,12 +199,12 @@ type Server struct {
 	large     *share.Room // of Config.LargeBytes
 	node      *forward.Node
 	logins    *logins
-	refused   logTurn       // of refused requests
-	invalid   logTurn       // of invalid tokens
-	slow      logTurn       // of slow requests
-	fullUsers share.Notices // about users without memory for another connection
-	failing   failing       // of failed checks
-	withheld  sync.Once     // the log says that /metrics leaves out users
+	refused   logTurn             // of refused requests
+	invalid   logTurn             // of invalid tokens
+	slow      logTurn             // of slow requests
+	fullUsers share.Notices       // about users without memory for another connection
+	failing   map[string]*logTurn // of failed health checks, by endpoint; a kubelet probes every second
+	withheld  sync.Once           // the log says that /metrics leaves out users
 
 	ready    atomic.Bool
 	stopOnce sync.Once
@@ -230,6 +227,7 @@ func New(cfg Config) (*Server, error) {
 		snapshots: newSnapshots(),
 		histories: histories{slots: share.NewRoom(maxHistories), patience: streamPatience},
 		defrags:   newDefrags(),
+		failing:   map[string]*logTurn{"health": {}, "livez": {}, "readyz": {}},
 		large:     share.NewRoom(cfg.LargeBytes),
 		stopping:  make(chan struct{}),
 	}
@@ -243,7 +241,7 @@ func New(cfg Config) (*Server, error) {
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	for _, c := range []prometheus.Collector{s.rpcs, s.checks, s.snapshots.seconds, s.defrags.seconds, &stateMetrics{server: s}, memberMetrics{s}, usageMetrics{s.data}, openMetrics{cfg.Open, s.data}} {
+	for _, c := range s.collectors() {
 		if err := cfg.Registry.Register(c); err != nil {
 			return nil, fmt.Errorf("server: register metrics: %w", err)
 		}
@@ -307,17 +305,8 @@ type healthServer struct {
 
 // Watch implements healthpb.HealthServer.
 func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
-	ctx, cancel := context.WithCancel(stream.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		select {
-		case <-h.stopping:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-	defer wg.Wait()
-	defer cancel()
+	ctx, stop := cancelOnClose(stream.Context(), h.stopping, context.Canceled)
+	defer stop()
 	return h.Server.Watch(r, healthStream{stream, ctx})
 }
 
@@ -330,12 +319,9 @@ func (s healthStream) Context() context.Context { return s.ctx }
 
 // header returns a response header with the given revision, which may be 0.
 func (s *Server) header(revision int64) *pb.ResponseHeader {
-	return &pb.ResponseHeader{
-		ClusterId: s.clusterID(),
-		MemberId:  s.cfg.MemberID,
-		RaftTerm:  s.cfg.Term(),
-		Revision:  revision,
-	}
+	h := &pb.ResponseHeader{Revision: revision}
+	s.fill(h)
+	return h
 }
 
 // currentHeader returns a response header with the current revision.
@@ -355,7 +341,7 @@ func (s *Server) fencedHeader(ctx context.Context) (*pb.ResponseHeader, error) {
 
 // fill completes the header of a response of the store.
 func (s *Server) fill(h *pb.ResponseHeader) {
-	h.ClusterId = s.clusterID()
+	h.ClusterId = s.cfg.ClientClusterID()
 	h.MemberId = s.cfg.MemberID
 	h.RaftTerm = s.cfg.Term()
 }

@@ -95,7 +95,7 @@ func firstKeyed(r *pb.TxnRequest) any {
 // measure returns the number of keys that a response has read or deleted, and its size.
 func measure(resp any) (count int64, bytes int) {
 	switch r := resp.(type) {
-	case encodedResponse: // see answerGet
+	case encodedMessage: // see encodeGet
 		return 1, mem.BufferSlice(r).Len()
 	case *heldResponse:
 		count, bytes = measure(r.resp)

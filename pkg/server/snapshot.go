@@ -110,7 +110,7 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, out *blobStream) (
 // fileOptions returns what an etcd database contains about its cluster.
 func (s *maintenanceServer) fileOptions() etcdfile.Options {
 	opt := etcdfile.Options{Term: s.cfg.Term(), Index: uint64(s.data.Newest().Store.Position())}
-	for _, m := range (&clusterServer{Server: s.Server}).members() {
+	for _, m := range s.members() {
 		opt.Members = append(opt.Members, etcdfile.Member{
 			ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner,
 		})
@@ -172,12 +172,6 @@ func (b *blobStream) finish() error {
 	*b.blob = b.sha.Sum(*b.blob)
 	return b.message()
 }
-
-// encodedMessage is a message that is already encoded.
-type encodedMessage mem.BufferSlice
-
-// GiveBuffers implements bufferGiver.
-func (m encodedMessage) GiveBuffers() mem.BufferSlice { return mem.BufferSlice(m) }
 
 // newBlob returns an empty buffer with room for blobBytes.
 func newBlob() *[]byte {

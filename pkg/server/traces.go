@@ -149,12 +149,11 @@ func describeTxn(r *pb.TxnRequest) []attribute.KeyValue {
 			lease = put.Lease
 		}
 	}
-	_, readOnly := onlyReads(r)
 	return []attribute.KeyValue{
 		keyOf("compare_first_key", compared), keyOf("success_first_key", key),
 		attribute.String("success_first_type", kind), attribute.Int64("success_first_lease", lease),
 		attribute.Int("compare_len", len(r.Compare)), attribute.Int("success_len", len(r.Success)),
-		attribute.Int("failure_len", len(r.Failure)), attribute.Bool("read_only", readOnly),
+		attribute.Int("failure_len", len(r.Failure)), attribute.Bool("read_only", isReadOnly(r)),
 	}
 }
 

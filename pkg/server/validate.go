@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -78,19 +79,14 @@ func checkTxn(r *pb.TxnRequest, maxOps int) error {
 		return err
 	}
 	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
-		if alone(branch) {
-			continue // true for most transactions
+		if len(branch) == 0 || len(branch) == 1 && branch[0].GetRequestTxn() == nil {
+			continue // nothing can conflict, as in most transactions
 		}
 		if _, err := collectWrites(branch); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// alone reports whether no operation in ops can conflict with another one.
-func alone(ops []*pb.RequestOp) bool {
-	return len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil
 }
 
 func checkTxnOps(r *pb.TxnRequest, maxOps int) error {
@@ -127,22 +123,24 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 	return rpctypes.ErrGRPCKeyNotFound // unset: this is what etcd answers
 }
 
-// onlyReads returns the ranges of r, and whether both branches have only ranges.
-func onlyReads(r *pb.TxnRequest) (reads []*pb.RangeRequest, only bool) {
+// classifyTxn reports whether both branches of r contain only ranges, and whether all of
+// those are serializable.
+func classifyTxn(r *pb.TxnRequest) (readOnly, serializable bool) {
+	serializable = true
 	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range branch {
 			if op.GetRequestRange() == nil {
-				return nil, false
+				return false, false
 			}
-			reads = append(reads, op.GetRequestRange())
+			serializable = serializable && op.GetRequestRange().Serializable
 		}
 	}
-	return reads, true
+	return true, serializable
 }
 
 func isReadOnly(r *pb.TxnRequest) bool {
-	_, only := onlyReads(r)
-	return only
+	readOnly, _ := classifyTxn(r)
+	return readOnly
 }
 
 // writes are the keys that a list of operations may put and delete, at any depth.
@@ -236,15 +234,7 @@ type intervals []interval
 // deletes and puts in one transaction, so the work must not be quadratic, neither here
 // nor in contain.
 func newIntervals(list []interval) intervals {
-	slices.SortFunc(list, func(a, b interval) int {
-		if a.from != b.from {
-			if a.from < b.from {
-				return -1
-			}
-			return 1
-		}
-		return 0
-	})
+	slices.SortFunc(list, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
 	var out intervals
 	for _, iv := range list {
 		if iv.from >= iv.to {

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -25,9 +23,6 @@ const (
 	// defaultFragmentBytes is the size from which a response is split for watchers that ask
 	// for it: etcd's limit for requests, plus its overhead.
 	defaultFragmentBytes = 1536*1024 + 512*1024
-
-	// eventsField is the number of the field WatchResponse.events.
-	eventsField protowire.Number = 11
 )
 
 // watchOptions are the settings of the watch service. Zero values mean the defaults.
@@ -257,7 +252,7 @@ func fragments(wr *pb.WatchResponse, limit int) []*pb.WatchResponse {
 	for events := wr.Events; len(events) > 0; {
 		n, size := 0, empty
 		for n < len(events) {
-			size += eventSize(events[n])
+			size += sizeNested(sizeEvent(events[n]))
 			if n > 0 && size >= limit {
 				break
 			}
@@ -269,9 +264,4 @@ func fragments(wr *pb.WatchResponse, limit int) []*pb.WatchResponse {
 		events = events[n:]
 	}
 	return parts
-}
-
-// eventSize returns how many bytes an event adds to a response.
-func eventSize(ev *mvccpb.Event) int {
-	return protowire.SizeTag(eventsField) + protowire.SizeBytes(proto.Size(ev))
 }

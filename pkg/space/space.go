@@ -167,13 +167,6 @@ func (w *Watch) warn(message string, err error) {
 	}
 }
 
-// forget lets warn say everything once more.
-func (w *Watch) forget() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.said)
-}
-
 func (w *Watch) raise() {
 	if w.full.Swap(true) {
 		return
@@ -277,7 +270,9 @@ func (w *Watch) clear() {
 		return
 	}
 	w.full.Store(false)
-	w.forget()
+	w.mu.Lock()
+	clear(w.said) // log each error again if it comes back
+	w.mu.Unlock()
 	w.log.WithField("free", w.free.Load()).Info("the disk has free space again: writes go on")
 }
 

@@ -90,7 +90,7 @@ func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok b
 	if !ok {
 		return auth.Caller{}, false
 	}
-	if position > s.now().position && s.reachPosition(ctx, position) != nil {
+	if position > s.now().position && s.waitApplied(ctx, position, 0, &s.patience) != nil {
 		return auth.Caller{}, false
 	}
 	return s.tokens.Use(s.Auth(), token)

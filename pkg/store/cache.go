@@ -60,13 +60,8 @@ const (
 func newValueCache(limit int64) *valueCache {
 	c := new(valueCache)
 	c.limit.Store(limit)
-	c.table.Store(newTable(firstSlots))
+	c.table.Store(new(make(cacheTable, firstSlots)))
 	return c
-}
-
-func newTable(slots int) *cacheTable {
-	t := make(cacheTable, slots)
-	return &t
 }
 
 // find returns the value of seq, or nil, and the slot where it is or belongs.
@@ -193,7 +188,7 @@ func (c *valueCache) renew() {
 	for slots < 2*len(c.clock) {
 		slots *= 2
 	}
-	table := newTable(slots)
+	table := new(make(cacheTable, slots))
 	for _, v := range c.clock {
 		_, slot := table.find(v.seq)
 		slot.set(v)

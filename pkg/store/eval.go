@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -142,7 +143,10 @@ func (ev *evaluation) values(seqs []int64) ([][]byte, error) {
 		case !ok:
 			missing = append(missing, seq)
 		case seq < ev.firstSeq:
-			ev.know(seq, value)
+			if ev.known == nil {
+				ev.known = map[int64][]byte{}
+			}
+			ev.known[seq] = value
 		}
 		read[i] = value
 	}
@@ -163,13 +167,6 @@ func (ev *evaluation) value(seq int64) ([]byte, bool) {
 		return value, true
 	}
 	return ev.cached(seq)
-}
-
-func (ev *evaluation) know(seq int64, value []byte) {
-	if ev.known == nil {
-		ev.known = map[int64][]byte{}
-	}
-	ev.known[seq] = value
 }
 
 // living returns the entry of key, or nil if there is none, and whether the key is
@@ -363,10 +360,7 @@ func (ev *evaluation) compact(rev int64) error {
 //
 // Source: etcd's applierV3backend.Alarm and its AlarmStore.
 func (ev *evaluation) alarm(r *pb.AlarmRequest) []*pb.AlarmMember {
-	raised := false
-	for _, a := range ev.state.alarms {
-		raised = raised || a.member == r.MemberID && a.alarm == int32(r.Alarm)
-	}
+	raised := slices.ContainsFunc(ev.state.alarms, alarm{member: r.MemberID, alarm: int32(r.Alarm)}.same)
 	record := eventlog.Record{Member: r.MemberID, Alarm: int32(r.Alarm)}
 	switch {
 	case r.Action == pb.AlarmRequest_ACTIVATE && r.Alarm == pb.AlarmType_NONE:

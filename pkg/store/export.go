@@ -49,7 +49,7 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 // scan opens a scan of the log, and returns the state whose records the scan shows.
 func (s *Store) scan(ctx context.Context) (scan eventlog.Scan, st *state, err error) {
 	scan, err = s.log.Scan(ctx, func(head eventlog.Position) (int64, error) {
-		if err := s.reachPosition(ctx, head); err != nil {
+		if err := s.waitApplied(ctx, head, 0, &s.patience); err != nil {
 			return 0, err
 		}
 		st = s.now()

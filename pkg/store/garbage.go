@@ -36,14 +36,6 @@ type corpse struct {
 	key  string
 }
 
-func (g *garbage) supersede(main, seq int64, key string) {
-	g.superseded = append(g.superseded, corpse{main, seq, key})
-}
-
-func (g *garbage) bury(main, seq int64, key string) {
-	g.tombstones = append(g.tombstones, corpse{main, seq, key})
-}
-
 func (g *garbage) retire(seq int64) { g.retired = append(g.retired, seq) }
 
 // trim takes up to limit records that the newest compaction has freed out of the index,

@@ -40,10 +40,7 @@ func (r revisionRef) record() eventlog.Record {
 
 func compareRefs(a, b revisionRef) int {
 	v, w := a.version(), b.version()
-	if c := cmp.Compare(v.main, w.main); c != 0 {
-		return c
-	}
-	return cmp.Compare(v.sub, w.sub)
+	return cmp.Or(cmp.Compare(v.main, w.main), cmp.Compare(v.sub, w.sub))
 }
 
 // revisions returns the versions in the span whose main revisions are in [from, to], in

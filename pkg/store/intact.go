@@ -22,10 +22,7 @@ func (st *state) intact(since int64) bool {
 	st.ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
 		var before *version
 		for i := 0; i <= len(e.older) && whole; i++ {
-			v := &e.last
-			if i < len(e.older) {
-				v = &e.older[i]
-			}
+			v := revisionRef{e, i}.version()
 			if v.main > since && v.main <= st.compacted {
 				revisions[v.main] = true
 				replaces := v.tombstone() || v.version > 1
@@ -43,12 +40,8 @@ func (st *state) intact(since int64) bool {
 func (s *Store) Oldest(ctx context.Context) (revision int64, at time.Time, err error) {
 	var oldest version
 	s.now().ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
-		v := e.last
-		if len(e.older) > 0 {
-			v = e.older[0]
-		}
-		if oldest.seq == 0 || v.seq < oldest.seq {
-			oldest = v
+		if v := (revisionRef{e, 0}).version(); oldest.seq == 0 || v.seq < oldest.seq {
+			oldest = *v
 		}
 		return true
 	})

@@ -149,13 +149,10 @@ func (st *state) versionsOf(spans []span) []int64 {
 			continue
 		}
 		st.ascend(s, 0, func(e *entry) bool {
-			for i := range e.older {
+			for i := range len(e.older) + 1 {
 				if e.kept(i, st.compacted) {
-					seqs = append(seqs, e.older[i].seq)
+					seqs = append(seqs, revisionRef{e, i}.version().seq)
 				}
-			}
-			if e.kept(len(e.older), st.compacted) {
-				seqs = append(seqs, e.last.seq)
 			}
 			return true
 		})

@@ -99,6 +99,15 @@ type found struct {
 	version *version
 }
 
+// seqsOf returns the records that hold the values of hits.
+func seqsOf(hits []found) []int64 {
+	seqs := make([]int64, len(hits))
+	for i, h := range hits {
+		seqs[i] = h.version.seq
+	}
+	return seqs
+}
+
 // ranged is the answer to a range without the key-value pairs, so that their size is
 // known before they take memory.
 type ranged struct {
@@ -237,11 +246,7 @@ func sortFound(hits []found, r *pb.RangeRequest, values valueFunc) ([]found, err
 	case pb.RangeRequest_MOD:
 		s.less = func(i, j int) bool { return hits[i].version.main < hits[j].version.main }
 	case pb.RangeRequest_VALUE:
-		seqs := make([]int64, len(hits))
-		for i, h := range hits {
-			seqs[i] = h.version.seq
-		}
-		read, err := values(seqs)
+		read, err := values(seqsOf(hits))
 		if err != nil {
 			return nil, err
 		}
@@ -303,11 +308,7 @@ func (st *state) compare(c *pb.Compare, values valueFunc) (bool, error) {
 	case len(hits) == 0:
 		return false, nil // no comparison holds for an absent value
 	}
-	seqs := make([]int64, len(hits))
-	for i, h := range hits {
-		seqs[i] = h.version.seq
-	}
-	read, err := values(seqs)
+	read, err := values(seqsOf(hits))
 	if err != nil {
 		return false, err
 	}

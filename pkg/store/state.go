@@ -282,7 +282,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 		e.older = append(prev.older, prev.last)
 		e.bytes = prev.bytes
 		if !prev.last.tombstone() {
-			st.garbage.supersede(r.Revision.Main, prev.last.seq, e.key)
+			st.garbage.superseded = append(st.garbage.superseded, corpse{r.Revision.Main, prev.last.seq, e.key})
 			if prev.last.lease != 0 {
 				st.attached.Delete(string(attachmentOf(prev.last.lease, e.key)))
 			}
@@ -292,7 +292,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 	}
 	e.bytes += e.last.cost(e.key)
 	if e.last.tombstone() {
-		st.garbage.bury(r.Revision.Main, r.Seq, e.key)
+		st.garbage.tombstones = append(st.garbage.tombstones, corpse{r.Revision.Main, r.Seq, e.key})
 	} else if _, granted := st.lease(r.Lease); granted { // an imported key may name a lease that was not imported
 		a := attachmentOf(r.Lease, e.key)
 		e.key = a.key() // so that the key is in memory only once

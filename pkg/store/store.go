@@ -13,6 +13,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -148,18 +149,10 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	if opt.Logger == nil {
 		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	if opt.CacheBytes == 0 {
-		opt.CacheBytes = DefaultCacheBytes
-	}
-	if opt.QueueBytes == 0 {
-		opt.QueueBytes = maxQueuedBytes
-	}
-	if opt.PrevBytes == 0 {
-		opt.PrevBytes = maxPrevBytes
-	}
-	if opt.ChunkBytes == 0 {
-		opt.ChunkBytes = DefaultChunkBytes
-	}
+	opt.CacheBytes = cmp.Or(opt.CacheBytes, DefaultCacheBytes)
+	opt.QueueBytes = cmp.Or(opt.QueueBytes, maxQueuedBytes)
+	opt.PrevBytes = cmp.Or(opt.PrevBytes, maxPrevBytes)
+	opt.ChunkBytes = cmp.Or(opt.ChunkBytes, DefaultChunkBytes)
 	if opt.DiskFull == nil {
 		opt.DiskFull = func() bool { return false }
 	}
@@ -263,72 +256,38 @@ func (s *Store) Fence(ctx context.Context) error {
 	if err != nil {
 		return logError(err)
 	}
-	return s.reachPosition(ctx, head)
+	return s.waitApplied(ctx, head, 0, &s.patience)
 }
 
-// reachPosition waits until reads of this store show the batch at position head.
-func (s *Store) reachPosition(ctx context.Context, head eventlog.Position) error {
-	var over <-chan struct{} // one limit for the whole wait
+// Reach waits until reads of this store show revision, and OnApply has been called for it.
+func (s *Store) Reach(ctx context.Context, revision int64) error {
+	return s.waitApplied(ctx, 0, revision, &patience{})
+}
+
+// waitApplied waits until the published state has reached both position and revision, or
+// until timeout expires.
+func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, revision int64, timeout *patience) error {
+	var expired <-chan struct{} // one timeout for the whole wait
 	for {
 		p := s.published.Load()
-		if p.position >= head {
+		if p.position >= position && p.revision >= revision {
 			<-p.told
 			return nil
 		}
-		if over == nil {
-			over = s.patience.over()
+		if expired == nil {
+			expired = timeout.over()
 		}
 		s.queue.wakeUp()
 		select {
 		case <-p.next:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-over:
+		case <-expired:
 			return ErrTimeout
 		case <-s.queue.stopped:
 			return ErrStopped
 		}
 	}
-}
-
-// Reach waits until reads of this store show revision, and until OnApply was told of
-// it.
-func (s *Store) Reach(ctx context.Context, revision int64) error {
-	for {
-		p := s.published.Load()
-		if p.revision >= revision {
-			<-p.told
-			return nil
-		}
-		s.queue.wakeUp()
-		select {
-		case <-p.next:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-s.queue.stopped:
-			return ErrStopped
-		}
-	}
-}
-
-// Range answers a range request. It is linearizable unless the request is serializable.
-func (s *Store) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	if !r.Serializable {
-		if err := s.Fence(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return s.rangeNow(ctx, r)
-}
-
-// rangeNow is Range without a fence.
-func (s *Store) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	resp, pairs, err := s.RangePairs(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	resp.Kvs = pairs.Messages()
-	return resp, nil
 }
 
 // complete makes the key-value pairs of parts, once there is memory for them.
@@ -346,30 +305,6 @@ func (s *Store) complete(ctx context.Context, parts ...ranged) error {
 		}
 	}
 	return nil
-}
-
-// reader returns a valueFunc that reads from the log the values that are not cached.
-func (s *Store) reader(ctx context.Context) valueFunc {
-	return func(seqs []int64) ([][]byte, error) { return s.values.read(ctx, seqs) }
-}
-
-// read runs fn on the newest state. If a compaction deletes a value that fn reads, fn
-// runs again on a newer state. There it finds newer versions, or it finds that its
-// revision is compacted.
-func (s *Store) read(ctx context.Context, fn func(*state) error) error {
-	for {
-		st := s.now()
-		err := fn(st)
-		if !errors.Is(err, eventlog.ErrCompacted) {
-			return err
-		}
-		if err := s.Fence(ctx); err != nil { // the compaction may be another instance's
-			return err
-		}
-		if st == s.now() {
-			return fmt.Errorf("%w: the index names a record that the log does not have: %w", eventlog.ErrCorrupt, err)
-		}
-	}
 }
 
 // Put answers a put request. The put is durable when the error is nil.

@@ -192,11 +192,7 @@ func (ev *evaluation) checkTxnRange(r *pb.RangeRequest) error {
 		return err
 	}
 	hits, _ := ev.state.collect(newSpan(r.Key, r.RangeEnd), readable(&ev.state, r.Revision), 0, 0, &pb.RangeRequest{})
-	seqs := make([]int64, len(hits))
-	for i, h := range hits {
-		seqs[i] = h.version.seq
-	}
-	_, err := ev.values(seqs)
+	_, err := ev.values(seqsOf(hits))
 	return err
 }
 

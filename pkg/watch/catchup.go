@@ -248,7 +248,7 @@ func (h *Hub) settle(w *watcher, compacted int64) bool {
 		return true
 	}
 	if w.next < compacted {
-		h.expire(w, compacted)
+		h.end(w, Response{CompactRevision: compacted})
 		return true
 	}
 	if w.next <= h.published {
@@ -283,11 +283,6 @@ func (h *Hub) join(w *watcher) {
 	}
 }
 
-// expire cancels w because what it needs is compacted. The caller holds h.mu.
-func (h *Hub) expire(w *watcher, compacted int64) {
-	h.end(w, Response{CompactRevision: compacted})
-}
-
 // end cancels w, which is not gone, for the reason that resp has. Its id stays
 // taken until the client cancels it. The caller holds h.mu.
 func (h *Hub) end(w *watcher, resp Response) {
@@ -310,7 +305,7 @@ func (h *Hub) unread(w *watcher, err error) error {
 	case w.state != behind:
 		return nil
 	case w.next < compacted:
-		h.expire(w, compacted)
+		h.end(w, Response{CompactRevision: compacted})
 		return nil
 	}
 	return err

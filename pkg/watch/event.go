@@ -109,27 +109,26 @@ func (r *run) narrow(f filter, from int64) *run {
 		return r
 	}
 	if r.first() < from {
-		late := &run{partial: r.partial}
-		for _, c := range r.changes {
-			if c.revision() >= from && !f.drops(c) {
-				late.add(c)
-			}
-		}
-		return late
+		return r.selection(f, from)
 	}
 	if f == 0 || f == noPut && r.deletes == len(r.changes) || f == noDelete && r.deletes == 0 {
 		return r
 	}
 	if r.filtered[f-1] == nil {
-		kept := &run{partial: r.partial}
-		for _, c := range r.changes {
-			if !f.drops(c) {
-				kept.add(c)
-			}
-		}
-		r.filtered[f-1] = kept
+		r.filtered[f-1] = r.selection(f, 0)
 	}
 	return r.filtered[f-1]
+}
+
+// selection is narrow without sharing: it always builds a new run.
+func (r *run) selection(f filter, from int64) *run {
+	kept := &run{partial: r.partial}
+	for _, c := range r.changes {
+		if c.revision() >= from && !f.drops(c) {
+			kept.add(c)
+		}
+	}
+	return kept
 }
 
 // events returns all events of r in the wanted form. The slice is shared.

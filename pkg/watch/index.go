@@ -1,5 +1,7 @@
 package watch
 
+import "cmp"
+
 // span is the range that a watcher watches: one key, or all keys in [start, end), or
 // all keys from start on.
 type span struct {
@@ -30,24 +32,9 @@ func (s span) contains(key []byte) bool {
 	return string(key) >= s.start && (s.open || string(key) < s.end)
 }
 
-// compare orders ranges by start, then by end.
+// compare orders ranges by start, then by end. An open range has an empty end and sorts first.
 func (s span) compare(o span) int {
-	switch {
-	case s.start < o.start:
-		return -1
-	case s.start > o.start:
-		return 1
-	case s.open != o.open:
-		if o.open {
-			return -1
-		}
-		return 1
-	case s.end < o.end:
-		return -1
-	case s.end > o.end:
-		return 1
-	}
-	return 0
+	return cmp.Or(cmp.Compare(s.start, o.start), cmp.Compare(s.end, o.end))
 }
 
 // group is the watchers in sync that watch the same span.

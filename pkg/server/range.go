@@ -1,0 +1,121 @@
+package server
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// After the steps in methods.go, a Range takes this path:
+//
+//	serveRange
+//	├ readFenced          validates the request, and waits for the fence
+//	│ └ readLocal         reads this node's state
+//	│   └ RangePairs      searches the index, reserves memory, loads values (store/range.go)
+//	└ encodeGet           encodes a single key at once, or
+//	  codec.Marshal       encodes a list while gRPC sends it (pairs.go)
+
+// serveRange is the entry point for a client's Range. The pairs stay outside the response
+// message, so that a list is encoded straight from the index and the value cache.
+func (s *kvServer) serveRange(ctx context.Context, req any) (any, error) {
+	r := req.(*pb.RangeRequest)
+	resp, pairs, err := s.readFenced(ctx, r)
+	if err != nil || pairs.Len() == 0 {
+		return resp, err
+	}
+	if !isLargeRange(r) {
+		return encodeGet(resp, &pairs), nil
+	}
+	return &heldResponse{resp: resp, pairs: pairs}, nil
+}
+
+// readFenced validates r and reads it, linearizably unless r is serializable. Only the
+// fence has a timeout: a large result can take long on a slow disk or with a slow client.
+func (s *kvServer) readFenced(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
+	if err := checkRange(r); err != nil {
+		return nil, store.Pairs{}, err
+	}
+	if !r.Serializable {
+		if r.Revision > 0 && isLargeRange(r) {
+			return s.readDuringFence(ctx, r)
+		}
+		if err := s.fence(ctx); err != nil {
+			return nil, store.Pairs{}, err
+		}
+	}
+	return s.readLocal(ctx, r)
+}
+
+// readDuringFence reads a range at a fixed revision, such as a later page of a list. No
+// write can change its pairs, so the read overlaps with the fence's round trip. The state
+// after the fence still decides the header, the caller's permissions, and whether the
+// revision is compacted.
+func (s *kvServer) readDuringFence(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
+	data := s.data.Newest().Store
+	fence, early := errgroup.WithContext(ctx)
+	fence.Go(func() error { return s.fence(ctx) })
+	resp, pairs, err := s.readLocal(early, r)
+	if err := fence.Wait(); err != nil {
+		return nil, store.Pairs{}, err
+	}
+	current, compacted := data.Revision()
+	if err != nil || r.Revision < compacted || data.Check(ctx) != nil || data != s.data.Newest().Store {
+		return s.readLocal(ctx, r)
+	}
+	resp.Header.Revision = current
+	s.fill(resp.Header) // the term may also have changed
+	return resp, pairs, nil
+}
+
+// readLocal reads r from this node's current state.
+func (s *kvServer) readLocal(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {
+	g, err := s.data.Serving(ctx)
+	if err != nil {
+		return nil, store.Pairs{}, toStatus(ctx, err)
+	}
+	resp, pairs, err := g.Store.RangePairs(ctx, r)
+	resp, err = respond(ctx, s.Server, resp, err)
+	return resp, pairs, err
+}
+
+// Range returns an ordinary message, for the Lock and Election services. Clients' requests
+// go to serveRange instead.
+func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	resp, pairs, err := s.readFenced(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	resp.Kvs = pairs.Messages()
+	return resp, nil
+}
+
+func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	ctx, span := traceRequest(stream.Context(), r)
+	span.SetName("range_streaming")
+	defer span.End()
+	if err := checkRangeStream(r); err != nil {
+		return err
+	}
+	if !r.Serializable {
+		if err := s.fence(ctx); err != nil {
+			return err
+		}
+	}
+	g, err := s.data.Serving(ctx)
+	if err != nil {
+		return toStatus(ctx, err)
+	}
+	sendUncompressed(ctx)
+	h := &hold{} // for one chunk at a time
+	defer h.release()
+	err = g.Store.RangeStream(context.WithValue(ctx, holdKey{}, h), r, func(resp *pb.RangeResponse) error {
+		if resp.Header != nil {
+			s.fill(resp.Header)
+		}
+		return stream.Send(&pb.RangeStreamResponse{RangeResponse: resp})
+	})
+	return toStatus(ctx, err)
+}
