@@ -17,10 +17,10 @@ var (
 
 	// ErrCorrupt: the data that was read is not the data that was written. From Load and
 	// Tail this is final. From Values and Scan it may concern single records, and the log
-	// goes on.
+	// continues.
 	ErrCorrupt = errors.New("log: data is corrupt")
 
-	// ErrFull: there was no space for the batch. Nothing was written, and the log goes on:
+	// ErrFull: there was no space for the batch. Nothing was written, and the log continues:
 	// a smaller batch, or a later one, may succeed.
 	ErrFull = errors.New("log: the disk is full")
 

@@ -208,7 +208,7 @@ type Scan interface {
 	// ErrCorrupt. Records may be called again unless it has failed.
 	Records(ctx context.Context, fn func([]Record) error) error
 
-	// Close lets compaction go on. Later calls do nothing.
+	// Close lets compaction continue. Later calls do nothing.
 	Close() error
 }
 
@@ -237,7 +237,7 @@ type Log interface {
 	Head(ctx context.Context) (Position, error)
 
 	// Append makes batch durable at Base+1 if the head is still at Base. At
-	// most one Append is under way per Log. When it returns
+	// most one Append is in flight per Log. When it returns
 	//
 	//	nil         the batch is durable: it survives a power cut
 	//	ErrStale    the head is not at Base; nothing of the batch is there
@@ -252,7 +252,7 @@ type Log interface {
 	// order, and with values. It returns at least one if there is any, and begins no
 	// further batch after limit records. If no batch is left, the result is empty.
 	// ErrCompacted means that compaction has deleted a record after that position: load the
-	// log anew.
+	// log again.
 	Tail(ctx context.Context, after Position, limit int) ([]Batch, error)
 
 	// Values returns the values of the records with these seqs, in the same order.
@@ -272,10 +272,10 @@ type Log interface {
 	// caller names only records below the newest KindCompact record. The head
 	// does not move. The freed space is used again. Compact returns when the
 	// deletion is durable, or would be repeated after a crash. It works in
-	// small steps while Appends go on.
+	// small steps while Appends continue.
 	Compact(ctx context.Context, seqs []int64) error
 
-	// Scan begins to read the whole log while Append goes on. It stops deletions first,
+	// Scan begins to read the whole log while Append continues. It stops deletions first,
 	// and then calls begin, which returns the seq up to which records are wanted.
 	// Everything that was deleted before was freed by compactions at or before position
 	// head, so a caller that has read the log up to head knows which records are left.

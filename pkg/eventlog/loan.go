@@ -6,7 +6,7 @@ import (
 )
 
 // Loan is memory for values that are needed only until a response is sent. It is used
-// again after Return, so a list leaves no work for Go's collector. The collector frees
+// again after Return, so a list leaves no work for the garbage collector. The garbage collector frees
 // a Loan that is never returned.
 //
 // The zero value is ready for use, by one goroutine at a time. A nil Loan lends nothing:
@@ -20,8 +20,9 @@ type Loan struct {
 // LoanBytes is how much memory a Loan takes at a time.
 const LoanBytes = 128 << 10
 
-// largestLent is the size of the largest value in a block, and so bounds its unused rest.
-const largestLent = LoanBytes / 8
+// maxLoanedValue is the largest value stored in a block, which also bounds a block's wasted
+// space.
+const maxLoanedValue = LoanBytes / 8
 
 type loanBlock [LoanBytes]byte
 
@@ -30,7 +31,7 @@ var loanBlocks = sync.Pool{New: func() any { return new(loanBlock) }}
 // Clone returns a copy of value that is valid until Return.
 func (l *Loan) Clone(value []byte) []byte {
 	n := len(value)
-	if l == nil || n == 0 || n > largestLent {
+	if l == nil || n == 0 || n > maxLoanedValue {
 		return bytes.Clone(value)
 	}
 	if n > len(l.free) {

@@ -22,7 +22,7 @@ type Page struct {
 func (p *Page) Add(seq int64, header, key, value []byte) error {
 	r := Record{Seq: seq}
 	if len(key) > 0 {
-		r.Key = p.keep(key)
+		r.Key = p.clone(key)
 	}
 	h, err := DecodeHeader(header, &r)
 	if err != nil {
@@ -32,15 +32,15 @@ func (p *Page) Add(seq int64, header, key, value []byte) error {
 		return err
 	}
 	if value != nil {
-		r.Value = p.keep(value)
+		r.Value = p.clone(value)
 	}
 	p.records = append(p.records, r)
 	return nil
 }
 
-// keep copies b. If the memory is too small, p gets new memory, and earlier records
-// keep the old one.
-func (p *Page) keep(b []byte) []byte {
+// clone copies b into the page. If the buffer has to grow, earlier records keep the old
+// one.
+func (p *Page) clone(b []byte) []byte {
 	if p.data == nil {
 		p.data = make([]byte, 0, ScanBytes+ScanBytes/8) // the last record may go beyond ScanBytes
 	}

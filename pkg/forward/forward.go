@@ -91,7 +91,7 @@ type Node struct {
 func New(cfg Config) *Node { return &Node{cfg: cfg, links: newLinks()} }
 
 // Close ends the links to present and former leaders, and waits until they have ended.
-// No request may be under way.
+// No request may be in flight.
 func (n *Node) Close() { n.links.close() }
 
 // forwardedKey marks a request that a node has passed on. A receiver that does not lead
@@ -134,9 +134,9 @@ func (n *Node) outgoing(ctx context.Context) context.Context {
 // has answered, and this node still has to apply the result.
 const answeredEvent = "answered by the leader"
 
-// leaderPause is how long a request that found no leader waits before it tries again,
-// if it does not hear of a new leader first.
-const leaderPause = 100 * time.Millisecond
+// retryInterval is how long a request without a leader waits before it retries, unless a
+// leader is elected sooner.
+const retryInterval = 100 * time.Millisecond
 
 // AtLeader calls try with the leader, and returns the result. The leader is this node,
 // or one that this node has a connection to. While there is no leader, or while it is
@@ -163,7 +163,7 @@ func (n *Node) AtLeader(ctx context.Context, try func(Leader) (any, error)) (any
 		}
 		select {
 		case <-changed:
-		case <-time.After(min(left, leaderPause)):
+		case <-time.After(min(left, retryInterval)):
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
 		case <-n.cfg.Stopping:
@@ -198,7 +198,7 @@ func (n *Node) Send(ctx context.Context, leader Leader, r *Request) error {
 		leader.Conn.Connect()
 		return rpctypes.ErrGRPCNoLeader // nothing was sent
 	}
-	l := n.links.to(n, leader)
+	l := n.links.get(n, leader)
 	if l == nil {
 		return rpctypes.ErrGRPCStopped
 	}
@@ -206,22 +206,22 @@ func (n *Node) Send(ctx context.Context, leader Leader, r *Request) error {
 	if r.Kind != 0 {
 		err = l.call(ctx, r.Kind, r.Message, r.Response)
 	} else {
-		err = n.sendAlone(ctx, l, r)
+		err = n.sendUnary(ctx, l, r)
 	}
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
-	case isAnswer(err):
+	case isLeaderError(err):
 		return err
 	default:
 		return errLeaderFailed
 	}
 }
 
-// sendAlone sends a request as a gRPC call of its own.
-func (n *Node) sendAlone(ctx context.Context, l *link, r *Request) error {
+// sendUnary sends a request as a separate gRPC call.
+func (n *Node) sendUnary(ctx context.Context, l *link, r *Request) error {
 	calling := ctx
 	if !r.Patient {
 		var cancel context.CancelFunc
@@ -249,9 +249,8 @@ func (n *Node) sendAlone(ctx context.Context, l *link, r *Request) error {
 	return nil
 }
 
-// isAnswer reports whether err is the leader's answer, and not a failure on the way
-// there or back.
-func isAnswer(err error) bool {
+// isLeaderError reports whether err came from the leader, and not from the transport.
+func isLeaderError(err error) bool {
 	var known rpctypes.EtcdError
 	if errors.As(rpctypes.Error(err), &known) {
 		return true

@@ -49,19 +49,19 @@ func newLinks() *links {
 	return ls
 }
 
-// to returns the link to leader, or nil after close.
-func (ls *links) to(n *Node, leader Leader) *link {
+// get returns the link to leader, or nil after close.
+func (ls *links) get(n *Node, leader Leader) *link {
 	at := leaderConn{leader.ID, leader.Conn}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if l := ls.open[at]; l != nil && !l.isLeft() {
+	if l := ls.open[at]; l != nil && !l.isClosed() {
 		return l
 	}
 	if ls.ctx.Err() != nil {
 		return nil
 	}
 	for _, other := range ls.open {
-		wakeUp(other.look)
+		wakeUp(other.recheckLeader)
 	}
 	l := newLink(n, at)
 	ls.open[at] = l
@@ -88,41 +88,41 @@ func (ls *links) close() {
 // message is being sent travel together in the next one, and so do the answers. Each
 // handler is woken once: when this node shows the result.
 //
-//	handlers ─ call ─▶ queue ── send ───▶ stream ─▶ forwardStream of the leader
-//	    ▲                                   │
-//	    └── settle ◀── show ◀── receive ◀───┘
+//	handlers ─ call ─▶ queue ── sendLoop ──▶ stream ─▶ forwardStream of the leader
+//	    ▲                                      │
+//	    └─ complete ◀─ applyLoop ◀─ recvLoop ◀─┘
 //
 // Invariant: a call is in queue until it is handed to gRPC, and it is never handed over
 // twice.
 type link struct {
-	node   *Node
-	leader leaderConn
-	look   chan struct{} // 1 buffered: another node may lead
-	wake   chan struct{} // 1 buffered: there is something to send
-	shown  chan struct{} // 1 buffered: there is something to show
-	ended  chan struct{} // closed when nobody waits for this leader any more
-	warned bool          // belongs to run: see warn
+	node          *Node
+	leader        leaderConn
+	recheckLeader chan struct{} // 1 buffered: another node may lead
+	wake          chan struct{} // 1 buffered: there is something to send
+	hasAnswers    chan struct{} // 1 buffered: answered is not empty
+	ended         chan struct{} // closed when nobody waits for this leader any more
+	warned        bool          // belongs to run: see warn
 
-	mu       sync.Mutex
-	last     uint64           // mu; number of the newest call
-	open     map[uint64]*call // mu; those without an outcome
-	queue    []*call          // mu; the calls of open that are not sent yet
-	canceled []uint64         // mu; the numbers of sent calls that nobody waits for any more
-	answered []*call          // mu; calls whose results this node does not show yet
-	left     bool             // mu; another node leads: the link takes no more calls
-	reaping  bool             // mu; reap will be called
+	mu              sync.Mutex
+	last            uint64           // mu; number of the newest call
+	open            map[uint64]*call // mu; those without an outcome
+	queue           []*call          // mu; the calls of open that are not sent yet
+	canceled        []uint64         // mu; the numbers of sent calls that nobody waits for any more
+	answered        []*call          // mu; calls whose results this node does not show yet
+	closed          bool             // mu; another node leads: the link takes no more calls
+	expiryScheduled bool             // mu; expireCalls will be called
 }
 
 // call is a request for the leader.
 type call struct {
-	number   uint64
+	id       uint64
 	kind     Kind
 	caller   []byte // of Config.Caller
 	req      proto.Message
 	size     int       // of req, encoded
-	resp     Response  // owned by receive until the call is answered
+	resp     Response  // owned by recvLoop until the call is answered
 	deadline time.Time // the client's; zero if it has none
-	begun    time.Time
+	start    time.Time
 	done     chan error // 1 buffered: the outcome
 	span     trace.Span // nil: it is not traced
 
@@ -134,14 +134,14 @@ type call struct {
 func newLink(n *Node, leader leaderConn) *link {
 	return &link{
 		node: n, leader: leader, open: make(map[uint64]*call),
-		look: make(chan struct{}, 1), wake: make(chan struct{}, 1), shown: make(chan struct{}, 1), ended: make(chan struct{}),
+		recheckLeader: make(chan struct{}, 1), wake: make(chan struct{}, 1), hasAnswers: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 }
 
-func (l *link) isLeft() bool {
+func (l *link) isClosed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.left
+	return l.closed
 }
 
 // run carries requests until another node leads or ctx ends.
@@ -151,20 +151,20 @@ func (l *link) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() {
-		l.watch(carrying)
+		l.watchLeader(carrying)
 		stop()
 	})
-	running.Go(func() { l.show(ctx) })
+	running.Go(func() { l.applyLoop(ctx) })
 	for carrying.Err() == nil {
-		err := l.carry(carrying)
-		l.settleSent()
+		err := l.runStream(carrying)
+		l.failInFlight()
 		l.warn(err)
 		select { // gRPC pauses between connections; this pause is for a leader that refuses the stream
-		case <-time.After(leaderPause):
+		case <-time.After(retryInterval):
 		case <-carrying.Done():
 		}
 	}
-	l.leave()
+	l.close()
 	close(l.ended)
 }
 
@@ -178,9 +178,9 @@ func (l *link) warn(err error) {
 	l.warned = true
 }
 
-// watch returns when another node has been the leader for leaderGrace, or when ctx
+// watchLeader returns when another node has been the leader for leaderGrace, or when ctx
 // ends.
-func (l *link) watch(ctx context.Context) {
+func (l *link) watchLeader(ctx context.Context) {
 	for {
 		leader, changed := l.node.cfg.Cluster.Leader()
 		if leader.ID != 0 && l.leader != (leaderConn{leader.ID, leader.Conn}) {
@@ -188,25 +188,25 @@ func (l *link) watch(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-l.look:
+		case <-l.recheckLeader:
 		case <-ctx.Done():
 			return
 		}
 	}
-	l.leave()
+	l.close()
 	select {
 	case <-time.After(leaderGrace):
 	case <-ctx.Done():
 	}
 }
 
-// leave makes the link take no more calls, and refuses those that were not sent yet.
-func (l *link) leave() {
+// close stops the link from accepting calls, and fails those that have not been sent.
+func (l *link) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.left = true
+	l.closed = true
 	for _, c := range l.queue {
-		l.settle(c, rpctypes.ErrGRPCNoLeader)
+		l.complete(c, rpctypes.ErrGRPCNoLeader)
 	}
 	l.queue = nil
 }
@@ -215,7 +215,7 @@ func (l *link) leave() {
 // or refused it since it does not lead. ErrGRPCTimeout: the request is done, but this
 // node does not show the result. errLeaderFailed: the outcome is unknown.
 func (l *link) call(ctx context.Context, kind Kind, req proto.Message, resp Response) error {
-	c := &call{kind: kind, caller: l.node.cfg.Caller(ctx), req: req, size: proto.Size(req), resp: resp, begun: time.Now(), done: make(chan error, 1)}
+	c := &call{kind: kind, caller: l.node.cfg.Caller(ctx), req: req, size: proto.Size(req), resp: resp, start: time.Now(), done: make(chan error, 1)}
 	c.deadline, _ = ctx.Deadline()
 	if tracing.On(ctx) {
 		c.span = trace.SpanFromContext(ctx)
@@ -253,27 +253,27 @@ func (l *link) invoke(ctx context.Context, method string, req, resp any) error {
 func (l *link) push(c *call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.left {
+	if l.closed {
 		return false
 	}
 	l.last++
-	c.number = l.last
-	l.open[c.number] = c
+	c.id = l.last
+	l.open[c.id] = c
 	l.queue = append(l.queue, c)
 	if len(l.queue) == 1 {
 		wakeUp(l.wake)
 	}
-	if !l.reaping {
-		l.reaping = true
-		time.AfterFunc(l.node.cfg.Timeout/8, l.reap)
+	if !l.expiryScheduled {
+		l.expiryScheduled = true
+		time.AfterFunc(l.node.cfg.Timeout/8, l.expireCalls)
 	}
 	return true
 }
 
-// settle ends c with an outcome, unless it has one. mu is held.
-func (l *link) settle(c *call, outcome error) {
-	if l.open[c.number] == c {
-		delete(l.open, c.number)
+// complete delivers the outcome of c, unless it already has one. mu is held.
+func (l *link) complete(c *call, outcome error) {
+	if l.open[c.id] == c {
+		delete(l.open, c.id)
 		c.done <- outcome
 	}
 }
@@ -282,67 +282,66 @@ func (l *link) settle(c *call, outcome error) {
 func (l *link) abandon(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open[c.number] == c {
-		delete(l.open, c.number)
-		l.forget(c)
+	if l.open[c.id] == c {
+		delete(l.open, c.id)
+		l.withdraw(c)
 	}
 }
 
-// forget keeps c from being sent. If c was sent already, it tells the leader that
+// withdraw keeps c from being sent. If c was sent already, it tells the leader that
 // nobody waits for the answer. mu is held.
-func (l *link) forget(c *call) {
+func (l *link) withdraw(c *call) {
 	switch {
 	case !c.sent:
 		l.queue = slices.DeleteFunc(l.queue, func(queued *call) bool { return queued == c })
 	case !c.answered:
-		l.canceled = append(l.canceled, c.number)
+		l.canceled = append(l.canceled, c.id)
 		wakeUp(l.wake)
 	}
 }
 
-// reap ends the calls that have taken as long as a request may. One timer for all of
-// them is cheaper than one for each.
-func (l *link) reap() {
+// expireCalls fails the calls that have exceeded the request timeout. One timer for all
+// calls is cheaper than one each.
+func (l *link) expireCalls() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	timeout := l.node.cfg.Timeout
 	for _, c := range l.open {
-		if time.Since(c.begun) < timeout {
+		if time.Since(c.start) < timeout {
 			continue
 		}
-		l.forget(c)
+		l.withdraw(c)
 		switch {
 		case !c.sent:
-			l.settle(c, rpctypes.ErrGRPCNoLeader)
+			l.complete(c, rpctypes.ErrGRPCNoLeader)
 		case c.answered:
-			l.settle(c, rpctypes.ErrGRPCTimeout)
+			l.complete(c, rpctypes.ErrGRPCTimeout)
 		default:
-			l.settle(c, errLeaderFailed)
+			l.complete(c, errLeaderFailed)
 		}
 	}
-	l.answered = slices.DeleteFunc(l.answered, func(c *call) bool { return l.open[c.number] != c }) // nobody waits for their results
-	if l.reaping = len(l.open) > 0; l.reaping {
-		time.AfterFunc(timeout/8, l.reap)
+	l.answered = slices.DeleteFunc(l.answered, func(c *call) bool { return l.open[c.id] != c }) // nobody waits for their results
+	if l.expiryScheduled = len(l.open) > 0; l.expiryScheduled {
+		time.AfterFunc(timeout/8, l.expireCalls)
 	}
 }
 
-// settleSent ends the calls that were sent and not answered: their stream has ended, so
-// no answer will come.
-func (l *link) settleSent() {
+// failInFlight fails the calls that were sent but not answered before their stream ended.
+func (l *link) failInFlight() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.canceled = nil
 	for _, c := range l.open {
 		if c.sent && !c.answered {
-			l.settle(c, errLeaderFailed)
+			l.complete(c, errLeaderFailed)
 		}
 	}
 }
 
-// carry sends and receives on one stream until that ends.
-func (l *link) carry(ctx context.Context) error {
+// runStream sends and receives on one stream until that ends.
+func (l *link) runStream(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx,
-		forwardedKey, forwardedTo(l.node.cfg.ClusterID, l.leader.id)))
+		forwardedKey, nodeName(l.node.cfg.ClusterID, l.leader.id)))
 	defer cancel()
 	stream, err := l.leader.conn.NewStream(ctx, &forwardStreamDesc, forwardMethod, grpc.ForceCodecV2(frameCodec{}))
 	if err != nil {
@@ -355,14 +354,14 @@ func (l *link) carry(ctx context.Context) error {
 	defer sending.Wait()
 	sending.Go(func() {
 		defer cancel()
-		l.send(stream)
+		l.sendLoop(stream)
 	})
 	defer cancel() // before sending.Wait
-	return l.receive(stream)
+	return l.recvLoop(stream)
 }
 
-// send sends what is queued until the stream fails. receive gets the reason.
-func (l *link) send(stream grpc.ClientStream) {
+// sendLoop sends queued calls until the stream fails. recvLoop gets the error.
+func (l *link) sendLoop(stream grpc.ClientStream) {
 	var calls []*call
 	var canceled []uint64
 	for {
@@ -429,17 +428,17 @@ func (l *link) encode(calls []*call, canceled []uint64) encodedMessage {
 			data = append(appendFrame(data, 0, traceFrame, 0, len(parent)), parent...)
 		}
 		if c.caller != nil {
-			data = append(appendFrame(data, c.number, callerFrame, 0, len(c.caller)), c.caller...)
+			data = append(appendFrame(data, c.id, callerFrame, 0, len(c.caller)), c.caller...)
 		}
-		data = appendFrame(data, c.number, c.kind, millis, c.size)
+		data = appendFrame(data, c.id, c.kind, millis, c.size)
 		data, _ = marshal.MarshalAppend(data, c.req) // only strings can be invalid, and requests have none
 	}
 	*buf = data
 	return encodedMessage{mem.NewBuffer(buf, requestBuffers)}
 }
 
-// receive reads answers until the stream ends.
-func (l *link) receive(stream grpc.ClientStream) error {
+// recvLoop reads answers until the stream ends.
+func (l *link) recvLoop(stream grpc.ClientStream) error {
 	for {
 		var message frames
 		if err := stream.RecvMsg(&message); err != nil {
@@ -454,19 +453,19 @@ func (l *link) receive(stream grpc.ClientStream) error {
 			if err != nil {
 				return err
 			}
-			if err := l.answer(f); err != nil {
+			if err := l.handleResponse(f); err != nil {
 				return err
 			}
 		}
-		wakeUp(l.shown)
+		wakeUp(l.hasAnswers)
 	}
 }
 
-// answer takes in the leader's answer to one request.
-func (l *link) answer(f frame) error {
+// handleResponse processes the leader's response to one call.
+func (l *link) handleResponse(f frame) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.open[f.number]
+	c := l.open[f.id]
 	if c == nil || !c.sent || c.answered {
 		return nil // nobody waits for it
 	}
@@ -475,7 +474,7 @@ func (l *link) answer(f frame) error {
 		if err := proto.Unmarshal(f.body, &st); err != nil {
 			return err
 		}
-		l.settle(c, status.FromProto(&st).Err())
+		l.complete(c, status.FromProto(&st).Err())
 		return nil
 	}
 	if err := proto.Unmarshal(f.body, c.resp); err != nil {
@@ -490,9 +489,9 @@ func (l *link) answer(f frame) error {
 	return nil
 }
 
-// show waits until this node shows the results of the answered calls, and then ends
-// these calls. One wait that wakes many is cheaper than one for each.
-func (l *link) show(ctx context.Context) {
+// applyLoop waits until this node has applied the results of answered calls, then completes
+// them. One wait that wakes many callers is cheaper than one wait each.
+func (l *link) applyLoop(ctx context.Context) {
 	var calls []*call
 	for ended := false; ; {
 		l.mu.Lock()
@@ -504,7 +503,7 @@ func (l *link) show(ctx context.Context) {
 				outcome = rpctypes.ErrGRPCTimeout // it is done: another error could make the client repeat it
 			}
 			l.mu.Lock()
-			l.settle(c, outcome)
+			l.complete(c, outcome)
 			l.mu.Unlock()
 			calls[i] = nil
 		}
@@ -515,7 +514,7 @@ func (l *link) show(ctx context.Context) {
 			return
 		}
 		select {
-		case <-l.shown:
+		case <-l.hasAnswers:
 		case <-l.ended:
 			ended = true
 		}

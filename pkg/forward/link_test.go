@@ -55,7 +55,7 @@ func TestForwardTogether(t *testing.T) {
 		}
 		var i int64
 		_, _ = fmt.Sscan(string(req.Key), &i)
-		answers = append(answers, answerFrame(t, r.number, responseFrame, answerOf(1000+i))...)
+		answers = append(answers, answerFrame(t, r.id, responseFrame, answerOf(1000+i))...)
 	}
 	s.send(answers)
 	calls.Wait()
@@ -89,13 +89,13 @@ func TestForwardStatus(t *testing.T) {
 	}
 	put := f.put(short(t), "a")
 	s := leader.next(t)
-	s.send(answerFrame(t, s.message()[0].number, statusFrame, st.Proto()))
+	s.send(answerFrame(t, s.message()[0].id, statusFrame, st.Proto()))
 	got := status.Convert((<-put).err)
 	if !proto.Equal(got.Proto(), st.Proto()) {
 		t.Errorf("the client got %v, the leader said %v", got.Proto(), st.Proto())
 	}
 	put = f.put(short(t), "a")
-	s.respond(s.message()[0].number, answerOf(7))
+	s.respond(s.message()[0].id, answerOf(7))
 	r := <-put
 	if !proto.Equal(r.resp, answerOf(7)) || r.err != nil {
 		t.Errorf("the client got %v, %v", r.resp, r.err)
@@ -128,7 +128,7 @@ func TestForwardCut(t *testing.T) {
 			if len(again) != 1 || string(again[0].body) != "\n\x01b" {
 				t.Errorf("the next stream begins with %v", again)
 			}
-			s.respond(again[0].number, answerOf(7))
+			s.respond(again[0].id, answerOf(7))
 			if r := <-put; r.err != nil {
 				t.Error(r.err)
 			}
@@ -193,7 +193,7 @@ func TestForwardRefusedLog(t *testing.T) {
 		}
 		leader.refuses.Store(false)
 		s := leader.next(t)
-		s.respond(s.message()[0].number, answerOf(7))
+		s.respond(s.message()[0].id, answerOf(7))
 		if r := <-put; r.err != nil {
 			t.Error(r.err)
 		}
@@ -225,12 +225,12 @@ func TestForwardDeadline(t *testing.T) {
 	if err := (<-put).err; status.Code(err) != codes.Canceled {
 		t.Error(err)
 	}
-	if gone := s.message(); len(gone) != 1 || gone[0].kind != cancelFrame || gone[0].number != all[0].number {
+	if gone := s.message(); len(gone) != 1 || gone[0].kind != cancelFrame || gone[0].id != all[0].id {
 		t.Errorf("the leader gets %+v after the end of %+v", gone, all)
 	}
-	s.respond(all[0].number, answerOf(7)) // too late, which does no harm
+	s.respond(all[0].id, answerOf(7)) // too late, which does no harm
 	put = f.put(short(t), "b")
-	s.respond(s.message()[0].number, answerOf(8))
+	s.respond(s.message()[0].id, answerOf(8))
 	if r := <-put; r.err != nil || r.resp.Header.Revision != 8 {
 		t.Error(r)
 	}
@@ -261,7 +261,7 @@ func TestForwardCanceledBefore(t *testing.T) {
 	if all := s.message(); len(all) != 1 || all[0].kind != DeleteRange {
 		t.Errorf("the leader got %+v", all)
 	} else {
-		s.respond(all[0].number, &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{Revision: 7}})
+		s.respond(all[0].id, &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{Revision: 7}})
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -297,7 +297,7 @@ func TestForwardUnshown(t *testing.T) {
 	}
 	put := f.put(short(t), "a")
 	s := leader.next(t)
-	s.respond(s.message()[0].number, answerOf(7))
+	s.respond(s.message()[0].id, answerOf(7))
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeout)
 	select {
 	case revision := <-asked:
@@ -309,7 +309,7 @@ func TestForwardUnshown(t *testing.T) {
 	}
 	// Later requests may be answered while this node still shows nothing.
 	put = f.put(short(t), "b")
-	s.respond(s.message()[0].number, answerOf(8))
+	s.respond(s.message()[0].id, answerOf(8))
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeout)
 	f.links.mu.Lock()
 	defer f.links.mu.Unlock()
@@ -345,11 +345,11 @@ func TestForwardNextLeader(t *testing.T) {
 	f.follow(next.id, next.conn)
 	put := f.put(short(t), "b")
 	other := next.next(t)
-	other.respond(other.message()[0].number, answerOf(8))
+	other.respond(other.message()[0].id, answerOf(8))
 	if r := <-put; r.err != nil {
 		t.Errorf("through the next leader: %v", r.err)
 	}
-	s.respond(requests[0].number, answerOf(7))
+	s.respond(requests[0].id, answerOf(7))
 	var outcomes []error
 	for range 2 {
 		select {

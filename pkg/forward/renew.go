@@ -14,23 +14,23 @@ import (
 // Renewals renews the leases of one client at the leader, which is this node or another
 // one.
 type Renewals struct {
-	node *Node
-	here func(ctx context.Context, id int64) (int64, error)
+	node       *Node
+	renewLocal func(ctx context.Context, id int64) (int64, error)
 
 	leader uint64 // the node that stream goes to
 	stream pb.Lease_LeaseKeepAliveClient
 	cancel context.CancelFunc
 }
 
-// Renewals returns the renewals of one client. here renews a lease while this node
-// leads. It returns lease.ErrNotPrimary if this node does not lead any more.
+// Renewals returns the lease renewer for one client. here renews a lease while this node is
+// the leader, and returns lease.ErrNotPrimary once it is not.
 func (n *Node) Renewals(here func(ctx context.Context, id int64) (int64, error)) *Renewals {
-	return &Renewals{node: n, here: here}
+	return &Renewals{node: n, renewLocal: here}
 }
 
-// Renew renews a lease and returns its time to live. The error is lease.ErrNotFound,
-// lease.ErrNotPrimary, ctx's error, one that here returned, or the leader's refusal of
-// the caller. Calls must not overlap.
+// Renew renews a lease and returns its TTL. The error is lease.ErrNotFound,
+// lease.ErrNotPrimary, the error of ctx, an error of the local renewal, or an authorization
+// error from the leader. Calls must not overlap.
 func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 	limit := time.NewTimer(r.node.cfg.Timeout)
 	defer limit.Stop()
@@ -39,18 +39,18 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 		ttl, err := int64(0), lease.ErrNotPrimary
 		switch {
 		case leader.Here:
-			ttl, err = r.here(ctx, id)
+			ttl, err = r.renewLocal(ctx, id)
 		case IsForwarded(ctx):
 			return 0, err
 		case leader.Conn != nil:
 			ttl, err = r.forward(ctx, leader, changed, id)
 		}
-		if err == nil || errors.Is(err, lease.ErrNotFound) || isRefusal(err) || leader.Here && !errors.Is(err, lease.ErrNotPrimary) {
+		if err == nil || errors.Is(err, lease.ErrNotFound) || isAuthError(err) || leader.Here && !errors.Is(err, lease.ErrNotPrimary) {
 			return ttl, err
 		}
 		select { // renewing twice does no harm
 		case <-changed:
-		case <-time.After(leaderPause):
+		case <-time.After(retryInterval):
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		case <-limit.C:
@@ -59,8 +59,8 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 	}
 }
 
-// isRefusal reports whether err is about the rights of the caller.
-func isRefusal(err error) bool {
+// isAuthError reports whether err is an authorization failure.
+func isAuthError(err error) bool {
 	return errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) || errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 }
 

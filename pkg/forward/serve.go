@@ -28,8 +28,8 @@ const (
 	// not read until some are answered.
 	maxForwardedBytes = 64 << 20
 
-	// answersBytes is enough for most messages: the answer to a put takes 40 bytes.
-	answersBytes = 4 << 10
+	// batchBufferBytes is enough for most messages: the answer to a put takes 40 bytes.
+	batchBufferBytes = 4 << 10
 
 	// copiedBytes is the size up to which a response is copied, with its values.
 	copiedBytes = 16 << 10
@@ -61,44 +61,44 @@ func (n *Node) Register(g grpc.ServiceRegistrar, methods map[Kind]Method) {
 // forwardStream answers the requests that one node passes on. None of them waits for
 // another, as if each had arrived alone.
 //
-//	link of the node ─▶ stream ── receive ─▶ workers ─▶ Method.Answer
-//	        ▲                                   │
-//	        └────────── send ◀── answers ◀──────┘
+//	link of the node ─▶ stream ── recvLoop ─▶ workers ─▶ Method.Answer
+//	        ▲                                    │
+//	        └─────── sendLoop ◀── batches ◀──────┘
 type forwardStream struct {
-	cfg     *Config
-	methods map[Kind]Method
-	stream  grpc.ServerStream
-	room    *semaphore.Weighted
+	cfg           *Config
+	methods       map[Kind]Method
+	stream        grpc.ServerStream
+	inFlightBytes *semaphore.Weighted
 
 	work    chan *forwarded // to idle workers
 	idle    atomic.Int32    // number of idle workers
 	running sync.WaitGroup
 
 	mu      sync.Mutex
-	cancels map[uint64]context.CancelFunc // mu; of the requests under way
-	answers []*answers                    // mu; messages to send, in this order; the last one takes more answers
+	cancels map[uint64]context.CancelFunc // mu; of the requests in flight
+	batches []*responseBatch              // mu; messages to send, in this order; the last one takes more answers
 	wake    chan struct{}                 // 1 buffered: there are answers
 }
 
 // forwarded is a request that another node has passed on.
 type forwarded struct {
 	frame
-	held   int64           // bytes of room, until it is answered
+	held   int64           // of inFlightBytes, until it is answered
 	ctx    context.Context // of its handler
 	cancel context.CancelFunc
 }
 
-// answers is a message: parts, followed by buf.
-type answers struct {
+// responseBatch is a message: parts, followed by buf.
+type responseBatch struct {
 	parts mem.BufferSlice
 	buf   []byte
 	size  int
-	held  int64 // bytes of room that its requests hold
+	held  int64 // of inFlightBytes, by its requests
 }
 
 func newForwardStream(cfg *Config, methods map[Kind]Method, stream grpc.ServerStream) *forwardStream {
 	return &forwardStream{
-		cfg: cfg, methods: methods, stream: stream, room: semaphore.NewWeighted(maxForwardedBytes),
+		cfg: cfg, methods: methods, stream: stream, inFlightBytes: semaphore.NewWeighted(maxForwardedBytes),
 		work: make(chan *forwarded), cancels: make(map[uint64]context.CancelFunc), wake: make(chan struct{}, 1),
 	}
 }
@@ -106,7 +106,7 @@ func newForwardStream(cfg *Config, methods map[Kind]Method, stream grpc.ServerSt
 // serve answers requests until the stream ends.
 func (fs *forwardStream) serve() error {
 	// The stream may be meant for another node that had this address before.
-	self := forwardedTo(fs.cfg.ClusterID, fs.cfg.NodeID)
+	self := nodeName(fs.cfg.ClusterID, fs.cfg.NodeID)
 	if to := metadata.ValueFromIncomingContext(fs.stream.Context(), forwardedKey); len(to) != 1 || to[0] != self {
 		return status.Errorf(codes.PermissionDenied, "keelson: the requests are for another node: this is %s", self)
 	}
@@ -114,16 +114,16 @@ func (fs *forwardStream) serve() error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(fs.stream.Context())
-	fs.running.Go(func() { fs.send(ctx) })
-	err := fs.receive(ctx)
+	fs.running.Go(func() { fs.sendLoop(ctx) })
+	err := fs.recvLoop(ctx)
 	cancel()
 	close(fs.work)
 	fs.running.Wait()
 	return err
 }
 
-// receive hands requests to workers.
-func (fs *forwardStream) receive(ctx context.Context) error {
+// recvLoop hands requests to workers.
+func (fs *forwardStream) recvLoop(ctx context.Context) error {
 	for {
 		var message frames
 		if err := fs.stream.RecvMsg(&message); err != nil {
@@ -145,21 +145,21 @@ func (fs *forwardStream) receive(ctx context.Context) error {
 				return status.Error(codes.InvalidArgument, err.Error())
 			}
 			if f.kind == cancelFrame {
-				fs.cancel(f.number)
+				fs.cancel(f.id)
 				continue
 			}
 			held := min(frameOverhead+int64(len(f.body)), maxForwardedBytes)
-			if err := fs.room.Acquire(ctx, held); err != nil {
+			if err := fs.inFlightBytes.Acquire(ctx, held); err != nil {
 				return err
 			}
-			fs.begin(asking, f, held)
+			fs.dispatch(asking, f, held)
 			asking = ctx
 		}
 	}
 }
 
-// begin hands a request to an idle worker, or starts one.
-func (fs *forwardStream) begin(ctx context.Context, f frame, held int64) {
+// dispatch hands a request to an idle worker, or starts one.
+func (fs *forwardStream) dispatch(ctx context.Context, f frame, held int64) {
 	var cancel context.CancelFunc
 	if f.millis > 0 {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(f.millis)*time.Millisecond)
@@ -167,7 +167,7 @@ func (fs *forwardStream) begin(ctx context.Context, f frame, held int64) {
 		ctx, cancel = context.WithCancel(ctx)
 	}
 	fs.mu.Lock()
-	fs.cancels[f.number] = cancel
+	fs.cancels[f.id] = cancel
 	fs.mu.Unlock()
 	request := &forwarded{f, held, ctx, cancel}
 	select {
@@ -204,19 +204,19 @@ func (fs *forwardStream) answer(f *forwarded) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	f.cancel()
-	delete(fs.cancels, f.number)
-	if len(fs.answers) == 0 {
+	delete(fs.cancels, f.id)
+	if len(fs.batches) == 0 {
 		wakeUp(fs.wake)
 	}
-	if n := len(fs.answers); n == 0 || fs.answers[n-1].size >= messageBytes {
-		fs.answers = append(fs.answers, &answers{buf: make([]byte, 0, answersBytes)})
+	if n := len(fs.batches); n == 0 || fs.batches[n-1].size >= messageBytes {
+		fs.batches = append(fs.batches, &responseBatch{buf: make([]byte, 0, batchBufferBytes)})
 	}
-	to := fs.answers[len(fs.answers)-1]
+	to := fs.batches[len(fs.batches)-1]
 	to.held += f.held
 	if err != nil {
-		to.status(f.number, err)
+		to.status(f.id, err)
 	} else {
-		to.response(f.number, resp, fs.cfg.Codec)
+		to.response(f.id, resp, fs.cfg.Codec)
 	}
 }
 
@@ -234,7 +234,7 @@ func (fs *forwardStream) handle(f *forwarded) (proto.Message, error) {
 }
 
 // response adds the response to a request.
-func (a *answers) response(number uint64, resp proto.Message, codec encoding.CodecV2) {
+func (a *responseBatch) response(number uint64, resp proto.Message, codec encoding.CodecV2) {
 	size := proto.Size(resp)
 	var shared mem.BufferSlice
 	if size > copiedBytes {
@@ -248,7 +248,7 @@ func (a *answers) response(number uint64, resp proto.Message, codec encoding.Cod
 	a.buf = appendFrame(a.buf, number, responseFrame, 0, size)
 	a.size += sizeFrame(size)
 	if shared != nil {
-		a.cut()
+		a.flush()
 		a.parts = append(a.parts, shared...)
 		return
 	}
@@ -256,7 +256,7 @@ func (a *answers) response(number uint64, resp proto.Message, codec encoding.Cod
 }
 
 // status adds the error of a request.
-func (a *answers) status(number uint64, err error) {
+func (a *responseBatch) status(number uint64, err error) {
 	st, ok := status.FromError(err)
 	if !ok {
 		st = status.FromContextError(err)
@@ -269,16 +269,16 @@ func (a *answers) status(number uint64, err error) {
 	a.size += sizeFrame(len(body))
 }
 
-// cut moves buf to parts.
-func (a *answers) cut() {
+// flush moves buf to parts.
+func (a *responseBatch) flush() {
 	if len(a.buf) > 0 {
 		a.parts = append(a.parts, mem.SliceBuffer(a.buf))
 		a.buf = nil
 	}
 }
 
-// send sends answers until ctx ends.
-func (fs *forwardStream) send(ctx context.Context) {
+// sendLoop sends answers until ctx ends.
+func (fs *forwardStream) sendLoop(ctx context.Context) {
 	for {
 		message := fs.take()
 		if message == nil {
@@ -290,23 +290,23 @@ func (fs *forwardStream) send(ctx context.Context) {
 				return
 			}
 		}
-		message.cut()
+		message.flush()
 		if fs.stream.SendMsg(encodedMessage(message.parts)) != nil {
-			return // receive gets the reason
+			return // recvLoop gets the error
 		}
-		fs.room.Release(message.held)
+		fs.inFlightBytes.Release(message.held)
 	}
 }
 
 // take removes the first message from the queue and returns it, or nil.
-func (fs *forwardStream) take() *answers {
+func (fs *forwardStream) take() *responseBatch {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if len(fs.answers) == 0 {
+	if len(fs.batches) == 0 {
 		return nil
 	}
-	first := fs.answers[0]
-	fs.answers[0] = nil
-	fs.answers = fs.answers[1:]
+	first := fs.batches[0]
+	fs.batches[0] = nil
+	fs.batches = fs.batches[1:]
 	return first
 }

@@ -74,7 +74,7 @@ func (s *fakeStream) RecvMsg(m any) error {
 }
 
 func newFakeStream(t *testing.T) *fakeStream {
-	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(forwardedKey, forwardedTo(testCluster, testNode)))
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(forwardedKey, nodeName(testCluster, testNode)))
 	return &fakeStream{ctx: ctx, messages: make(chan []byte), asked: make(chan struct{}, 100)}
 }
 
@@ -83,7 +83,7 @@ func TestForwardedRoom(t *testing.T) {
 	gate := newGate()
 	stream := newFakeStream(t)
 	fs := newForwardStream(&Config{ClusterID: testCluster, NodeID: testNode}, gate.methods(), stream)
-	fs.room = semaphore.NewWeighted(5 * frameOverhead) // room for four small requests
+	fs.inFlightBytes = semaphore.NewWeighted(5 * frameOverhead) // room for four small requests
 	ended := make(chan error, 1)
 	go func() { ended <- fs.serve() }()
 	req, err := proto.Marshal(&pb.PutRequest{Key: []byte("slow")})
@@ -273,7 +273,7 @@ func TestWire(t *testing.T) {
 	if string(got) != want {
 		t.Errorf("the frames are %q, want %q", got, want)
 	}
-	if to := forwardedTo(0xab, 0xcd); to != "ab/cd" || forwardedKey != "keelson-forwarded" || forwardMethod != "/keelson.forward.v1.Leader/Requests" {
+	if to := nodeName(0xab, 0xcd); to != "ab/cd" || forwardedKey != "keelson-forwarded" || forwardMethod != "/keelson.forward.v1.Leader/Requests" {
 		t.Errorf("%s says %s to %s", forwardedKey, to, forwardMethod)
 	}
 }
@@ -286,7 +286,7 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, garbage []byte, number, kind, millis uint64, body []byte) {
 		m := append(append(frames(appendFrame(nil, number, Kind(kind), millis, len(body))), body...), garbage...)
 		got, err := m.next()
-		if err != nil || got.number != number || got.kind != Kind(kind) || got.millis != millis || !bytes.Equal(got.body, body) {
+		if err != nil || got.id != number || got.kind != Kind(kind) || got.millis != millis || !bytes.Equal(got.body, body) {
 			t.Errorf("%+v, %v", got, err)
 		}
 		if !bytes.Equal(m, garbage) {

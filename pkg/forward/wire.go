@@ -19,7 +19,7 @@ import (
 type frames []byte
 
 type frame struct {
-	number uint64 // chosen by the node that passes the request on
+	id     uint64 // chosen by the node that passes the request on
 	kind   Kind
 	millis uint64 // how long the client waits; 0: as long as a request may take
 	body   []byte
@@ -114,11 +114,11 @@ func (m *frames) next() (f frame, err error) {
 		return frame{}, fmt.Errorf("%w: a body should have %d bytes, and %d are left", errFrames, length, len(rest))
 	}
 	*m = frames(rest[length:])
-	return frame{number: head[0], kind: Kind(head[1]), millis: head[2], body: rest[:length:length]}, nil
+	return frame{id: head[0], kind: Kind(head[1]), millis: head[2], body: rest[:length:length]}, nil
 }
 
-// forwardedTo names a node of a cluster. Nodes send it with the requests that they pass
-// on, to say whom these are for.
-func forwardedTo(cluster, member uint64) string {
+// nodeName identifies a node of a cluster. Forwarded requests carry it to name their
+// recipient.
+func nodeName(cluster, member uint64) string {
 	return strconv.FormatUint(cluster, 16) + "/" + strconv.FormatUint(member, 16)
 }

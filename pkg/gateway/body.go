@@ -20,7 +20,7 @@ const (
 	bodyTimeout = 30 * time.Second
 
 	// maxBodyBytes is the default of Config.BodyBytes: what the bodies of the
-	// JSON requests under way hold together, but for the first bodyChunk of each.
+	// JSON requests in flight hold together, but for the first bodyChunk of each.
 	maxBodyBytes = 64 << 20
 	bodyChunk    = 64 << 10
 
@@ -34,7 +34,7 @@ var streamPaths = map[string]bool{"/v3/watch": true, "/v3/lease/keepalive": true
 
 var (
 	errBodyTimeout    = status.Errorf(codes.DeadlineExceeded, "keelson: the request body did not arrive within %v", bodyTimeout)
-	errBodyRoom       = status.Error(codes.ResourceExhausted, "keelson: too many large requests")
+	errBodyBudget     = status.Error(codes.ResourceExhausted, "keelson: too many large requests")
 	errTooManyObjects = status.Errorf(codes.InvalidArgument, "keelson: the JSON value has more than %d objects", maxObjects)
 )
 
@@ -57,7 +57,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, room *share.R
 	for err == nil {
 		_, err = io.CopyN(&body, from, bodyChunk)
 		if err == nil && !room.TryTake(address, bodyChunk) {
-			err = errBodyRoom
+			err = errBodyBudget
 			break
 		} else if err == nil {
 			held++

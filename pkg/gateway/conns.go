@@ -20,9 +20,9 @@ func (g *Gateway) connect(opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))...)
 }
 
-// streamAlone gives a stream a connection of its own, until its HTTP request ends: see
-// Config.StreamsLimited.
-func (g *Gateway) streamAlone(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// dedicatedStream gives a stream a dedicated connection for the duration of its HTTP
+// request. See Config.StreamsLimited.
+func (g *Gateway) dedicatedStream(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	conn, err := g.connect()
 	if err != nil {
 		return nil, err
@@ -31,8 +31,8 @@ func (g *Gateway) streamAlone(ctx context.Context, desc *grpc.StreamDesc, _ *grp
 	return conn.NewStream(ctx, desc, method, opts...)
 }
 
-// waitAlone is streamAlone for the calls that wait for other clients.
-func (g *Gateway) waitAlone(ctx context.Context, method string, req, resp any, shared *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// dedicatedCall is dedicatedStream for the calls that wait for other clients.
+func (g *Gateway) dedicatedCall(ctx context.Context, method string, req, resp any, shared *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if method != v3lockpb.Lock_Lock_FullMethodName && method != v3electionpb.Election_Campaign_FullMethodName {
 		return invoke(ctx, method, req, resp, shared, opts...)
 	}

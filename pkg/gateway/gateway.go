@@ -40,7 +40,7 @@ const jsonFactor = 4
 type Config struct {
 	MessageBytes int // the largest message that the gRPC server receives
 
-	// What the requests under way hold together: their bodies 64 MiB, large
+	// What the requests in flight hold together: their bodies 64 MiB, large
 	// responses 512 MiB. The clients of one address get half of each.
 	BodyBytes, ReplyBytes int64
 
@@ -63,12 +63,12 @@ type Config struct {
 // could use its visitor's access to a server on the visitor's machine. (etcd allows
 // them by default.)
 type Gateway struct {
-	pipe        *pipe
+	pipe        *pipeListener
 	origins     *http.CrossOriginProtection
 	ignoresName func(context.Context) bool
 	limited     bool        // Config.StreamsLimited
 	limit       int64       // of one JSON value
-	room        *share.Room // of Config.BodyBytes
+	bodies      *share.Room // of Config.BodyBytes
 
 	replies      *share.Room // of Config.ReplyBytes
 	replyTimeout time.Duration
@@ -83,11 +83,11 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	replies := cmp.Or(cfg.ReplyBytes, maxReplyBytes)
 	return &Gateway{
-		pipe:    newPipe(),
+		pipe:    newPipeListener(),
 		origins: cmp.Or(cfg.Origins, http.NewCrossOriginProtection()),
 		limit:   jsonFactor * int64(cfg.MessageBytes),
 		// One request of the largest size always fits in a half: base64 makes it longer by a third.
-		room: share.NewRoom(max(cmp.Or(cfg.BodyBytes, maxBodyBytes), 4*int64(cfg.MessageBytes))),
+		bodies: share.NewRoom(max(cmp.Or(cfg.BodyBytes, maxBodyBytes), 4*int64(cfg.MessageBytes))),
 
 		ignoresName: cfg.IgnoresName,
 		limited:     cfg.StreamsLimited,
@@ -139,15 +139,15 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.URL.Path = "/v3/" + rest
 	}
 	if !streamPaths[r.URL.Path] {
-		release, err := readBody(w, r, g.limit, g.room, address)
+		release, err := readBody(w, r, g.limit, g.bodies, address)
 		defer release()
 		if err != nil {
 			w.Header().Set("Connection", "close")
 			refuse(err)
 			return
 		}
-		answer := &reply{w: w, room: g.replies, address: address}
-		defer answer.end()
+		answer := &reply{w: w, budget: g.replies, address: address}
+		defer answer.release()
 		r = r.WithContext(context.WithValue(r.Context(), replyKey{}, answer))
 	}
 	mux.ServeHTTP(w, r)
@@ -165,9 +165,9 @@ func (g *Gateway) open() (*runtime.ServeMux, error) {
 	if g.mux != nil {
 		return g.mux, nil
 	}
-	opts := []grpc.DialOption{grpc.WithUnaryInterceptor(g.holdReply)}
+	opts := []grpc.DialOption{grpc.WithUnaryInterceptor(g.reserveReply)}
 	if g.limited {
-		opts = append(opts, grpc.WithChainUnaryInterceptor(g.waitAlone), grpc.WithStreamInterceptor(g.streamAlone))
+		opts = append(opts, grpc.WithChainUnaryInterceptor(g.dedicatedCall), grpc.WithStreamInterceptor(g.dedicatedStream))
 	}
 	conn, err := g.connect(opts...)
 	if err != nil {

@@ -189,13 +189,13 @@ func TestGatewayMemory(t *testing.T) {
 	g.want(t, "/v3/kv/txn", objects(maxObjects), 400, `{"code":3,"message":"etcdserver: too many operations in txn request"}`)
 	g.want(t, "/v3/kv/txn", objects(maxObjects+1), 400, `{"code":3,"message":"keelson: the JSON value has more than 65536 objects"}`)
 
-	if !g.room.TryTake("", maxBodyBytes) {
+	if !g.bodies.TryTake("", maxBodyBytes) {
 		t.Fatal("requests that were answered still hold room")
 	}
 	large := `{"key":"YQ==","value":"` + strings.Repeat("A", bodyChunk) + `"}`
 	g.want(t, "/v3/kv/put", large, 429, `{"code":8,"message":"keelson: too many large requests"}`)
 	g.want(t, "/v3/kv/range", `{"key":"YQ==","count_only":true}`, 200, `{`+header(1)+`}`)
-	g.room.Free("", maxBodyBytes)
+	g.bodies.Free("", maxBodyBytes)
 	if resp := g.post(t, "/v3/kv/put", large); resp.code != 200 {
 		t.Errorf("with room again: %d", resp.code)
 	}
@@ -206,7 +206,7 @@ func TestGatewayLittleMemory(t *testing.T) {
 	const largest = 2 << 20
 	g := New(Config{MessageBytes: largest, BodyBytes: 1})
 	body := strings.NewReader(base64.StdEncoding.EncodeToString(make([]byte, largest)))
-	release, err := readBody(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v3/kv/put", body), g.limit, g.room, "client")
+	release, err := readBody(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v3/kv/put", body), g.limit, g.bodies, "client")
 	if err != nil {
 		t.Error(err)
 	}
@@ -363,7 +363,7 @@ func TestGatewayShares(t *testing.T) {
 		return w.Code
 	}
 	const greedy, other = "192.0.2.1", "192.0.2.2"
-	if !g.room.TryTake(greedy, maxBodyBytes/2) || !g.replies.TryTake(greedy, maxReplyBytes/2) {
+	if !g.bodies.TryTake(greedy, maxBodyBytes/2) || !g.replies.TryTake(greedy, maxReplyBytes/2) {
 		t.Fatal("the memory is in use")
 	}
 	for _, r := range [][2]string{

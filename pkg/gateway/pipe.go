@@ -6,16 +6,18 @@ import (
 	"sync"
 )
 
-// pipe is a listener on which only this process can connect.
-type pipe struct {
+// pipeListener is a listener on which only this process can connect.
+type pipeListener struct {
 	conns chan net.Conn
 	once  sync.Once
 	done  chan struct{} // closed by Close
 }
 
-func newPipe() *pipe { return &pipe{conns: make(chan net.Conn), done: make(chan struct{})} }
+func newPipeListener() *pipeListener {
+	return &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+}
 
-func (p *pipe) dial(ctx context.Context, _ string) (net.Conn, error) {
+func (p *pipeListener) dial(ctx context.Context, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	select {
 	case p.conns <- server:
@@ -28,7 +30,7 @@ func (p *pipe) dial(ctx context.Context, _ string) (net.Conn, error) {
 }
 
 // Accept implements net.Listener.
-func (p *pipe) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-p.conns:
 		return conn, nil
@@ -38,13 +40,13 @@ func (p *pipe) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. It may be called more than once.
-func (p *pipe) Close() error {
+func (p *pipeListener) Close() error {
 	p.once.Do(func() { close(p.done) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (p *pipe) Addr() net.Addr { return pipeAddr{} }
+func (p *pipeListener) Addr() net.Addr { return pipeAddr{} }
 
 type pipeAddr struct{}
 

@@ -17,7 +17,7 @@ const (
 	largeReply = 64 << 10
 
 	// maxReplyBytes is the default of Config.ReplyBytes: what the large JSON
-	// responses under way hold together, each until its client has read it. One
+	// responses in flight hold together, each until its client has read it. One
 	// larger than all of it is sent alone. (The server's budget of responses ends
 	// where gRPC has handed them to the gateway.)
 	maxReplyBytes = 512 << 20
@@ -35,16 +35,16 @@ const (
 // reply is the answer to a JSON request that is not a stream.
 type reply struct {
 	w       http.ResponseWriter
-	room    *share.Room
+	budget  *share.Room
 	address string // of the client
 	held    int64
 }
 
 type replyKey struct{}
 
-// holdReply is called between a response and its JSON: it finds room for a large
-// one, or fails.
-func (g *Gateway) holdReply(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// reserveReply reserves memory for a large response before it is converted to JSON, or
+// fails.
+func (g *Gateway) reserveReply(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (g *Gateway) holdReply(ctx context.Context, method string, req, resp any, c
 		return nil
 	}
 	n := size * replyFactor
-	if !r.room.TryTake(r.address, n) {
+	if !r.budget.TryTake(r.address, n) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	r.held = n
@@ -67,10 +67,10 @@ func (g *Gateway) holdReply(ctx context.Context, method string, req, resp any, c
 	return nil
 }
 
-// end is called when the response was written, or could not be.
-func (r *reply) end() {
+// release is called when the response was written, or could not be.
+func (r *reply) release() {
 	if r.held > 0 {
-		r.room.Free(r.address, r.held)
+		r.budget.Free(r.address, r.held)
 		_ = http.NewResponseController(r.w).SetWriteDeadline(time.Time{})
 	}
 }

@@ -3,7 +3,7 @@ package lease
 import "time"
 
 // Clock tells time that only moves forward. A step of the wall clock must not
-// show in it: it would expire leases, or keep them for ever.
+// show in it: it would expire leases, or keep them forever.
 type Clock interface {
 	// Now returns the time since some fixed moment.
 	Now() time.Duration

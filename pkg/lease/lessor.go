@@ -47,11 +47,11 @@ const (
 	// revokeInterval is the time that Run leaves between two rounds; a round
 	// revokes at most rate × revokeInterval leases, side by side.
 	revokeInterval = 100 * time.Millisecond
-	// maxMoved is how many leases a round puts in turn at most, which takes a few
-	// milliseconds under the lock.
-	maxMoved = 10_000
-	// noteInterval is the time between two notes of deadlines for others.
-	noteInterval = 2 * time.Second
+	// maxDuePerRound limits the due leases that one round queues, to a few milliseconds
+	// under the lock.
+	maxDuePerRound = 10_000
+	// checkpointInterval is how often changed deadlines are shared with other lessors.
+	checkpointInterval = 2 * time.Second
 	// defaultRetryInterval passes before a failed revoke is tried again.
 	defaultRetryInterval = time.Second
 	// never is the deadline of a lease whose TTL ends beyond the clock.
@@ -107,7 +107,7 @@ type Lessor struct {
 	leases  map[int64]*entry            // mu
 	due     dueHeap                     // mu; every lease that is not in expired, while primary
 	expired share.Turns[uint64, *entry] // mu; to be revoked next; some may be revoked already
-	unnoted []*entry                    // mu; whose deadline has changed; empty unless shared
+	dirty   []*entry                    // mu; whose deadline has changed; empty unless shared
 	stats   Stats                       // mu
 }
 
@@ -120,12 +120,12 @@ type entry struct {
 
 	deadline time.Duration
 	// due is when Run must look at the lease: its deadline, or later when a
-	// revoke is under way or has failed.
+	// revoke is in flight or has failed.
 	due   time.Duration
 	index int // in the heap, -1 when not there
 
-	unnoted bool // in Lessor.unnoted
-	said    bool // that it could not be revoked
+	dirty  bool // in Lessor.dirty
+	warned bool // its failed revoke has been logged
 }
 
 // New returns a lessor without leases. revoke must revoke a lease in the
@@ -164,7 +164,7 @@ func (l *Lessor) Granted(id, ttl int64, owner uint64) {
 	close(l.granted)
 	l.granted = make(chan struct{})
 	if l.primary {
-		l.restart(e, l.clock.Now())
+		l.resetDeadline(e, l.clock.Now())
 	}
 }
 
@@ -227,7 +227,7 @@ func (l *Lessor) renew(ctx context.Context, id int64) (int64, error) {
 			l.mu.Unlock()
 			return 0, ErrNotFound
 		case primary && now < e.deadline:
-			l.restart(e, now)
+			l.resetDeadline(e, now)
 			l.stats.Renewed++
 			l.mu.Unlock()
 			return e.ttl, nil
@@ -242,16 +242,16 @@ func (l *Lessor) renew(ctx context.Context, id int64) (int64, error) {
 			}
 			demoted = nil
 		}
-		if err := l.verdict(ctx, e, demoted); err != nil {
+		if err := l.awaitRevoke(ctx, e, demoted); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// verdict waits until e, which has expired, is revoked. Where there are other
-// lessors it comes back with nil after a while: e may have been renewed by
-// one of them, or the one that was to revoke it be gone.
-func (l *Lessor) verdict(ctx context.Context, e *entry, demoted <-chan struct{}) error {
+// awaitRevoke waits until e, which has expired, is revoked. With several lessors it returns
+// nil after a while: another one may have renewed e, or the one that should revoke it may
+// be gone.
+func (l *Lessor) awaitRevoke(ctx context.Context, e *entry, demoted <-chan struct{}) error {
 	var again <-chan time.Time
 	if l.shared != nil {
 		timer, stop := l.clock.After(l.retry)
@@ -328,9 +328,9 @@ func (l *Lessor) Stats() Stats {
 
 // Run makes the lessor the primary one until ctx ends: every lease starts in
 // full, and those that pass their deadline are revoked. A revoke that fails
-// is tried again. It returns nil, after the revokes under way have returned.
+// is tried again. It returns nil, after the revokes in flight have returned.
 func (l *Lessor) Run(ctx context.Context) error {
-	expired, ok := l.inherit(ctx)
+	expired, ok := l.inheritExpired(ctx)
 	if !ok {
 		return nil
 	}
@@ -339,7 +339,7 @@ func (l *Lessor) Run(ctx context.Context) error {
 	if l.shared != nil {
 		var noting sync.WaitGroup
 		defer noting.Wait()
-		noting.Go(func() { l.keepNoting(ctx) })
+		noting.Go(func() { l.checkpointLoop(ctx) })
 	}
 	for {
 		expired, wait := l.takeExpired()
@@ -347,15 +347,15 @@ func (l *Lessor) Run(ctx context.Context) error {
 			l.revokeAll(ctx, expired)
 			wait = revokeInterval
 		}
-		if !l.pause(ctx, wait, len(expired) > 0) {
+		if !l.sleep(ctx, wait, len(expired) > 0) {
 			return nil
 		}
 	}
 }
 
-// pause waits for d. Unless whole is set, it ends earlier if a lease may be due sooner than
+// sleep waits for d. Unless whole is set, it ends earlier if a lease may be due sooner than
 // before. It returns false when ctx has ended.
-func (l *Lessor) pause(ctx context.Context, d time.Duration, whole bool) bool {
+func (l *Lessor) sleep(ctx context.Context, d time.Duration, whole bool) bool {
 	wake := l.wake
 	if whole {
 		wake = nil // this pause is what bounds the rate
@@ -370,7 +370,7 @@ func (l *Lessor) pause(ctx context.Context, d time.Duration, whole bool) bool {
 	return ctx.Err() == nil
 }
 
-// promote makes l the primary lessor; expired is what inherit returned.
+// promote makes l the primary lessor; expired is what inheritExpired returned.
 func (l *Lessor) promote(expired []int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -378,7 +378,7 @@ func (l *Lessor) promote(expired []int64) {
 	l.demoted = make(chan struct{})
 	now := l.clock.Now()
 	for _, e := range l.leases {
-		l.restart(e, now)
+		l.resetDeadline(e, now)
 	}
 	for _, id := range expired {
 		if e, ok := l.leases[id]; ok {
@@ -406,7 +406,7 @@ func (l *Lessor) takeExpired() ([]*entry, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Now()
-	for n := 0; len(l.due) > 0 && l.due[0].due <= now && n < maxMoved; n++ {
+	for n := 0; len(l.due) > 0 && l.due[0].due <= now && n < maxDuePerRound; n++ {
 		e := heap.Pop(&l.due).(*entry)
 		l.expired.Push(e.owner, e)
 	}
@@ -433,7 +433,7 @@ func (l *Lessor) takeExpired() ([]*entry, time.Duration) {
 // and returns when all have their answer.
 func (l *Lessor) revokeAll(ctx context.Context, expired []*entry) {
 	if l.shared != nil {
-		if expired = l.agree(ctx, expired); len(expired) == 0 {
+		if expired = l.confirmExpired(ctx, expired); len(expired) == 0 {
 			return
 		}
 		defer l.forgetRevoked(ctx, expired)
@@ -442,14 +442,14 @@ func (l *Lessor) revokeAll(ctx context.Context, expired []*entry) {
 	for _, e := range expired {
 		wg.Go(func() {
 			err := l.revoke(ctx, e.id)
-			l.settle(ctx, e, err)
+			l.recordRevoke(ctx, e, err)
 		})
 	}
 	wg.Wait()
 }
 
-// settle notes the outcome of a revoke.
-func (l *Lessor) settle(ctx context.Context, e *entry, err error) {
+// recordRevoke records the outcome of a revoke.
+func (l *Lessor) recordRevoke(ctx context.Context, e *entry, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -457,15 +457,15 @@ func (l *Lessor) settle(ctx context.Context, e *entry, err error) {
 		if e.index >= 0 {
 			heap.Fix(&l.due, e.index)
 		}
-		if !e.said && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
+		if !e.warned && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 			l.log.WithError(err).Warnf("lease %016x has expired but could not be revoked; trying again every %v", e.id, l.retry)
-			e.said = true
+			e.warned = true
 		}
 		return
 	}
 	l.stats.Expired++
 	// The store has called Revoked already, unless it did not know the lease.
-	// The id may have been granted anew since: that lease stays.
+	// The id may have been granted again since: that lease stays.
 	if l.leases[e.id] == e {
 		l.drop(e.id)
 	}
@@ -474,11 +474,11 @@ func (l *Lessor) settle(ctx context.Context, e *entry, err error) {
 // ttlOf returns e's TTL, or the longest there is.
 func ttlOf(e *entry) time.Duration { return time.Duration(min(e.ttl, MaxTTL)) * time.Second }
 
-// restart gives e a full TTL from now. mu is held and l is primary.
-func (l *Lessor) restart(e *entry, now time.Duration) {
-	if l.shared != nil && !e.unnoted {
-		e.unnoted = true
-		l.unnoted = append(l.unnoted, e)
+// resetDeadline gives e a full TTL from now. mu is held and l is primary.
+func (l *Lessor) resetDeadline(e *entry, now time.Duration) {
+	if l.shared != nil && !e.dirty {
+		e.dirty = true
+		l.dirty = append(l.dirty, e)
 	}
 	e.deadline = never
 	if e.ttl <= MaxTTL {

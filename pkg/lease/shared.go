@@ -42,10 +42,9 @@ type Notes interface {
 	ForgetLeases(ctx context.Context, ids []int64) error
 }
 
-// inherit returns the leases that the previous primary lessor had noted as expired and
-// did not live to revoke: nobody can renew them any more. It returns false when ctx has
-// ended.
-func (l *Lessor) inherit(ctx context.Context) (expired []int64, ok bool) {
+// inheritExpired returns the leases that the previous primary marked as expired but did not
+// get to revoke. They can no longer be renewed. ok is false if ctx has ended.
+func (l *Lessor) inheritExpired(ctx context.Context) (expired []int64, ok bool) {
 	for l.shared != nil {
 		var err error
 		if expired, err = l.expiredBefore(ctx); err == nil {
@@ -54,7 +53,7 @@ func (l *Lessor) inherit(ctx context.Context) (expired []int64, ok bool) {
 		if ctx.Err() == nil {
 			l.log.WithError(err).Warnf("cannot learn which leases have expired; trying again in %v", l.retry)
 		}
-		if !l.pause(ctx, l.retry, true) {
+		if !l.sleep(ctx, l.retry, true) {
 			return nil, false
 		}
 	}
@@ -81,11 +80,10 @@ func (l *Lessor) expiredBefore(ctx context.Context) ([]int64, error) {
 	return expired, nil
 }
 
-// keepNoting tells the other lessors the deadlines that have changed, until
-// ctx ends.
-func (l *Lessor) keepNoting(ctx context.Context) {
-	for l.pause(ctx, noteInterval, true) {
-		left := l.takeUnnoted()
+// checkpointLoop shares changed deadlines with the other lessors until ctx ends.
+func (l *Lessor) checkpointLoop(ctx context.Context) {
+	for l.sleep(ctx, checkpointInterval, true) {
+		left := l.takeDirty()
 		if len(left) == 0 {
 			continue
 		}
@@ -97,23 +95,23 @@ func (l *Lessor) keepNoting(ctx context.Context) {
 	}
 }
 
-// takeUnnoted returns the time left of leases whose deadline has changed.
-func (l *Lessor) takeUnnoted() map[int64]time.Duration {
+// takeDirty returns the remaining time of the leases whose deadline has changed.
+func (l *Lessor) takeDirty() map[int64]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	left, now := make(map[int64]time.Duration, len(l.unnoted)), l.clock.Now()
-	for _, e := range l.unnoted {
-		e.unnoted = false
+	left, now := make(map[int64]time.Duration, len(l.dirty)), l.clock.Now()
+	for _, e := range l.dirty {
+		e.dirty = false
 		if l.leases[e.id] == e {
 			left[e.id] = max(0, e.deadline-now)
 		}
 	}
-	l.unnoted = nil
+	l.dirty = nil
 	return left
 }
 
-// agree returns those of expired that no other lessor has renewed.
-func (l *Lessor) agree(ctx context.Context, expired []*entry) []*entry {
+// confirmExpired filters out the leases that another lessor has renewed.
+func (l *Lessor) confirmExpired(ctx context.Context, expired []*entry) []*entry {
 	ids := make([]int64, len(expired))
 	for i, e := range expired {
 		ids[i] = e.id

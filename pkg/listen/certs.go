@@ -44,35 +44,35 @@ type TLSFiles struct {
 // As in etcd, a trusted CA file means that every client must show a
 // certificate.
 type Certs struct {
-	files TLSFiles
-	log   *logrus.Entry
-	begun atomic.Int64 // the number of the newest read of the files
+	files        TLSFiles
+	log          *logrus.Entry
+	readsStarted atomic.Int64 // the number of the newest read of the files
 
-	mu       sync.Mutex // guards what follows
-	read     int64      // the number of the last read that has ended
-	content  contents   // what it has found, good or bad
-	unusable error      // why content is not in use, if it is not
-	current  *loaded
+	mu       sync.Mutex   // guards what follows
+	lastRead int64        // the number of the last read that has ended
+	content  fileContents // what it has found, good or bad
+	unusable error        // why content is not in use, if it is not
+	current  *certState
 	failed   error     // why the files are not in use as the last read has found them
 	warned   string    // the text of failed that was logged last; empty if all was well since
 	warnedAt time.Time // when it was
 }
 
-// contents are those of the certificate, key, CA and revocation files.
-type contents [4][]byte
+// fileContents holds the certificate, key, CA and CRL files, in that order.
+type fileContents [4][]byte
 
-// loaded is the configuration from usable files.
-type loaded struct {
+// certState is the configuration from usable files.
+type certState struct {
 	config      *tls.Config
 	authorities []*x509.Certificate
 	cert, ca    *expiry                         // ca is nil without a CA file
-	damage      [3]error                        // of the files, what Go passes over; see checkWhole
+	parseErrors [3]error                        // of the files, what Go skips; see checkPEM
 	verify      func(tls.ConnectionState) error // nil without a CA file
 }
 
-// warnPause is the time between two warnings of one renewal: half a file, and then
-// half a pair, are not worth two.
-const warnPause = time.Minute
+// reloadWarnInterval keeps one renewal from causing two warnings: first for a half-written
+// file, then for a mismatched pair.
+const reloadWarnInterval = time.Minute
 
 // LoadCerts reads the files. What they say must hold together now; later
 // changes are followed.
@@ -89,12 +89,12 @@ func LoadCerts(files TLSFiles, log *logrus.Entry) (*Certs, error) {
 		return nil, err
 	}
 	c.warnOfUsage()
-	c.remind(time.Now())
+	c.warnOfExpiry(time.Now())
 	return c, nil
 }
 
 // readFiles returns what the files hold.
-func (c *Certs) readFiles() (found contents, err error) {
+func (c *Certs) readFiles() (found fileContents, err error) {
 	for i, name := range []string{c.files.CertFile, c.files.KeyFile, c.files.TrustedCAFile, c.files.CRLFile} {
 		if name == "" {
 			continue
@@ -115,7 +115,7 @@ func (c *Certs) readFiles() (found contents, err error) {
 }
 
 // load makes a configuration of what the files hold.
-func (c *Certs) load(found contents) (*loaded, error) {
+func (c *Certs) load(found fileContents) (*certState, error) {
 	pair, err := keyPair(c.files, found[0], found[1])
 	if err != nil {
 		return nil, err
@@ -129,16 +129,16 @@ func (c *Certs) load(found contents) (*loaded, error) {
 
 		SessionTicketsDisabled: true, // see config
 	}
-	l := &loaded{config: config, cert: expiryOfChain(pair)}
-	l.damage[0] = checkWhole(c.files.CertFile, found[0])
+	l := &certState{config: config, cert: expiryOfChain(pair)}
+	l.parseErrors[0] = checkPEM(c.files.CertFile, found[0])
 	if c.files.TrustedCAFile == "" {
 		return l, nil
 	}
-	if l.authorities, err = authorities(c.files.TrustedCAFile, found[2]); err != nil {
+	if l.authorities, err = parseCAs(c.files.TrustedCAFile, found[2]); err != nil {
 		return nil, err
 	}
 	l.ca = nextToExpire(l.authorities, time.Now())
-	config.ClientCAs = pool(l.authorities)
+	config.ClientCAs = certPool(l.authorities)
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	revoked := revocations{}
 	if c.files.CRLFile != "" {
@@ -150,7 +150,7 @@ func (c *Certs) load(found contents) (*loaded, error) {
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		return cmp.Or(c.verifyHostname(state), l.verify(state))
 	}
-	l.damage[2] = checkWhole(c.files.TrustedCAFile, found[2])
+	l.parseErrors[2] = checkPEM(c.files.TrustedCAFile, found[2])
 	return l, nil
 }
 
@@ -172,38 +172,38 @@ func (c *Certs) verifyHostname(state tls.ConnectionState) error {
 // Check reads the files, begins to use them, and logs their problems. The error says
 // why the files are not in use as they are now.
 func (c *Certs) Check() error {
-	_, err := c.look()
+	_, err := c.reload()
 	return err
 }
 
 // newest returns the configuration of the files as they are now, or the last
 // good one.
 func (c *Certs) newest() *tls.Config {
-	l, _ := c.look()
+	l, _ := c.reload()
 	return l.config
 }
 
-// look is Check that returns what is in use. Calls that wait for each other share
-// a read that has begun after they did.
-func (c *Certs) look() (*loaded, error) {
-	begun := c.begun.Load()
+// reload is Check, and also returns the configuration in use. Concurrent callers share a
+// read that started after they did.
+func (c *Certs) reload() (*certState, error) {
+	begun := c.readsStarted.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.read <= begun {
-		c.read = c.begun.Add(1)
-		c.follow()
-		c.remind(time.Now())
+	if c.lastRead <= begun {
+		c.lastRead = c.readsStarted.Add(1)
+		c.reloadLocked()
+		c.warnOfExpiry(time.Now())
 	}
 	return c.current, c.failed
 }
 
-// follow takes what the files hold into use. The caller has mu.
-func (c *Certs) follow() {
+// reloadLocked reads the files and applies them if they changed. The caller holds mu.
+func (c *Certs) reloadLocked() {
 	found, err := c.readFiles()
 	if err == nil {
 		if !slices.EqualFunc(found[:], c.content[:], bytes.Equal) {
 			c.content = found
-			c.use(found)
+			c.apply(found)
 		}
 		err = c.unusable
 	}
@@ -211,21 +211,21 @@ func (c *Certs) follow() {
 	switch {
 	case err == nil:
 		c.warned = ""
-	case c.warned == "", c.warned != err.Error() && time.Since(c.warnedAt) > warnPause:
+	case c.warned == "", c.warned != err.Error() && time.Since(c.warnedAt) > reloadWarnInterval:
 		c.warned, c.warnedAt = err.Error(), time.Now()
 		c.log.WithError(err).Warn("the changed certificate files cannot be used; the previous ones stay in use")
 	}
 }
 
-// use takes found into use if it is good. A damaged file may be half written, unless
-// the one in use is damaged, too. The caller has mu.
-func (c *Certs) use(found contents) {
-	var fresh *loaded
+// apply starts using found if it is valid. A damaged file may be half written, so it is
+// refused unless the one in use is damaged as well. The caller holds mu.
+func (c *Certs) apply(found fileContents) {
+	var fresh *certState
 	if fresh, c.unusable = c.load(found); c.unusable != nil {
 		return
 	}
-	for i, damage := range fresh.damage {
-		if damage != nil && c.current.damage[i] == nil {
+	for i, damage := range fresh.parseErrors {
+		if damage != nil && c.current.parseErrors[i] == nil {
 			c.unusable = damage
 			return
 		}
@@ -246,8 +246,8 @@ func (c *Certs) ValidFor(host string) bool {
 // SharesCA reports whether a certificate may be trusted both by c and by other: a CA of one
 // is a CA of the other, or has signed it.
 func (c *Certs) SharesCA(other *Certs) bool {
-	ours, _ := c.look()
-	theirs, _ := other.look()
+	ours, _ := c.reload()
+	theirs, _ := other.reload()
 	for _, a := range ours.authorities {
 		for _, b := range theirs.authorities {
 			if bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) || a.CheckSignatureFrom(b) == nil || b.CheckSignatureFrom(a) == nil {
@@ -262,7 +262,7 @@ func (c *Certs) SharesCA(other *Certs) bool {
 // client shows its own certificate. The server's must come from the trusted CA, or from one
 // that the system trusts if no CA is set.
 func (c *Certs) Client() *tls.Config {
-	l, _ := c.look()
+	l, _ := c.reload()
 	newest := l.config
 	return &tls.Config{
 		VerifyConnection:   l.verify,
@@ -287,11 +287,11 @@ func ClientConfig(files TLSFiles) (*tls.Config, error) {
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if files.TrustedCAFile != "" {
-		trusted, err := authorities(files.TrustedCAFile, c.content[2])
+		trusted, err := parseCAs(files.TrustedCAFile, c.content[2])
 		if err != nil {
 			return nil, err
 		}
-		config.RootCAs = pool(trusted)
+		config.RootCAs = certPool(trusted)
 	}
 	if files.CertFile == "" && files.KeyFile == "" {
 		return config, nil
@@ -314,7 +314,7 @@ func ClientConfig(files TLSFiles) (*tls.Config, error) {
 	return config, nil
 }
 
-func pool(authorities []*x509.Certificate) *x509.CertPool {
+func certPool(authorities []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, authority := range authorities {
 		pool.AddCert(authority)

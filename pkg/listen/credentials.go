@@ -30,7 +30,7 @@ func (c *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 	// its certificate. What comes first is its verdict, or the settings of HTTP/2,
 	// which gRPC would wait for, too. Whoever writes before might see a broken
 	// pipe instead of the verdict.
-	first, err := awaitFirst(ctx, conn)
+	first, err := readFirstBytes(ctx, conn)
 	if err != nil {
 		_ = conn.Close()
 		return nil, nil, c.certs.explain(err, true)
@@ -42,8 +42,8 @@ func (c *clientCredentials) Clone() credentials.TransportCredentials {
 	return &clientCredentials{TransportCredentials: c.TransportCredentials.Clone(), certs: c.certs}
 }
 
-// awaitFirst reads what conn says first.
-func awaitFirst(ctx context.Context, conn net.Conn) ([]byte, error) {
+// readFirstBytes returns the first bytes that arrive on conn.
+func readFirstBytes(ctx context.Context, conn net.Conn) ([]byte, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	buf := make([]byte, 64)
 	n, err := conn.Read(buf)
@@ -58,13 +58,15 @@ func awaitFirst(ctx context.Context, conn net.Conn) ([]byte, error) {
 
 // Accepted are the credentials of a gRPC server behind a Mux, which has done the handshakes:
 // they tell gRPC the TLS state of each connection.
-func Accepted() credentials.TransportCredentials { return accepted{insecure.NewCredentials()} }
+func Accepted() credentials.TransportCredentials {
+	return acceptedCredentials{insecure.NewCredentials()}
+}
 
-type accepted struct {
+type acceptedCredentials struct {
 	credentials.TransportCredentials
 }
 
-func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (a acceptedCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	state := TLSState(withTLS(context.Background(), conn))
 	if state == nil {
 		return a.TransportCredentials.ServerHandshake(conn)
@@ -72,4 +74,4 @@ func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	return conn, credentials.TLSInfo{State: *state, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }
 
-func (a accepted) Clone() credentials.TransportCredentials { return a }
+func (a acceptedCredentials) Clone() credentials.TransportCredentials { return a }

@@ -12,10 +12,10 @@ import (
 
 const day = 24 * time.Hour
 
-// reminders say when to warn that a certificate expires, once each: so long before, or
-// with that part of its lifetime left if that is later. Automatic renewals come with a
-// third of the lifetime left, and so before any warning.
-var reminders = []struct {
+// expiryWarnings are the points at which to warn, once each, that a certificate will
+// expire: a time before expiry, or a fraction of its lifetime if that is later. Automatic
+// renewals happen with a third of the lifetime left, before any warning.
+var expiryWarnings = []struct {
 	before time.Duration
 	part   time.Duration
 }{{30 * day, 5}, {7 * day, 10}, {day, 20}}
@@ -24,8 +24,8 @@ var reminders = []struct {
 // were given.
 type expiry struct {
 	*x509.Certificate
-	said  int  // reminders; one more if it has expired
-	early bool // it was said that it is not valid yet
+	warned            int  // expiryWarnings logged; one more if it has expired
+	warnedNotYetValid bool // that warning has been logged
 }
 
 // expiryOfChain is about the certificate of a chain that expires first.
@@ -39,7 +39,7 @@ func expiryOfChain(pair tls.Certificate) *expiry {
 	return &expiry{Certificate: first}
 }
 
-// nextToExpire is about the one that expires next. It passes over expired ones, which a
+// nextToExpire is about the one that expires next. It skips expired ones, which a
 // renewal may leave in the file, unless there is no other.
 func nextToExpire(authorities []*x509.Certificate, now time.Time) *expiry {
 	return &expiry{Certificate: slices.MinFunc(authorities, func(a, b *x509.Certificate) int {
@@ -56,47 +56,46 @@ func nextToExpire(authorities []*x509.Certificate, now time.Time) *expiry {
 	})}
 }
 
-// due is how many of the reminders are due.
+// due is how many of expiryWarnings are due.
 func (e *expiry) due(now time.Time) int {
 	left, lifetime := e.NotAfter.Sub(now), e.NotAfter.Sub(e.NotBefore)
 	if left < 0 {
-		return len(reminders) + 1
+		return len(expiryWarnings) + 1
 	}
 	n := 0
-	for n < len(reminders) && left <= min(reminders[n].before, lifetime/reminders[n].part) {
+	for n < len(expiryWarnings) && left <= min(expiryWarnings[n].before, lifetime/expiryWarnings[n].part) {
 		n++
 	}
 	return n
 }
 
-// remind logs what is due to be said about the validity of what is in use. The caller
-// has mu.
-func (c *Certs) remind(now time.Time) {
+// warnOfExpiry logs the expiry warnings that are due. The caller holds mu.
+func (c *Certs) warnOfExpiry(now time.Time) {
 	l := c.current
-	l.cert.remind(now, c.log.WithField("file", c.files.CertFile), "other nodes and clients refuse this certificate")
+	l.cert.warn(now, c.log.WithField("file", c.files.CertFile), "other nodes and clients refuse this certificate")
 	if l.ca == nil {
 		return
 	}
-	l.ca.remind(now, c.log.WithField("file", c.files.TrustedCAFile), "certificates signed by this CA are refused")
+	l.ca.warn(now, c.log.WithField("file", c.files.TrustedCAFile), "certificates signed by this CA are refused")
 	if next := nextToExpire(l.authorities, now); next.Certificate != l.ca.Certificate {
 		l.ca = next
 	}
 }
 
-func (e *expiry) remind(now time.Time, log *logrus.Entry, effect string) {
+func (e *expiry) warn(now time.Time, log *logrus.Entry, effect string) {
 	log = log.WithFields(logrus.Fields{
 		"subject": e.Subject.String(), "valid-from": e.NotBefore.UTC().Format(time.RFC3339), "expires": e.NotAfter.UTC().Format(time.RFC3339),
 	})
-	if now.Before(e.NotBefore) && !e.early {
-		e.early = true
+	if now.Before(e.NotBefore) && !e.warnedNotYetValid {
+		e.warnedNotYetValid = true
 		log.Errorf("not valid yet: %s until then; correct this machine's clock if it is wrong", effect)
 	}
 	due := e.due(now)
-	if due <= e.said {
+	if due <= e.warned {
 		return
 	}
-	e.said = due
-	if due > len(reminders) {
+	e.warned = due
+	if due > len(expiryWarnings) {
 		log.Errorf("expired: %s; renew it: the new file is used without a restart", effect)
 		return
 	}
@@ -106,12 +105,12 @@ func (e *expiry) remind(now time.Time, log *logrus.Entry, effect string) {
 // warnOfUsage logs what of the files cannot be used, and what the certificate in use is
 // not made for. The caller has mu.
 func (c *Certs) warnOfUsage() {
-	if err := errors.Join(c.current.damage[:]...); err != nil {
+	if err := errors.Join(c.current.parseErrors[:]...); err != nil {
 		c.log.WithError(err).Warn("a part of a certificate file cannot be used; the rest is in use")
 	}
 	leaf := c.current.config.Certificates[0].Leaf
 	log := c.log.WithFields(logrus.Fields{"file": c.files.CertFile, "subject": leaf.Subject.String()})
-	switch server, client := fit(leaf, x509.ExtKeyUsageServerAuth), fit(leaf, x509.ExtKeyUsageClientAuth); {
+	switch server, client := allowsUsage(leaf, x509.ExtKeyUsageServerAuth), allowsUsage(leaf, x509.ExtKeyUsageClientAuth); {
 	case c.files.Peers && (!server || !client):
 		log.Error("other nodes refuse this certificate: it needs the extended key usages serverAuth and clientAuth")
 	case !server:
@@ -122,8 +121,8 @@ func (c *Certs) warnOfUsage() {
 	}
 }
 
-// fit reports whether a certificate may be used so.
-func fit(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
+// allowsUsage reports whether cert permits the extended key usage.
+func allowsUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return len(cert.ExtKeyUsage)+len(cert.UnknownExtKeyUsage) == 0 ||
 		slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
@@ -132,8 +131,8 @@ func fit(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 // CA file. Of several certificates in a file the one counts that expires first, but
 // no CA that already has while another has not.
 func (c *Certs) Expiry() (cert, ca time.Time) {
-	l, _ := c.look()
-	c.mu.Lock() // remind changes l.ca
+	l, _ := c.reload()
+	c.mu.Lock() // warnOfExpiry changes l.ca
 	defer c.mu.Unlock()
 	if l.ca != nil {
 		ca = l.ca.NotAfter

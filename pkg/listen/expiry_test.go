@@ -30,7 +30,7 @@ func TestReminders(t *testing.T) {
 		e := &expiry{Certificate: &x509.Certificate{NotBefore: end.Add(-tt.lifetime), NotAfter: end}}
 		var said []time.Duration
 		for left := tt.lifetime; left >= -time.Minute; left -= time.Minute {
-			e.remind(end.Add(-left), logrus.NewEntry(logger), "")
+			e.warn(end.Add(-left), logrus.NewEntry(logger), "")
 			if len(hook.AllEntries()) > 0 {
 				said = append(said, max(left, 0))
 				hook.Reset()

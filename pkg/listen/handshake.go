@@ -33,9 +33,9 @@ func (e *handshakeError) Unwrap() []error { return []error{ErrHandshake, e.cause
 // It returns err itself if that is not about certificates or TLS. dialled says that
 // this side made the connection.
 func (c *Certs) explain(err error, dialled bool) error {
-	problem := c.refused(err, dialled)
+	problem := c.localRejection(err, dialled)
 	if problem == "" {
-		problem = c.refusedBy(err, dialled)
+		problem = c.remoteRejection(err, dialled)
 	}
 	if problem == "" {
 		return err
@@ -43,8 +43,8 @@ func (c *Certs) explain(err error, dialled bool) error {
 	return &handshakeError{problem, err}
 }
 
-// refused says why this side has refused the other one.
-func (c *Certs) refused(err error, dialled bool) string {
+// localRejection explains why this side rejected the other.
+func (c *Certs) localRejection(err error, dialled bool) string {
 	var (
 		noTLS     tls.RecordHeaderError
 		authority x509.UnknownAuthorityError
@@ -76,8 +76,8 @@ func (c *Certs) refused(err error, dialled bool) string {
 	return ""
 }
 
-// refusedBy says why the other side has refused this one, if its alert tells.
-func (c *Certs) refusedBy(err error, dialled bool) string {
+// remoteRejection explains why the other side rejected this one, if its alert shows that.
+func (c *Certs) remoteRejection(err error, dialled bool) string {
 	var remote *net.OpError
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return ""
@@ -96,7 +96,7 @@ func (c *Certs) refusedBy(err error, dialled bool) string {
 		return fmt.Sprintf("the other side does not trust the CA of this side's certificate, %s: use a certificate of a CA that it trusts, or add this CA there", own)
 	case alert == alertCertificateExpired.Error():
 		return fmt.Sprintf("the other side refuses this side's certificate, %s, as expired or not valid yet: renew it, or correct the clock there", own)
-	case alert == alertBadCertificate.Error() && !fit(c.newest().Certificates[0].Leaf, usage):
+	case alert == alertBadCertificate.Error() && !allowsUsage(c.newest().Certificates[0].Leaf, usage):
 		return fmt.Sprintf("the other side refuses this side's certificate, %s, which lacks the extended key usage %s: cluster nodes need serverAuth and clientAuth", own, name)
 	case alert == alertBadCertificate.Error():
 		return fmt.Sprintf("the other side refuses this side's certificate, %s: its log says why (%v)", own, remote)

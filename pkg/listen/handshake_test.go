@@ -29,14 +29,14 @@ func TestTell(t *testing.T) {
 		err        error
 		want       bool
 	}{{1, 1, first, true}, {1, 2, first, false}, {1, 3, second, true}, {2, 1, first, true}, {1, 4, first, false}} {
-		if got := m.tell(conn(tt.host, tt.port), tt.err); got != tt.want {
+		if got := m.shouldWarn(conn(tt.host, tt.port), tt.err); got != tt.want {
 			t.Errorf("%d: warns: %v, want %v", i, got, tt.want)
 		}
 	}
-	for host := range 3 * maxTold {
-		m.tell(conn(host, 1), first)
+	for host := range 3 * maxRejections {
+		m.shouldWarn(conn(host, 1), first)
 	}
-	if len(m.told) > maxTold {
-		t.Errorf("%d rejections are remembered", len(m.told))
+	if len(m.lastWarned) > maxRejections {
+		t.Errorf("%d rejections are remembered", len(m.lastWarned))
 	}
 }

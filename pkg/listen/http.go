@@ -55,7 +55,7 @@ type tlsKey struct{}
 // withTLS is for http.Server.ConnContext. net/http sees TLS only where the Mux has
 // read nothing of what the connection says.
 func withTLS(ctx context.Context, conn net.Conn) context.Context {
-	if p, ok := conn.(*peeked); ok {
+	if p, ok := conn.(*peekedConn); ok {
 		conn = p.Conn
 	}
 	if secure, ok := conn.(*tls.Conn); ok {

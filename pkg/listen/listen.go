@@ -87,7 +87,7 @@ func listenUnix(ctx context.Context, path string, opt SocketOptions) (net.Listen
 	if err := removeStale(ctx, path); err != nil {
 		return nil, err
 	}
-	lc := net.ListenConfig{Control: narrowBeforeBind}
+	lc := net.ListenConfig{Control: restrictBeforeBind}
 	l, err := lc.Listen(ctx, "unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("listen on unix://%s: %w", path, err)
@@ -115,9 +115,9 @@ func makeDir(dir string, gid int) error {
 	return errors.Join(os.Lchown(dir, -1, gid), os.Chmod(dir, 0o750))
 }
 
-// narrowBeforeBind makes Linux create the socket's file with mode 0600, so
+// restrictBeforeBind makes Linux create the socket's file with mode 0600, so
 // that nobody connects between bind and chmod whatever the umask is.
-func narrowBeforeBind(_, _ string, raw syscall.RawConn) error {
+func restrictBeforeBind(_, _ string, raw syscall.RawConn) error {
 	if runtime.GOOS != "linux" {
 		return nil
 	}

@@ -53,25 +53,24 @@ const DefaultSniffTimeout = 10 * time.Second
 // sends nothing keeps nobody waiting. Afterwards the only cost is a nil check
 // for each read, or none with TLS.
 //
-// There are at most as many connections as the Mux has places. When all are
-// taken, a new connection gets the place of the one that has said nothing for
-// longest, or waits until another one ends, as with etcd.
+// At the connection limit, a new connection evicts the one that has been silent longest
+// since it was accepted. If there is none it waits for a free slot, as in etcd.
 type Mux struct {
-	log     *logrus.Entry
-	timeout time.Duration
-	places  int
-	grpc    *handOver
-	http    *handOver
-	conns   sync.WaitGroup // the goroutines that look at a connection
-	freed   chan struct{}  // has room for one: there may be a place
-	done    chan struct{}  // closed by Close
+	log      *logrus.Entry
+	timeout  time.Duration
+	maxConns int
+	grpc     *chanListener
+	http     *chanListener
+	conns    sync.WaitGroup // the goroutines that sniff a connection
+	freed    chan struct{}  // has room for one: a slot may be free
+	done     chan struct{}  // closed by Close
 
-	mu      sync.Mutex // guards what follows
-	closed  bool
-	open    int        // connections that have a place
-	pending *list.List // of *placed: being looked at, the oldest first
-	warned  time.Time  // when it was last said that all places are taken
-	told    map[rejection]time.Time
+	mu         sync.Mutex // guards what follows
+	closed     bool
+	open       int        // connections that hold a slot
+	pending    *list.List // of *countedConn: being sniffed, the oldest first
+	warned     time.Time  // last warning about the connection limit
+	lastWarned map[rejection]time.Time
 }
 
 // rejection is why connections from a host are rejected.
@@ -87,15 +86,15 @@ func NewMux(log *logrus.Entry, timeout time.Duration, places int) *Mux {
 		places = math.MaxInt
 	}
 	return &Mux{
-		log:     log,
-		timeout: timeout,
-		places:  places,
-		grpc:    newHandOver(),
-		http:    newHandOver(),
-		freed:   make(chan struct{}, 1),
-		done:    make(chan struct{}),
-		pending: list.New(),
-		told:    make(map[rejection]time.Time),
+		log:        log,
+		timeout:    timeout,
+		maxConns:   places,
+		grpc:       newChanListener(),
+		http:       newChanListener(),
+		freed:      make(chan struct{}, 1),
+		done:       make(chan struct{}),
+		pending:    list.New(),
+		lastWarned: make(map[rejection]time.Time),
 	}
 }
 
@@ -109,30 +108,30 @@ func (m *Mux) HTTP() net.Listener { return m.http }
 // speaks TLS. It may be called for several listeners at once.
 func (m *Mux) Serve(l net.Listener, certs *Certs) error {
 	if certs == nil {
-		return m.accept(l, m.sortPlain)
+		return m.accept(l, m.sniffPlain)
 	}
-	return m.accept(l, func(conn net.Conn) (net.Conn, *handOver, error) { return m.sortTLS(conn, certs) })
+	return m.accept(l, func(conn net.Conn) (net.Conn, *chanListener, error) { return m.sniffTLS(conn, certs) })
 }
 
 // ServeBoth is Serve for an address that an https and an http URL have: each client
 // decides whether to speak TLS.
 func (m *Mux) ServeBoth(l net.Listener, certs *Certs) error {
-	return m.accept(l, func(conn net.Conn) (net.Conn, *handOver, error) {
+	return m.accept(l, func(conn net.Conn) (net.Conn, *chanListener, error) {
 		first := make([]byte, 1)
 		if _, err := io.ReadFull(conn, first); err != nil {
 			return nil, nil, err
 		}
 		if conn = withPeeked(conn, first); first[0] == tlsHandshake {
-			return m.sortTLS(conn, certs)
+			return m.sniffTLS(conn, certs)
 		}
-		return m.sortPlain(conn)
+		return m.sniffPlain(conn)
 	})
 }
 
-// sorter finds out which protocol a new connection uses, and which server gets it.
-type sorter func(net.Conn) (net.Conn, *handOver, error)
+// sniffer finds out which protocol a new connection uses, and which server gets it.
+type sniffer func(net.Conn) (net.Conn, *chanListener, error)
 
-func (m *Mux) accept(l net.Listener, sorted sorter) error {
+func (m *Mux) accept(l net.Listener, sorted sniffer) error {
 	var pause time.Duration
 	for {
 		conn, err := l.Accept()
@@ -150,12 +149,12 @@ func (m *Mux) accept(l net.Listener, sorted sorter) error {
 			return err
 		}
 		pause = 0
-		p := m.place(conn)
+		p := m.acquireSlot(conn)
 		if p == nil {
 			_ = conn.Close()
 			continue
 		}
-		go m.sort(p, sorted)
+		go m.dispatch(p, sorted)
 	}
 }
 
@@ -173,7 +172,7 @@ func (m *Mux) Close() error {
 		close(m.done)
 	}
 	for e := m.pending.Front(); e != nil; e = e.Next() {
-		_ = e.Value.(*placed).Conn.Close()
+		_ = e.Value.(*countedConn).Conn.Close()
 	}
 	m.mu.Unlock()
 	_ = m.grpc.Close()
@@ -182,24 +181,24 @@ func (m *Mux) Close() error {
 	return nil
 }
 
-// warnInterval is the time between two warnings that all places are taken.
+// warnInterval is the time between two warnings about the connection limit.
 const warnInterval = time.Minute
 
-// place gives conn a place, and waits for one if need be. It returns nil if the
-// Mux is closed.
-func (m *Mux) place(conn net.Conn) *placed {
+// acquireSlot counts conn against the connection limit, and waits for a free slot if
+// necessary. It returns nil if the Mux is closed.
+func (m *Mux) acquireSlot(conn net.Conn) *countedConn {
 	for {
 		m.mu.Lock()
 		if m.closed {
 			m.mu.Unlock()
 			return nil
 		}
-		if m.open < m.places {
+		if m.open < m.maxConns {
 			m.open++
 			m.conns.Add(1)
-			p := &placed{peeked: peeked{Conn: conn}, mux: m}
+			p := &countedConn{peekedConn: peekedConn{Conn: conn}, mux: m}
 			p.pending = m.pending.PushBack(p)
-			if m.open < m.places {
+			if m.open < m.maxConns {
 				m.signalFree() // for another listener's connection
 			}
 			m.mu.Unlock()
@@ -207,10 +206,10 @@ func (m *Mux) place(conn net.Conn) *placed {
 		}
 		if time.Since(m.warned) > warnInterval {
 			m.warned = time.Now()
-			m.log.WithField("connections", m.places).Warn("the limit of open connections is reached: new ones wait until others close; raise the limit of open files (LimitNOFILE, ulimit -n)")
+			m.log.WithField("connections", m.maxConns).Warn("the limit of open connections is reached: new ones wait until others close; raise the limit of open files (LimitNOFILE, ulimit -n)")
 		}
 		if oldest := m.pending.Front(); oldest != nil {
-			_ = oldest.Value.(*placed).Conn.Close() // its goroutine gives the place back
+			_ = oldest.Value.(*countedConn).Conn.Close() // its goroutine releases the slot
 		}
 		m.mu.Unlock()
 		select {
@@ -220,8 +219,8 @@ func (m *Mux) place(conn net.Conn) *placed {
 	}
 }
 
-// leave takes back the place of a connection that has ended.
-func (m *Mux) leave() {
+// releaseSlot frees the slot of a closed connection.
+func (m *Mux) releaseSlot() {
 	m.mu.Lock()
 	m.open--
 	m.mu.Unlock()
@@ -235,12 +234,12 @@ func (m *Mux) signalFree() {
 	}
 }
 
-// sort takes one connection from accept to the server that gets it.
-func (m *Mux) sort(raw *placed, sorted sorter) {
+// dispatch sniffs the protocol of an accepted connection and hands it to the right server.
+func (m *Mux) dispatch(raw *countedConn, sorted sniffer) {
 	defer m.conns.Done()
 	var (
 		conn net.Conn
-		to   *handOver
+		to   *chanListener
 		err  = raw.SetDeadline(time.Now().Add(m.timeout))
 	)
 	if err == nil {
@@ -265,23 +264,23 @@ func (m *Mux) reject(conn net.Conn, err error) {
 	log := m.log.WithError(err).WithField("remote-addr", conn.RemoteAddr().String())
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded) {
 		log.Debug("connection closed before it sent anything") // a TCP health check, or a flood of idle ones
-	} else if m.tell(conn, err) {
+	} else if m.shouldWarn(conn, err) {
 		log.Warn("rejected connection")
 	}
 	_ = conn.Close()
 }
 
 const (
-	// tellInterval is the time between two warnings of the same rejection: a rejected
+	// rejectionWarnInterval is the time between two warnings of the same rejection: a rejected
 	// client may try again every second.
-	tellInterval = time.Hour
+	rejectionWarnInterval = time.Hour
 
-	// maxTold is how many rejections are remembered.
-	maxTold = 1000
+	// maxRejections is how many rejections are remembered.
+	maxRejections = 1000
 )
 
-// tell reports whether to warn that conn is rejected with err.
-func (m *Mux) tell(conn net.Conn, err error) bool {
+// shouldWarn reports whether to warn that conn is rejected with err.
+func (m *Mux) shouldWarn(conn net.Conn, err error) bool {
 	remote := conn.RemoteAddr().String()
 	host, _, splitErr := net.SplitHostPort(remote)
 	if splitErr != nil {
@@ -290,23 +289,23 @@ func (m *Mux) tell(conn net.Conn, err error) bool {
 	r := rejection{host, err.Error()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if last, told := m.told[r]; told && time.Since(last) < tellInterval {
+	if last, told := m.lastWarned[r]; told && time.Since(last) < rejectionWarnInterval {
 		return false
 	}
-	if len(m.told) >= maxTold {
-		clear(m.told)
+	if len(m.lastWarned) >= maxRejections {
+		clear(m.lastWarned)
 	}
-	m.told[r] = time.Now()
+	m.lastWarned[r] = time.Now()
 	return true
 }
 
-func (m *Mux) sortPlain(conn net.Conn) (net.Conn, *handOver, error) {
+func (m *Mux) sniffPlain(conn net.Conn) (net.Conn, *chanListener, error) {
 	buf := make([]byte, len(preface))
 	n := 0
 	for n < len(buf) {
 		k, err := conn.Read(buf[n:])
 		n += k
-		if n > 0 && buf[0] == tlsHandshake && m.tell(conn, errTLS) {
+		if n > 0 && buf[0] == tlsHandshake && m.shouldWarn(conn, errTLS) {
 			m.log.WithError(errTLS).WithField("remote-addr", conn.RemoteAddr().String()).Warn("rejected connection")
 		}
 		if string(buf[:n]) != preface[:n] { // HTTP answers TLS with an error that TLS understands
@@ -319,7 +318,7 @@ func (m *Mux) sortPlain(conn net.Conn) (net.Conn, *handOver, error) {
 	return withPeeked(conn, buf), m.grpc, nil
 }
 
-func (m *Mux) sortTLS(raw net.Conn, certs *Certs) (net.Conn, *handOver, error) {
+func (m *Mux) sniffTLS(raw net.Conn, certs *Certs) (net.Conn, *chanListener, error) {
 	var offered []string
 	config := certs.config(func(hello *tls.ClientHelloInfo) { offered = hello.SupportedProtos })
 	conn := tls.Server(raw, config)
@@ -337,16 +336,16 @@ func (m *Mux) sortTLS(raw net.Conn, certs *Certs) (net.Conn, *handOver, error) {
 	case "http/1.1":
 		return conn, m.http, nil
 	}
-	return m.sortPlain(conn)
+	return m.sniffPlain(conn)
 }
 
-// peeked is a connection whose first bytes were read already.
-type peeked struct {
+// peekedConn is a connection whose first bytes were read already.
+type peekedConn struct {
 	net.Conn
 	buf []byte // owned by the reader; nil once it is drained
 }
 
-func (c *peeked) Read(p []byte) (int, error) {
+func (c *peekedConn) Read(p []byte) (int, error) {
 	if c.buf == nil {
 		return c.Conn.Read(p)
 	}
@@ -357,62 +356,62 @@ func (c *peeked) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// placed is an accepted connection, which has a place until it is closed.
-type placed struct {
-	peeked
+// countedConn is an accepted connection that holds a slot until it is closed.
+type countedConn struct {
+	peekedConn
 	mux     *Mux
 	pending *list.Element
 	closed  atomic.Bool
 }
 
-// gRPC writes what there is to send at once, unless that is less than fewBytes:
+// gRPC writes what there is to send at once, unless that is less than minYieldBytes:
 // then it lets other goroutines run first, which may have more for the same
-// connection. Up to manyBytes that is worth it, too: an event for ten watchers
+// connection. Up to maxYieldBytes that is worth it, too: an event for ten watchers
 // on one connection takes about two writes instead of ten.
 const (
-	fewBytes  = 1000
-	manyBytes = 8 << 10
+	minYieldBytes = 1000
+	maxYieldBytes = 8 << 10
 )
 
 // Write implements net.Conn.
-func (c *placed) Write(p []byte) (int, error) {
-	if len(p) >= fewBytes && len(p) <= manyBytes {
+func (c *countedConn) Write(p []byte) (int, error) {
+	if len(p) >= minYieldBytes && len(p) <= maxYieldBytes {
 		runtime.Gosched()
 	}
 	return c.Conn.Write(p)
 }
 
 // Close implements net.Conn.
-func (c *placed) Close() error {
+func (c *countedConn) Close() error {
 	err := c.Conn.Close()
 	if !c.closed.Swap(true) {
-		c.mux.leave()
+		c.mux.releaseSlot()
 	}
 	return err
 }
 
 // withPeeked returns conn with buf put back in front.
 func withPeeked(conn net.Conn, buf []byte) net.Conn {
-	if p, ok := conn.(*placed); ok {
+	if p, ok := conn.(*countedConn); ok {
 		p.buf = buf
 		return p
 	}
-	return &peeked{Conn: conn, buf: buf}
+	return &peekedConn{Conn: conn, buf: buf}
 }
 
-// handOver is a net.Listener whose connections come from a channel.
-type handOver struct {
+// chanListener is a net.Listener whose connections come from a channel.
+type chanListener struct {
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
 }
 
-func newHandOver() *handOver {
-	return &handOver{conns: make(chan net.Conn), done: make(chan struct{})}
+func newChanListener() *chanListener {
+	return &chanListener{conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
 // offer reports whether a server took conn.
-func (h *handOver) offer(conn net.Conn) bool {
+func (h *chanListener) offer(conn net.Conn) bool {
 	select {
 	case h.conns <- conn:
 		return true
@@ -421,7 +420,7 @@ func (h *handOver) offer(conn net.Conn) bool {
 	}
 }
 
-func (h *handOver) Accept() (net.Conn, error) {
+func (h *chanListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-h.conns:
 		return conn, nil
@@ -430,12 +429,12 @@ func (h *handOver) Accept() (net.Conn, error) {
 	}
 }
 
-func (h *handOver) Close() error {
+func (h *chanListener) Close() error {
 	h.once.Do(func() { close(h.done) })
 	return nil
 }
 
-func (h *handOver) Addr() net.Addr { return muxAddr{} }
+func (h *chanListener) Addr() net.Addr { return muxAddr{} }
 
 type muxAddr struct{}
 

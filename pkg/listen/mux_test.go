@@ -265,7 +265,7 @@ func TestCloseEndsWhatNobodyTook(t *testing.T) {
 
 // BenchmarkPeeked is what the mux adds to each read after the first.
 func BenchmarkPeeked(b *testing.B) {
-	c := &peeked{Conn: nullConn{}}
+	c := &peekedConn{Conn: nullConn{}}
 	p := make([]byte, 32<<10)
 	for b.Loop() {
 		_, _ = c.Read(p)
@@ -279,7 +279,7 @@ func TestWriteYields(t *testing.T) {
 	for _, tt := range []struct {
 		bytes int
 		want  bool
-	}{{fewBytes - 1, false}, {fewBytes, true}, {manyBytes, true}, {manyBytes + 1, false}} {
+	}{{minYieldBytes - 1, false}, {minYieldBytes, true}, {maxYieldBytes, true}, {maxYieldBytes + 1, false}} {
 		const tries = 100
 		yields := 0
 		for range tries { // the scheduler is not bound to an order
@@ -291,7 +291,7 @@ func TestWriteYields(t *testing.T) {
 			}}
 			done := make(chan struct{})
 			go func() { ran.Store(true); close(done) }()
-			_, _ = (&placed{peeked: peeked{Conn: conn}}).Write(make([]byte, tt.bytes))
+			_, _ = (&countedConn{peekedConn: peekedConn{Conn: conn}}).Write(make([]byte, tt.bytes))
 			<-done
 		}
 		if got := yields > tries/2; got != tt.want {

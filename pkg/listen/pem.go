@@ -15,8 +15,8 @@ var (
 	pemBegin = []byte("-----BEGIN ")
 )
 
-// blocks returns the PEM blocks in text.
-func blocks(text []byte) (all []*pem.Block) {
+// pemBlocks returns the PEM blocks in text.
+func pemBlocks(text []byte) (all []*pem.Block) {
 	for {
 		var block *pem.Block
 		if block, text = pem.Decode(text); block == nil {
@@ -26,10 +26,9 @@ func blocks(text []byte) (all []*pem.Block) {
 	}
 }
 
-// checkWhole returns an error if a block in text cannot be read. Go passes over it,
-// as if its certificate were not there.
-func checkWhole(path string, text []byte) error {
-	if begun, read := bytes.Count(text, pemBegin), len(blocks(text)); read < begun {
+// checkPEM returns an error if a PEM block in text is malformed. Go would silently skip it.
+func checkPEM(path string, text []byte) error {
+	if begun, read := bytes.Count(text, pemBegin), len(pemBlocks(text)); read < begun {
 		return fmt.Errorf("%s: %d of the %d PEM blocks cannot be read: the file is cut off, or a line break between two blocks is missing", path, begun-read, begun)
 	}
 	return nil
@@ -50,7 +49,7 @@ func keyPair(files TLSFiles, cert, key []byte) (tls.Certificate, error) {
 	if err == nil {
 		return pair, nil
 	}
-	certs, keys := blocks(cert), blocks(key)
+	certs, keys := pemBlocks(cert), pemBlocks(key)
 	encrypted := slices.IndexFunc(keys, isEncrypted)
 	switch {
 	case !slices.ContainsFunc(certs, isCert) && slices.ContainsFunc(certs, isKey) && slices.ContainsFunc(keys, isCert):
@@ -81,14 +80,14 @@ func mismatch(files TLSFiles, certs []*pem.Block, key []byte, err error) error {
 	return fmt.Errorf("the key does not belong to the certificate; these commands print the same for files that belong together: openssl x509 -noout -pubkey -in %s; openssl pkey -pubout -in %s", files.CertFile, files.KeyFile)
 }
 
-// authorities returns the certificates in a CA file. Go's pools pass over those that
-// they cannot read, too.
-func authorities(path string, text []byte) ([]*x509.Certificate, error) {
+// parseCAs returns the certificates in a CA file. Like Go's pools, it skips those it cannot
+// parse.
+func parseCAs(path string, text []byte) ([]*x509.Certificate, error) {
 	var (
 		all    []*x509.Certificate
 		unread error
 	)
-	for _, b := range blocks(text) {
+	for _, b := range pemBlocks(text) {
 		if !isCert(b) {
 			continue
 		}
@@ -111,7 +110,7 @@ func authorities(path string, text []byte) ([]*x509.Certificate, error) {
 // notPEM is the error of a file without a PEM block of a kind. It says what the file
 // is, and which command converts it.
 func notPEM(path string, text []byte, want, kind, openssl string) error {
-	found := blocks(text)
+	found := pemBlocks(text)
 	switch {
 	case len(bytes.TrimSpace(text)) == 0:
 		return fmt.Errorf("%s is empty", path)
@@ -132,7 +131,7 @@ func notPEM(path string, text []byte, want, kind, openssl string) error {
 	case text[0] == 0x30: // a SEQUENCE
 		return fmt.Errorf("%s is binary: convert it to PEM; if it is PKCS #12 (.p12, .pfx): openssl pkcs12 -nodes -in %[1]s -out NEW.pem", path)
 	case bytes.Contains(text, pemBegin):
-		return checkWhole(path, text)
+		return checkPEM(path, text)
 	}
 	return fmt.Errorf("%s has no %s in PEM format, which begins with the line -----BEGIN %s-----", path, want, kind)
 }

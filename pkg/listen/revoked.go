@@ -28,7 +28,7 @@ func parseRevocations(path string, text []byte) (revocations, error) {
 		return nil
 	}
 	lists := 0
-	for _, block := range blocks(text) {
+	for _, block := range pemBlocks(text) {
 		if block.Type != "X509 CRL" {
 			continue
 		}
@@ -37,7 +37,7 @@ func parseRevocations(path string, text []byte) (revocations, error) {
 			return nil, err
 		}
 	}
-	if err := checkWhole(path, text); err != nil { // what is cut off may be what matters
+	if err := checkPEM(path, text); err != nil { // what is cut off may be what matters
 		return nil, err
 	}
 	if lists == 0 {

@@ -42,7 +42,7 @@ func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	template.DNSNames, template.IPAddresses = names(urls)
+	template.DNSNames, template.IPAddresses = subjectAltNames(urls)
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
 		return "", "", err
@@ -56,8 +56,9 @@ func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error
 		durable.Write(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
 }
 
-// names are those that clients on this machine and others reach urls by.
-func names(urls []URL) (hosts []string, addresses []net.IP) {
+// subjectAltNames returns the names and addresses by which local and remote clients reach
+// urls.
+func subjectAltNames(urls []URL) (hosts []string, addresses []net.IP) {
 	hosts, addresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	if own, err := os.Hostname(); err == nil {
 		hosts = append(hosts, own)

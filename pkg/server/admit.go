@@ -15,8 +15,8 @@ import (
 
 const (
 	// maxLargeBytes is the default of Config.LargeBytes. A large request that does not fit
-	// is refused. So the requests that wait for the disk are no more than it can write in a
-	// few seconds, and small requests, which queue up behind them, are served in time.
+	// is rejected. That limits the backlog to what the disk can write in a few seconds, so
+	// small requests queued behind it are served in time.
 	maxLargeBytes = 256 << 20
 
 	// largeRequest is the size from which a request counts. So clients cannot keep out each
@@ -32,13 +32,13 @@ const (
 func (s *Server) admit(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
 	if n := int64(m.bytes(req)); n >= largeRequest {
 		user := auth.UserOf(ctx)
-		if !s.large.TryTake(user, n) {
+		if !s.largeRequests.TryTake(user, n) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		defer s.large.Free(user, n)
+		defer s.largeRequests.Free(user, n)
 	}
-	resp, err := withHold(ctx, m, req, handler)
-	if _, held := resp.(*heldResponse); held {
+	resp, err := withReservation(ctx, m, req, handler)
+	if _, held := resp.(*reservedResponse); held {
 		sendUncompressed(ctx)
 	}
 	return resp, err
@@ -46,7 +46,7 @@ func (s *Server) admit(ctx context.Context, m *method, req any, handler grpc.Una
 
 // sendUncompressed makes sure that the responses are not compressed, even if the client
 // compresses its requests. A compressed copy of a large response would outlive its
-// hold.
+// reservation.
 func sendUncompressed(ctx context.Context) {
 	// This fails if nothing would be compressed anyway, as for requests from another node.
 	_ = grpc.SetSendCompressor(ctx, encoding.Identity)
@@ -98,7 +98,7 @@ func tooManyOps(parts [][]byte, maxOps int) bool {
 	var counts [txnFailure + 1]int
 	var ops [][]byte
 	for _, part := range parts {
-		fields(part, func(n protowire.Number, value []byte) {
+		eachField(part, func(n protowire.Number, value []byte) {
 			if n >= txnCompare && n <= txnFailure {
 				counts[n]++
 			}
@@ -113,7 +113,7 @@ func tooManyOps(parts [][]byte, maxOps int) bool {
 	}
 	for _, op := range ops {
 		var nested [][]byte
-		fields(op, func(n protowire.Number, value []byte) {
+		eachField(op, func(n protowire.Number, value []byte) {
 			if n == opNested {
 				nested = append(nested, value)
 			}
@@ -125,9 +125,9 @@ func tooManyOps(parts [][]byte, maxOps int) bool {
 	return false
 }
 
-// fields calls see for each field of a message that is a message or a byte string. It
+// eachField calls see for each field of a message that is a message or a byte string. It
 // stops where the message is invalid.
-func fields(message []byte, see func(n protowire.Number, value []byte)) {
+func eachField(message []byte, see func(n protowire.Number, value []byte)) {
 	for len(message) > 0 {
 		n, kind, size := protowire.ConsumeTag(message)
 		if size < 0 {

@@ -19,7 +19,7 @@ import (
 // Small ones are never refused, and one that is larger than the room is accepted when
 // it is alone.
 func TestLargeRequestsShareRoom(t *testing.T) {
-	s := &Server{large: share.NewRoom(maxLargeBytes)}
+	s := &Server{largeRequests: share.NewRoom(maxLargeBytes)}
 	method := methods[pb.KV_Put_FullMethodName]
 	put := func(size int) *pb.PutRequest { return &pb.PutRequest{Key: []byte("a"), Value: make([]byte, size)} }
 	nested := func(ctx context.Context, _ any) (any, error) {

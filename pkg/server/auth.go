@@ -24,7 +24,7 @@ type authServer struct {
 // change changes users and roles, and logs what was done.
 func (s *authServer) change(ctx context.Context, done string, fields map[string]any, change func(*auth.State) ([]eventlog.Record, error)) (*pb.ResponseHeader, error) {
 	changed := false
-	result, err := s.record(ctx, func(st *auth.State) (records []eventlog.Record, err error) {
+	result, err := s.commitAuthChange(ctx, func(st *auth.State) (records []eventlog.Record, err error) {
 		records, err = change(st)
 		changed = len(records) > 0
 		return records, err
@@ -38,9 +38,9 @@ func (s *authServer) change(ctx context.Context, done string, fields map[string]
 	return s.header(result.Revision), nil
 }
 
-// record makes the records durable that change returns.
-func (s *Server) record(ctx context.Context, change func(*auth.State) ([]eventlog.Record, error)) (store.AuthChanged, error) {
-	bounded, cancel := s.bound(ctx)
+// commitAuthChange commits the records that change returns.
+func (s *Server) commitAuthChange(ctx context.Context, change func(*auth.State) ([]eventlog.Record, error)) (store.AuthChanged, error) {
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
 	g, err := s.data.Serving(bounded)
 	if err != nil {
@@ -99,7 +99,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			return nil, toStatus(ctx, err)
 		}
 		resp, err := s.token(ctx, st, r.Name)
-		if !isOldRevision(err) || try == maxAsked {
+		if !isOldRevision(err) || try == maxAuthAttempts {
 			return resp, err
 		}
 		if err := s.fence(ctx); err != nil {
@@ -114,14 +114,14 @@ const dryRunKey = "keelson-dry-run"
 
 // tryLogin answers as if authentication were on, but without a token.
 func (s *authServer) tryLogin(ctx context.Context, st *auth.State, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	if !hasPassword(r) || s.logins.kind == auth.NoTokens { // etcd's clients do not log in with an empty password
+	if !hasPassword(r) || s.authn.kind == auth.NoTokens { // etcd's clients do not log in with an empty password
 		return nil, toStatus(ctx, auth.ErrFailed)
 	}
 	if _, err := s.comparePassword(ctx, st.IfEnabled(), r.Name, r.Password); err != nil {
 		return nil, toStatus(ctx, err)
 	}
-	if s.logins.kind == auth.JWT {
-		if _, err := s.logins.signer.Sign(r.Name, st.Revision()); err != nil {
+	if s.authn.kind == auth.JWT {
+		if _, err := s.authn.signer.Sign(r.Name, st.Revision()); err != nil {
 			return nil, toStatus(ctx, err)
 		}
 	}
@@ -130,11 +130,11 @@ func (s *authServer) tryLogin(ctx context.Context, st *auth.State, r *pb.Authent
 
 // comparePassword is Passwords.Compare for the client of ctx. It logs failures.
 func (s *Server) comparePassword(ctx context.Context, st *auth.State, user, password string) (revision int64, err error) {
-	revision, err = s.logins.passwords.Compare(ctx, st, user, password, addressOf(ctx))
+	revision, err = s.authn.passwords.Compare(ctx, st, user, password, addressOf(ctx))
 	// Each compared password gets a log line: these are few. The refused attempts may be
 	// thousands a second.
-	if err != nil && !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (errors.Is(err, auth.ErrFailed) || s.refused.come(refusalLines, time.Second)) {
-		s.log.WithError(err).WithField("user", logged(user)).WithField("remote-addr", addressOf(ctx)).Warn("invalid authentication was requested")
+	if err != nil && !errors.Is(err, auth.ErrNotEnabled) && ctx.Err() == nil && (errors.Is(err, auth.ErrFailed) || s.refusalLog.allow(refusalLines, time.Second)) {
+		s.log.WithError(err).WithField("user", truncateForLog(user)).WithField("remote-addr", addressOf(ctx)).Warn("invalid authentication was requested")
 	}
 	return revision, err
 }
@@ -142,18 +142,18 @@ func (s *Server) comparePassword(ctx context.Context, st *auth.State, user, pass
 // token makes a token for a user whose password was right in st.
 func (s *authServer) token(ctx context.Context, st *auth.State, user string) (*pb.AuthenticateResponse, error) {
 	revision := st.Revision()
-	switch s.logins.kind {
+	switch s.authn.kind {
 	case auth.NoTokens:
 		return nil, toStatus(ctx, auth.ErrFailed)
 	case auth.JWT:
-		token, err := s.logins.signer.SignLogin(st, user)
+		token, err := s.authn.signer.SignLogin(st, user)
 		if err != nil {
 			return nil, toStatus(ctx, err)
 		}
 		return &pb.AuthenticateResponse{Header: s.currentHeader(), Token: token}, nil
 	}
 	ctx = auth.WithRequest(ctx, &auth.Request{Caller: auth.Caller{Known: true, User: user, Revision: revision}})
-	resp, err := s.throughLeader(methods[pb.Auth_Authenticate_FullMethodName], func(ctx context.Context, _ any) (any, error) {
+	resp, err := s.routeToLeader(methods[pb.Auth_Authenticate_FullMethodName], func(ctx context.Context, _ any) (any, error) {
 		return s.login(ctx, user, revision)
 	})(ctx, &pb.AuthenticateRequest{Name: user})
 	if err != nil {
@@ -165,7 +165,7 @@ func (s *authServer) token(ctx context.Context, st *auth.State, user string) (*p
 // login writes a login to the log, and returns its token.
 func (s *authServer) login(ctx context.Context, user string, revision int64) (*pb.AuthenticateResponse, error) {
 	secret := auth.NewSecret()
-	result, err := s.record(auth.Internal(ctx), func(st *auth.State) ([]eventlog.Record, error) {
+	result, err := s.commitAuthChange(auth.Internal(ctx), func(st *auth.State) ([]eventlog.Record, error) {
 		return st.Login(user, secret, revision)
 	})
 	if err != nil {
@@ -181,7 +181,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 			return nil, toStatus(ctx, err)
 		}
 		var err error
-		if hash, err = s.logins.passwords.Hash(ctx, r.Password); err != nil {
+		if hash, err = s.authn.passwords.Hash(ctx, r.Password); err != nil {
 			return nil, toStatus(ctx, err)
 		}
 	}
@@ -193,12 +193,12 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 
 // UserChangePassword takes a hash from the client if the request has no password.
 func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
-	if err := checkOtherPassword(r); err != nil {
+	if err := checkChangedPassword(r); err != nil {
 		return nil, toStatus(ctx, err)
 	}
 	hash, hashErr := base64.StdEncoding.DecodeString(r.HashedPassword)
 	if r.Password != "" {
-		if hash, hashErr = s.logins.passwords.Hash(ctx, r.Password); hashErr != nil {
+		if hash, hashErr = s.authn.passwords.Hash(ctx, r.Password); hashErr != nil {
 			return nil, toStatus(ctx, hashErr)
 		}
 	}

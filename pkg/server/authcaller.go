@@ -29,16 +29,16 @@ type AuthConfig struct {
 	ClientCertAuth bool   // the common name of a client's certificate names its user
 }
 
-// logins is what the server needs to identify its callers.
-type logins struct {
+// authenticator holds what the server needs to identify callers.
+type authenticator struct {
 	AuthConfig
 	kind      string // of tokens
 	signer    *auth.Signer
 	passwords *auth.Passwords
 }
 
-func (s *Server) newLogins() (*logins, error) {
-	l := &logins{AuthConfig: s.cfg.Auth}
+func (s *Server) newAuthenticator() (*authenticator, error) {
+	l := &authenticator{AuthConfig: s.cfg.Auth}
 	l.Tokens = cmp.Or(l.Tokens, auth.SimpleTokens)
 	var unknown []string
 	var err error
@@ -60,8 +60,8 @@ func (s *Server) newLogins() (*logins, error) {
 // caller is who makes a request.
 type caller struct {
 	auth.Caller
-	renewed  bool // its revision is the current one each time it is identified
-	internal bool // the request is another node's own
+	refreshed bool // its revision is the current one each time it is identified
+	internal  bool // the request is another node's own
 }
 
 // callerOf identifies the caller of a request. If another node has passed the request
@@ -71,7 +71,7 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 	if c, ok := ctx.Value(forwardedCallerKey{}).(caller); ok {
 		return c, nil
 	}
-	if ctx.Value(nodeKey{}) != nil && forward.IsForwarded(ctx) { // by a node that does not know yet that authentication is on
+	if ctx.Value(peerKey{}) != nil && forward.IsForwarded(ctx) { // by a node that does not know yet that authentication is on
 		return caller{}, auth.ErrOldRevision
 	}
 	now := s.data.Newest().Store
@@ -79,9 +79,9 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 	token, sent := tokenOf(ctx)
 	switch {
 	case !sent:
-		return caller{Caller: s.certificateCaller(ctx, revision), renewed: true}, nil
-	case s.logins.kind == auth.JWT:
-		c, err := s.logins.signer.Verify(token)
+		return caller{Caller: s.certificateCaller(ctx, revision), refreshed: true}, nil
+	case s.authn.kind == auth.JWT:
+		c, err := s.authn.signer.Verify(token)
 		if err != nil {
 			return caller{}, s.invalidToken(ctx, token)
 		}
@@ -94,16 +94,16 @@ func (s *Server) callerOf(ctx context.Context) (caller, error) {
 			return caller{}, s.invalidToken(ctx, token)
 		}
 		return caller{Caller: c}, nil
-	case s.logins.kind == auth.SimpleTokens:
+	case s.authn.kind == auth.SimpleTokens:
 		if c, ok := now.UseToken(ctx, token); ok {
-			return caller{Caller: c, renewed: true}, nil
+			return caller{Caller: c, refreshed: true}, nil
 		}
 	}
 	return caller{}, s.invalidToken(ctx, token)
 }
 
 func (s *Server) invalidToken(ctx context.Context, token string) error {
-	if s.invalid.come(refusalLines, time.Second) {
+	if s.invalidTokenLog.allow(refusalLines, time.Second) {
 		s.log.WithField("token-fingerprint", auth.Fingerprint(token)).WithField("remote-addr", addressOf(ctx)).Warn("invalid auth token")
 	}
 	return auth.ErrInvalidToken
@@ -126,7 +126,7 @@ const gatewayKey = "grpcgateway-accept"
 // certificateCaller returns the user that the client's certificate names, at an auth
 // revision. The caller is unknown if no certificate identifies the client.
 func (s *Server) certificateCaller(ctx context.Context, revision int64) auth.Caller {
-	if !s.logins.ClientCertAuth || ctx.Value(nodeKey{}) != nil || len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0 {
+	if !s.authn.ClientCertAuth || ctx.Value(peerKey{}) != nil || len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0 {
 		return auth.Caller{}
 	}
 	if p, _ := peer.FromContext(ctx); p != nil {
@@ -150,7 +150,7 @@ func commonName(state *tls.ConnectionState) (string, bool) {
 // IgnoresName reports whether a client of the JSON API may wrongly believe that its
 // certificate identifies it. The API accepts only tokens.
 func (s *Server) IgnoresName(state *tls.ConnectionState) bool {
-	if !s.logins.ClientCertAuth || state == nil || !s.checksRights() {
+	if !s.authn.ClientCertAuth || state == nil || !s.authEnabled() {
 		return false
 	}
 	name, _ := commonName(state)
@@ -183,16 +183,16 @@ func addressOf(ctx context.Context) string {
 	return address
 }
 
-// connections are credentials for connections that have already done their TLS
-// handshake. They tell gRPC whose connection it is.
-type connections struct {
+// tlsPassthrough is the transport credentials for connections whose TLS handshake is
+// already done. It passes their TLS state to gRPC.
+type tlsPassthrough struct {
 	credentials.TransportCredentials
 	// admit is told whom the certificate of a connection names; nil on the server for nodes.
 	admit func(conn net.Conn, user string) (net.Conn, error)
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
-func (c connections) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok {
 		return conn, nil, nil
@@ -211,10 +211,10 @@ func (c connections) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthI
 }
 
 // Info implements credentials.TransportCredentials.
-func (connections) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{} }
+func (tlsPassthrough) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{} }
 
 // Clone implements credentials.TransportCredentials.
-func (c connections) Clone() credentials.TransportCredentials { return c }
+func (c tlsPassthrough) Clone() credentials.TransportCredentials { return c }
 
 // forwardedCallerKey is the context key of the caller that another node has named.
 type forwardedCallerKey struct{}
@@ -252,13 +252,14 @@ func decodeCaller(data []byte) (caller, error) {
 	return caller{Caller: auth.Caller{Known: data[0] == 1, User: string(data[1+n:]), Revision: revision}}, nil
 }
 
-// nodeKey is the context key of requests on the server for nodes. Certificates do not
-// name users there.
-type nodeKey struct{}
+// peerKey marks the context of a request to the peer server, where certificates identify
+// nodes and not users.
+type peerKey struct{}
 
-// fromNode returns ctx with the caller that another node has named, if any.
-func fromNode(ctx context.Context) (context.Context, error) {
-	ctx = context.WithValue(ctx, nodeKey{}, true)
+// peerContext marks ctx as a peer's request, and adds the caller that the peer named, if
+// any.
+func peerContext(ctx context.Context) (context.Context, error) {
+	ctx = context.WithValue(ctx, peerKey{}, true)
 	encoded := forward.CallerOf(ctx)
 	if encoded == nil {
 		return ctx, nil
@@ -284,22 +285,22 @@ func withCaller(ctx context.Context, encoded []byte) (context.Context, error) {
 func (s *Server) PeerOptions() []grpc.ServerOption {
 	opts := append([]grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			ctx, err := fromNode(ctx)
+			ctx, err := peerContext(ctx)
 			if err != nil {
 				return nil, err
 			}
 			return handler(ctx, req)
 		}),
 		grpc.ChainStreamInterceptor(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			ctx, err := fromNode(stream.Context())
+			ctx, err := peerContext(stream.Context())
 			if err != nil {
 				return err
 			}
-			return handler(srv, ledStream{stream, ctx})
+			return handler(srv, contextStream{stream, ctx})
 		}),
 	}, s.GRPCOptions()...)
 	if s.cfg.Auth.ClientCertAuth {
-		opts = append(opts, grpc.Creds(connections{}))
+		opts = append(opts, grpc.Creds(tlsPassthrough{}))
 	}
 	return opts
 }

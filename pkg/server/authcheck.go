@@ -12,23 +12,22 @@ import (
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
-// maxAsked is how often a request is checked again because users or roles have changed
-// meanwhile.
-const maxAsked = 10
+// maxAuthAttempts limits the retries of a request while users or roles keep changing.
+const maxAuthAttempts = 10
 
-// checksRights reports whether authentication is on, as far as this node knows.
-func (s *Server) checksRights() bool { return s.data.Newest().Store.Auth().Enabled() }
+// authEnabled reports whether authentication is on, as far as this node knows.
+func (s *Server) authEnabled() bool { return s.data.Newest().Store.Auth().Enabled() }
 
-// withRights calls next if the caller has the rights that req needs. If users or roles
-// change before the request is answered, the request is refused and then checked again.
-func (s *Server) withRights(ctx context.Context, m *method, req any, next grpc.UnaryHandler) (any, error) {
+// withAuth calls next if the caller has the permissions that req needs. If users or roles
+// change before the request is served, it is checked and tried again.
+func (s *Server) withAuth(ctx context.Context, m *method, req any, next grpc.UnaryHandler) (any, error) {
 	for try := 1; ; try++ {
-		asked, again, err := s.ask(ctx, m, req)
+		asked, again, err := s.authorize(ctx, m, req)
 		var resp any
 		if err == nil {
 			resp, err = next(asked, req)
 		}
-		if !again || !isOldRevision(err) || try == maxAsked {
+		if !again || !isOldRevision(err) || try == maxAuthAttempts {
 			s.logRefused(ctx, asked, m, err)
 			return resp, err
 		}
@@ -42,15 +41,15 @@ func isOldRevision(err error) bool {
 	return err != nil && errors.Is(err, rpctypes.ErrGRPCAuthOldRevision)
 }
 
-// ask identifies the caller of req, and checks the rights that the store does not
-// check. The returned context tells the store who the caller is. It is nil if the
-// caller could not be identified. again says that another try may end differently.
-func (s *Server) ask(ctx context.Context, m *method, req any) (asked context.Context, again bool, err error) {
-	if m.rights.needs == nil || !s.checksRights() || auth.IsInternal(ctx) {
+// authorize identifies the caller of req and checks the permissions that the store does not
+// check. The returned context carries the caller to the store; it is nil if the caller
+// could not be identified. again reports whether a retry may succeed.
+func (s *Server) authorize(ctx context.Context, m *method, req any) (asked context.Context, again bool, err error) {
+	if m.perms.needs == nil || !s.authEnabled() || auth.IsInternal(ctx) {
 		return ctx, true, nil
 	}
-	if m.rights.form != nil {
-		if err := m.rights.form(s, req); err != nil {
+	if m.perms.validate != nil {
+		if err := m.perms.validate(s, req); err != nil {
 			return nil, false, toStatus(ctx, err)
 		}
 	}
@@ -62,20 +61,20 @@ func (s *Server) ask(ctx context.Context, m *method, req any) (asked context.Con
 		return auth.Internal(ctx), false, nil
 	}
 	asked, request := auth.Ask(ctx, who.Caller)
-	request.Revocable = who.Known && s.logins.kind == auth.SimpleTokens
-	m.rights.needs(req, request)
-	if !m.rights.onData {
-		err = s.checkNow(asked)
+	request.Revocable = who.Known && s.authn.kind == auth.SimpleTokens
+	m.perms.needs(req, request)
+	if !m.perms.checkedByStore {
+		err = s.checkPermissions(asked)
 	}
 	// This node may not know yet of a right that was granted.
-	if err != nil && who.renewed && who.Known && s.catchUp(ctx) == nil && s.data.Newest().Store.Auth().Revision() != who.Revision {
+	if err != nil && who.refreshed && who.Known && s.catchUp(ctx) == nil && s.data.Newest().Store.Auth().Revision() != who.Revision {
 		err = rpctypes.ErrGRPCAuthOldRevision
 	}
-	return asked, who.renewed, err
+	return asked, who.refreshed, err
 }
 
-// checkNow checks the request of ctx on the newest state of this node.
-func (s *Server) checkNow(ctx context.Context) error {
+// checkPermissions checks the request of ctx on the newest state of this node.
+func (s *Server) checkPermissions(ctx context.Context) error {
 	return toStatus(ctx, s.data.Newest().Store.Check(ctx))
 }
 
@@ -109,36 +108,36 @@ func (s *Server) catchUp(ctx context.Context) error {
 	}
 }
 
-// onSameState makes sure that the caller has its rights in the state that handler works
-// on. That state may be much newer than the one that withRights saw: a node that lags
+// recheckAuth makes sure that the caller has its permissions in the state that handler works
+// on. That state may be much newer than the one that withAuth saw: a node that lags
 // catches up while it answers.
 //
 //	the request        is checked
 //	is about keys      by the store, on the state that it reads or changes
 //	changes the store  by the store, on the state that it changes
-//	acts               after a fence, before the handler
+//	has side effects   after a fence, before the handler
 //	any other          after the handler; a refusal replaces the answer
 //
 // The last case is the default, so a new method is covered unless its row says otherwise.
-func (s *Server) onSameState(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
-	if m.rights.needs == nil || m.rights.onData {
+func (s *Server) recheckAuth(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
+	if m.perms.needs == nil || m.perms.checkedByStore {
 		return handler
 	}
 	return func(ctx context.Context, req any) (any, error) {
 		switch {
 		case m.changes != nothing && !m.reads.has(req):
 			return handler(ctx, req)
-		case m.acts:
+		case m.sideEffects:
 			if err := s.catchUp(ctx); err != nil {
 				return nil, err
 			}
-			if err := s.checkNow(ctx); err != nil {
+			if err := s.checkPermissions(ctx); err != nil {
 				return nil, err
 			}
 			return handler(ctx, req)
 		}
 		resp, err := handler(ctx, req)
-		if refusal := s.checkNow(ctx); refusal != nil {
+		if refusal := s.checkPermissions(ctx); refusal != nil {
 			return nil, refusal
 		}
 		return resp, err
@@ -153,26 +152,26 @@ const (
 	slowLines    = 10
 )
 
-// logTurn limits the log lines of one kind.
-type logTurn struct {
+// logLimiter rate-limits one kind of log line.
+type logLimiter struct {
 	mu    sync.Mutex
-	began time.Time // mu; start of the current interval
+	start time.Time // mu; start of the current interval
 	lines int       // mu; in that interval
 }
 
-// come reports whether a line may be logged now, given a limit of lines per interval.
-func (l *logTurn) come(limit int, interval time.Duration) bool {
+// allow reports whether a line may be logged now, given a limit of lines per interval.
+func (l *logLimiter) allow(limit int, interval time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.began) >= interval {
-		l.began, l.lines = time.Now(), 0
+	if time.Since(l.start) >= interval {
+		l.start, l.lines = time.Now(), 0
 	}
 	l.lines++
 	return l.lines <= limit
 }
 
-// logRefused logs who was refused, if err says that. asked is the context that ask has
-// returned.
+// logRefused logs the caller if err is an authorization failure. asked is the context that
+// authorize returned.
 func (s *Server) logRefused(ctx, asked context.Context, m *method, err error) {
 	if err == nil || asked == nil || !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) && !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 		return
@@ -181,7 +180,7 @@ func (s *Server) logRefused(ctx, asked context.Context, m *method, err error) {
 	if r := auth.RequestOf(asked); r != nil {
 		user = r.User
 	}
-	if s.refused.come(refusalLines, time.Second) {
+	if s.refusalLog.allow(refusalLines, time.Second) {
 		s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx)).WithField("method", m.name).WithError(err).Warn("refused a request")
 	}
 }

@@ -17,19 +17,19 @@ import (
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
-// metricsOf serves the metrics of g.
-func (s *Server) metricsOf(g prometheus.Gatherer) http.Handler {
+// metricsHandlerFor serves the metrics of g.
+func (s *Server) metricsHandlerFor(g prometheus.Gatherer) http.Handler {
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{Registry: s.cfg.Registry})
 }
 
 // serveClientMetrics serves /metrics where every client can reach it. Metrics that name
 // users or keys are only for the role root.
 func (s *Server) serveClientMetrics(w http.ResponseWriter, r *http.Request) {
-	s.metricsOf(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+	s.metricsHandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := s.cfg.Registry.Gather()
-		if slices.ContainsFunc(families, namesUsers) && !s.isRoot(r) {
-			families = slices.DeleteFunc(families, namesUsers)
-			s.withheld.Do(func() {
+		if slices.ContainsFunc(families, hasUserLabels) && !s.isRoot(r) {
+			families = slices.DeleteFunc(families, hasUserLabels)
+			s.userMetricsNotice.Do(func() {
 				s.log.Info("/metrics on a client URL leaves out the metrics of users: scrape --listen-metrics-urls for them, or send the credentials of a user with the role root")
 			})
 		}
@@ -37,14 +37,14 @@ func (s *Server) serveClientMetrics(w http.ResponseWriter, r *http.Request) {
 	})).ServeHTTP(w, r)
 }
 
-func namesUsers(family *dto.MetricFamily) bool {
+func hasUserLabels(family *dto.MetricFamily) bool {
 	return len(family.GetMetric()) > 0 && slices.ContainsFunc(family.GetMetric()[0].GetLabel(), func(l *dto.LabelPair) bool {
 		return l.GetName() == "user" || l.GetName() == "key"
 	})
 }
 
-// metricsRow has the rights that the metrics of users need.
-var metricsRow = &method{name: "/metrics", rights: rootRole}
+// metricsMethod holds the permissions needed for per-user metrics.
+var metricsMethod = &method{name: "/metrics", perms: rootRole}
 
 // isRoot reports whether the client of r has the role root, or authentication is off. The
 // client may send a token or a certificate, as over gRPC. It may also send its password,
@@ -65,7 +65,7 @@ func (s *Server) isRoot(r *http.Request) bool {
 	if token := r.Header.Get("Authorization"); token != "" {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameSwagger, token))
 	}
-	_, _, err := s.ask(ctx, metricsRow, nil)
+	_, _, err := s.authorize(ctx, metricsMethod, nil)
 	return err == nil
 }
 

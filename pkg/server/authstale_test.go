@@ -112,7 +112,7 @@ func TestStaleRights(t *testing.T) {
 	for kind, start := range lagging {
 		for what, l := range losses {
 			for name, row := range methods {
-				if row.rights == unchecked || row.rights == atCreation { // see TestWatchLosesRight
+				if row.perms == unchecked || row.perms == perWatch { // see TestWatchLosesRight
 					continue
 				}
 				t.Run(kind+"/"+what+name, func(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
-// checkedStream checks the caller's rights for each message on a stream, in both
+// checkedStream checks the caller's permissions for each message on a stream, in both
 // directions. A message is checked after its content was read, so the check sees every
-// change of rights that precedes the content.
+// change of permissions that precedes the content.
 type checkedStream struct {
 	grpc.ServerStream
 	server *Server
@@ -46,12 +46,12 @@ func (c *checkedStream) RecvMsg(req any) error {
 	return c.allow(req)
 }
 
-// allow identifies the caller of req and checks its rights.
+// allow identifies the caller of req and checks its permissions.
 func (c *checkedStream) allow(req any) error {
 	// The check comes first even for keys: the store will not see whether the token is old.
-	rights := *c.row.rights
-	rights.onData = false
-	_, err := c.server.withRights(c.ServerStream.Context(), &method{name: c.row.name, rights: &rights}, req, func(ctx context.Context, _ any) (any, error) {
+	rights := *c.row.perms
+	rights.checkedByStore = false
+	_, err := c.server.withAuth(c.ServerStream.Context(), &method{name: c.row.name, perms: &rights}, req, func(ctx context.Context, _ any) (any, error) {
 		if r := auth.RequestOf(ctx); r != nil {
 			ctx = auth.WithRequest(ctx, c.server.data.Newest().Store.Auth().Lasting(r))
 		}
@@ -64,7 +64,7 @@ func (c *checkedStream) allow(req any) error {
 // SendMsg implements grpc.ServerStream.
 func (c *checkedStream) SendMsg(resp any) error {
 	ctx := c.Context()
-	err := c.server.checkNow(ctx)
+	err := c.server.checkPermissions(ctx)
 	if r := c.newest.Load(); r != nil && isOldRevision(err) {
 		err = c.allow(r.req) // authentication was turned on, or the token has expired
 	} else {
@@ -85,15 +85,15 @@ func (c *checkedStream) explain(err error) error {
 	return err
 }
 
-// watchRow has the rights that creating a watch needs.
-var watchRow = &method{name: pb.Watch_Watch_FullMethodName, rights: needs(watchRights)}
+// watchMethod holds the permissions needed to create a watch.
+var watchMethod = &method{name: pb.Watch_Watch_FullMethodName, perms: needs(watchPerms)}
 
-// mayWatch returns the user who creates a watch, or why the watch is refused. allowed is
-// for watch.Request: it fails once the caller has lost the right to read the keys, or one
-// of the rights in also. A watch outlives its token, as in etcd.
-func (s *Server) mayWatch(ctx context.Context, r *pb.WatchCreateRequest, also ...auth.Access) (user string, allowed func() error, err error) {
+// authorizeWatch returns the user who creates a watch, or why it is refused. allowed is for
+// watch.Request: it fails once the caller loses read permission on the keys, or one of the
+// permissions in also. A watch outlives its token, as in etcd.
+func (s *Server) authorizeWatch(ctx context.Context, r *pb.WatchCreateRequest, also ...auth.Access) (user string, allowed func() error, err error) {
 	var request *auth.Request
-	_, err = s.withRights(ctx, watchRow, r, func(ctx context.Context, _ any) (any, error) {
+	_, err = s.withAuth(ctx, watchMethod, r, func(ctx context.Context, _ any) (any, error) {
 		user, request = auth.UserOf(ctx), auth.RequestOf(ctx)
 		return nil, nil
 	})
@@ -106,16 +106,16 @@ func (s *Server) mayWatch(ctx context.Context, r *pb.WatchCreateRequest, also ..
 		if _, sent := tokenOf(ctx); !sent {
 			request.Caller = s.certificateCaller(ctx, now.Revision())
 		}
-		watchRights(r, request)
+		watchPerms(r, request)
 	}
 	lasting := *now.Lasting(request)
 	// The copy of the keys lets go of the request's context.
 	lasting.Keys, lasting.Revocable = slices.Concat(request.Keys, also), false
-	return user, s.whileAllowed(&lasting), nil
+	return user, s.cachedPermissionCheck(&lasting), nil
 }
 
-// whileAllowed returns a check of r that is cheap until users or roles change.
-func (s *Server) whileAllowed(r *auth.Request) func() error {
+// cachedPermissionCheck returns a check of r that is cheap until users or roles change.
+func (s *Server) cachedPermissionCheck(r *auth.Request) func() error {
 	var allowedAt atomic.Int64 // an auth revision
 	return func() error {
 		now := s.data.Newest().Store.Auth()

@@ -34,24 +34,24 @@ const (
 	// value, as a message, until it is sent. A pair of a range takes a fifth of it.
 	pairBytes = 256
 
-	// holdLimit bounds how long a client that does not read keeps its memory, so that
-	// others do not wait for it any longer.
-	holdLimit = 30 * time.Second
+	// reservationTTL limits how long a client that does not read can hold memory that
+	// others wait for.
+	reservationTTL = 30 * time.Second
 )
 
-// ResponseBudget is the memory that all large responses under way may take, from the
+// ResponseBudget is the memory that all large responses in flight may take, from the
 // read of their values until gRPC has sent them. Responses that do not fit wait in
 // order. Each user gets at most half of the budget. A response that is larger than the
 // whole budget waits until it is alone.
 //
-//	store  ── Admit ──▶ hold ◀── Marshal ── message ── Free ──▶ hold released
+//	store  ── Admit ──▶ reservation ◀── Marshal ── message ── Free ──▶ released
 type ResponseBudget struct {
 	// Largest is the memory that one response may take: larger ones are refused. 0 leaves
 	// this to gRPC. Set it before the budget is used.
 	Largest int64
 
 	pages, lists *share.Room // half of the budget each
-	holdLimit    time.Duration
+	ttl          time.Duration
 
 	held, waiting atomic.Int64 // number of bytes and of responses, for the metrics
 }
@@ -66,13 +66,13 @@ func NewResponseBudget(bytes int64) *ResponseBudget {
 		bytes = math.MaxInt64
 	}
 	half := max(bytes/2, 1)
-	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), holdLimit: holdLimit}
+	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), ttl: reservationTTL}
 }
 
 // Admit is store.Options.Admit: it waits until there is memory for a response. Only
 // requests that came in through gRPC count.
 func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
-	h, ok := ctx.Value(holdKey{}).(*hold)
+	h, ok := ctx.Value(reservationKey{}).(*reservation)
 	if !ok {
 		return nil
 	}
@@ -103,20 +103,20 @@ func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
 			return err
 		}
 	}
-	h.take(b, func() { room.Free(user, n) }, n)
+	h.acquire(b, func() { room.Free(user, n) }, n)
 	return nil
 }
 
-// hold is the part of the budget that one request holds.
-type hold struct {
+// reservation is the part of the response budget that one request holds.
+type reservation struct {
 	mu    sync.Mutex
 	free  func() // nil if nothing is held
 	timer *time.Timer
 }
 
-type holdKey struct{}
+type reservationKey struct{}
 
-func (h *hold) take(b *ResponseBudget, giveBack func(), n int64) {
+func (h *reservation) acquire(b *ResponseBudget, giveBack func(), n int64) {
 	b.held.Add(n)
 	free := sync.OnceFunc(func() {
 		b.held.Add(-n)
@@ -125,11 +125,11 @@ func (h *hold) take(b *ResponseBudget, giveBack func(), n int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.free = free
-	h.timer = time.AfterFunc(b.holdLimit, free)
+	h.timer = time.AfterFunc(b.ttl, free)
 }
 
 // release gives back what is held, if anything.
-func (h *hold) release() {
+func (h *reservation) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.free != nil {
@@ -139,32 +139,32 @@ func (h *hold) release() {
 	}
 }
 
-func (h *hold) taken() bool {
+func (h *reservation) active() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.free != nil
 }
 
-// withHold gives a request a hold on the budget if its response may be large. The hold
-// is released when gRPC has sent the response.
-func withHold(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
+// withReservation gives a request a reservation if its response may be large. The
+// reservation is released once gRPC has sent the response.
+func withReservation(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
 	if !m.large.has(req) {
 		return handler(ctx, req)
 	}
-	h := &hold{}
-	resp, err := handler(context.WithValue(ctx, holdKey{}, h), req)
+	h := &reservation{}
+	resp, err := handler(context.WithValue(ctx, reservationKey{}, h), req)
 	if err != nil {
 		h.release()
 		return resp, err
 	}
-	held, isList := resp.(*heldResponse)
+	held, isList := resp.(*reservedResponse)
 	switch {
-	case !isList && !h.taken():
+	case !isList && !h.active():
 		return resp, nil
 	case !isList:
-		held = &heldResponse{resp: resp}
+		held = &reservedResponse{resp: resp}
 	}
-	held.hold = h
+	held.reservation = h
 	return held, nil
 }
 
@@ -187,36 +187,36 @@ func isLargeTxn(r *pb.TxnRequest) bool {
 	return false
 }
 
-// heldResponse is a response on its way to the codec, with its hold.
-type heldResponse struct {
-	resp  any
-	pairs store.Pairs // the pairs of a RangeResponse, which has none itself then
-	hold  *hold
+// reservedResponse carries a response and its reservation to the codec.
+type reservedResponse struct {
+	resp        any
+	pairs       store.Pairs // the pairs of a RangeResponse, which has none itself then
+	reservation *reservation
 }
 
-// holdBuffer is an empty part of an encoded message. gRPC frees it when it does not
-// need the message any more: when the message was sent, or when its stream has ended.
-// gRPC may fail to free it if a connection breaks, or if a client cancels its request
-// just before the message is queued for sending. Then holdLimit ends the hold.
-type holdBuffer struct {
+// releaseBuffer is an empty part of an encoded message that releases the reservation. gRPC
+// frees it once the message is sent or its stream has ended. gRPC may fail to do so if the
+// connection breaks, or if the client cancels just before the message is queued; the
+// reservation then expires after reservationTTL.
+type releaseBuffer struct {
 	mem.SliceBuffer
 	refs atomic.Int32
-	held *heldResponse
+	held *reservedResponse
 }
 
-func newHoldBuffer(held *heldResponse) *holdBuffer {
-	b := &holdBuffer{held: held}
+func newReleaseBuffer(held *reservedResponse) *releaseBuffer {
+	b := &releaseBuffer{held: held}
 	b.refs.Store(1)
 	return b
 }
 
 // Ref implements mem.Buffer.
-func (b *holdBuffer) Ref() { b.refs.Add(1) }
+func (b *releaseBuffer) Ref() { b.refs.Add(1) }
 
 // Free implements mem.Buffer.
-func (b *holdBuffer) Free() {
+func (b *releaseBuffer) Free() {
 	if b.refs.Add(-1) == 0 {
-		b.held.pairs.Release() // only here: after holdLimit, gRPC may still send them
-		b.held.hold.release()
+		b.held.pairs.Release() // only here: after ttl, gRPC may still send them
+		b.held.reservation.release()
 	}
 }

@@ -135,7 +135,7 @@ func TestResponsesInTurn(t *testing.T) {
 // others waiting for long.
 func TestHoldLimit(t *testing.T) {
 	m, budget := startLarge(t, listBytes)
-	budget.holdLimit = 50 * time.Millisecond
+	budget.ttl = 50 * time.Millisecond
 	stall(short(t), t, m, pb.KV_Range_FullMethodName, everything)
 	if err := listAll(short(t), m); err != nil {
 		t.Error(err)
@@ -162,7 +162,7 @@ func TestStreamHoldsChunks(t *testing.T) {
 // read.
 func TestResponseTooLarge(t *testing.T) {
 	budget := NewResponseBudget(-1)
-	ctx := context.WithValue(t.Context(), holdKey{}, &hold{})
+	ctx := context.WithValue(t.Context(), reservationKey{}, &reservation{})
 	if err := budget.Admit(ctx, store.Need{Pairs: 1, Bytes: math.MaxInt32}); err != nil {
 		t.Error(err)
 	}
@@ -175,7 +175,7 @@ func TestResponseTooLarge(t *testing.T) {
 func TestLargestResponse(t *testing.T) {
 	budget := NewResponseBudget(20 << 20)
 	budget.Largest = 40 << 20
-	ctx := context.WithValue(t.Context(), holdKey{}, &hold{})
+	ctx := context.WithValue(t.Context(), reservationKey{}, &reservation{})
 	if err := budget.Admit(ctx, store.Need{Pairs: 1, Bytes: 39 << 20}); err != nil {
 		t.Error(err)
 	}
@@ -187,7 +187,7 @@ func TestLargestResponse(t *testing.T) {
 // even if it is very little.
 func TestAdmitReplaces(t *testing.T) {
 	budget := NewResponseBudget(0)
-	ctx := context.WithValue(t.Context(), holdKey{}, &hold{})
+	ctx := context.WithValue(t.Context(), reservationKey{}, &reservation{})
 	for _, c := range []struct{ needs, held int64 }{{100 << 20, 100<<20 + pairBytes}, {1 << 20, 1<<20 + pairBytes}, {10, 0}} {
 		if err := budget.Admit(ctx, store.Need{Pairs: 1, Bytes: c.needs}); err != nil {
 			t.Fatal(err)

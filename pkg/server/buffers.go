@@ -2,18 +2,17 @@ package server
 
 import "sync"
 
-// bufferStep is the unit of the sizes of pooled buffers.
+// bufferStep is the granularity of pooled buffer sizes.
 const bufferStep = 2 << 10
 
 var (
 	wholeBuffers [copiedBytes / bufferStep]bufferPool // for wholeEncoder, by size
 	partBuffers  bufferPool                           // for the parts of a list
-	blobs        bufferPool                           // for the parts of a snapshot
+	blobBuffers  bufferPool                           // for the parts of a snapshot
 )
 
-// bufferPool is a mem.BufferPool for sizes that round up to the same multiple of
-// bufferStep. It does not clear its buffers. gRPC's own pool does: 16 KiB for a message
-// of 5.
+// bufferPool is a mem.BufferPool for one size class, a multiple of bufferStep. Unlike
+// gRPC's own pool, which zeroes 16 KiB for a 5 KiB message, it does not clear its buffers.
 type bufferPool struct{ free sync.Pool }
 
 // Get implements mem.BufferPool.

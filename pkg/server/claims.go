@@ -34,12 +34,12 @@ func newClaims(s *Server) claims {
 
 // txn runs a write transaction, on the leader in a cluster.
 func (s *claims) txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	return through(ctx, s.Server, pb.KV_Txn_FullMethodName, r, s.kv.Txn)
+	return callInternal(ctx, s.Server, pb.KV_Txn_FullMethodName, r, s.kv.Txn)
 }
 
 // read is a linearizable range, which every node answers.
 func (s *claims) read(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return through(ctx, s.Server, pb.KV_Range_FullMethodName, r, s.kv.Range)
+	return callInternal(ctx, s.Server, pb.KV_Range_FullMethodName, r, s.kv.Range)
 }
 
 // claimTTL is the time to live, in seconds, of the lease that a caller without a lease
@@ -65,13 +65,13 @@ type claim struct {
 	lease     int64
 	revision  int64 // at which the key was created
 	value     []byte
-	made      bool // this call has made it
+	created   bool // this call has made it
 	first     bool // there is no older claim
 	header    *pb.ResponseHeader
 }
 
-// span returns the range of all claims to name.
-func span(name []byte) (key, end []byte) {
+// claimRange returns the range of all claims to name.
+func claimRange(name []byte) (key, end []byte) {
 	key = append(append(make([]byte, 0, len(name)+1), name...), '/')
 	end = append([]byte(nil), key...)
 	end[len(end)-1]++
@@ -83,7 +83,7 @@ func (s *claims) leaseOr(ctx context.Context, lease int64) (int64, error) {
 	if lease != 0 {
 		return lease, nil
 	}
-	resp, err := through(ctx, s.Server, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{TTL: claimTTL}, s.lease.LeaseGrant)
+	resp, err := callInternal(ctx, s.Server, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{TTL: claimTTL}, s.lease.LeaseGrant)
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +96,7 @@ func (s *claims) claim(ctx context.Context, name []byte, lease int64, value []by
 	if err != nil {
 		return nil, err
 	}
-	prefix, end := span(name)
+	prefix, end := claimRange(name)
 	key := fmt.Appendf(prefix[:len(prefix):len(prefix)], "%x", lease)
 	oldest := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{
 		Key: prefix, RangeEnd: end, SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND, Limit: 1,
@@ -115,23 +115,23 @@ func (s *claims) claim(ctx context.Context, name []byte, lease int64, value []by
 	if err != nil {
 		return nil, err
 	}
-	c := &claim{name: name, key: key, lease: lease, revision: resp.Header.Revision, value: value, made: resp.Succeeded, header: resp.Header}
-	if !c.made {
+	c := &claim{name: name, key: key, lease: lease, revision: resp.Header.Revision, value: value, created: resp.Succeeded, header: resp.Header}
+	if !c.created {
 		kv := resp.Responses[0].GetResponseRange().Kvs[0]
 		c.revision, c.value = kv.CreateRevision, kv.Value
 	}
 	c.first = resp.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.revision
 	if err := ctx.Err(); err != nil {
-		if c.made {
-			s.withdraw(ctx, c)
+		if c.created {
+			s.release(ctx, c)
 		}
 		return nil, toStatus(ctx, err)
 	}
 	return c, nil
 }
 
-// withdraw deletes the claim of a caller that will not learn of it.
-func (s *claims) withdraw(ctx context.Context, c *claim) {
+// release deletes a claim whose caller will never learn of it.
+func (s *claims) release(ctx context.Context, c *claim) {
 	_, err := s.txn(auth.Internal(context.WithoutCancel(ctx)), &pb.TxnRequest{
 		Compare: createdAt(c.key, c.revision),
 		Success: []*pb.RequestOp{del(c.key)},
@@ -143,7 +143,7 @@ func (s *claims) withdraw(ctx context.Context, c *claim) {
 
 // wait waits until all claims that are older than c have ended.
 func (s *claims) wait(ctx context.Context, c *claim) error {
-	prefix, end := span(c.name)
+	prefix, end := claimRange(c.name)
 	for {
 		resp, err := s.read(ctx, &pb.RangeRequest{
 			Key: prefix, RangeEnd: end, MaxCreateRevision: c.revision - 1, KeysOnly: true,
@@ -153,7 +153,7 @@ func (s *claims) wait(ctx context.Context, c *claim) error {
 			return err
 		}
 		// Only the next older claim is watched, so that the end of a claim wakes one waiter.
-		err = s.follow(ctx, resp.Kvs[0].Key, nil, resp.Header.Revision+1, func(r watch.Response) (bool, error) {
+		err = s.watchKeys(ctx, resp.Kvs[0].Key, nil, resp.Header.Revision+1, func(r watch.Response) (bool, error) {
 			for _, ev := range r.Events {
 				if ev.Type == mvccpb.Event_DELETE {
 					return true, nil
@@ -167,11 +167,11 @@ func (s *claims) wait(ctx context.Context, c *claim) error {
 	}
 }
 
-// follow passes the changes of [key, end) from revision from on to see, until see is
-// done or fails. The error is errCompacted if changes are missing. It also fails once
-// the caller loses the right to read the keys, or one of the rights in also.
-func (s *claims) follow(ctx context.Context, key, end []byte, from int64, see func(watch.Response) (done bool, err error), also ...auth.Access) error {
-	user, allowed, err := s.mayWatch(ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end}, also...)
+// watchKeys calls see with the changes to [key, end), starting at revision from, until see
+// is done or fails. It returns errCompacted if changes are missing. It also fails once the
+// caller loses read permission on the keys, or one of the permissions in also.
+func (s *claims) watchKeys(ctx context.Context, key, end []byte, from int64, see func(watch.Response) (done bool, err error), also ...auth.Access) error {
+	user, allowed, err := s.authorizeWatch(ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end}, also...)
 	if err != nil {
 		return err
 	}
@@ -202,9 +202,9 @@ func (s *claims) follow(ctx context.Context, key, end []byte, from int64, see fu
 	}
 }
 
-// asClient converts err into what etcd's services return. They use a client without
+// toClientError converts err into what etcd's services return. They use a client without
 // gRPC, so the errors of etcd lose their code.
-func asClient(err error) error {
+func toClientError(err error) error {
 	if codeOf(err) == codes.Unavailable {
 		return err // the caller must learn that it may try again, or elsewhere
 	}

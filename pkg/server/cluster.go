@@ -34,7 +34,7 @@ func (s *Server) members() []*pb.Member {
 
 // change changes the members. It may take as long as a request.
 func (s *clusterServer) change(ctx context.Context, fn func(context.Context) error) (*pb.ResponseHeader, []*pb.Member, error) {
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
 	if err := fn(bounded); err != nil {
 		return nil, nil, toStatus(ctx, err)

@@ -36,7 +36,7 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 		c.traffic.sent.Add(int64(data.Len()))
 		return data, nil
 	}
-	held, isHeld := v.(*heldResponse)
+	held, isHeld := v.(*reservedResponse)
 	if isHeld {
 		v = held.resp
 	}
@@ -53,9 +53,9 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 	c.traffic.sent.Add(int64(size))
 	switch {
 	case isHeld && err != nil:
-		held.hold.release()
+		held.reservation.release()
 	case isHeld:
-		data = append(data, newHoldBuffer(held))
+		data = append(data, newReleaseBuffer(held))
 	}
 	return data, err
 }
@@ -131,8 +131,8 @@ func encode(v any, size int) mem.BufferSlice {
 	if size > copiedBytes {
 		e := encoder{share: true, parts: make([]mem.SliceBuffer, 0, 2*(size/(2*sharedBytes)+1))}
 		e.message(v)
-		e.cut()
-		data := make(mem.BufferSlice, len(e.parts), len(e.parts)+1) // room for a holdBuffer
+		e.flush()
+		data := make(mem.BufferSlice, len(e.parts), len(e.parts)+1) // room for a releaseBuffer
 		for i := range e.parts {
 			data[i] = &e.parts[i] // a pointer fits into the interface without an allocation
 		}
@@ -164,18 +164,18 @@ type encoder struct {
 	parts []mem.SliceBuffer
 }
 
-// cut makes the contents of buf a part.
-func (e *encoder) cut() {
+// flush moves the contents of buf into a new part.
+func (e *encoder) flush() {
 	if len(e.buf) > 0 {
 		e.parts = append(e.parts, e.buf)
 		e.buf = e.buf[len(e.buf):]
 	}
 }
 
-// room makes sure that n more bytes fit into buf.
-func (e *encoder) room(n int) {
+// grow makes sure that n more bytes fit into buf.
+func (e *encoder) grow(n int) {
 	if e.share && cap(e.buf)-len(e.buf) < n {
-		e.cut()
+		e.flush()
 		e.chunk = min(max(2*e.chunk, firstChunk), chunkBytes)
 		e.buf = make([]byte, 0, max(n, e.chunk))
 	}
@@ -210,7 +210,7 @@ func (e *encoder) header(h *pb.ResponseHeader) {
 	if h == nil {
 		return
 	}
-	e.open(1, sizeHeader(h))
+	e.beginMessage(1, sizeHeader(h))
 	e.uint(1, h.ClusterId)
 	e.uint(2, h.MemberId)
 	e.int(3, h.Revision)
@@ -233,7 +233,7 @@ func sizeKV(kv *mvccpb.KeyValue) int {
 }
 
 func (e *encoder) kv(field byte, kv *mvccpb.KeyValue) {
-	e.open(field, sizeKV(kv))
+	e.beginMessage(field, sizeKV(kv))
 	if kv == nil {
 		return
 	}
@@ -292,7 +292,7 @@ func (e *encoder) rangeStream(r *pb.RangeStreamResponse) {
 	if r.GetRangeResponse() == nil {
 		return
 	}
-	e.open(1, sizeRange(r.RangeResponse))
+	e.beginMessage(1, sizeRange(r.RangeResponse))
 	e.rangeResponse(r.RangeResponse)
 }
 
@@ -333,12 +333,12 @@ func (e *encoder) txn(r *pb.TxnResponse) {
 	e.header(r.GetHeader())
 	e.bool(2, r.GetSucceeded())
 	for _, op := range r.GetResponses() {
-		e.open(3, sizeOp(op))
+		e.beginMessage(3, sizeOp(op))
 		field, m := operation(op)
 		if field == 0 {
 			continue
 		}
-		e.open(field, sizeOf(m))
+		e.beginMessage(field, sizeOf(m))
 		e.message(m)
 	}
 }
@@ -407,7 +407,7 @@ func sizeEvent(ev *mvccpb.Event) int {
 }
 
 func (e *encoder) event(field byte, ev *mvccpb.Event) {
-	e.open(field, sizeEvent(ev))
+	e.beginMessage(field, sizeEvent(ev))
 	e.int(1, int64(ev.GetType()))
 	if ev.GetKv() != nil {
 		e.kv(2, ev.Kv)

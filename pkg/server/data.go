@@ -89,8 +89,8 @@ var (
 	_ Lessor = (*lease.Lessor)(nil)
 )
 
-// ask answers r with a method of the store that serves.
-func ask[Q, R any](ctx context.Context, data Data, method func(Store, context.Context, Q) (R, error), r Q) (R, error) {
+// callStore calls a method of the store that is serving.
+func callStore[Q, R any](ctx context.Context, data Data, method func(Store, context.Context, Q) (R, error), r Q) (R, error) {
 	g, err := data.Serving(ctx)
 	if err != nil {
 		var none R
@@ -105,12 +105,12 @@ func respond[R any, P response[R]](ctx context.Context, s *Server, resp P, err e
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}
-	s.fill(resp.GetHeader())
+	s.fillHeader(resp.GetHeader())
 	return resp, nil
 }
 
-// reachHead is Store.Fence of the store that serves.
-func (s *Server) reachHead(ctx context.Context) error {
+// fenceStore calls Fence on the store that is serving, without a timeout or metrics.
+func (s *Server) fenceStore(ctx context.Context) error {
 	g, err := s.data.Serving(ctx)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ type electionServer struct {
 func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
 	c, err := s.claim(ctx, r.Name, r.Lease, r.Value)
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	leader := &v3electionpb.LeaderKey{Name: r.Name, Key: c.key, Rev: c.revision, Lease: c.lease}
 	if !bytes.Equal(c.value, r.Value) { // an earlier campaign of the lease had another value
@@ -32,8 +32,8 @@ func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignR
 		err = s.wait(ctx, c)
 	}
 	if err != nil {
-		s.withdraw(ctx, c)
-		return nil, asClient(err)
+		s.release(ctx, c)
+		return nil, toClientError(err)
 	}
 	return &v3electionpb.CampaignResponse{Header: c.header, Leader: leader}, nil
 }
@@ -45,7 +45,7 @@ func (s *electionServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimR
 	}
 	header, err := s.proclaim(ctx, r.Leader, r.Value)
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	return &v3electionpb.ProclaimResponse{Header: header}, nil
 }
@@ -79,7 +79,7 @@ func (s *electionServer) Resign(ctx context.Context, r *v3electionpb.ResignReque
 		Success: []*pb.RequestOp{del(r.Leader.Key)},
 	})
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	return &v3electionpb.ResignResponse{Header: resp.Header}, nil
 }
@@ -88,7 +88,7 @@ func (s *electionServer) Resign(ctx context.Context, r *v3electionpb.ResignReque
 func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (*v3electionpb.LeaderResponse, error) {
 	resp, err := s.leader(ctx, r.Name)
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	if len(resp.Kvs) == 0 {
 		return nil, errNoLeader
@@ -97,7 +97,7 @@ func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderReque
 }
 
 func (s *electionServer) leader(ctx context.Context, name []byte) (*pb.RangeResponse, error) {
-	key, end := span(name)
+	key, end := claimRange(name)
 	return s.read(ctx, &pb.RangeRequest{
 		Key: key, RangeEnd: end, SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND, Limit: 1,
 	})
@@ -112,11 +112,11 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electio
 			err = stream.Send(now)
 		}
 		if err == nil {
-			err = s.reign(ctx, now, stream.Send)
+			err = s.observeLeader(ctx, now, stream.Send)
 		}
 		// After missing changes, the current leader is what matters.
 		if err != nil && !errors.Is(err, errCompacted) {
-			return asClient(err)
+			return toClientError(err)
 		}
 	}
 }
@@ -131,8 +131,8 @@ func (s *electionServer) nextLeader(ctx context.Context, name []byte) (*v3electi
 		return &v3electionpb.LeaderResponse{Header: resp.Header, Kv: resp.Kvs[0]}, nil
 	}
 	var next *v3electionpb.LeaderResponse
-	key, end := span(name)
-	err = s.follow(ctx, key, end, resp.Header.Revision+1, func(w watch.Response) (bool, error) {
+	key, end := claimRange(name)
+	err = s.watchKeys(ctx, key, end, resp.Header.Revision+1, func(w watch.Response) (bool, error) {
 		for _, ev := range w.Events {
 			if ev.Type == mvccpb.Event_PUT {
 				next = &v3electionpb.LeaderResponse{Header: s.header(ev.Kv.ModRevision), Kv: ev.Kv}
@@ -144,9 +144,9 @@ func (s *electionServer) nextLeader(ctx context.Context, name []byte) (*v3electi
 	return next, err
 }
 
-// reign sends the values that the leader proclaims, until its claim ends.
-func (s *electionServer) reign(ctx context.Context, now *v3electionpb.LeaderResponse, send func(*v3electionpb.LeaderResponse) error) error {
-	return s.follow(ctx, now.Kv.Key, nil, now.Header.Revision+1, func(w watch.Response) (bool, error) {
+// observeLeader sends the values that the leader proclaims, until its claim ends.
+func (s *electionServer) observeLeader(ctx context.Context, now *v3electionpb.LeaderResponse, send func(*v3electionpb.LeaderResponse) error) error {
+	return s.watchKeys(ctx, now.Kv.Key, nil, now.Header.Revision+1, func(w watch.Response) (bool, error) {
 		for _, ev := range w.Events {
 			if ev.Type == mvccpb.Event_DELETE {
 				return true, nil

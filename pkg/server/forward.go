@@ -45,12 +45,11 @@ type Cluster interface {
 // Leader is the leader of a cluster as a node knows it.
 type Leader = forward.Leader
 
-// throughLeader returns handler for requests that every node answers. Other requests go
-// to the leader: if that is another node, they are passed on. While there is no leader,
-// or while it is changing, requests wait. A request that is refused for this reason was
-// not executed.
-func (s *Server) throughLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
-	here := s.onSameState(m, handler)
+// routeToLeader wraps handler so that requests which need the leader are forwarded to it.
+// Requests wait while there is no leader or an election is in progress. A request that is
+// refused for that reason was not executed.
+func (s *Server) routeToLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryHandler {
+	here := s.recheckAuth(m, handler)
 	if s.cfg.Cluster == nil || m.leader == nil {
 		return here
 	}
@@ -65,7 +64,7 @@ func (s *Server) throughLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryH
 				resp, err = s.forward(ctx, leader, m, req)
 			}
 			if errors.Is(err, rpctypes.ErrGRPCNoLeader) {
-				if h, ok := ctx.Value(holdKey{}).(*hold); ok {
+				if h, ok := ctx.Value(reservationKey{}).(*reservation); ok {
 					h.release() // others must not wait while this request waits for a leader
 				}
 			}
@@ -78,7 +77,7 @@ func (s *Server) throughLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryH
 func (s *Server) forward(ctx context.Context, leader Leader, m *method, req any) (any, error) {
 	resp := m.leader()
 	r := forward.Request{
-		Method: m.name, Message: req.(proto.Message), Response: resp, Patient: m.patient.has(req), Fence: m.changes == otherData,
+		Method: m.name, Message: req.(proto.Message), Response: resp, Patient: m.noTimeout.has(req), Fence: m.changes == otherData,
 	}
 	if m.inFrame(req) {
 		r.Kind = m.framed.kind
@@ -87,13 +86,13 @@ func (s *Server) forward(ctx context.Context, leader Leader, m *method, req any)
 		return nil, err
 	}
 	if h := resp.GetHeader(); h != nil {
-		s.fill(h)
+		s.fillHeader(h)
 	}
 	if m.takesSpace {
 		s.raiseNoSpace(ctx, leader)
 	}
-	if m.after != nil {
-		if err := m.after(ctx, s, req); err != nil {
+	if m.afterForward != nil {
+		if err := m.afterForward(ctx, s, req); err != nil {
 			return nil, err
 		}
 	}
@@ -115,13 +114,13 @@ func (s *Server) raiseNoSpace(ctx context.Context, leader Leader) {
 	}
 }
 
-// through is call for a request that a service makes itself. The request takes the same
-// way as those of clients.
-func through[Q, R any](ctx context.Context, s *Server, method string, req *Q, call func(context.Context, *Q) (*R, error)) (*R, error) {
+// callInternal runs call for a request that a service makes itself. The request takes the
+// same path as a client's.
+func callInternal[Q, R any](ctx context.Context, s *Server, method string, req *Q, call func(context.Context, *Q) (*R, error)) (*R, error) {
 	ctx, span := traceRequest(ctx, req)
 	defer span.End()
 	m := methods[method]
-	resp, err := s.withRights(ctx, m, req, s.throughLeader(m, func(ctx context.Context, req any) (any, error) {
+	resp, err := s.withAuth(ctx, m, req, s.routeToLeader(m, func(ctx context.Context, req any) (any, error) {
 		return call(ctx, req.(*Q))
 	}))
 	if err != nil {
@@ -153,8 +152,8 @@ func (s *Server) answerForwarded(m *method, handler grpc.UnaryHandler) func(cont
 		if err != nil {
 			return nil, err
 		}
-		if held, ok := resp.(*heldResponse); ok { // the other node should have sent this as a call of its own
-			held.hold.release()
+		if held, ok := resp.(*reservedResponse); ok { // the other node should have sent this as a call of its own
+			held.reservation.release()
 			resp = held.resp
 		}
 		return resp.(proto.Message), nil

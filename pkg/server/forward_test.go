@@ -363,7 +363,7 @@ func TestRetryHoldsNothing(t *testing.T) {
 	done := make(chan error, 1)
 	tried := make(chan struct{}, 100)
 	txn := methods[pb.KV_Txn_FullMethodName]
-	handler := s.throughLeader(txn, func(ctx context.Context, _ any) (any, error) {
+	handler := s.routeToLeader(txn, func(ctx context.Context, _ any) (any, error) {
 		if err := budget.Admit(ctx, store.Need{Bytes: 1 << 19}); err != nil {
 			t.Error(err)
 		}
@@ -373,7 +373,7 @@ func TestRetryHoldsNothing(t *testing.T) {
 	})
 	req := &pb.TxnRequest{Success: []*pb.RequestOp{put([]byte("a"), nil, 0), put([]byte("b"), nil, 0)}}
 	go func() {
-		_, err := withHold(ctx, txn, req, handler)
+		_, err := withReservation(ctx, txn, req, handler)
 		done <- err
 	}()
 	<-tried

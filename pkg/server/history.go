@@ -33,15 +33,15 @@ const maxHistories = 4
 // errHistoryStalled ends the history stream of a client that reads too slowly.
 var errHistoryStalled = status.Error(codes.DeadlineExceeded, "keelson: the client reads the history too slowly: write it to a file instead of a pager")
 
-// histories controls the history streams.
-type histories struct {
-	slots    *share.Room
-	waiting  atomic.Int64  // streams without a slot
-	patience time.Duration // streamPatience; tests use another one
+// historyStreams controls the history streams.
+type historyStreams struct {
+	slots        *share.Room
+	waiting      atomic.Int64  // streams without a slot
+	stallTimeout time.Duration // stallTimeout; tests use another one
 }
 
-// crowdedPatience divides the patience while other streams wait.
-const crowdedPatience = 6
+// contendedDivisor shortens the stall timeout while other streams are waiting.
+const contendedDivisor = 6
 
 func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.History_VersionsServer) error {
 	ctx := stream.Context()
@@ -56,16 +56,16 @@ func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.
 		return toStatus(ctx, err)
 	}
 	sendUncompressed(ctx)
-	clock, patience := newSendClock(), h.patience
-	return s.unlessStalled(func() error {
+	clock, patience := newStallTimer(), h.stallTimeout
+	return s.abortIfStalled(func() error {
 		defer h.slots.Free(user, 1)
 		return s.sendVersions(ctx, r, func(resp *historypb.VersionsResponse) error {
 			return clock.measure(proto.Size(resp), func() error { return stream.Send(resp) })
 		})
-	}, patience/crowdedPatience/5, func() error {
+	}, patience/contendedDivisor/5, func() error {
 		base := patience
 		if h.waiting.Load() > 0 {
-			base /= crowdedPatience
+			base /= contendedDivisor
 		}
 		if !clock.exceeds(base, patience) {
 			return nil
@@ -127,8 +127,9 @@ func checkVersions(r *historypb.VersionsRequest) error {
 	return nil
 }
 
-// versionsRights are those to read the same keys. The revisions alone are for every user.
-func versionsRights(r *historypb.VersionsRequest, ask *auth.Request) {
+// versionsPerms requires read permission on the keys. Any user may request just the
+// revisions.
+func versionsPerms(r *historypb.VersionsRequest, ask *auth.Request) {
 	ask.Read, ask.Level = true, auth.AnyUser
 	for _, k := range r.Ranges {
 		ask.Keys = append(ask.Keys, auth.Access{Key: k.GetKey(), End: k.GetRangeEnd()})

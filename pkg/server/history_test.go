@@ -11,7 +11,7 @@ import (
 func TestHistoryShares(t *testing.T) {
 	must := succeeds(t)
 	m := withLongHistory(t)
-	m.server.histories.patience = time.Hour
+	m.server.histories.stallTimeout = time.Hour
 	root, user := m.withUsers(t)
 	for range maxHistories {
 		must(versionsOfA(user, m))
@@ -29,7 +29,7 @@ func TestHistoryNotRead(t *testing.T) {
 	must := succeeds(t)
 	m := withLongHistory(t)
 	h := &m.server.histories
-	h.patience = 300 * time.Millisecond
+	h.stallTimeout = 300 * time.Millisecond
 	var unread []grpc.ClientStream
 	for range maxHistories + 1 {
 		stream, err := versionsOfA(short(t), m)
@@ -38,7 +38,7 @@ func TestHistoryNotRead(t *testing.T) {
 		unread = append(unread, stream)
 	}
 	must(nil, h.slots.Take(short(t), "", maxHistories))
-	h.patience = time.Hour
+	h.stallTimeout = time.Hour
 	h.slots.Free("", maxHistories)
 	for _, stream := range unread {
 		wantError(t, readAll(stream), errHistoryStalled)

@@ -25,15 +25,15 @@ func (s *Server) Handler() http.Handler { return s.routes(http.HandlerFunc(s.ser
 
 // MetricsHandler is Handler for an address that only monitoring can reach: everybody gets
 // all metrics.
-func (s *Server) MetricsHandler() http.Handler { return s.routes(s.metricsOf(s.cfg.Registry)) }
+func (s *Server) MetricsHandler() http.Handler { return s.routes(s.metricsHandlerFor(s.cfg.Registry)) }
 
 func (s *Server) routes(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	handleGet(mux, "/health", s.serveHealth)
-	s.install(mux, "livez", []check{
+	s.handleChecks(mux, "livez", []check{
 		{"serializable_read", s.checkSerializable},
 	})
-	s.install(mux, "readyz", []check{
+	s.handleChecks(mux, "readyz", []check{
 		{"data_corruption", s.checkCorruption},
 		{"linearizable_read", s.checkLinearizable},
 		{"non_learner", s.checkLearner},
@@ -77,7 +77,7 @@ type healthBody struct {
 // serveHealth is the older health check. It fails if an alarm is raised that the
 // request does not exclude, if there is no leader, or if a read fails.
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	reason := s.illness(r)
+	reason := s.unhealthyReason(r)
 	if reason == "" {
 		s.checks.healthOK.Inc()
 		body, _ := json.Marshal(healthBody{Health: "true"})
@@ -85,15 +85,15 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.checks.healthFailed.Inc()
-	if s.failing["health"].come(1, time.Minute) {
+	if s.healthLog["health"].allow(1, time.Minute) {
 		s.log.WithField("reason", reason).Warn("/health answers false")
 	}
 	body, _ := json.Marshal(healthBody{Health: "false", Reason: reason})
 	http.Error(w, string(body), http.StatusServiceUnavailable)
 }
 
-// illness returns why the server is not healthy, or an empty string if it is.
-func (s *Server) illness(r *http.Request) string {
+// unhealthyReason returns why the server is unhealthy, or "" if it is healthy.
+func (s *Server) unhealthyReason(r *http.Request) string {
 	excluded := r.URL.Query()["exclude"]
 	for _, alarm := range s.data.Newest().Store.Alarms() {
 		if slices.Contains(excluded, alarm.Alarm.String()) {
@@ -126,7 +126,7 @@ type check struct {
 var errNotReady = errors.New("the server is starting or stopping")
 
 func (s *Server) checkSerializable(ctx context.Context) error {
-	ctx, cancel := s.bound(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	g, err := s.data.Serving(ctx)
 	if err == nil {
@@ -139,9 +139,9 @@ func (s *Server) checkLinearizable(ctx context.Context) error {
 	if !s.ready.Load() {
 		return errNotReady
 	}
-	ctx, cancel := s.bound(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
-	return s.reachHead(ctx)
+	return s.fenceStore(ctx)
 }
 
 func (s *Server) checkCorruption(context.Context) error {
@@ -153,8 +153,8 @@ func (s *Server) checkCorruption(context.Context) error {
 	return nil
 }
 
-// install serves /kind, which runs all checks, and /kind/name, which runs one.
-func (s *Server) install(mux *http.ServeMux, kind string, checks []check) {
+// handleChecks serves /kind, which runs all checks, and /kind/name, which runs one.
+func (s *Server) handleChecks(mux *http.ServeMux, kind string, checks []check) {
 	handleGet(mux, "/"+kind, func(w http.ResponseWriter, r *http.Request) {
 		excluded := r.URL.Query()["exclude"]
 		wanted := slices.DeleteFunc(slices.Clone(checks), func(c check) bool {
@@ -183,7 +183,7 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 		}
 	}
 	if failed {
-		if s.failing[kind].come(1, time.Minute) {
+		if s.healthLog[kind].allow(1, time.Minute) {
 			s.log.WithField("report", report.String()).Warnf("/%s fails", kind)
 		}
 		http.Error(w, report.String(), http.StatusServiceUnavailable)

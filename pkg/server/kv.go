@@ -39,7 +39,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err := s.checkSize(r); err != nil {
 		return nil, err
 	}
-	resp, err := ask(ctx, s.data, Store.Put, r)
+	resp, err := callStore(ctx, s.data, Store.Put, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -50,7 +50,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err := s.checkSize(r); err != nil {
 		return nil, err
 	}
-	resp, err := ask(ctx, s.data, Store.DeleteRange, r)
+	resp, err := callStore(ctx, s.data, Store.DeleteRange, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -69,7 +69,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err != nil {
 		return nil, err
 	}
-	resp, err := ask(ctx, s.data, txn, r)
+	resp, err := callStore(ctx, s.data, txn, r)
 	if err == nil {
 		s.reads.inTxns.Add(rangesOf(resp))
 	}
@@ -81,10 +81,10 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	bounded, cancel := ctx, context.CancelFunc(func() {})
 	if !r.Physical {
-		bounded, cancel = s.bound(ctx)
+		bounded, cancel = s.withTimeout(ctx)
 	}
 	defer cancel()
-	resp, err := ask(bounded, s.data, Store.Compact, r)
+	resp, err := callStore(bounded, s.data, Store.Compact, r)
 	return respond(ctx, s.Server, resp, err)
 }
 

@@ -115,7 +115,7 @@ func TestLentValues(t *testing.T) {
 	for _, size := range []int{copiedPair / 2, 2 * copiedPair} {
 		const keys = 300
 		budget := NewResponseBudget(0)
-		budget.holdLimit = time.Millisecond
+		budget.ttl = time.Millisecond
 		m := startMember(t, memberOptions{responses: budget, cacheBytes: int64(keys * size / 2)})
 		valueOf := func(key []byte) []byte { return bytes.Repeat(key, size/len(key)) }
 		for i := range 3 * keys {

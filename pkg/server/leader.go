@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// turnAway refuses requests that this node cannot answer now: most of them if it is a
-// learner, and those of clients that require a leader if there is none.
-func (s *Server) turnAway(ctx context.Context, m *method, req any) error {
-	if err := s.forLearner(m, req); err != nil {
+// reject refuses requests that this node cannot serve now: most requests on a learner, and
+// those that require a leader while there is none.
+func (s *Server) reject(ctx context.Context, m *method, req any) error {
+	if err := s.rejectOnLearner(m, req); err != nil {
 		return err
 	}
 	if _, ok := s.cfg.Leader(); !ok && requiresLeader(ctx) { // a search in the metadata costs more than Leader
@@ -28,9 +28,9 @@ func requiresLeader(ctx context.Context) bool {
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
 }
 
-// whileLed serves a stream. If its client requires a leader, the stream ends when the
+// serveWhileLeaderExists serves a stream. If its client requires a leader, the stream ends when the
 // leader is lost.
-func (s *Server) whileLed(stream grpc.ServerStream, serve func(grpc.ServerStream) error) error {
+func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, serve func(grpc.ServerStream) error) error {
 	if !requiresLeader(stream.Context()) {
 		return serve(stream)
 	}
@@ -43,7 +43,7 @@ func (s *Server) whileLed(stream grpc.ServerStream, serve func(grpc.ServerStream
 	}
 	ctx, stop := cancelOnClose(stream.Context(), lost, rpctypes.ErrGRPCNoLeader)
 	defer stop()
-	err := serve(ledStream{stream, ctx})
+	err := serve(contextStream{stream, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), rpctypes.ErrGRPCNoLeader) {
 		return rpctypes.ErrGRPCNoLeader
 	}
@@ -65,14 +65,14 @@ func cancelOnClose(ctx context.Context, signal <-chan struct{}, cause error) (_ 
 	return ctx, func() { cancel(nil); watching.Wait() }
 }
 
-// ledStream is a stream whose context ends when the leader is lost.
-type ledStream struct {
+// contextStream is a stream with a replaced context.
+type contextStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
 // Context implements grpc.ServerStream.
-func (l ledStream) Context() context.Context { return l.ctx }
+func (l contextStream) Context() context.Context { return l.ctx }
 
 // ledSince reports whether this node has led since term, as far as it knows. A node
 // without a cluster always has.
@@ -84,9 +84,9 @@ func (s *Server) ledSince(term uint64) bool {
 	return leader.Here && s.cfg.Term() == term
 }
 
-// forLearner refuses what a learner does not answer, as in etcd: a learner may be far
-// behind. If this node may have been promoted, clients are told to try again.
-func (s *Server) forLearner(m *method, req any) error {
+// rejectOnLearner refuses what a learner does not serve, as in etcd, because a learner may
+// be far behind. If this node may already have been promoted, clients are told to retry.
+func (s *Server) rejectOnLearner(m *method, req any) error {
 	if s.cfg.Cluster == nil {
 		return nil
 	}

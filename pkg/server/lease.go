@@ -25,7 +25,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if r.TTL > lease.MaxTTL {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
 	g, err := s.data.Serving(bounded)
 	if err != nil {
@@ -36,9 +36,9 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 }
 
 func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	resp, err := ask(bounded, s.data, Store.LeaseRevoke, r.ID)
+	resp, err := callStore(bounded, s.data, Store.LeaseRevoke, r.ID)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -60,7 +60,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 
 func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx := stream.Context()
-	renew := s.renewHere
+	renew := s.renewLocal
 	if s.cfg.Cluster != nil {
 		renewals := s.node.Renewals(s.renewAsLeader)
 		defer renewals.End()
@@ -99,7 +99,7 @@ func (s *leaseServer) renewAgain(ctx context.Context, r *pb.LeaseKeepAliveReques
 	if err := s.fence(ctx); err != nil {
 		return 0, err
 	}
-	_, err = s.withRights(ctx, methods[pb.Lease_LeaseKeepAlive_FullMethodName], r, func(ctx context.Context, _ any) (_ any, err error) {
+	_, err = s.withAuth(ctx, methods[pb.Lease_LeaseKeepAlive_FullMethodName], r, func(ctx context.Context, _ any) (_ any, err error) {
 		ttl, err = renew(ctx, r.ID)
 		return nil, err
 	})
@@ -113,7 +113,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if err := s.fence(ctx); err != nil {
 		return nil, err
 	}
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
 	g, err := s.data.Serving(bounded)
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	// The store knows whether the lease exists at the revision in the header. The lessor
 	// learns of grants and revocations a moment later.
 	resp := s.data.Newest().Store.LeaseTimeToLive(r)
-	s.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	if asked := auth.RequestOf(ctx); asked != nil && !auth.IsInternal(ctx) && !s.data.Newest().Store.Auth().HasRole(asked.User, auth.Root) {
 		// A key may leave the lease before the answer is checked.
 		for _, key := range resp.Keys {
@@ -158,13 +158,13 @@ func (s *leaseServer) LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.
 	}
 	resp := newest.Store.LeaseLeases()
 	slices.SortStableFunc(resp.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(place[a.ID], place[b.ID]) })
-	s.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
-// renewHere renews a lease at this node's lessor, which learns of a revocation a moment
+// renewLocal renews a lease at this node's lessor, which learns of a revocation a moment
 // after clients may have seen it.
-func (s *Server) renewHere(ctx context.Context, id int64) (int64, error) {
+func (s *Server) renewLocal(ctx context.Context, id int64) (int64, error) {
 	g, err := s.data.Serving(ctx)
 	if err != nil {
 		return 0, err
@@ -180,20 +180,20 @@ func (s *Server) renewHere(ctx context.Context, id int64) (int64, error) {
 // that was paused may have been replaced, and the new leader may soon revoke the lease.
 func (s *Server) renewAsLeader(ctx context.Context, id int64) (int64, error) {
 	term := s.cfg.Term()
-	ttl, err := s.renewHere(ctx, id)
+	ttl, err := s.renewLocal(ctx, id)
 	if err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return 0, err
 	}
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	if err := s.reachHead(bounded); err != nil {
+	if err := s.fenceStore(bounded); err != nil {
 		return 0, err
 	}
 	if !s.ledSince(term) {
 		return 0, lease.ErrNotPrimary
 	}
 	if err != nil { // the lessor may have learned of a grant meanwhile
-		return s.renewHere(ctx, id)
+		return s.renewLocal(ctx, id)
 	}
 	return ttl, nil
 }

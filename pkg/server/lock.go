@@ -20,7 +20,7 @@ type lockServer struct {
 func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
 	c, err := s.claim(ctx, r.Name, r.Lease, nil)
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	if c.first {
 		return &v3lockpb.LockResponse{Header: c.header, Key: c.key}, nil
@@ -30,8 +30,8 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 		held, err = s.read(ctx, &pb.RangeRequest{Key: c.key})
 	}
 	if err != nil {
-		s.withdraw(ctx, c)
-		return nil, asClient(err)
+		s.release(ctx, c)
+		return nil, toClientError(err)
 	}
 	if len(held.Kvs) == 0 { // the lease ended meanwhile
 		return nil, errSessionExpired
@@ -41,9 +41,9 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 
 // Unlock deletes a key that Lock returned.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
-	resp, err := through(ctx, s.Server, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: r.Key}, s.kv.DeleteRange)
+	resp, err := callInternal(ctx, s.Server, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: r.Key}, s.kv.DeleteRange)
 	if err != nil {
-		return nil, asClient(err)
+		return nil, toClientError(err)
 	}
 	return &v3lockpb.UnlockResponse{Header: resp.Header}, nil
 }

@@ -20,7 +20,7 @@ type maintenanceServer struct {
 	*Server
 	pb.UnsafeMaintenanceServer // a method that is new in etcd fails to compile
 
-	hashes askedHashes
+	hashes hashCache
 }
 
 // Status describes the member. Without a cluster, positions in the log take the place
@@ -62,9 +62,9 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	if _, ok := pb.AlarmRequest_AlarmAction_name[int32(r.Action)]; !ok {
 		return nil, status.Errorf(codes.InvalidArgument, "keelson: there is no alarm action %d", r.Action)
 	}
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	resp, err := ask(bounded, s.data, Store.Alarm, r)
+	resp, err := callStore(bounded, s.data, Store.Alarm, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -106,7 +106,7 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 // Hash hashes the present data. Unlike HashKV's, this hash cannot be compared with
 // etcd's, which covers the bytes of etcd's own storage.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	hash, err := ask(ctx, s.data, Store.HashKV, 0)
+	hash, err := callStore(ctx, s.data, Store.HashKV, 0)
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}
@@ -114,11 +114,11 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 }
 
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	hash, err := ask(ctx, s.data, Store.HashKV, r.Revision)
+	hash, err := callStore(ctx, s.data, Store.HashKV, r.Revision)
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}
-	hash = s.hashes.settle(hash, r.Revision != 0)
+	hash = s.hashes.resolve(hash, r.Revision != 0)
 	return &pb.HashKVResponse{
 		Header:          s.header(hash.Revision),
 		Hash:            hash.Hash,
@@ -142,7 +142,7 @@ func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 	if c == nil {
 		return &pb.MoveLeaderResponse{}, nil
 	}
-	bounded, cancel := s.bound(ctx)
+	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
 	err := c.MoveLeader(bounded, r.TargetID)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {

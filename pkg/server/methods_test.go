@@ -22,13 +22,13 @@ func TestMethods(t *testing.T) {
 	}
 	kinds := make(map[forward.Kind]string)
 	for name, m := range methods {
-		if m.rights == nil {
+		if m.perms == nil {
 			t.Errorf("the row of %s does not say which rights its callers need", name)
 		}
 		if m.changes != nothing && m.leader == nil {
 			t.Errorf("%s changes something, which only the leader of a cluster can do: its row has no leader", name)
 		}
-		if m.leader != nil && m.changes == nothing && !m.acts && name != pb.Lease_LeaseTimeToLive_FullMethodName {
+		if m.leader != nil && m.changes == nothing && !m.sideEffects && name != pb.Lease_LeaseTimeToLive_FullMethodName {
 			t.Errorf("%s goes to the leader and does not change the store: if it has an effect, its row needs acts", name)
 		}
 		if m.framed == nil {

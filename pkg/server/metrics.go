@@ -70,14 +70,14 @@ func newRPCMetrics(extensive bool) *rpcMetrics {
 	return m
 }
 
-// addMethods panics if a method has no row in the table, or a row without rights: its
+// addMethods panics if a method has no row in the table, or a row without permissions: its
 // rules would be unknown.
 func (m *rpcMetrics) addMethods(services map[string]grpc.ServiceInfo) {
 	for service, info := range services {
 		for _, method := range info.Methods {
 			name := "/" + service + "/" + method.Name
 			row := methods[name]
-			if row == nil || row.rights == nil {
+			if row == nil || row.perms == nil {
 				panic("server: " + name + " has no row with rights in the table of methods.go")
 			}
 			r := &rpcMethod{row: row, service: service, method: method.Name, kind: kindOf(method)}
@@ -144,7 +144,7 @@ func (m *rpcMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// writes returns the number of writes under way, and of those that failed for reasons
+// writes returns the number of writes in flight, and of those that failed for reasons
 // that are not in the request.
 func (m *rpcMetrics) writes() (pending, failed int64) {
 	for _, r := range m.methods {

@@ -18,7 +18,7 @@ const streamWorkers = 256
 
 // connWindowBytes is how much a client may send on a connection before gRPC has read
 // it. Without a fixed size, gRPC estimates the bandwidth. For each request that arrives
-// while no other is under way, it then sends a ping, which costs a read, a write and
+// while no other is in flight, it then sends a ping, which costs a read, a write and
 // the wake-ups of two goroutines. Streams keep HTTP/2's 64 KiB, and get more for a
 // larger message.
 const connWindowBytes = 1 << 20
@@ -35,7 +35,7 @@ func (s *Server) GRPCOptions() []grpc.ServerOption {
 	received := s.MaxMessageBytes()
 	opts := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(received),
-		grpc.RPCDecompressor(newUnpacker(received)), //nolint:staticcheck // its replacement is shared by all servers of a process
+		grpc.RPCDecompressor(newDecompressor(received)), //nolint:staticcheck // its replacement is shared by all servers of a process
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.InitialConnWindowSize(connWindowBytes),
@@ -52,7 +52,7 @@ func (s *Server) GRPCOptions() []grpc.ServerOption {
 		opts = append(opts, grpc.StatsHandler(newTraceHandler(s.cfg.Traces, s.cfg.TraceRoots)))
 	}
 	if s.cfg.Auth.ClientCertAuth {
-		opts = append(opts, grpc.Creds(connections{admit: s.admitConnection}))
+		opts = append(opts, grpc.Creds(tlsPassthrough{admit: s.admitConnection}))
 	}
 	if s.cfg.KeepAliveInterval > 0 && s.cfg.KeepAliveTimeout > 0 {
 		opts = append(opts, grpc.KeepaliveParams(keepalive.ServerParameters{

@@ -32,7 +32,7 @@ const (
 // encodePairs encodes resp, which has no pairs itself, with pairs. It also returns the
 // size.
 func encodePairs(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSlice, size int) {
-	parts, size := cutPairs(pairs)
+	parts, size := splitPairs(pairs)
 	if size/pairs.Len() > copiedPair {
 		resp.Kvs = pairs.Messages()
 		size = sizeRange(resp)
@@ -42,7 +42,7 @@ func encodePairs(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSli
 	if size <= copiedBytes {
 		return copyPairs(resp, pairs, size), size
 	}
-	data = make(mem.BufferSlice, 0, len(parts)+3) // room for a holdBuffer
+	data = make(mem.BufferSlice, 0, len(parts)+3) // room for a releaseBuffer
 	head := encoder{buf: make([]byte, 0, sizeOfHeader(resp.Header))}
 	head.header(resp.Header)
 	data = append(data, mem.SliceBuffer(head.buf))
@@ -77,8 +77,8 @@ func encodeGet(resp *pb.RangeResponse, pairs *store.Pairs) any {
 	return encodedMessage(copyPairs(resp, pairs, size))
 }
 
-// cutPairs divides pairs into parts, and returns these and their total size.
-func cutPairs(pairs *store.Pairs) (parts []*pairsBuffer, size int) {
+// splitPairs divides pairs into parts, and returns these and their total size.
+func splitPairs(pairs *store.Pairs) (parts []*pairsBuffer, size int) {
 	var kv mvccpb.KeyValue
 	var part *pairsBuffer
 	for i := range pairs.Len() {

@@ -77,7 +77,7 @@ func TestPairs(t *testing.T) {
 		if pairs.Len() != len(plain.Kvs) || resp.Kvs != nil {
 			t.Fatalf("%d pairs and %d messages, not %d pairs", pairs.Len(), len(resp.Kvs), len(plain.Kvs))
 		}
-		if got := marshaled(t, &heldResponse{resp, pairs, &hold{}}); !bytes.Equal(got, want) {
+		if got := marshaled(t, &reservedResponse{resp, pairs, &reservation{}}); !bytes.Equal(got, want) {
 			t.Fatalf("%d bytes\n%x, not %d\n%x", len(got), got, len(want), want)
 		}
 	})
@@ -135,7 +135,7 @@ func TestPairsTogether(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.server.fill(want.Header)
+		m.server.fillHeader(want.Header)
 		g.Go(func() error {
 			for range 20 {
 				got, err := m.kv.Range(ctx, r)

@@ -29,7 +29,7 @@ func (s *kvServer) serveRange(ctx context.Context, req any) (any, error) {
 	if !isLargeRange(r) {
 		return encodeGet(resp, &pairs), nil
 	}
-	return &heldResponse{resp: resp, pairs: pairs}, nil
+	return &reservedResponse{resp: resp, pairs: pairs}, nil
 }
 
 // readFenced validates r and reads it, linearizably unless r is serializable. Only the
@@ -66,7 +66,7 @@ func (s *kvServer) readDuringFence(ctx context.Context, r *pb.RangeRequest) (*pb
 		return s.readLocal(ctx, r)
 	}
 	resp.Header.Revision = current
-	s.fill(resp.Header) // the term may also have changed
+	s.fillHeader(resp.Header) // the term may also have changed
 	return resp, pairs, nil
 }
 
@@ -109,11 +109,11 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		return toStatus(ctx, err)
 	}
 	sendUncompressed(ctx)
-	h := &hold{} // for one chunk at a time
+	h := &reservation{} // for one chunk at a time
 	defer h.release()
-	err = g.Store.RangeStream(context.WithValue(ctx, holdKey{}, h), r, func(resp *pb.RangeResponse) error {
+	err = g.Store.RangeStream(context.WithValue(ctx, reservationKey{}, h), r, func(resp *pb.RangeResponse) error {
 		if resp.Header != nil {
-			s.fill(resp.Header)
+			s.fillHeader(resp.Header)
 		}
 		return stream.Send(&pb.RangeStreamResponse{RangeResponse: resp})
 	})

@@ -20,7 +20,7 @@ import (
 // another user does not wait for them.
 func TestUserTakesHalfOfResponses(t *testing.T) {
 	budget := NewResponseBudget(4 * (listBytes + 1<<20)) // room for two lists
-	budget.holdLimit = time.Hour
+	budget.ttl = time.Hour
 	m := startMember(t, memberOptions{responses: budget})
 	for i := range listBytes >> 20 {
 		if _, err := m.kv.Put(t.Context(), &pb.PutRequest{Key: fmt.Appendf(nil, "a%02d", i), Value: make([]byte, 1<<20)}); err != nil {
@@ -53,7 +53,7 @@ func TestUserTakesHalfOfResponses(t *testing.T) {
 		}
 	}
 	// Wait until here: a list that gets this room while it is canceled keeps it until
-	// holdLimit (see holdBuffer).
+	// ttl (see releaseBuffer).
 	wantSoon(t, "waiting", budget.waiting.Load, 0)
 	end()
 	wantSoon(t, "held", budget.held.Load, 0)
@@ -63,7 +63,7 @@ func TestUserTakesHalfOfResponses(t *testing.T) {
 // TestUserTakesHalfOfRequests: one user has as many large writes under way as it may,
 // and another user can still write.
 func TestUserTakesHalfOfRequests(t *testing.T) {
-	s := &Server{large: share.NewRoom(maxLargeBytes)}
+	s := &Server{largeRequests: share.NewRoom(maxLargeBytes)}
 	as := func(user string) context.Context {
 		return auth.WithRequest(t.Context(), &auth.Request{Caller: auth.Caller{Known: true, User: user}})
 	}

@@ -96,7 +96,7 @@ type Config struct {
 	// Admit. nil means that responses are not counted.
 	Responses *ResponseBudget
 
-	// LargeBytes is the memory that all large requests under way may take together: 256
+	// LargeBytes is the memory that all large requests in flight may take together: 256
 	// MiB.
 	LargeBytes int64
 
@@ -185,26 +185,26 @@ func (c *Config) setDefaults() error {
 
 // Server serves the API of one member.
 type Server struct {
-	cfg       Config
-	data      Data
-	log       *logrus.Entry
-	health    *health.Server
-	rpcs      *rpcMetrics
-	checks    *checkMetrics
-	snapshots *snapshots
-	histories histories
-	defrags   *defrags
-	traffic   traffic
-	reads     readMetrics
-	large     *share.Room // of Config.LargeBytes
-	node      *forward.Node
-	logins    *logins
-	refused   logTurn             // of refused requests
-	invalid   logTurn             // of invalid tokens
-	slow      logTurn             // of slow requests
-	fullUsers share.Notices       // about users without memory for another connection
-	failing   map[string]*logTurn // of failed health checks, by endpoint; a kubelet probes every second
-	withheld  sync.Once           // the log says that /metrics leaves out users
+	cfg               Config
+	data              Data
+	log               *logrus.Entry
+	health            *health.Server
+	rpcs              *rpcMetrics
+	checks            *checkMetrics
+	snapshots         *snapshots
+	histories         historyStreams
+	defrags           *defrags
+	traffic           traffic
+	reads             readMetrics
+	largeRequests     *share.Room // of Config.LargeBytes
+	node              *forward.Node
+	authn             *authenticator
+	refusalLog        logLimiter             // of refused requests
+	invalidTokenLog   logLimiter             // of invalid tokens
+	slowLog           logLimiter             // of slow requests
+	userMemoryLog     share.Notices          // about users without memory for another connection
+	healthLog         map[string]*logLimiter // of failed health checks, by endpoint; a kubelet probes every second
+	userMetricsNotice sync.Once              // logs once that /metrics omits the per-user metrics
 
 	ready    atomic.Bool
 	stopOnce sync.Once
@@ -218,25 +218,25 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg:       cfg,
-		data:      cfg.Data,
-		log:       cfg.Logger,
-		health:    health.NewServer(),
-		rpcs:      newRPCMetrics(cfg.ExtensiveMetrics),
-		checks:    newCheckMetrics(),
-		snapshots: newSnapshots(),
-		histories: histories{slots: share.NewRoom(maxHistories), patience: streamPatience},
-		defrags:   newDefrags(),
-		failing:   map[string]*logTurn{"health": {}, "livez": {}, "readyz": {}},
-		large:     share.NewRoom(cfg.LargeBytes),
-		stopping:  make(chan struct{}),
+		cfg:           cfg,
+		data:          cfg.Data,
+		log:           cfg.Logger,
+		health:        health.NewServer(),
+		rpcs:          newRPCMetrics(cfg.ExtensiveMetrics),
+		checks:        newCheckMetrics(),
+		snapshots:     newSnapshots(),
+		histories:     historyStreams{slots: share.NewRoom(maxHistories), stallTimeout: stallTimeout},
+		defrags:       newDefrags(),
+		healthLog:     map[string]*logLimiter{"health": {}, "livez": {}, "readyz": {}},
+		largeRequests: share.NewRoom(cfg.LargeBytes),
+		stopping:      make(chan struct{}),
 	}
 	var err error
-	if s.logins, err = s.newLogins(); err != nil {
+	if s.authn, err = s.newAuthenticator(); err != nil {
 		return nil, fmt.Errorf("server: %w", err)
 	}
 	s.node = forward.New(forward.Config{
-		Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, NodeID: cfg.MemberID, Fence: s.reachHead,
+		Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, NodeID: cfg.MemberID, Fence: s.fenceStore,
 		Caller: encodeCaller, WithCaller: withCaller,
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})
@@ -257,7 +257,7 @@ func (s *Server) Register(g *grpc.Server) {
 	pb.RegisterWatchServer(g, newWatchServer(s.newStream, s.header, watchOptions{
 		ProgressInterval: s.cfg.ProgressInterval,
 		FragmentBytes:    s.MaxMessageBytes(),
-		MayWatch:         s.mayWatch,
+		MayWatch:         s.authorizeWatch,
 	}))
 	pb.RegisterLeaseServer(g, &leaseServer{Server: s})
 	pb.RegisterMaintenanceServer(g, &maintenanceServer{Server: s})
@@ -320,7 +320,7 @@ func (s healthStream) Context() context.Context { return s.ctx }
 // header returns a response header with the given revision, which may be 0.
 func (s *Server) header(revision int64) *pb.ResponseHeader {
 	h := &pb.ResponseHeader{Revision: revision}
-	s.fill(h)
+	s.fillHeader(h)
 	return h
 }
 
@@ -339,8 +339,8 @@ func (s *Server) fencedHeader(ctx context.Context) (*pb.ResponseHeader, error) {
 	return s.currentHeader(), nil
 }
 
-// fill completes the header of a response of the store.
-func (s *Server) fill(h *pb.ResponseHeader) {
+// fillHeader adds the cluster ID, member ID and term to a header.
+func (s *Server) fillHeader(h *pb.ResponseHeader) {
 	h.ClusterId = s.cfg.ClientClusterID()
 	h.MemberId = s.cfg.MemberID
 	h.RaftTerm = s.cfg.Term()
@@ -352,10 +352,10 @@ func (s *Server) fence(ctx context.Context) error {
 	defer span.End()
 	bounded, cancel := ctx, context.CancelFunc(func() {})
 	if s.cfg.Cluster == nil { // a cluster's log has a limit of its own, with one timer for all requests that wait
-		bounded, cancel = s.bound(ctx)
+		bounded, cancel = s.withTimeout(ctx)
 	}
 	defer cancel()
-	err := toStatus(ctx, s.reachHead(bounded))
+	err := toStatus(ctx, s.fenceStore(bounded))
 	if err != nil && ctx.Err() == nil {
 		s.reads.fenceFailed(err)
 	}

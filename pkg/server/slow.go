@@ -11,13 +11,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// loggedBytes bounds the keys and names that clients can put into a log line.
-const loggedBytes = 256
+// maxLoggedBytes bounds the keys and names that clients can put into a log line.
+const maxLoggedBytes = 256
 
-// logged returns the beginning of a key or name, escaped.
-func logged[T string | []byte](text T) string {
-	if len(text) > loggedBytes {
-		return asLabel(string(text[:loggedBytes])) + "..."
+// truncateForLog returns the beginning of a key or name, escaped.
+func truncateForLog[T string | []byte](text T) string {
+	if len(text) > maxLoggedBytes {
+		return asLabel(string(text[:maxLoggedBytes])) + "..."
 	}
 	return asLabel(string(text))
 }
@@ -35,7 +35,7 @@ func (s *Server) logSlow(ctx context.Context, r *rpcMethod, req, resp any, took 
 	if addKeys(line, req) {
 		line["request-bytes"] = proto.Size(req.(proto.Message))
 		if err == nil {
-			line["response-count"], line["response-bytes"] = measure(resp)
+			line["response-count"], line["response-bytes"] = responseSize(resp)
 		}
 	}
 	s.log.WithFields(line).Warn("slow request")
@@ -61,9 +61,9 @@ func addKeys(line logrus.Fields, req any) bool {
 	if !ok {
 		return false
 	}
-	line["key"] = logged(keyed.GetKey())
+	line["key"] = truncateForLog(keyed.GetKey())
 	if ranged, ok := req.(interface{ GetRangeEnd() []byte }); ok && len(ranged.GetRangeEnd()) > 0 {
-		line["range-end"] = logged(ranged.GetRangeEnd())
+		line["range-end"] = truncateForLog(ranged.GetRangeEnd())
 	}
 	return true
 }
@@ -92,14 +92,14 @@ func firstKeyed(r *pb.TxnRequest) any {
 	return nil
 }
 
-// measure returns the number of keys that a response has read or deleted, and its size.
-func measure(resp any) (count int64, bytes int) {
+// responseSize returns the number of keys that a response has read or deleted, and its size.
+func responseSize(resp any) (count int64, bytes int) {
 	switch r := resp.(type) {
 	case encodedMessage: // see encodeGet
 		return 1, mem.BufferSlice(r).Len()
-	case *heldResponse:
-		count, bytes = measure(r.resp)
-		_, size := cutPairs(&r.pairs)
+	case *reservedResponse:
+		count, bytes = responseSize(r.resp)
+		_, size := splitPairs(&r.pairs)
 		return count + int64(r.pairs.Len()), bytes + size
 	case proto.Message:
 		return keysIn(r), proto.Size(r)

@@ -26,7 +26,7 @@ func TestSlowRequestFields(t *testing.T) {
 	}{
 		{pb.KV_Put_FullMethodName, &pb.PutRequest{Key: a, Value: secret}, new(pb.PutResponse), logrus.Fields{"key": "a", "response-count": 0}},
 		{pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a\n" + strings.Repeat("x", 1<<20))}, new(pb.PutResponse),
-			logrus.Fields{"key": `a\n` + strings.Repeat("x", loggedBytes-2) + "...", "response-count": 0}},
+			logrus.Fields{"key": `a\n` + strings.Repeat("x", maxLoggedBytes-2) + "...", "response-count": 0}},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: a}, new(pb.RangeResponse), logrus.Fields{"key": "a", "response-count": 1}},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: a, RangeEnd: end, Limit: 5, Revision: 3}, new(pb.RangeResponse),
 			logrus.Fields{"key": "a", "range-end": "b", "limit": 5, "revision": 3, "response-count": 2}},

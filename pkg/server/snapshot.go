@@ -23,19 +23,19 @@ import (
 const blobBytes = 32 << 10
 
 // errSnapshotStalled ends the snapshot of a client that reads too slowly.
-var errSnapshotStalled = status.Errorf(codes.DeadlineExceeded, "keelson: the client reads the snapshot too slowly: it may keep the server waiting for %v, and as long again for each %d MiB", streamPatience, patientBytes>>20)
+var errSnapshotStalled = status.Errorf(codes.DeadlineExceeded, "keelson: the client reads the snapshot too slowly: it may keep the server waiting for %v, and as long again for each %d MiB", stallTimeout, stallBytes>>20)
 
 // snapshots controls the snapshots for clients: one is sent at a time.
 type snapshots struct {
-	turn     chan struct{}
-	patience time.Duration // streamPatience; tests use another one
-	seconds  prometheus.Histogram
+	slot         chan struct{}
+	stallTimeout time.Duration // stallTimeout; tests use another one
+	seconds      prometheus.Histogram
 }
 
 func newSnapshots() *snapshots {
 	return &snapshots{
-		turn:     make(chan struct{}, 1),
-		patience: streamPatience,
+		slot:         make(chan struct{}, 1),
+		stallTimeout: stallTimeout,
 		seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "etcd_disk_backend_snapshot_duration_seconds",
 			Help:    "How long snapshots took until they were sent.",
@@ -45,20 +45,20 @@ func newSnapshots() *snapshots {
 }
 
 // Snapshot sends the present data as a file of etcd's database. It sends each page as
-// soon as it has read it, and so needs no space for the file. Writes go on.
+// soon as it has read it, and so needs no space for the file. Writes continue.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	ctx := stream.Context()
 	select {
-	case s.snapshots.turn <- struct{}{}:
+	case s.snapshots.slot <- struct{}{}:
 	case <-ctx.Done():
 		return toStatus(ctx, ctx.Err())
 	case <-s.stopping:
 		return rpctypes.ErrGRPCStopped
 	}
-	limit := s.snapshots.patience
-	out := &blobStream{stream: stream, sha: sha256.New(), blob: newBlob(), clock: newSendClock()}
-	return toStatus(ctx, s.unlessStalled(func() error {
-		defer func() { <-s.snapshots.turn }()
+	limit := s.snapshots.stallTimeout
+	out := &blobStream{stream: stream, sha: sha256.New(), blob: newBlob(), clock: newStallTimer()}
+	return toStatus(ctx, s.abortIfStalled(func() error {
+		defer func() { <-s.snapshots.slot }()
 		return s.sendSnapshot(ctx, out)
 	}, limit/10, func() error {
 		if !out.clock.exceeds(limit, limit) {
@@ -124,7 +124,7 @@ type blobStream struct {
 	sha    hash.Hash
 	left   int64   // number of bytes that are not sent yet
 	blob   *[]byte // for the next message
-	clock  *sendClock
+	clock  *stallTimer
 }
 
 // Write implements io.Writer.
@@ -152,12 +152,12 @@ func (b *blobStream) send() error {
 
 func (b *blobStream) message() error {
 	// The fields of a pb.SnapshotResponse.
-	head := encoder{buf: make([]byte, 0, 2*messageRoom)}
+	head := encoder{buf: make([]byte, 0, 2*messageOverhead)}
 	head.uint(2, uint64(b.left))
-	head.open(3, len(*b.blob))
+	head.beginMessage(3, len(*b.blob))
 	tail := encoder{buf: head.buf[len(head.buf):]}
 	tail.string(4, storageVersion)
-	message := encodedMessage{mem.SliceBuffer(head.buf), mem.NewBuffer(b.blob, &blobs), mem.SliceBuffer(tail.buf)}
+	message := encodedMessage{mem.SliceBuffer(head.buf), mem.NewBuffer(b.blob, &blobBuffers), mem.SliceBuffer(tail.buf)}
 	b.blob = newBlob()
 	return b.clock.measure(blobBytes, func() error { return b.stream.SendMsg(message) })
 }
@@ -175,7 +175,7 @@ func (b *blobStream) finish() error {
 
 // newBlob returns an empty buffer with room for blobBytes.
 func newBlob() *[]byte {
-	blob := blobs.Get(blobBytes)
+	blob := blobBuffers.Get(blobBytes)
 	*blob = (*blob)[:0]
 	return blob
 }

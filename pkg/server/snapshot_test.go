@@ -102,9 +102,9 @@ func TestSnapshot(t *testing.T) {
 // next snapshot and compaction only for a short time.
 func TestSnapshotNotRead(t *testing.T) {
 	m := filled(t)
-	m.server.snapshots.patience = 500 * time.Millisecond
+	m.server.snapshots.stallTimeout = 500 * time.Millisecond
 	stalled := m.begin(short(t), t)
-	m.server.snapshots.patience = time.Hour
+	m.server.snapshots.stallTimeout = time.Hour
 	if _, err := m.snapshot(t); err != nil {
 		t.Errorf("after one that nobody reads: %v", err)
 	}
@@ -125,7 +125,7 @@ func TestSnapshotNotRead(t *testing.T) {
 // TestSnapshotReadSlowly: the same, for a client that reads a message now and then.
 func TestSnapshotReadSlowly(t *testing.T) {
 	m := filled(t)
-	m.server.snapshots.patience = time.Second
+	m.server.snapshots.stallTimeout = time.Second
 	stream := m.begin(short(t), t)
 	began := time.Now()
 	for {

@@ -75,7 +75,7 @@ func traceRequest(ctx context.Context, req any) (context.Context, trace.Span) {
 	if !tracing.On(ctx) {
 		return ctx, noop.Span{}
 	}
-	name, attributes := describe(req)
+	name, attributes := spanOf(req)
 	if name == "" {
 		return ctx, noop.Span{}
 	}
@@ -84,20 +84,20 @@ func traceRequest(ctx context.Context, req any) (context.Context, trace.Span) {
 	return ctx, span
 }
 
-// describe returns the name and the attributes of etcd's span for req. The name is empty
+// spanOf returns the name and the attributes of etcd's span for req. The name is empty
 // if etcd has no such span.
-func describe(req any) (string, []attribute.KeyValue) {
+func spanOf(req any) (string, []attribute.KeyValue) {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
 		return "range", []attribute.KeyValue{
-			keyOf("range_begin", r.Key), keyOf("range_end", r.RangeEnd),
+			keyAttribute("range_begin", r.Key), keyAttribute("range_end", r.RangeEnd),
 			attribute.Int64("rev", r.Revision), attribute.Int64("limit", r.Limit),
 			attribute.Bool("count_only", r.CountOnly), attribute.Bool("keys_only", r.KeysOnly),
 		}
 	case *pb.PutRequest:
-		return "put", []attribute.KeyValue{keyOf("key", r.Key)}
+		return "put", []attribute.KeyValue{keyAttribute("key", r.Key)}
 	case *pb.DeleteRangeRequest:
-		return "delete_range", []attribute.KeyValue{keyOf("range_begin", r.Key), keyOf("range_end", r.RangeEnd)}
+		return "delete_range", []attribute.KeyValue{keyAttribute("range_begin", r.Key), keyAttribute("range_end", r.RangeEnd)}
 	case *pb.TxnRequest:
 		return "txn", describeTxn(r)
 	case *pb.CompactionRequest:
@@ -110,7 +110,7 @@ func describe(req any) (string, []attribute.KeyValue) {
 		return "lease_renew", []attribute.KeyValue{attribute.Int64("id", r.ID)}
 	case *pb.WatchCreateRequest:
 		return "watch", []attribute.KeyValue{
-			keyOf("key", r.Key), keyOf("range_end", r.RangeEnd),
+			keyAttribute("key", r.Key), keyAttribute("range_end", r.RangeEnd),
 			attribute.Int64("start_rev", r.StartRevision), attribute.Bool("progress_notify", r.ProgressNotify),
 			attribute.Bool("prev_kv", r.PrevKv), attribute.Bool("fragment", r.Fragment),
 		}
@@ -121,9 +121,9 @@ func describe(req any) (string, []attribute.KeyValue) {
 // tracedKeyBytes bounds the keys in attributes: spans wait in memory until they are exported.
 const tracedKeyBytes = 1 << 10
 
-// keyOf returns the attribute for a key. OpenTelemetry cannot export spans with text that is
+// keyAttribute returns the attribute for a key. OpenTelemetry cannot export spans with text that is
 // not valid UTF-8, so such bytes are escaped.
-func keyOf(name string, key []byte) attribute.KeyValue {
+func keyAttribute(name string, key []byte) attribute.KeyValue {
 	return attribute.String(name, asLabel(string(key[:min(len(key), tracedKeyBytes)])))
 }
 
@@ -150,7 +150,7 @@ func describeTxn(r *pb.TxnRequest) []attribute.KeyValue {
 		}
 	}
 	return []attribute.KeyValue{
-		keyOf("compare_first_key", compared), keyOf("success_first_key", key),
+		keyAttribute("compare_first_key", compared), keyAttribute("success_first_key", key),
 		attribute.String("success_first_type", kind), attribute.Int64("success_first_lease", lease),
 		attribute.Int("compare_len", len(r.Compare)), attribute.Int("success_len", len(r.Success)),
 		attribute.Int("failure_len", len(r.Failure)), attribute.Bool("read_only", isReadOnly(r)),

@@ -35,7 +35,7 @@ type watchOptions struct {
 	FragmentBytes int
 
 	// MayWatch returns the user who creates a watch, or why the client of ctx must not
-	// create it: see Server.mayWatch. If MayWatch itself is nil, every client may.
+	// create it: see Server.authorizeWatch. If MayWatch itself is nil, every client may.
 	MayWatch func(ctx context.Context, r *pb.WatchCreateRequest, also ...auth.Access) (user string, allowed func() error, err error)
 }
 
@@ -62,8 +62,8 @@ func newWatchServer(newStream func() *watch.Stream, header func(revision int64) 
 	return &watchServer{newStream: newStream, header: header, opts: opts}
 }
 
-// sendsPerLook is how many responses are sent before the loop looks for other work.
-const sendsPerLook = 64
+// sendsPerPoll is how many responses are sent before the loop checks for other work.
+const sendsPerPoll = 64
 
 // Watch serves one stream of watchers. This goroutine sends, and another one receives.
 func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
@@ -96,7 +96,7 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 			if err := s.send(rpc, resp); err != nil {
 				return streamError(ctx, err)
 			}
-			if sent%sendsPerLook != 0 {
+			if sent%sendsPerPoll != 0 {
 				continue
 			}
 		}
@@ -105,7 +105,7 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 			timer.Reset(interval)
 			stream.NotifyProgress()
 		}
-		if end := ended(ctx, received, stream.Done()); end != nil {
+		if end := streamEnded(ctx, received, stream.Done()); end != nil {
 			return end
 		}
 		if !ok {
@@ -114,9 +114,9 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 	}
 }
 
-// ended returns why a stream must end, or nil if it goes on. It does not wait: a select
-// on one channel that is not ready takes no lock.
-func ended(ctx context.Context, received <-chan error, stopped <-chan struct{}) error {
+// streamEnded returns why a stream must end, or nil. It does not block, and a select on a
+// single channel that is not ready takes no lock.
+func streamEnded(ctx context.Context, received <-chan error, stopped <-chan struct{}) error {
 	select {
 	case <-ctx.Done():
 		return streamError(ctx, ctx.Err())
@@ -187,7 +187,7 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		stream.Refuse(rpctypes.ErrCompacted.Error())
 		return
 	}
-	if len(r.Key) == 0 { // before the rights are checked, as in etcd
+	if len(r.Key) == 0 { // before the permissions are checked, as in etcd
 		r = proto.CloneOf(r) // the request belongs to the caller
 		r.Key = []byte{0}
 	}

@@ -52,9 +52,9 @@ func (e *encoder) bool(field byte, v bool) {
 	}
 }
 
-// open begins a field with a message of n bytes.
-func (e *encoder) open(field byte, n int) {
-	e.room(messageRoom)
+// beginMessage begins a field with a message of n bytes.
+func (e *encoder) beginMessage(field byte, n int) {
+	e.grow(messageOverhead)
 	e.buf = protowire.AppendVarint(append(e.buf, field<<3|bytesType), uint64(n))
 }
 
@@ -65,11 +65,11 @@ func (e *encoder) bytes(field byte, v []byte) {
 	}
 	shared := e.share && len(v) >= sharedBytes
 	if !shared {
-		e.room(len(v) + messageRoom)
+		e.grow(len(v) + messageOverhead)
 	}
 	e.buf = protowire.AppendVarint(append(e.buf, field<<3|bytesType), uint64(len(v)))
 	if shared {
-		e.cut()
+		e.flush()
 		e.parts = append(e.parts, v)
 		return
 	}
@@ -82,6 +82,6 @@ func (e *encoder) string(field byte, v string) {
 	}
 }
 
-// messageRoom is the most that a message takes besides its byte strings: at most six
-// numbers and two lengths.
-const messageRoom = 8 * (1 + 10)
+// messageOverhead is the maximum size of a message without its byte strings: six numbers
+// and two lengths.
+const messageOverhead = 8 * (1 + 10)

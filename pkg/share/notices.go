@@ -11,8 +11,8 @@ const noticeInterval = 10 * time.Minute
 
 // Notices remembers when the log last said something about each user.
 type Notices struct {
-	mu   sync.Mutex
-	said map[string]time.Time // mu
+	mu         sync.Mutex
+	lastLogged map[string]time.Time // mu
 }
 
 // Due reports whether the log is to say it about who now. Then the next line is due in
@@ -20,12 +20,12 @@ type Notices struct {
 func (n *Notices) Due(who string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if last, ok := n.said[who]; ok && time.Since(last) < noticeInterval {
+	if last, ok := n.lastLogged[who]; ok && time.Since(last) < noticeInterval {
 		return false
 	}
-	if n.said == nil {
-		n.said = make(map[string]time.Time)
+	if n.lastLogged == nil {
+		n.lastLogged = make(map[string]time.Time)
 	}
-	n.said[who] = time.Now()
+	n.lastLogged[who] = time.Now()
 	return true
 }

@@ -14,23 +14,23 @@ import (
 // only to a user that has nothing else. Requests without a user's name are bounded only
 // by the room: there are no users while authentication is off.
 type Room struct {
-	size, half int64
-	all        *semaphore.Weighted
+	size, userLimit int64
+	all             *semaphore.Weighted
 
 	mu     sync.Mutex
-	halves map[string]*half // mu; of the users that have or wait for something
+	shares map[string]*userShare // mu; of the users that have or wait for something
 }
 
-// half is what one user may take.
-type half struct {
+// userShare is the half of a Room that one user may take.
+type userShare struct {
 	*semaphore.Weighted
 	taken atomic.Int64
-	uses  int // Room.mu
+	refs  int // Room.mu
 }
 
 // NewRoom returns a room of the given size, which must be above 0.
 func NewRoom(size int64) *Room {
-	return &Room{size: size, half: max(size/2, 1), all: semaphore.NewWeighted(size), halves: make(map[string]*half)}
+	return &Room{size: size, userLimit: max(size/2, 1), all: semaphore.NewWeighted(size), shares: make(map[string]*userShare)}
 }
 
 // Size returns the size of the room.
@@ -40,16 +40,16 @@ func (r *Room) Size() int64 { return r.size }
 // whole room.
 func (r *Room) TryTake(who string, n int64) bool {
 	n = min(n, r.size)
-	h := r.enter(who)
+	h := r.refShare(who)
 	if h != nil {
-		if !h.TryAcquire(min(n, r.half)) {
-			r.leave(who, 0)
+		if !h.TryAcquire(min(n, r.userLimit)) {
+			r.unrefShare(who, 0)
 			return false
 		}
-		h.taken.Add(min(n, r.half))
+		h.taken.Add(min(n, r.userLimit))
 	}
 	if !r.all.TryAcquire(n) {
-		r.leave(who, n)
+		r.unrefShare(who, n)
 		return false
 	}
 	return true
@@ -58,15 +58,15 @@ func (r *Room) TryTake(who string, n int64) bool {
 // Take is TryTake, but it waits: first for who's other requests, then for everybody's.
 func (r *Room) Take(ctx context.Context, who string, n int64) error {
 	n = min(n, r.size)
-	if h := r.enter(who); h != nil {
-		if err := h.Acquire(ctx, min(n, r.half)); err != nil {
-			r.leave(who, 0)
+	if h := r.refShare(who); h != nil {
+		if err := h.Acquire(ctx, min(n, r.userLimit)); err != nil {
+			r.unrefShare(who, 0)
 			return err
 		}
-		h.taken.Add(min(n, r.half))
+		h.taken.Add(min(n, r.userLimit))
 	}
 	if err := r.all.Acquire(ctx, n); err != nil {
-		r.leave(who, n)
+		r.unrefShare(who, n)
 		return err
 	}
 	return nil
@@ -76,37 +76,37 @@ func (r *Room) Take(ctx context.Context, who string, n int64) error {
 func (r *Room) Free(who string, n int64) {
 	n = min(n, r.size)
 	r.all.Release(n)
-	r.leave(who, n)
+	r.unrefShare(who, n)
 }
 
-// enter returns who's half, or nil if who is empty.
-func (r *Room) enter(who string) *half {
+// refShare adds a reference to the share of who and returns it, or nil if who is empty.
+func (r *Room) refShare(who string) *userShare {
 	if who == "" {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := r.halves[who]
+	h := r.shares[who]
 	if h == nil {
-		h = &half{Weighted: semaphore.NewWeighted(r.half)}
-		r.halves[who] = h
+		h = &userShare{Weighted: semaphore.NewWeighted(r.userLimit)}
+		r.shares[who] = h
 	}
-	h.uses++
+	h.refs++
 	return h
 }
 
-// leave gives n back to who's half, and forgets the half if nobody uses it.
-func (r *Room) leave(who string, n int64) {
+// unrefShare returns n to the share of who, and deletes the share with its last reference.
+func (r *Room) unrefShare(who string, n int64) {
 	if who == "" {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := r.halves[who]
-	h.Release(min(n, r.half))
-	h.taken.Add(-min(n, r.half))
-	if h.uses--; h.uses == 0 {
-		delete(r.halves, who)
+	h := r.shares[who]
+	h.Release(min(n, r.userLimit))
+	h.taken.Add(-min(n, r.userLimit))
+	if h.refs--; h.refs == 0 {
+		delete(r.shares, who)
 	}
 }
 
@@ -114,8 +114,8 @@ func (r *Room) leave(who string, n int64) {
 func (r *Room) Users() map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	users := make(map[string]int64, len(r.halves))
-	for who, h := range r.halves {
+	users := make(map[string]int64, len(r.shares))
+	for who, h := range r.shares {
 		users[who] = h.taken.Load()
 	}
 	return users

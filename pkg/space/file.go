@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 )
 
-// isWhole reports whether the file at path has so many bytes, and whether all of
-// them are on the disk: a hole takes nothing.
-func isWhole(path string, size int64) (whole, onDisk bool) {
+// checkAllocated reports whether the file has at least size bytes, and whether they are all
+// allocated on disk, with no holes.
+func checkAllocated(path string, size int64) (whole, onDisk bool) {
 	info, err := os.Stat(path)
 	if err != nil || info.Size() < size {
 		return false, false
@@ -30,14 +30,14 @@ func allocate(path string, size int64) error {
 	}
 	err = fileutil.Preallocate(f, size, true)
 	if err == nil {
-		if _, onDisk := isWhole(path, size); !onDisk {
-			err = fill(f, size)
+		if _, onDisk := checkAllocated(path, size); !onDisk {
+			err = fillRandom(f, size)
 		}
 	}
 	return errors.Join(err, f.Close())
 }
 
-func fill(f *os.File, size int64) error {
+func fillRandom(f *os.File, size int64) error {
 	buf := make([]byte, 1<<20)
 	for offset := int64(0); offset < size; offset += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), size-offset)]

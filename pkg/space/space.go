@@ -47,15 +47,15 @@ const (
 
 	reserveFiles = 4
 	reserveName  = "keelson.reserve-%d"
-	tryName      = "keelson.reserve-try"
+	probeName    = "keelson.reserve-try"
 
 	// reserveAfter is when a new data directory gets its reserve, if the floor is not
 	// near: the servers of tests have ended by then.
 	reserveAfter = time.Minute
 
-	lookEvery = time.Second
+	pollInterval = time.Second
 	// nearBytes is the distance to the floor below which the free space is checked with
-	// each batch of writes: no disk can store more within lookEvery.
+	// each batch of writes: no disk can store more within pollInterval.
 	nearBytes = 2 << 30
 )
 
@@ -80,34 +80,34 @@ func Exhausted(dir string) bool {
 // Watch watches the space of one data directory. A nil one never says that it is
 // full, and has no reserve.
 type Watch struct {
-	dir    string
-	log    *logrus.Entry
-	unless string                                          // when writes go on although the disk is full, for people
-	space  func(dir string) (total, free int64, err error) // durable.Space, but in tests
+	dir            string
+	log            *logrus.Entry
+	alarmCondition string                                          // appended to the warning: when writes continue despite the alarm
+	space          func(dir string) (total, free int64, err error) // durable.Space, but in tests
 
 	began       time.Time
 	total, free atomic.Int64 // bytes, as of the last look
 	near        atomic.Bool  // the floor is near
 	full        atomic.Bool
 
-	made [reserveFiles]bool // Run's; the part was made, or found whole
+	allocated [reserveFiles]bool // Run's; the part was made, or found whole
 
-	mu   sync.Mutex
-	said map[string]string // mu; the last error that was logged with each message
+	mu         sync.Mutex
+	lastErrors map[string]string // mu; the last error that was logged with each message
 }
 
 // New looks at the space of dir, which is the data directory of a server alone.
-func New(dir string, log *logrus.Entry) *Watch { return watch(dir, log, "") }
+func New(dir string, log *logrus.Entry) *Watch { return startWatch(dir, log, "") }
 
-// NewOfNode is New for a node of a cluster, which goes on while most nodes have room.
+// NewOfNode is New for a node of a cluster, which continues while most nodes have room.
 func NewOfNode(dir string, log *logrus.Entry) *Watch {
-	return watch(dir, log, ", unless a majority of the cluster's nodes has room")
+	return startWatch(dir, log, ", unless a majority of the cluster's nodes has room")
 }
 
-func watch(dir string, log *logrus.Entry, unless string) *Watch {
-	w := &Watch{dir: dir, log: log.WithField("directory", dir), unless: unless, space: durable.Space, began: time.Now(), said: make(map[string]string)}
-	_ = os.Remove(filepath.Join(dir, tryName)) // of a process that was killed
-	w.look()
+func startWatch(dir string, log *logrus.Entry, unless string) *Watch {
+	w := &Watch{dir: dir, log: log.WithField("directory", dir), alarmCondition: unless, space: durable.Space, began: time.Now(), lastErrors: make(map[string]string)}
+	_ = os.Remove(filepath.Join(dir, probeName)) // of a process that was killed
+	w.poll()
 	return w
 }
 
@@ -137,13 +137,13 @@ func (w *Watch) Full() bool {
 		return false
 	}
 	if w.near.Load() && !w.full.Load() {
-		w.look()
+		w.poll()
 	}
 	return w.full.Load()
 }
 
-// look asks for the free space, and raises the alarm if there is too little.
-func (w *Watch) look() {
+// poll reads the free space, and raises the alarm if it is too low.
+func (w *Watch) poll() {
 	total, free, err := w.space(w.dir)
 	if err != nil {
 		w.warn("the disk's free space cannot be read: keelson notices a full disk only when a write fails", err)
@@ -153,7 +153,7 @@ func (w *Watch) look() {
 	w.free.Store(free)
 	w.near.Store(free < w.floor()+nearBytes)
 	if free < w.floor() {
-		w.raise()
+		w.raiseAlarm()
 	}
 }
 
@@ -161,22 +161,22 @@ func (w *Watch) look() {
 func (w *Watch) warn(message string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.said[message] != err.Error() {
-		w.said[message] = err.Error()
+	if w.lastErrors[message] != err.Error() {
+		w.lastErrors[message] = err.Error()
 		w.log.WithError(err).Warn(message)
 	}
 }
 
-func (w *Watch) raise() {
+func (w *Watch) raiseAlarm() {
 	if w.full.Swap(true) {
 		return
 	}
 	log := w.log.WithFields(logrus.Fields{"free": w.free.Load(), "needed": w.needed()})
 	if w.free.Load() >= w.floor() {
-		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Raise the quota, or free space or inodes outside the data directory; never remove files inside it. Writes then resume without a restart")
+		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction go on. Raise the quota, or free space or inodes outside the data directory; never remove files inside it. Writes then resume without a restart")
 		return
 	}
-	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.unless + "; reads, deletes and compaction go on. Free space outside the data directory, or delete keys and compact. Writes then resume without a restart")
+	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction go on. Free space outside the data directory, or delete keys and compact. Writes then resume without a restart")
 }
 
 // Reserve is how many bytes there are to give up.
@@ -185,7 +185,7 @@ func (w *Watch) Reserve() (bytes int64) {
 		return 0
 	}
 	for i := range reserveFiles {
-		if info, err := os.Stat(w.part(i)); err == nil {
+		if info, err := os.Stat(w.reservePath(i)); err == nil {
 			bytes += info.Size()
 		}
 	}
@@ -195,8 +195,8 @@ func (w *Watch) Reserve() (bytes int64) {
 // Missed raises the alarm for a write that has found no space.
 func (w *Watch) Missed() {
 	if w != nil {
-		w.look()
-		w.raise()
+		w.poll()
+		w.raiseAlarm()
 	}
 }
 
@@ -208,7 +208,7 @@ func (w *Watch) GiveUp() bool {
 	}
 	w.Missed()
 	for i := range reserveFiles {
-		path := w.part(i)
+		path := w.reservePath(i)
 		if info, err := os.Stat(path); err != nil || info.Size() == 0 {
 			continue
 		}
@@ -222,19 +222,19 @@ func (w *Watch) GiveUp() bool {
 		w.log.WithField("file", path).Warn("a write found no space: a file of the disk reserve was removed for it")
 		return true
 	}
-	w.warn("the disk has no space left: deletes and compactions are refused, too; free space on it", errNone)
+	w.warn("the disk has no space left: deletes and compactions are refused, too; free space on it", errReserveEmpty)
 	return false
 }
 
-var errNone = errors.New("the disk reserve is used up")
+var errReserveEmpty = errors.New("the disk reserve is used up")
 
 // Run looks at the space until ctx ends. While the disk is full it calls reclaim,
 // which gives back what the data does not need.
 func (w *Watch) Run(ctx context.Context, reclaim func(context.Context)) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		w.tend(ctx, reclaim)
+		w.maintain(ctx, reclaim)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -243,27 +243,27 @@ func (w *Watch) Run(ctx context.Context, reclaim func(context.Context)) {
 	}
 }
 
-func (w *Watch) tend(ctx context.Context, reclaim func(context.Context)) {
-	w.look()
+func (w *Watch) maintain(ctx context.Context, reclaim func(context.Context)) {
+	w.poll()
 	if w.full.Load() {
 		reclaim(ctx)
-		w.look()
+		w.poll()
 	}
 	if !w.near.Load() && !w.full.Load() && time.Since(w.began) < reserveAfter {
 		return
 	}
-	if whole := w.refill(); whole && w.full.Load() {
-		w.clear()
+	if whole := w.refillReserve(); whole && w.full.Load() {
+		w.clearAlarm()
 	}
 }
 
-// clear ends the alarm if there is enough room. It writes a file to find out, since
+// clearAlarm ends the alarm if there is enough room. It writes a file to find out, since
 // only a write shows a quota.
-func (w *Watch) clear() {
+func (w *Watch) clearAlarm() {
 	if w.free.Load() < w.needed() {
 		return
 	}
-	path := filepath.Join(w.dir, tryName)
+	path := filepath.Join(w.dir, probeName)
 	err := errors.Join(allocate(path, w.slack()), os.Remove(path))
 	if err != nil {
 		w.warn("the disk has free space, but keelson cannot use it", err)
@@ -271,21 +271,21 @@ func (w *Watch) clear() {
 	}
 	w.full.Store(false)
 	w.mu.Lock()
-	clear(w.said) // log each error again if it comes back
+	clear(w.lastErrors) // log each error again if it comes back
 	w.mu.Unlock()
 	w.log.WithField("free", w.free.Load()).Info("the disk has free space again: writes go on")
 }
 
-func (w *Watch) part(i int) string { return filepath.Join(w.dir, fmt.Sprintf(reserveName, i+1)) }
+func (w *Watch) reservePath(i int) string { return filepath.Join(w.dir, fmt.Sprintf(reserveName, i+1)) }
 
-// refill makes the files of the reserve that are missing, if there is room for
-// them, and reports whether it is whole.
-func (w *Watch) refill() bool {
+// refillReserve creates the missing reserve files if there is space, and reports whether
+// the reserve is complete.
+func (w *Watch) refillReserve() bool {
 	size := min(w.total.Load(), largeDisk) / reserveShare / reserveFiles
 	for i := range reserveFiles {
-		path := w.part(i)
-		whole, onDisk := isWhole(path, size)
-		if !whole || !onDisk && !w.made[i] { // some file systems count the blocks later
+		path := w.reservePath(i)
+		whole, onDisk := checkAllocated(path, size)
+		if !whole || !onDisk && !w.allocated[i] { // some file systems count the blocks later
 			if w.free.Load() < w.needed()+size {
 				return false
 			}
@@ -295,7 +295,7 @@ func (w *Watch) refill() bool {
 			}
 			w.free.Add(-size)
 		}
-		w.made[i] = true
+		w.allocated[i] = true
 	}
 	return true
 }

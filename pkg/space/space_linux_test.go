@@ -11,9 +11,9 @@ import (
 func TestReserveIsTruncated(t *testing.T) {
 	free := int64(30 << 20)
 	w := newWatch(t, &free)
-	w.tend(context.Background(), func(context.Context) {})
+	w.maintain(context.Background(), func(context.Context) {})
 	for i := range reserveFiles { // what something is mounted on cannot be removed
-		path := w.part(i)
+		path := w.reservePath(i)
 		if err := syscall.Mount(path, path, "", syscall.MS_BIND, ""); err != nil {
 			t.Skipf("this machine mounts nothing: %v", err)
 		}

@@ -22,7 +22,7 @@ func newWatch(t *testing.T, free *int64) *Watch {
 	w := New(t.TempDir(), logrus.NewEntry(logger))
 	w.space = func(string) (int64, int64, error) { return 64 << 20, *free, nil }
 	w.full.Store(false)
-	w.look()
+	w.poll()
 	return w
 }
 
@@ -33,7 +33,7 @@ func (w *Watch) parts(t *testing.T) int {
 		t.Fatal(err)
 	}
 	for _, f := range files {
-		if whole, onDisk := isWhole(f, 512<<10); !whole || !onDisk {
+		if whole, onDisk := checkAllocated(f, 512<<10); !whole || !onDisk {
 			t.Errorf("%s does not take 512 KiB", f)
 		}
 	}
@@ -64,7 +64,7 @@ func TestAlarm(t *testing.T) {
 		if full := w.Full(); full != (step.full || w.full.Load()) {
 			t.Errorf("%d MiB free: full at once: %t", step.free, full)
 		}
-		w.tend(context.Background(), func(context.Context) { reclaimed++ })
+		w.maintain(context.Background(), func(context.Context) { reclaimed++ })
 		if full := w.Full(); full != step.full || reclaimed != step.reclaimed || w.parts(t) != step.parts {
 			t.Errorf("%d MiB free: full %t, reclaimed %d times, %d parts of the reserve; want %+v", step.free, full, reclaimed, w.parts(t), step)
 		}
@@ -98,7 +98,7 @@ func TestReserve(t *testing.T) {
 	free := int64(30 << 20)
 	w := newWatch(t, &free)
 	nothing := func(context.Context) {}
-	w.tend(context.Background(), nothing)
+	w.maintain(context.Background(), nothing)
 	free = 0
 	for left := reserveFiles - 1; left >= 0; left-- {
 		if !w.GiveUp() || w.parts(t) != left || !w.Full() {
@@ -109,12 +109,12 @@ func TestReserve(t *testing.T) {
 		t.Error("there is always more of the reserve")
 	}
 	free = 7 << 20 // enough for two parts
-	w.tend(context.Background(), nothing)
+	w.maintain(context.Background(), nothing)
 	if n := w.parts(t); n != 2 || !w.Full() {
 		t.Errorf("with some room there are %d parts, and writes are taken: %t", n, !w.Full())
 	}
 	free = 8 << 20
-	w.tend(context.Background(), nothing)
+	w.maintain(context.Background(), nothing)
 	if n := w.parts(t); n != reserveFiles || w.Full() || w.Stats().Reserve != 2<<20 {
 		t.Errorf("with room there are %d parts, writes are refused: %t, %+v", n, w.Full(), w.Stats())
 	}
@@ -132,10 +132,10 @@ func TestShortLife(t *testing.T) {
 		parts int
 	}{{0, 8 << 30, 0}, {0, 1 << 30, reserveFiles}, {reserveAfter, 8 << 30, reserveFiles}} {
 		for i := range reserveFiles {
-			_ = os.Remove(w.part(i)) // of the step before
+			_ = os.Remove(w.reservePath(i)) // of the step before
 		}
 		w.began, free = time.Now().Add(-step.age), step.free
-		if w.tend(context.Background(), nothing); w.parts(t) != step.parts {
+		if w.maintain(context.Background(), nothing); w.parts(t) != step.parts {
 			t.Errorf("after %v with %d bytes free there are %d parts, want %d", step.age, step.free, w.parts(t), step.parts)
 		}
 	}

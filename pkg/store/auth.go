@@ -53,11 +53,11 @@ func (st *state) EachLeased(fn func(key string) bool) {
 }
 
 // Auth returns the current users and roles.
-func (s *Store) Auth() *auth.State { return &s.now().auth }
+func (s *Store) Auth() *auth.State { return &s.current().auth }
 
 // Check fails if the caller has no right to make the request in ctx. It is for requests
 // that need nothing else from the store.
-func (s *Store) Check(ctx context.Context) error { return s.now().check(ctx) }
+func (s *Store) Check(ctx context.Context) error { return s.current().check(ctx) }
 
 // AuthChanged is the result of a change of users and roles.
 type AuthChanged struct {
@@ -90,7 +90,7 @@ func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok b
 	if !ok {
 		return auth.Caller{}, false
 	}
-	if position > s.now().position && s.waitApplied(ctx, position, 0, &s.patience) != nil {
+	if position > s.current().position && s.waitApplied(ctx, position, 0, &s.timeout) != nil {
 		return auth.Caller{}, false
 	}
 	return s.tokens.Use(s.Auth(), token)

@@ -15,15 +15,15 @@ type valueCache struct {
 	table atomic.Pointer[cacheTable]
 
 	// mu guards the fields below, and every change of those above.
-	mu    sync.Mutex
-	taken int // used slots of the table, those of removed values included
-	clock []*cachedValue
-	hand  int
+	mu        sync.Mutex
+	usedSlots int // used slots of the table, those of removed values included
+	clock     []*cachedValue
+	hand      int
 }
 
 // cacheTable is a hash table by seq with linear probing. Its length is a power of two.
 // Values never move in it, so that readers cannot miss one. A removed value leaves
-// goneValue in its slot, until a new table replaces this one.
+// removedValue in its slot, until a new table replaces this one.
 type cacheTable []cacheSlot
 
 // cacheSlot repeats the seq of its value, so that a search need not look at the values
@@ -46,11 +46,11 @@ type cachedValue struct {
 	used  atomic.Bool
 }
 
-var goneValue = &cachedValue{seq: -1}
+var removedValue = &cachedValue{seq: -1}
 
 const (
-	// firstSlots is the length of the first table.
-	firstSlots = 1 << 10
+	// initialSlots is the length of the first table.
+	initialSlots = 1 << 10
 
 	// slotOverhead is roughly what a value costs besides its bytes: cachedValue, table,
 	// clock, and the allocator's rounding.
@@ -60,7 +60,7 @@ const (
 func newValueCache(limit int64) *valueCache {
 	c := new(valueCache)
 	c.limit.Store(limit)
-	c.table.Store(new(make(cacheTable, firstSlots)))
+	c.table.Store(new(make(cacheTable, initialSlots)))
 	return c
 }
 
@@ -81,7 +81,7 @@ func (t cacheTable) find(seq int64) (*cachedValue, *cacheSlot) {
 			return nil, slot
 		case slot.seq.Load() == seq && v.seq == seq: // the slot may have changed since v was read
 			return v, slot
-		case v == goneValue && free == nil:
+		case v == removedValue && free == nil:
 			free = slot
 		}
 	}
@@ -119,11 +119,11 @@ func (c *valueCache) getAll(seqs []int64, values [][]byte) (missing []int) {
 	return missing
 }
 
-// put caches a value, in the place of others if need be.
+// put caches a value, evicting others if necessary.
 func (c *valueCache) put(seq int64, value []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.has(seq) && c.makeRoom(value, true) {
+	if !c.has(seq) && c.evict(value, true) {
 		c.insert(seq, value)
 	}
 }
@@ -134,7 +134,7 @@ func (c *valueCache) put(seq int64, value []byte) {
 func (c *valueCache) offer(seq int64, value []byte, lent bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.has(seq) || !c.makeRoom(value, false) {
+	if c.has(seq) || !c.evict(value, false) {
 		return
 	}
 	if lent {
@@ -145,8 +145,8 @@ func (c *valueCache) offer(seq int64, value []byte, lent bool) {
 
 func cacheCost(value []byte) int64 { return int64(len(value)) + slotOverhead }
 
-// makeRoom removes values until value fits, and reports whether it does.
-func (c *valueCache) makeRoom(value []byte, insist bool) bool {
+// evict removes values until value fits, and reports whether it does.
+func (c *valueCache) evict(value []byte, insist bool) bool {
 	others := c.limit.Load() - cacheCost(value)
 	if others < 0 {
 		return false
@@ -168,23 +168,23 @@ func (c *valueCache) makeRoom(value []byte, insist bool) bool {
 
 // insert adds a value that is not there yet.
 func (c *valueCache) insert(seq int64, value []byte) {
-	if c.taken >= len(*c.table.Load())/4*3 {
-		c.renew()
+	if c.usedSlots >= len(*c.table.Load())/4*3 {
+		c.rehash()
 	}
 	v := &cachedValue{seq: seq, value: value, at: len(c.clock)}
 	_, slot := c.table.Load().find(seq)
 	if slot.value.Load() == nil {
-		c.taken++
+		c.usedSlots++
 	}
 	slot.set(v)
 	c.clock = append(c.clock, v)
 	c.bytes.Add(cacheCost(value))
 }
 
-// renew gives the cache a new table with its present values, and room for as many more.
-// Readers of the old table miss only values that are added from now on.
-func (c *valueCache) renew() {
-	slots := firstSlots
+// rehash moves the cached values to a new table that is at most half full. Readers of the
+// old table only miss values that are added later.
+func (c *valueCache) rehash() {
+	slots := initialSlots
 	for slots < 2*len(c.clock) {
 		slots *= 2
 	}
@@ -193,7 +193,7 @@ func (c *valueCache) renew() {
 		_, slot := table.find(v.seq)
 		slot.set(v)
 	}
-	c.taken = len(c.clock)
+	c.usedSlots = len(c.clock)
 	c.table.Store(table)
 }
 
@@ -209,7 +209,7 @@ func (c *valueCache) drop(seq int64) {
 // remove removes v. The last value in the clock takes its place there.
 func (c *valueCache) remove(v *cachedValue) {
 	_, slot := c.table.Load().find(v.seq)
-	slot.set(goneValue)
+	slot.set(removedValue)
 	c.bytes.Add(-cacheCost(v.value))
 	last := c.clock[len(c.clock)-1]
 	c.clock[v.at], last.at = last, v.at

@@ -25,14 +25,14 @@ func cacheValue(seq int64, size int) []byte {
 func TestValueCache(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.OneOf(rapid.Int64Range(0, 2000), rapid.Int64Range(2000, 100_000), rapid.Just[int64](1<<30)).Draw(t, "limit")
-		seq := rapid.OneOf(rapid.Int64Range(1, 20), rapid.Int64Range(1, 3*firstSlots), rapid.Int64Range(1, 1<<40))
+		seq := rapid.OneOf(rapid.Int64Range(1, 20), rapid.Int64Range(1, 3*initialSlots), rapid.Int64Range(1, 1<<40))
 		c := newValueCache(limit)
 		values := map[int64][]byte{}
 		total := int64(0)
 		full := false // whether values may have been pushed out
 		for range rapid.IntRange(1, 300).Draw(t, "steps") {
 			first := seq.Draw(t, "seq")
-			n := rapid.SampledFrom([]int64{1, 1, 10, firstSlots}).Draw(t, "run")
+			n := rapid.SampledFrom([]int64{1, 1, 10, initialSlots}).Draw(t, "run")
 			act := rapid.IntRange(0, 3).Draw(t, "act")
 			size := rapid.IntRange(0, 300).Draw(t, "size")
 			for seq := first; seq < first+n; seq++ {
@@ -73,7 +73,7 @@ func TestValueCache(t *testing.T) {
 // TestValueCacheReaders: readers find the right values while a writer keeps overwriting
 // everything.
 func TestValueCacheReaders(t *testing.T) {
-	const n = 3 * firstSlots
+	const n = 3 * initialSlots
 	c := newValueCache(n / 2 * (slotOverhead + 8))
 	c.put(0, cacheValue(0, 0)) // stays, since it is read again and again
 	stop := make(chan struct{})
@@ -151,7 +151,7 @@ func TestListLeavesCache(t *testing.T) {
 	}
 	cached := func() (n int) {
 		for i := range hot {
-			if e, ok := f.now().keys.Get(fmt.Sprintf("hot%d", i)); ok && f.values.cache.has(e.last.seq) {
+			if e, ok := f.current().keys.Get(fmt.Sprintf("hot%d", i)); ok && f.values.cache.has(e.last.seq) {
 				n++
 			}
 		}

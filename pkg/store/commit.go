@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-func answer(requests []*request, err error) {
+func completeRequests(requests []*request, err error) {
 	for _, r := range requests {
 		if r.err == nil {
 			r.err = err
@@ -25,15 +25,15 @@ func answer(requests []*request, err error) {
 // takes well below a millisecond.
 const trimSlice = 500
 
-// commitUntil is the committer: only this goroutine makes and publishes states.
-func (s *Store) commitUntil(ctx context.Context) (err error) {
+// commitLoop is the committer, the only goroutine that creates and publishes states.
+func (s *Store) commitLoop(ctx context.Context) (err error) {
 	// The cancellation of one caller must not reach the log: a batch belongs to many
 	// callers.
 	background := context.WithoutCancel(ctx)
 	defer func() {
 		s.queue.close()
 		requests, _ := s.queue.take()
-		answer(requests, ErrStopped)
+		completeRequests(requests, ErrStopped)
 		close(s.queue.stopped)
 	}()
 	for stopping := false; ; {
@@ -42,7 +42,7 @@ func (s *Store) commitUntil(ctx context.Context) (err error) {
 		runtime.Gosched()
 		requests, err := s.queue.take()
 		if err != nil {
-			answer(requests, ErrStopped)
+			completeRequests(requests, ErrStopped)
 			return err
 		}
 		switch {
@@ -71,9 +71,9 @@ func (s *Store) commitUntil(ctx context.Context) (err error) {
 // state and answers everyone. An error is final.
 func (s *Store) commit(ctx context.Context, requests []*request) error {
 	fence := eventlog.Position(-1)
-	steps := stepsOf(requests)
+	steps := newBatchTrace(requests)
 	for idle := 0; ; {
-		base := s.now().position
+		base := s.current().position
 		steps.begin("evaluate")
 		ev, err := s.evaluate(ctx, requests)
 		if err == nil {
@@ -81,7 +81,7 @@ func (s *Store) commit(ctx context.Context, requests []*request) error {
 			err = s.append(ctx, ev, requests, &fence)
 		}
 		if err == nil {
-			answer(requests, nil)
+			completeRequests(requests, nil)
 			return nil
 		}
 		if errors.Is(err, eventlog.ErrFull) && !isFinal(err) && ev != nil && !ev.quota.full && s.opt.DiskFull() {
@@ -91,22 +91,22 @@ func (s *Store) commit(ctx context.Context, requests []*request) error {
 			cause := err
 			steps.begin("catch_up")
 			if err = s.catchUp(ctx); err == nil {
-				if s.now().position > base {
+				if s.current().position > base {
 					idle = 0
 				}
-				if idle++; idle <= maxIdle {
+				if idle++; idle <= maxSameStateRetries {
 					continue
 				}
 				err = fmt.Errorf("nothing of the batch was appended: %w", cause)
 			}
 		}
-		return s.refuse(requests, err)
+		return s.failBatch(requests, err)
 	}
 }
 
-// maxIdle is how often a batch is evaluated again on the same state. This happens if a
-// write fault has kept the batch from the log.
-const maxIdle = 10
+// maxSameStateRetries limits how often a batch is evaluated again on an unchanged state,
+// which happens when a write fault has kept it out of the log.
+const maxSameStateRetries = 10
 
 // isBehind reports whether err means that the log is ahead of the state: the head has
 // moved, or another instance's compaction has deleted a value.
@@ -115,23 +115,23 @@ func isBehind(err error) bool {
 		(errors.Is(err, eventlog.ErrStale) || errors.Is(err, eventlog.ErrCompacted))
 }
 
-// refuse answers requests whose batch was not appended, or whose outcome is unknown. It
-// returns err if that is final.
-func (s *Store) refuse(requests []*request, err error) error {
+// failBatch fails requests whose batch was not appended or has an unknown outcome. It
+// returns err if that is fatal for the store.
+func (s *Store) failBatch(requests []*request, err error) error {
 	for _, r := range requests {
 		r.err = nil // evaluated on a state that was never published
 	}
 	final := isFinal(err)
 	switch {
 	case errors.Is(err, eventlog.ErrUnknown):
-		answer(requests, fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
+		completeRequests(requests, fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
 	case final:
-		answer(requests, fmt.Errorf("%w: %w", ErrStopped, err))
+		completeRequests(requests, fmt.Errorf("%w: %w", ErrStopped, err))
 	case errors.Is(err, eventlog.ErrFull):
-		answer(requests, fmt.Errorf("%w: %w", ErrNoSpace, err))
+		completeRequests(requests, fmt.Errorf("%w: %w", ErrNoSpace, err))
 	default:
 		s.opt.Logger.WithError(err).Warn("the log refused a batch of writes; its clients get Unavailable")
-		answer(requests, fmt.Errorf("%w: %w", ErrUnavailable, err))
+		completeRequests(requests, fmt.Errorf("%w: %w", ErrUnavailable, err))
 	}
 	if final {
 		return err
@@ -151,17 +151,17 @@ const (
 // affect the others.
 func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation, error) {
 	ev := s.newEvaluation(quota{s.opt.QuotaBytes, s.log.Size().InUse, s.opt.MemberID, s.opt.DiskFull(), s.opt.UserQuotaBytes, s.opt.UserLeases})
-	ev.expect(len(requests))
+	ev.reserve(len(requests))
 	for _, r := range requests {
 		first := len(ev.fills)
 		for round := 0; ; round++ {
-			ev.lent = r.read
+			ev.requestValues = r.read
 			ev.begin()
 			if r.err = r.eval(ev); r.err == nil {
 				break
 			}
 			var need *needValues
-			if !errors.As(r.err, &need) || (len(need.seqs) > maxReads || round == maxRounds) && !r.final {
+			if !errors.As(r.err, &need) || (len(need.seqs) > maxReads || round == maxRounds) && !r.lastAttempt {
 				break // if many values are needed, submit reads them
 			}
 			read, err := s.values.read(ctx, need.seqs)
@@ -172,7 +172,7 @@ func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation,
 			if err != nil {
 				return nil, err
 			}
-			r.learn(need.seqs, read)
+			r.addValues(need.seqs, read)
 		}
 		r.fills = ev.fills[first:len(ev.fills):len(ev.fills)]
 		if r.err != nil && ev.sub > 0 {
@@ -199,13 +199,13 @@ func (s *Store) append(ctx context.Context, ev *evaluation, requests []*request,
 		return err
 	}
 	if len(ev.records) == 0 {
-		return s.passDamage(ctx, ev, requests, missing, readErr)
+		return s.isolateDamage(ctx, ev, requests, missing, readErr)
 	}
 	for try := 0; errors.Is(readErr, ErrUnavailable) && try < fillTries; try++ {
 		time.Sleep(resolvePause << try)
 		readErr = s.values.fill(ctx, missing)
 	}
-	if readErr = s.passDamage(ctx, ev, requests, missing, readErr); readErr != nil {
+	if readErr = s.isolateDamage(ctx, ev, requests, missing, readErr); readErr != nil {
 		ev.dropUnread()
 		// The batch is durable, but nobody can be told its results.
 		err = fmt.Errorf("%w: reading values: %w", eventlog.ErrUnknown, readErr)
@@ -218,10 +218,10 @@ func (s *Store) append(ctx context.Context, ev *evaluation, requests []*request,
 // tries fail, events lose their PrevKv, which some watchers take for an error.
 const fillTries = 5
 
-// passDamage handles err, with which filling missing has ended. If a value is damaged,
-// the requests whose responses need it fail, and events go without it. So one damaged
-// record does not keep everybody from writing. passDamage returns any other error.
-func (s *Store) passDamage(ctx context.Context, ev *evaluation, requests []*request, missing []fill, err error) error {
+// isolateDamage handles err, the result of reading missing. If a value is damaged, only the
+// requests that need it fail, and events omit it, so one damaged record does not block all
+// writes. Any other error is returned.
+func (s *Store) isolateDamage(ctx context.Context, ev *evaluation, requests []*request, missing []fill, err error) error {
 	if !isDamage(err) {
 		return err
 	}
@@ -262,9 +262,9 @@ const maxPrevBytes = 64 << 20
 // missing fills in the values that are in memory, and returns the rest. If the previous
 // values take more than maxPrev bytes, it leaves them out.
 func (ev *evaluation) missing(maxPrev int64) []fill {
-	ev.unsaid = ev.prevBytes > maxPrev
+	ev.omitEvents = ev.prevBytes > maxPrev
 	waiting := [][]fill{ev.fills, ev.prevs}
-	if ev.unsaid {
+	if ev.omitEvents {
 		waiting = waiting[:1]
 	}
 	var rest []fill
@@ -284,7 +284,7 @@ func (ev *evaluation) missing(maxPrev int64) []fill {
 // A batch without records is a read. It was evaluated on a state that may be old, and
 // needs a fence of its own. *fence is a position that the head had after the requests
 // had arrived, or -1 if the head was not asked for yet. It is asked for only once:
-// otherwise the writes of other instances could hold up the read for ever.
+// otherwise the writes of other instances could hold up the read forever.
 func (s *Store) appendRecords(ctx context.Context, ev *evaluation, requests int, fence *eventlog.Position) error {
 	if len(ev.records) == 0 {
 		if *fence < 0 {
@@ -341,7 +341,7 @@ func (s *Store) resolve(ctx context.Context, batch *eventlog.Batch) error {
 // publish makes the state of an appended batch visible, and tells the listener.
 func (s *Store) publish(ev *evaluation) {
 	applied := Applied{Revision: ev.state.revision, Events: ev.events, NoPrev: ev.noPrev && len(ev.superseded) > 0}
-	if ev.unsaid {
+	if ev.omitEvents {
 		applied.Events = nil
 	}
 	for i := range ev.records {
@@ -367,7 +367,7 @@ func (s *Store) publish(ev *evaluation) {
 	}
 	was, is := s.Auth(), &ev.state.auth
 	applied.AuthChanged = was.Revision() != is.Revision() || was.Enabled() != is.Enabled()
-	told := s.install(ev.state)
+	told := s.swapState(ev.state)
 	if s.listener.OnApply != nil {
 		s.listener.OnApply(applied)
 	}
@@ -387,12 +387,12 @@ func (s *Store) logAlarm(kind int32, raised bool) {
 	}
 }
 
-// install makes st the state that readers see. The caller closes told when OnApply has
-// returned, or need not be called.
-func (s *Store) install(st state) (told chan struct{}) {
+// swapState makes st visible to readers. The caller closes the returned channel once
+// OnApply has returned, or at once if there is nothing to report.
+func (s *Store) swapState(st state) (told chan struct{}) {
 	s.sizeCache()
 	told = make(chan struct{})
-	old := s.published.Swap(&published{state: st, told: told, next: make(chan struct{})})
+	old := s.published.Swap(&published{state: st, notified: told, next: make(chan struct{})})
 	close(old.next)
 	return told
 }
@@ -418,10 +418,10 @@ const tailRecords = 1000
 
 // catchUp applies and publishes what other instances have written. If their compaction
 // has deleted some of it, this store will never know the events in between. Only a new
-// store, loaded from the log, can go on: the error is final.
+// store, loaded from the log, can continue: the error is final.
 func (s *Store) catchUp(ctx context.Context) error {
 	for {
-		batches, err := s.log.Tail(ctx, s.now().position, tailRecords)
+		batches, err := s.log.Tail(ctx, s.current().position, tailRecords)
 		if errors.Is(err, eventlog.ErrCompacted) {
 			return fmt.Errorf("%w: compaction has deleted records that this store has not read yet: %w", eventlog.ErrFailed, err)
 		}
@@ -440,7 +440,7 @@ func (s *Store) catchUp(ctx context.Context) error {
 		err = s.values.fill(ctx, missing)
 		if errors.Is(err, ErrCompacted) {
 			ev.dropUnread()
-		} else if err = s.passDamage(ctx, ev, nil, missing, err); err != nil {
+		} else if err = s.isolateDamage(ctx, ev, nil, missing, err); err != nil {
 			return err
 		}
 		s.publish(ev)
@@ -449,7 +449,7 @@ func (s *Store) catchUp(ctx context.Context) error {
 
 // newEvaluation begins a batch on the newest state.
 func (s *Store) newEvaluation(q quota) *evaluation {
-	ev := newEvaluation(s.now(), s.values.cache.get, q, s.opt.Now())
+	ev := newEvaluation(s.current(), s.values.cache.get, q, s.opt.Now())
 	ev.noPrev = s.listener.WantsPrev != nil && !s.listener.WantsPrev()
 	return ev
 }
@@ -458,7 +458,7 @@ func (s *Store) newEvaluation(q quota) *evaluation {
 func (ev *evaluation) replay(r *eventlog.Record) error {
 	var prev *entry
 	if r.Kind == eventlog.KindPut || r.Kind == eventlog.KindDelete {
-		prev, _ = ev.living(stringOf(r.Key))
+		prev, _ = ev.lookup(stringOf(r.Key))
 	}
 	ev.records = append(ev.records, *r)
 	if err := ev.state.apply(r); err != nil {

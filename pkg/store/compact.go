@@ -14,16 +14,16 @@ import (
 )
 
 // trim takes some of what compaction has freed out of the index, and passes it to the
-// deleter. It goes on after the next batch.
+// deleter. It continues after the next batch.
 func (s *Store) trim() {
-	st := s.now()
+	st := s.current()
 	if st.trimmed() {
 		s.deleter.add(nil, 0, st.compacted)
 		return
 	}
 	next := st.edit()
 	freed, of := next.trim(trimSlice)
-	var corpses []corpse
+	var corpses []deadVersion
 	switch {
 	case s.opt.Archive == nil:
 	case of == stageSuperseded:
@@ -40,12 +40,12 @@ func (s *Store) trim() {
 	for _, seq := range freed {
 		s.values.cache.drop(seq)
 	}
-	close(s.install(next))
+	close(s.swapState(next))
 	s.deleter.addVersions(corpses, next.compacted)
 	s.deleter.add(freed, of, through)
 }
 
-// deleter deletes records from the log, while the committer goes on. What is left over
+// deleter deletes records from the log, while the committer continues. What is left over
 // when it stops is found again at the next start.
 //
 // Keys are overwritten in any order, so the records that one slice of the index frees
@@ -62,20 +62,20 @@ type deleter struct {
 	archive *archive.Archive // keeps what is deleted; nil: nobody does
 	saved   int64            // archive has all that the compaction at this revision frees; run's
 
-	mu      sync.Mutex
-	pending [stages][]int64 // seqs to delete, an earlier stage before a later one
-	partial bool            // more records will be added to pending
-	through int64           // once pending is empty, everything that the compaction at this revision frees is deleted
-	reached int64           // everything that the compaction at this revision frees is deleted
-	changed chan struct{}   // closed when reached changes or the deleter stops
-	stopped bool
-	unsaved archive.Freed // the versions among pending that archive has not got yet
+	mu        sync.Mutex
+	pending   [stages][]int64 // seqs to delete, an earlier stage before a later one
+	partial   bool            // more records will be added to pending
+	target    int64           // once pending is empty, everything that the compaction at this revision frees is deleted
+	completed int64           // everything that the compaction at this revision frees is deleted
+	changed   chan struct{}   // closed when completed changes or the deleter stops
+	stopped   bool
+	unsaved   archive.Freed // the versions among pending that archive has not got yet
 }
 
 func newDeleter(log eventlog.Log, logger *logrus.Entry) *deleter {
 	return &deleter{
 		log: log, logger: logger, onCompact: func(int, time.Duration) {},
-		wake: make(chan struct{}, 1), through: -1, reached: -1, saved: -1, changed: make(chan struct{}),
+		wake: make(chan struct{}, 1), target: -1, completed: -1, saved: -1, changed: make(chan struct{}),
 	}
 }
 
@@ -88,10 +88,10 @@ func (d *deleter) add(seqs []int64, of stage, through int64) {
 	d.pending[of] = append(d.pending[of], seqs...)
 	was := d.partial
 	d.partial = through < 0
-	if d.partial && len(d.pending[stageSuperseded]) < enoughPending || !was && len(seqs) == 0 && through <= d.through {
+	if d.partial && len(d.pending[stageSuperseded]) < earlyDeleteThreshold || !was && len(seqs) == 0 && through <= d.target {
 		return
 	}
-	d.through = max(d.through, through)
+	d.target = max(d.target, through)
 	select {
 	case d.wake <- struct{}{}:
 	default:
@@ -99,7 +99,7 @@ func (d *deleter) add(seqs []int64, of stage, through int64) {
 }
 
 // addVersions queues versions for the archive, before add queues them for deletion.
-func (d *deleter) addVersions(corpses []corpse, compacted int64) {
+func (d *deleter) addVersions(corpses []deadVersion, compacted int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.unsaved.Compacted = compacted
@@ -119,8 +119,8 @@ func (d *deleter) save(ctx context.Context) (done func()) {
 	d.mu.Lock()
 	freed := d.unsaved
 	d.unsaved.Seqs, d.unsaved.Noise = nil, nil
-	freed.Complete = !d.partial && d.through >= freed.Compacted
-	freed.Compacted = max(freed.Compacted, d.through)
+	freed.Complete = !d.partial && d.target >= freed.Compacted
+	freed.Compacted = max(freed.Compacted, d.target)
 	d.mu.Unlock()
 	if d.archive == nil || len(freed.Seqs)+len(freed.Noise) == 0 && (!freed.Complete || freed.Compacted <= d.saved) {
 		return func() {}
@@ -131,9 +131,9 @@ func (d *deleter) save(ctx context.Context) (done func()) {
 	return d.archive.Save(ctx, d.log, freed)
 }
 
-// enoughPending is how many pending records make the deleter begin, with the older
-// half, before everything is known.
-const enoughPending = 100_000
+// earlyDeleteThreshold is the number of pending records at which the deleter starts on the
+// older half, without waiting for the rest.
+const earlyDeleteThreshold = 100_000
 
 // take returns the seqs to delete next, in ascending order. If there are none,
 // everything that the compaction at revision through has freed is deleted; -1 means no
@@ -156,7 +156,7 @@ func (d *deleter) take() (seqs []int64, through int64) {
 func (d *deleter) takeStage() (seqs []int64, through int64, partial bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.partial && len(d.pending[stageSuperseded]) < enoughPending {
+	if d.partial && len(d.pending[stageSuperseded]) < earlyDeleteThreshold {
 		return nil, -1, false
 	}
 	for i := range d.pending {
@@ -165,7 +165,7 @@ func (d *deleter) takeStage() (seqs []int64, through int64, partial bool) {
 			return seqs, -1, d.partial
 		}
 	}
-	return nil, d.through, false
+	return nil, d.target, false
 }
 
 // finish notes that everything which the compaction at revision through frees is
@@ -173,7 +173,7 @@ func (d *deleter) takeStage() (seqs []int64, through int64, partial bool) {
 func (d *deleter) finish(through int64, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.reached = max(d.reached, through)
+	d.completed = max(d.completed, through)
 	d.stopped = d.stopped || stopped
 	close(d.changed)
 	d.changed = make(chan struct{})
@@ -249,14 +249,14 @@ func (d *deleter) delete(ctx context.Context, seqs []int64) error {
 func (d *deleter) idle(revision int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.reached >= revision
+	return d.completed >= revision
 }
 
 // wait waits until everything that a compaction at revision frees is deleted.
 func (d *deleter) wait(ctx context.Context, revision int64) error {
 	for {
 		d.mu.Lock()
-		reached, stopped, changed := d.reached, d.stopped, d.changed
+		reached, stopped, changed := d.completed, d.stopped, d.changed
 		d.mu.Unlock()
 		switch {
 		case reached >= revision:

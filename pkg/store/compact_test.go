@@ -69,19 +69,19 @@ func TestDeleterStages(t *testing.T) {
 // everything is known.
 func TestDeleterStartsEarly(t *testing.T) {
 	c := newDeleter(&compactLog{}, testaid.NoLog())
-	for seq := int64(enoughPending); seq > 0; seq-- {
+	for seq := int64(earlyDeleteThreshold); seq > 0; seq-- {
 		c.add([]int64{seq}, stageSuperseded, -1)
 	}
 	<-c.wake
 	seqs, through := c.take()
-	if len(seqs) != enoughPending/2 || seqs[0] != 1 || seqs[len(seqs)-1] != enoughPending/2 || through >= 0 {
+	if len(seqs) != earlyDeleteThreshold/2 || seqs[0] != 1 || seqs[len(seqs)-1] != earlyDeleteThreshold/2 || through >= 0 {
 		t.Fatalf("took %d records through %d", len(seqs), through)
 	}
 	if seqs, through = c.take(); len(seqs) > 0 || through >= 0 {
 		t.Fatalf("took %d records through %d while little is pending", len(seqs), through)
 	}
-	c.add([]int64{enoughPending + 1}, stageSuperseded, 5)
-	if seqs, through = c.take(); len(seqs) != enoughPending/2+1 || through >= 0 {
+	c.add([]int64{earlyDeleteThreshold + 1}, stageSuperseded, 5)
+	if seqs, through = c.take(); len(seqs) != earlyDeleteThreshold/2+1 || through >= 0 {
 		t.Fatalf("took %d records through %d", len(seqs), through)
 	}
 	if seqs, through = c.take(); len(seqs) > 0 || through != 5 {

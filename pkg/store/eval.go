@@ -15,23 +15,23 @@ import (
 // randomness. A request that needs a value which is not in memory fails with a
 // needValues, before it has changed anything.
 type evaluation struct {
-	state   state
-	base    eventlog.Position
-	records []eventlog.Record
-	events  []*mvccpb.Event
-	fills   []fill // values that responses of this batch wait for
-	prevs   []fill // previous values that events of this batch wait for
-	noPrev  bool   // nobody needs the events' previous values
-	unsaid  bool   // the events would take too much memory, and are left out: see Options.PrevBytes
+	state      state
+	base       eventlog.Position
+	records    []eventlog.Record
+	events     []*mvccpb.Event
+	fills      []fill // values that responses of this batch wait for
+	prevs      []fill // previous values that events of this batch wait for
+	noPrev     bool   // nobody needs the events' previous values
+	omitEvents bool   // the events would take too much memory, and are left out: see Options.PrevBytes
 
 	prevBytes int64 // size of the values that prevs waits for, cached ones included
 
 	superseded []int64 // seqs of versions that are no longer the newest of their key
 
-	firstSeq int64            // of records[0]
-	known    map[int64][]byte // values with which requests of this batch were evaluated
-	lent     map[int64][]byte // values read for the present request
-	cached   func(seq int64) ([]byte, bool)
+	firstSeq      int64            // of records[0]
+	known         map[int64][]byte // values with which requests of this batch were evaluated
+	requestValues map[int64][]byte // values read for the present request
+	cached        func(seq int64) ([]byte, bool)
 
 	time  int64 // of the batch, in Unix seconds
 	quota quota
@@ -64,12 +64,12 @@ func newEvaluation(st *state, cached func(int64) ([]byte, bool), q quota, now ti
 		firstSeq: st.seq + 1,
 		cached:   cached,
 		quota:    q,
-		time:     st.stamp(now.Unix()),
+		time:     st.timestamp(now.Unix()),
 	}
 }
 
-// expect allocates room for the effects of n requests, most of which change one key.
-func (ev *evaluation) expect(n int) {
+// reserve allocates room for the effects of n requests, most of which change one key.
+func (ev *evaluation) reserve(n int) {
 	ev.records = make([]eventlog.Record, 0, n)
 	ev.events = make([]*mvccpb.Event, 0, n)
 	ev.prevs = make([]fill, 0, n)
@@ -163,15 +163,15 @@ func (ev *evaluation) value(seq int64) ([]byte, bool) {
 	if value, ok := ev.known[seq]; ok {
 		return value, true
 	}
-	if value, ok := ev.lent[seq]; ok {
+	if value, ok := ev.requestValues[seq]; ok {
 		return value, true
 	}
 	return ev.cached(seq)
 }
 
-// living returns the entry of key, or nil if there is none, and whether the key is
+// lookup returns the entry of key, or nil if there is none, and whether the key is
 // alive.
-func (ev *evaluation) living(key string) (*entry, bool) {
+func (ev *evaluation) lookup(key string) (*entry, bool) {
 	e, ok := ev.state.keys.Get(key)
 	if !ok {
 		return nil, false
@@ -186,7 +186,7 @@ func (ev *evaluation) header() *pb.ResponseHeader {
 // charge fails with ErrNoSpace if there is no space for a request of this cost. If the
 // quota is the reason, it also raises the alarm.
 func (ev *evaluation) charge(cost int64) error {
-	if err := ev.serving(); err != nil || cost == 0 {
+	if err := ev.checkNotCorrupt(); err != nil || cost == 0 {
 		return err
 	}
 	if ev.quota.full || ev.state.alarmRaised(int32(pb.AlarmType_NOSPACE)) {
@@ -200,8 +200,8 @@ func (ev *evaluation) charge(cost int64) error {
 	return nil
 }
 
-// serving fails if the CORRUPT alarm is raised.
-func (ev *evaluation) serving() error {
+// checkNotCorrupt fails if the CORRUPT alarm is raised.
+func (ev *evaluation) checkNotCorrupt() error {
 	if ev.state.alarmRaised(int32(pb.AlarmType_CORRUPT)) {
 		return ErrCorruptAlarm
 	}
@@ -216,7 +216,7 @@ func (ev *evaluation) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	if err := ev.chargeUser(stringOf(r.Key), putCost(r)); err != nil {
 		return nil, err
 	}
-	if err := ev.canPut(r); err != nil {
+	if err := ev.checkPut(r); err != nil {
 		return nil, err
 	}
 	return ev.applyPut(r), nil
@@ -224,15 +224,15 @@ func (ev *evaluation) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 
 func putCost(r *pb.PutRequest) int64 { return putOverhead + int64(len(r.Key)+len(r.Value)) }
 
-// canPut fails if r cannot be applied to the present state.
-func (ev *evaluation) canPut(r *pb.PutRequest) error {
+// checkPut fails if r cannot be applied to the present state.
+func (ev *evaluation) checkPut(r *pb.PutRequest) error {
 	if r.Lease != 0 {
 		if _, ok := ev.state.lease(r.Lease); !ok {
 			return ErrLeaseNotFound
 		}
 	}
 	if r.IgnoreValue || r.IgnoreLease {
-		e, alive := ev.living(stringOf(r.Key))
+		e, alive := ev.lookup(stringOf(r.Key))
 		if !alive {
 			return ErrKeyNotFound
 		}
@@ -245,16 +245,16 @@ func (ev *evaluation) canPut(r *pb.PutRequest) error {
 	return nil
 }
 
-// applyPut applies a put that canPut has accepted.
+// applyPut applies a put that checkPut has accepted.
 func (ev *evaluation) applyPut(r *pb.PutRequest) *pb.PutResponse {
 	record := eventlog.Record{Kind: eventlog.KindPut, Key: r.Key, Value: r.Value, Lease: r.Lease, CreateRevision: ev.main, Version: 1}
 	resp := &pb.PutResponse{}
-	prev, alive := ev.living(stringOf(r.Key))
+	prev, alive := ev.lookup(stringOf(r.Key))
 	if alive {
 		record.CreateRevision = prev.last.create
 		record.Version = prev.last.version + 1
 		if r.IgnoreValue {
-			record.Value, _ = ev.value(prev.last.seq) // known since canPut
+			record.Value, _ = ev.value(prev.last.seq) // known since checkPut
 		}
 		if r.IgnoreLease {
 			record.Lease = prev.last.lease
@@ -281,7 +281,7 @@ func (ev *evaluation) filledKV(e *entry, v *version) *mvccpb.KeyValue {
 
 // deleteRange evaluates a delete request. It fails only if the CORRUPT alarm is raised.
 func (ev *evaluation) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	if err := ev.serving(); err != nil {
+	if err := ev.checkNotCorrupt(); err != nil {
 		return nil, err
 	}
 	return ev.applyDelete(r), nil
@@ -327,7 +327,7 @@ func (ev *evaluation) leaseGrant(id, ttl int64) (*pb.LeaseGrantResponse, error) 
 // leaseRevoke evaluates the revocation of lease id. All keys of the lease are deleted
 // in one revision, in key order.
 func (ev *evaluation) leaseRevoke(id int64) (*pb.LeaseRevokeResponse, error) {
-	if err := ev.serving(); err != nil {
+	if err := ev.checkNotCorrupt(); err != nil {
 		return nil, err
 	}
 	if _, ok := ev.state.lease(id); !ok {

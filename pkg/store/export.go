@@ -27,7 +27,7 @@ type exported struct {
 	tombstone bool
 }
 
-// Export returns the present data. Writes go on, but what compactions free stays in the
+// Export returns the present data. Writes continue, but what compactions free stays in the
 // log until the source is closed.
 func (s *Store) Export(ctx context.Context) (*Export, error) {
 	scan, st, err := s.scan(ctx)
@@ -49,14 +49,14 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 // scan opens a scan of the log, and returns the state whose records the scan shows.
 func (s *Store) scan(ctx context.Context) (scan eventlog.Scan, st *state, err error) {
 	scan, err = s.log.Scan(ctx, func(head eventlog.Position) (int64, error) {
-		if err := s.waitApplied(ctx, head, 0, &s.patience); err != nil {
+		if err := s.waitApplied(ctx, head, 0, &s.timeout); err != nil {
 			return 0, err
 		}
-		st = s.now()
+		st = s.current()
 		return st.seq, nil
 	})
 	if err != nil {
-		return nil, nil, logError(err)
+		return nil, nil, fromLogError(err)
 	}
 	return scan, st, nil
 }
@@ -108,7 +108,7 @@ func (e *Export) Records(ctx context.Context, fn func(*eventlog.Record) error) e
 			event := r.Kind == eventlog.KindPut || r.Kind == eventlog.KindDelete
 			switch {
 			case len(wanted) > 0 && wanted[0].seq < r.Seq || len(wanted) > 0 && wanted[0].seq == r.Seq && !event:
-				return missing(wanted[0].seq)
+				return errMissingRecord(wanted[0].seq)
 			case !event:
 				continue
 			case len(wanted) > 0 && wanted[0].seq == r.Seq:
@@ -129,14 +129,14 @@ func (e *Export) Records(ctx context.Context, fn func(*eventlog.Record) error) e
 	case refused != nil:
 		return refused
 	case err != nil:
-		return logError(err)
+		return fromLogError(err)
 	case len(wanted) > 0:
-		return missing(wanted[0].seq)
+		return errMissingRecord(wanted[0].seq)
 	}
 	return nil
 }
 
-func missing(seq int64) error {
+func errMissingRecord(seq int64) error {
 	return fmt.Errorf("%w: record %d is in the index, but not in the log", eventlog.ErrCorrupt, seq)
 }
 

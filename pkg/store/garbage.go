@@ -10,10 +10,10 @@ import (
 // appended to, and cut at the front. A copy is therefore a snapshot, like a copy of the
 // trees: it never sees what is appended later.
 type garbage struct {
-	superseded []corpse // free once the compact revision is main or later
-	tombstones []corpse // free once the compact revision is after main
-	retired    []int64  // seqs of all other records that have lost their effect
-	due        int      // how many of retired there were at the newest compaction
+	superseded []deadVersion // free once the compact revision is main or later
+	tombstones []deadVersion // free once the compact revision is after main
+	retired    []int64       // seqs of all other records that have lost their effect
+	freeable   int           // how many of retired there were at the newest compaction
 }
 
 // stage orders the deletion of records from the log. What a compaction frees in one
@@ -29,8 +29,8 @@ const (
 	stages // the number of stages
 )
 
-// corpse is a version that is no longer the newest of its key, or a tombstone.
-type corpse struct {
+// deadVersion is a version that is no longer the newest of its key, or a tombstone.
+type deadVersion struct {
 	main int64 // superseded: the revision of its successor; tombstone: its own revision
 	seq  int64
 	key  string
@@ -61,10 +61,10 @@ func (st *state) trim(limit int) ([]int64, stage) {
 	if n > 0 {
 		return freed, stageTombstones
 	}
-	n = min(limit, g.due)
+	n = min(limit, g.freeable)
 	freed = slices.Clone(g.retired[:n])
 	g.retired = cutFront(g.retired, n)
-	g.due -= n
+	g.freeable -= n
 	return freed, stageRetired
 }
 
@@ -81,7 +81,7 @@ func cutFront[E any](s []E, n int) []E {
 func (st *state) trimmed() bool {
 	g := &st.garbage
 	return (len(g.superseded) == 0 || g.superseded[0].main > st.compacted) &&
-		(len(g.tombstones) == 0 || g.tombstones[0].main >= st.compacted) && g.due == 0
+		(len(g.tombstones) == 0 || g.tombstones[0].main >= st.compacted) && g.freeable == 0
 }
 
 // trimKey takes everything out of a key's entry that compaction has freed.

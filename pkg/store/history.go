@@ -64,47 +64,47 @@ func (st *state) revisions(s span, from, to int64) []revisionRef {
 	return refs
 }
 
-// Clients read the past page by page. A plan keeps what the search in the index has
-// found for the next pages, so that not every page needs a search.
+// Clients read the history page by page. A cursor keeps the result of an index search for
+// the following pages.
 const (
-	maxPlans    = 8
-	maxPlanRefs = 50_000
+	maxCursors    = 8
+	maxCursorRefs = 50_000
 )
 
-// plan is the rest of a walk through the past. refs has all revisions of the span in
+// cursor is the remainder of a paged history read. refs holds all revisions of the span in
 // [from, until), in order.
-type plan struct {
+type cursor struct {
 	span        span
 	from, until int64
 	refs        []revisionRef
 }
 
-// plans are the plans of recent walks.
-type plans struct {
-	mu    sync.Mutex
-	plans []plan // the oldest first
+// cursorCache holds the cursors of recent history reads.
+type cursorCache struct {
+	mu      sync.Mutex
+	cursors []cursor // the oldest first
 }
 
-// take removes the plan that goes on at from, and returns it.
-func (p *plans) take(s span, from int64) (plan, bool) {
+// take removes and returns the cursor that continues at from.
+func (p *cursorCache) take(s span, from int64) (cursor, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i, candidate := range p.plans {
+	for i, candidate := range p.cursors {
 		if candidate.span == s && candidate.from == from {
-			p.plans = slices.Delete(p.plans, i, i+1)
+			p.cursors = slices.Delete(p.cursors, i, i+1)
 			return candidate, true
 		}
 	}
-	return plan{}, false
+	return cursor{}, false
 }
 
-func (p *plans) put(rest plan) {
+func (p *cursorCache) put(rest cursor) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.plans) == maxPlans {
-		p.plans = slices.Delete(p.plans, 0, 1)
+	if len(p.cursors) == maxCursors {
+		p.cursors = slices.Delete(p.cursors, 0, 1)
 	}
-	p.plans = append(p.plans, rest)
+	p.cursors = append(p.cursors, rest)
 }
 
 // historyBytes is the size of the values from which a page of the past takes no further
@@ -114,27 +114,27 @@ const historyBytes = 1 << 20
 // History returns the events of the keys in [key, end), by etcd's conventions for
 // ranges, from main revision `from` on and in order. It returns whole revisions: at
 // most limit of them (1 or more), and fewer if their values are large. With prevKV,
-// events have a PrevKv where compaction has left one. next is the revision to go on
+// events have a PrevKv where compaction has left one. next is the revision to continue
 // from. It is the current revision + 1 when nothing is left.
 //
 // ErrCompacted means that from is before the compact revision.
 func (s *Store) History(ctx context.Context, key, end []byte, from int64, limit int, prevKV bool) (events []*mvccpb.Event, next int64, err error) {
-	sp := newSpan(slices.Clone(key), slices.Clone(end)) // a plan may outlive the request
-	err = s.read(ctx, func(st *state) error {
+	sp := newSpan(slices.Clone(key), slices.Clone(end)) // a cursor may outlive the request
+	err = s.retryOnCompaction(ctx, func(st *state) error {
 		if from < st.compacted {
 			return ErrCompacted
 		}
-		p, ok := s.plans.take(sp, from)
+		p, ok := s.cursors.take(sp, from)
 		if !ok {
-			p = st.plan(sp, from)
+			p = st.newCursor(sp, from)
 		}
 		refs := p.page(limit, prevKV)
 		next = p.from
 		if len(p.refs) > 0 {
-			s.plans.put(p)
+			s.cursors.put(p)
 		}
 		var fills []fill
-		events, fills = pastEvents(refs, prevKV, st.compacted)
+		events, fills = historyEvents(refs, prevKV, st.compacted)
 		return s.values.fill(ctx, fills)
 	})
 	if err != nil {
@@ -143,14 +143,14 @@ func (s *Store) History(ctx context.Context, key, end []byte, from int64, limit 
 	return events, next, nil
 }
 
-// plan searches the index for the revisions of a span from revision from on.
-func (st *state) plan(s span, from int64) plan {
-	p := plan{span: s, from: from, until: st.revision + 1, refs: st.revisions(s, from, st.revision)}
-	if len(p.refs) <= maxPlanRefs {
+// newCursor searches the index for the revisions of a span, starting at from.
+func (st *state) newCursor(s span, from int64) cursor {
+	p := cursor{span: s, from: from, until: st.revision + 1, refs: st.revisions(s, from, st.revision)}
+	if len(p.refs) <= maxCursorRefs {
 		return p
 	}
 	// Cut before the revision that does not fit as a whole, or after it if it is the first.
-	cut := p.refs[maxPlanRefs].version().main
+	cut := p.refs[maxCursorRefs].version().main
 	n, _ := slices.BinarySearchFunc(p.refs, cut, func(r revisionRef, main int64) int { return cmp.Compare(r.version().main, main) })
 	if n == 0 {
 		cut++
@@ -162,7 +162,7 @@ func (st *state) plan(s span, from int64) plan {
 
 // page removes from p, and returns, the references of up to limit main revisions. It
 // returns fewer if their values reach historyBytes.
-func (p *plan) page(limit int, prevKV bool) []revisionRef {
+func (p *cursor) page(limit int, prevKV bool) []revisionRef {
 	mains, bytes, last := 0, 0, int64(0)
 	for i, ref := range p.refs {
 		if main := ref.version().main; main != last {
@@ -191,8 +191,8 @@ func (r revisionRef) bytes(prevKV bool) int {
 	return n
 }
 
-// pastEvents returns the events of refs, and the values that they still need.
-func pastEvents(refs []revisionRef, prevKV bool, compacted int64) ([]*mvccpb.Event, []fill) {
+// historyEvents returns the events of refs, and the values that they still need.
+func historyEvents(refs []revisionRef, prevKV bool, compacted int64) ([]*mvccpb.Event, []fill) {
 	events := make([]*mvccpb.Event, len(refs))
 	fills := make([]fill, 0, len(refs))
 	for i, ref := range refs {
@@ -229,11 +229,11 @@ type HashKV struct {
 // the log, not from memory. Only one HashKV at a time reads the log.
 func (s *Store) HashKV(ctx context.Context, revision int64) (HashKV, error) {
 	select {
-	case s.hashing <- struct{}{}:
+	case s.hashSlot <- struct{}{}:
 	case <-ctx.Done():
 		return HashKV{}, ctx.Err()
 	}
-	defer func() { <-s.hashing }()
+	defer func() { <-s.hashSlot }()
 	scan, st, err := s.scan(ctx)
 	if err != nil {
 		return HashKV{}, err
@@ -254,7 +254,7 @@ func (s *Store) HashKV(ctx context.Context, revision int64) (HashKV, error) {
 			switch r := &records[i]; {
 			case len(wanted) == 0 || r.Seq < wanted[0]:
 			case r.Seq > wanted[0]:
-				return missing(wanted[0])
+				return errMissingRecord(wanted[0])
 			default:
 				hasher.Add(r)
 				wanted = wanted[1:]
@@ -263,10 +263,10 @@ func (s *Store) HashKV(ctx context.Context, revision int64) (HashKV, error) {
 		return nil
 	})
 	if err == nil && len(wanted) > 0 {
-		err = missing(wanted[0])
+		err = errMissingRecord(wanted[0])
 	}
 	if err != nil {
-		return HashKV{}, logError(err)
+		return HashKV{}, fromLogError(err)
 	}
 	return HashKV{Hash: hasher.Sum(), HashRevision: revision, CompactRevision: st.compacted, Revision: st.revision}, nil
 }

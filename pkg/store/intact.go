@@ -39,7 +39,7 @@ func (st *state) intact(since int64) bool {
 // revision is 0 if there is none, and the time is zero if it was not recorded. There is no fence.
 func (s *Store) Oldest(ctx context.Context) (revision int64, at time.Time, err error) {
 	var oldest version
-	s.now().ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
+	s.current().ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
 		if v := (revisionRef{e, 0}).version(); oldest.seq == 0 || v.seq < oldest.seq {
 			oldest = *v
 		}
@@ -52,7 +52,7 @@ func (s *Store) Oldest(ctx context.Context) (revision int64, at time.Time, err e
 	switch {
 	case errors.Is(err, eventlog.ErrCorrupt): // reads of the key report it
 	case err != nil:
-		return 0, at, logError(err)
+		return 0, at, fromLogError(err)
 	case len(records) == 0:
 		return 0, at, ErrCompacted
 	case records[0].Time != 0:

@@ -53,7 +53,7 @@ func (s *Store) LeaseExpire(ctx context.Context, id int64) error {
 
 // Lease returns lease id, if it exists.
 func (s *Store) Lease(id int64) (Lease, bool) {
-	g, ok := s.now().lease(id)
+	g, ok := s.current().lease(id)
 	if !ok {
 		return Lease{}, false
 	}
@@ -63,7 +63,7 @@ func (s *Store) Lease(id int64) (Lease, bool) {
 // LeaseTimeToLive returns lease id as it was granted. If r asks for the lease's keys,
 // they are in order and read-only. The TTL is −1 if the lease does not exist.
 func (s *Store) LeaseTimeToLive(r *pb.LeaseTimeToLiveRequest) *pb.LeaseTimeToLiveResponse {
-	st := s.now()
+	st := s.current()
 	resp := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{Revision: st.revision}, ID: r.ID, TTL: -1}
 	g, ok := st.lease(r.ID)
 	if !ok {
@@ -80,7 +80,7 @@ func (s *Store) LeaseTimeToLive(r *pb.LeaseTimeToLiveRequest) *pb.LeaseTimeToLiv
 
 // LeaseLeases returns the ids of all leases, in order.
 func (s *Store) LeaseLeases() *pb.LeaseLeasesResponse {
-	st := s.now()
+	st := s.current()
 	resp := &pb.LeaseLeasesResponse{Header: &pb.ResponseHeader{Revision: st.revision}}
 	st.leases.Ascend("", func(g grant) bool {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: g.lease.id()})
@@ -91,7 +91,7 @@ func (s *Store) LeaseLeases() *pb.LeaseLeasesResponse {
 
 // Leases returns all leases in order of id.
 func (s *Store) Leases() []Lease {
-	leases := s.now().leases
+	leases := s.current().leases
 	all := make([]Lease, 0, leases.Len())
 	leases.Ascend("", func(g grant) bool {
 		all = append(all, g.asLease())

@@ -25,7 +25,7 @@ func (n *Need) add(e *entry, v *version, keysOnly bool) {
 }
 
 // need returns what the key-value pairs of r need.
-func (r *ranged) need() (n Need) {
+func (r *rangeResult) need() (n Need) {
 	for _, h := range r.hits {
 		n.add(h.entry, h.version, r.request.KeysOnly)
 	}
@@ -35,7 +35,7 @@ func (r *ranged) need() (n Need) {
 // txnNeed estimates what r needs if the larger branch is taken: the values that its
 // compares read, and its answer. If left is used up, the transaction will be refused,
 // so that the rest does not matter.
-func (st *state) txnNeed(r *pb.TxnRequest, left *effort) Need {
+func (st *state) txnNeed(r *pb.TxnRequest, left *workLimit) Need {
 	if isSmall(r) {
 		return Need{}
 	}
@@ -64,7 +64,7 @@ func isSmall(r *pb.TxnRequest) bool {
 	return true
 }
 
-func (st *state) nestedNeed(r *pb.TxnRequest, left *effort) Need {
+func (st *state) nestedNeed(r *pb.TxnRequest, left *workLimit) Need {
 	var compares Need
 	for _, c := range r.Compare {
 		if c.Target == pb.Compare_VALUE {
@@ -96,7 +96,7 @@ func (st *state) nestedNeed(r *pb.TxnRequest, left *effort) Need {
 
 // rangeNeed is txnNeed for a range. A sort by value needs all values, even those that
 // the limit cuts off and those of which only the key is returned.
-func (st *state) rangeNeed(r *pb.RangeRequest, left *effort) (n Need) {
+func (st *state) rangeNeed(r *pb.RangeRequest, left *workLimit) (n Need) {
 	rev, err := st.readRevision(r.Revision)
 	s := newSpan(r.Key, r.RangeEnd)
 	if err != nil || s.empty() || r.CountOnly {
@@ -120,7 +120,7 @@ func (st *state) rangeNeed(r *pb.RangeRequest, left *effort) (n Need) {
 }
 
 // deleteNeed is txnNeed for a delete.
-func (st *state) deleteNeed(r *pb.DeleteRangeRequest, left *effort) Need {
+func (st *state) deleteNeed(r *pb.DeleteRangeRequest, left *workLimit) Need {
 	if !r.PrevKv {
 		return Need{}
 	}

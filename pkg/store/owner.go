@@ -9,15 +9,15 @@ import (
 )
 
 // owner stands for the user who was granted a lease: the FNV-1a hash of its name, which
-// fits into the record. nobody is the owner of leases that were granted while
+// fits into the record. noOwner is the owner of leases that were granted while
 // authentication was off, or were imported.
 type owner uint64
 
-const nobody owner = 0
+const noOwner owner = 0
 
 func ownerOf(user string) owner {
 	if user == "" {
-		return nobody
+		return noOwner
 	}
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(user)) // never fails
@@ -26,34 +26,34 @@ func ownerOf(user string) owner {
 
 func (o owner) key() string { return string(leaseKeyOf(int64(o))) }
 
-// holding is how many leases an owner has.
-type holding struct {
+// leaseCount is how many leases an owner has.
+type leaseCount struct {
 	owner  string // its key
 	leases int
 }
 
-func (h holding) Key() string            { return h.owner }
-func (h holding) Weight() cowtree.Weight { return cowtree.Weight{Count: 1} }
+func (h leaseCount) Key() string            { return h.owner }
+func (h leaseCount) Weight() cowtree.Weight { return cowtree.Weight{Count: 1} }
 
-// hold adds n to the leases of o.
-func (st *state) hold(o owner, n int) {
-	if o == nobody {
+// countLeases adds n to the leases of o.
+func (st *state) countLeases(o owner, n int) {
+	if o == noOwner {
 		return
 	}
-	h, ok := st.holdings.Get(o.key())
+	h, ok := st.leaseCounts.Get(o.key())
 	if !ok {
 		h.owner = o.key()
 	}
 	if h.leases += n; h.leases == 0 {
-		st.holdings.Delete(h.owner)
+		st.leaseCounts.Delete(h.owner)
 		return
 	}
-	st.holdings.Set(h)
+	st.leaseCounts.Set(h)
 }
 
 // LeasesOf returns how many leases a user has.
 func (s *Store) LeasesOf(user string) int {
-	h, _ := s.now().holdings.Get(ownerOf(user).key())
+	h, _ := s.current().leaseCounts.Get(ownerOf(user).key())
 	return h.leases
 }
 
@@ -63,7 +63,7 @@ func (ev *evaluation) chargeLease() error {
 	if ev.user == "" || ev.quota.leases <= 0 {
 		return nil
 	}
-	if h, _ := ev.state.holdings.Get(ownerOf(ev.user).key()); h.leases >= ev.quota.leases {
+	if h, _ := ev.state.leaseCounts.Get(ownerOf(ev.user).key()); h.leases >= ev.quota.leases {
 		return ErrTooManyLeases
 	}
 	return nil

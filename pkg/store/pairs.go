@@ -12,13 +12,13 @@ import (
 // them. Messages are made from them one by one, so that a large answer takes little
 // memory besides its keys and values. Pairs do not change.
 type Pairs struct {
-	ranged
+	rangeResult
 	values [][]byte       // nil if only keys are wanted
 	loan   *eventlog.Loan // the memory of values that are not cached; may be nil
 }
 
 // Release lets other answers use the memory of p. Nobody may use p or its values
-// afterwards. Without Release, Go's collector frees that memory.
+// afterwards. Without Release, the garbage collector frees that memory.
 func (p *Pairs) Release() { p.loan.Return() }
 
 // Len returns the number of pairs.
@@ -26,8 +26,8 @@ func (p *Pairs) Len() int { return len(p.hits) }
 
 // Get sets kv to pair i. The key and the value are shared and read-only.
 func (p *Pairs) Get(i int, kv *mvccpb.KeyValue) {
-	if i%fetched == 0 {
-		p.fetch(i)
+	if i%warmPairs == 0 {
+		p.warm(i)
 	}
 	p.kv(i, kv)
 	kv.Value = nil
@@ -36,14 +36,14 @@ func (p *Pairs) Get(i int, kv *mvccpb.KeyValue) {
 	}
 }
 
-// fetched is how many pairs fetch reads: about as many as one part of an answer has.
-const fetched = 32
+// warmPairs is how many pairs warm touches: about as many as one part of a response holds.
+const warmPairs = 32
 
-// fetch touches the next pairs, which are scattered in memory. The processor then loads
-// all of them at once. Get alone would wait for one after the other.
-func (p *Pairs) fetch(i int) {
+// warm touches the next pairs, which are scattered in memory, so that the CPU loads them in
+// parallel. Get alone would stall on each cache miss in turn.
+func (p *Pairs) warm(i int) {
 	sum := 0
-	next := p.hits[i:min(i+fetched, len(p.hits))]
+	next := p.hits[i:min(i+warmPairs, len(p.hits))]
 	for _, h := range next {
 		sum += len(h.entry.key) + int(h.version.lease)
 	}

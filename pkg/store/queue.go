@@ -19,16 +19,16 @@ type request struct {
 	err  error
 	done chan struct{} // closed when err and the results of eval are final
 
-	read  map[int64][]byte // values read for this request, by seq; owned in turn by the caller and the committer
-	final bool             // the committer reads the missing values, however many they are
-	fills []fill           // values that the response waits for; owned by the committer
+	read        map[int64][]byte // values read for this request, by seq; owned in turn by the caller and the committer
+	lastAttempt bool             // the committer reads the missing values, however many they are
+	fills       []fill           // values that the response waits for; owned by the committer
 
-	traced bool
-	steps  atomic.Pointer[steps] // set by the committer if the request is traced
+	traced     bool
+	batchTrace atomic.Pointer[batchTrace] // set by the committer if the request is traced
 }
 
-// learn adds the values of seqs, which a needValues has asked for.
-func (r *request) learn(seqs []int64, values [][]byte) {
+// addValues adds the values of seqs, which a needValues has asked for.
+func (r *request) addValues(seqs []int64, values [][]byte) {
 	if r.read == nil {
 		r.read = map[int64][]byte{}
 	}
@@ -105,18 +105,18 @@ func (q *queue) fail(err error) {
 	q.wakeUp()
 }
 
-// maxTurns bounds how often a request leaves the committer to read more values. In its
-// last turn the committer reads them.
-const maxTurns = 128
+// maxAttempts limits how often a request leaves the committer to read more values. On the
+// last attempt the committer reads them itself.
+const maxAttempts = 128
 
-// submit hands eval to the committer, and waits until its effects are durable. If ctx
-// ends or RequestTimeout passes first, the request may still take effect. cost is the
-// memory that the request holds, in bytes, plus its dwell. If eval needs many values
-// that are not in memory, submit reads them, so that no other request waits for them.
+// submit hands eval to the committer and waits until its effects are durable. If ctx ends
+// or RequestTimeout passes first, the request may still take effect. cost is the request's
+// memory in bytes plus its scanCost. If eval needs many uncached values, submit reads them
+// itself, so that other requests do not wait.
 func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) error) error {
 	var read map[int64][]byte
 	for turn := 1; ; turn++ {
-		r := &request{eval: eval, done: make(chan struct{}), read: read, final: turn == maxTurns}
+		r := &request{eval: eval, done: make(chan struct{}), read: read, lastAttempt: turn == maxAttempts}
 		err := s.submitOnce(ctx, cost, r)
 		if err == nil {
 			return nil
@@ -129,14 +129,14 @@ func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) e
 		if err != nil && !errors.Is(err, ErrCompacted) { // compacted values have newer ones
 			return err
 		}
-		r.learn(need.seqs, values)
+		r.addValues(need.seqs, values)
 		read = r.read
 	}
 }
 
 func (s *Store) submitOnce(ctx context.Context, cost int64, r *request) error {
 	if r.traced = tracing.On(ctx); r.traced {
-		defer r.trace(ctx, time.Now())
+		defer r.recordSpans(ctx, time.Now())
 	}
 	user, weight := auth.UserOf(ctx), cost+1024
 	if err := s.acquire(ctx, user, weight); err != nil {
@@ -153,7 +153,7 @@ func (s *Store) submitOnce(ctx context.Context, cost int64, r *request) error {
 		return r.err
 	case <-ctx.Done():
 		err = ctx.Err()
-	case <-s.patience.over():
+	case <-s.timeout.expired():
 		err = ErrTimeout
 	}
 	go func() { // the memory is in use until the committer has finished with the request
@@ -202,32 +202,31 @@ func submitFor[R any](ctx context.Context, s *Store, cost int64, eval func(*eval
 	return result, nil
 }
 
-// patience tells requests when they have waited long enough. A timer for each request
-// would cost more than the rest of its wait. So requests that begin at about the same
-// time share one.
-type patience struct {
-	limit time.Duration // 0 means no limit
-	round atomic.Pointer[round]
+// sharedTimeout times out requests. A timer per request would cost more than the rest of
+// the wait, so requests that start at about the same time share one.
+type sharedTimeout struct {
+	limit   time.Duration // 0 means no limit
+	current atomic.Pointer[sharedTimer]
 }
 
-// round is the timer of all requests that begin until last.
-type round struct {
-	last time.Time
-	over chan struct{}
+// sharedTimer is the timer for all requests that start no later than last.
+type sharedTimer struct {
+	last    time.Time
+	expired chan struct{}
 }
 
-// over returns a channel that is closed after limit, or up to an eighth of it later.
-func (p *patience) over() <-chan struct{} {
+// expired returns a channel that is closed after limit, or up to an eighth of it later.
+func (p *sharedTimeout) expired() <-chan struct{} {
 	if p.limit <= 0 {
 		return nil
 	}
 	now := time.Now()
-	if r := p.round.Load(); r != nil && !now.After(r.last) {
-		return r.over
+	if r := p.current.Load(); r != nil && !now.After(r.last) {
+		return r.expired
 	}
 	slack := p.limit / 8
-	r := &round{last: now.Add(slack), over: make(chan struct{})}
-	time.AfterFunc(p.limit+slack, func() { close(r.over) })
-	p.round.Store(r)
-	return r.over
+	r := &sharedTimer{last: now.Add(slack), expired: make(chan struct{})}
+	time.AfterFunc(p.limit+slack, func() { close(r.expired) })
+	p.current.Store(r)
+	return r.expired
 }

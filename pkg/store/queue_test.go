@@ -167,19 +167,19 @@ func (q *queue) length() int {
 // waits less than the limit.
 func TestPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var forever patience
-		if forever.over() != nil {
+		var forever sharedTimeout
+		if forever.expired() != nil {
 			t.Error("requests without a limit time out")
 		}
-		p := patience{limit: time.Second}
-		first := p.over()
+		p := sharedTimeout{limit: time.Second}
+		first := p.expired()
 		time.Sleep(p.limit / 8)
-		if p.over() != first {
+		if p.expired() != first {
 			t.Error("two requests at once have a timer each")
 		}
 		time.Sleep(time.Nanosecond) // after the time in which requests share the first timer
 		begun := time.Now()
-		second := p.over()
+		second := p.expired()
 		if second == first {
 			t.Error("a late request shares an early timer")
 		}

@@ -39,10 +39,10 @@ func (st *state) bytesBetween(from, to string) int64 {
 	return end - st.keys.SizeBefore(from)
 }
 
-// changesOnly is the part of a quota, an eighth, that only changes of existing keys may
-// use. Without it a user could not tidy up: a kube-apiserver changes objects before it
-// deletes them, and its controllers work only while they renew their leases.
-const changesOnly = 8
+// updateReserveDivisor reserves an eighth of a quota for updates of existing keys. Without
+// it a user could not clean up: kube-apiserver updates objects before it deletes them, and
+// its controllers run only while they can renew their leases.
+const updateReserveDivisor = 8
 
 // chargeUser fails if a put of this cost does not fit into the quota of the user who
 // makes the present request. Users with the role root have no quota.
@@ -55,8 +55,8 @@ func (ev *evaluation) chargeUser(key string, cost int64) error {
 		return nil
 	}
 	limit := ev.quota.user
-	if _, there := ev.living(key); !there {
-		limit -= limit / changesOnly
+	if _, there := ev.lookup(key); !there {
+		limit -= limit / updateReserveDivisor
 	}
 	if used := ev.state.bytesBetween(from, to); used+cost >= limit {
 		return &quotaError{Usage{ev.user, from, to, used, ev.quota.user}}
@@ -94,7 +94,7 @@ func (s *Store) Usages() []Usage {
 		return nil
 	}
 	var all []Usage
-	st := s.now()
+	st := s.current()
 	st.auth.EachWritable(func(user, from, to string) {
 		all = append(all, Usage{user, from, to, st.bytesBetween(from, to), s.opt.UserQuotaBytes})
 	})

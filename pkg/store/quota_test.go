@@ -209,14 +209,14 @@ func TestBytesBetween(t *testing.T) {
 			if to != "" && from > to {
 				from = ""
 			}
-			if got, want := f.now().bytesBetween(from, to), sum(f.now(), from, to); got != want {
+			if got, want := f.current().bytesBetween(from, to), sum(f.current(), from, to); got != want {
 				t.Fatalf("after %d changes %q to %q holds %d, want %d", i, from, to, got, want)
 			}
 		}
 	}
 	rev, _ := f.Revision()
 	f.compact(rev)
-	if got, want := open(t, disk, Options{}).now().bytesBetween("", ""), f.now().bytesBetween("", ""); got != want {
+	if got, want := open(t, disk, Options{}).current().bytesBetween("", ""), f.current().bytesBetween("", ""); got != want {
 		t.Errorf("after reading the log: %d, want %d", got, want)
 	}
 }

@@ -476,7 +476,7 @@ func (w *world) checkLog(f *follower) {
 	if err != nil || len(want) > 0 {
 		w.Fatalf("the log after a compaction: %v; missing: %v", err, want)
 	}
-	st := f.now()
+	st := f.current()
 	versions := 0
 	st.keys.Ascend("", func(e *entry) bool { versions += 1 + len(e.older); return true })
 	if kept := len(w.model.kept(w.model.compacted)); versions != kept {

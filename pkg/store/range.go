@@ -16,21 +16,21 @@ import (
 // these steps:
 //
 //	check          the caller's permissions, on the state that is read
-//	rangeRequest   finds the keys in the index (read.go)
+//	evalRange      finds the keys in the index (read.go)
 //	Options.Admit  waits until there is memory for the response
 //	loadValues     takes the values from the cache, or else from the log (values.go)
 func (s *Store) RangePairs(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, pairs Pairs, err error) {
-	err = s.read(ctx, func(st *state) error {
+	err = s.retryOnCompaction(ctx, func(st *state) error {
 		if err := st.check(ctx); err != nil {
 			return err
 		}
 		if r.SortTarget == pb.RangeRequest_VALUE { // a sort by value reads all values
-			left := effort(math.MaxInt64)
+			left := workLimit(math.MaxInt64)
 			if err := s.opt.Admit(ctx, st.rangeNeed(r, &left)); err != nil {
 				return err
 			}
 		}
-		ranged, err := st.rangeRequest(r, s.reader(ctx))
+		ranged, err := st.evalRange(r, s.valueReader(ctx))
 		if err != nil {
 			return err
 		}
@@ -44,14 +44,14 @@ func (s *Store) RangePairs(ctx context.Context, r *pb.RangeRequest) (resp *pb.Ra
 	return resp, pairs, err
 }
 
-// lentGet is the size up to which the pair of a get is lent. A loan takes much more memory
-// than a few values, and so must not wait for a slow client: the server copies a pair of
-// this size, and releases it at once.
-const lentGet = 15 << 10
+// maxLoanedGet is the largest pair for which a get uses a Loan. A Loan is much larger than
+// a few values and must not wait for a slow client, so the server copies a pair up to this
+// size and releases it at once.
+const maxLoanedGet = 15 << 10
 
 // loadValues reads the values of r.
-func (s *Store) loadValues(ctx context.Context, r ranged) (Pairs, error) {
-	p := Pairs{ranged: r}
+func (s *Store) loadValues(ctx context.Context, r rangeResult) (Pairs, error) {
+	p := Pairs{rangeResult: r}
 	if r.request.KeysOnly || len(r.hits) == 0 {
 		return p, nil
 	}
@@ -61,24 +61,24 @@ func (s *Store) loadValues(ctx context.Context, r ranged) (Pairs, error) {
 		size += int64(h.version.size)
 	}
 	cold := len(seqs) == 1 && !s.values.cache.has(seqs[0])
-	smallGet := cold && len(r.request.RangeEnd) == 0 && int64(len(r.request.Key))+size <= lentGet
+	smallGet := cold && len(r.request.RangeEnd) == 0 && int64(len(r.request.Key))+size <= maxLoanedGet
 	if smallGet || size >= 2*eventlog.LoanBytes {
 		p.loan = new(eventlog.Loan)
 	}
 	p.values = make([][]byte, len(seqs))
 	err := s.values.readInto(ctx, seqs, p.values, p.loan)
 	if err == nil && cold {
-		s.ahead(r.hits[0].entry)
+		s.requestPrefetch(r.hits[0].entry)
 	}
 	return p, err
 }
 
-// read runs fn on the newest state. If a compaction deletes a value that fn reads, fn
-// runs again on a newer state. There it finds newer versions, or it finds that its
+// retryOnCompaction runs fn on the newest state. If a compaction deletes a value that fn
+// needs, fn runs again on a newer state, where it finds either newer versions or that its
 // revision is compacted.
-func (s *Store) read(ctx context.Context, fn func(*state) error) error {
+func (s *Store) retryOnCompaction(ctx context.Context, fn func(*state) error) error {
 	for {
-		st := s.now()
+		st := s.current()
 		err := fn(st)
 		if !errors.Is(err, eventlog.ErrCompacted) {
 			return err
@@ -86,14 +86,14 @@ func (s *Store) read(ctx context.Context, fn func(*state) error) error {
 		if err := s.Fence(ctx); err != nil { // the compaction may be another instance's
 			return err
 		}
-		if st == s.now() {
+		if st == s.current() {
 			return fmt.Errorf("%w: the index names a record that the log does not have: %w", eventlog.ErrCorrupt, err)
 		}
 	}
 }
 
-// reader returns a valueFunc that reads from the log the values that are not cached.
-func (s *Store) reader(ctx context.Context) valueFunc {
+// valueReader returns a valueFunc that reads from the log the values that are not cached.
+func (s *Store) valueReader(ctx context.Context) valueFunc {
 	return func(seqs []int64) ([][]byte, error) { return s.values.read(ctx, seqs) }
 }
 
@@ -104,11 +104,11 @@ func (s *Store) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespons
 			return nil, err
 		}
 	}
-	return s.rangeNow(ctx, r)
+	return s.rangeLocal(ctx, r)
 }
 
-// rangeNow is Range without a fence.
-func (s *Store) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+// rangeLocal is Range without the fence.
+func (s *Store) rangeLocal(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp, pairs, err := s.RangePairs(ctx, r)
 	if err != nil {
 		return nil, err

@@ -93,14 +93,14 @@ func (st *state) readRevision(rev int64) (int64, error) {
 	return rev, nil
 }
 
-// found is a key, and the version of it that a range has found.
-type found struct {
+// hit is a key that a range has matched, with its version.
+type hit struct {
 	entry   *entry
 	version *version
 }
 
 // seqsOf returns the records that hold the values of hits.
-func seqsOf(hits []found) []int64 {
+func seqsOf(hits []hit) []int64 {
 	seqs := make([]int64, len(hits))
 	for i, h := range hits {
 		seqs[i] = h.version.seq
@@ -108,16 +108,16 @@ func seqsOf(hits []found) []int64 {
 	return seqs
 }
 
-// ranged is the answer to a range without the key-value pairs, so that their size is
+// rangeResult is the result of a range before its values are loaded, so that their size is
 // known before they take memory.
-type ranged struct {
+type rangeResult struct {
 	request *pb.RangeRequest
 	resp    *pb.RangeResponse
-	hits    []found
+	hits    []hit
 }
 
 // kv sets kv to pair i, without the value.
-func (r *ranged) kv(i int, kv *mvccpb.KeyValue) {
+func (r *rangeResult) kv(i int, kv *mvccpb.KeyValue) {
 	h := r.hits[i]
 	h.entry.kv(h.version, kv)
 	if r.request.KeysOnly && r.request.SortTarget != pb.RangeRequest_VALUE {
@@ -125,8 +125,8 @@ func (r *ranged) kv(i int, kv *mvccpb.KeyValue) {
 	}
 }
 
-// complete makes the key-value pairs, and returns those that still need their values.
-func (r *ranged) complete() []fill {
+// buildKVs makes the key-value pairs, and returns those that still need their values.
+func (r *rangeResult) buildKVs() []fill {
 	kvs := make([]mvccpb.KeyValue, len(r.hits))
 	r.resp.Kvs = make([]*mvccpb.KeyValue, len(r.hits))
 	var fills []fill
@@ -143,20 +143,20 @@ func (r *ranged) complete() []fill {
 	return fills
 }
 
-// rangeRequest answers a range. Only a sort by value calls values.
+// evalRange answers a range. Only a sort by value calls values.
 //
 // Source: etcd's executeRange. There the limit applies before the sort if the order is
 // NONE, and otherwise after it.
-func (st *state) rangeRequest(r *pb.RangeRequest, values valueFunc) (ranged, error) {
+func (st *state) evalRange(r *pb.RangeRequest, values valueFunc) (rangeResult, error) {
 	rev, err := st.readRevision(r.Revision)
 	if err != nil {
-		return ranged{}, err
+		return rangeResult{}, err
 	}
 	s := newSpan(r.Key, r.RangeEnd)
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: st.revision}}
 	if r.CountOnly {
 		resp.Count = st.count(s, rev)
-		return ranged{r, resp, nil}, nil
+		return rangeResult{r, resp, nil}, nil
 	}
 
 	filtered := hasFilters(r)
@@ -180,15 +180,15 @@ func (st *state) rangeRequest(r *pb.RangeRequest, values valueFunc) (ranged, err
 		resp.Count = int64(len(hits))
 	}
 	if sorted || r.SortTarget != pb.RangeRequest_KEY {
-		if hits, err = sortFound(hits, r, values); err != nil {
-			return ranged{}, err
+		if hits, err = sortHits(hits, r, values); err != nil {
+			return rangeResult{}, err
 		}
 	}
 	if r.Limit > 0 && int64(len(hits)) > r.Limit {
 		hits, more = hits[:r.Limit], true
 	}
 	resp.More = more
-	return ranged{r, resp, hits}, nil
+	return rangeResult{r, resp, hits}, nil
 }
 
 func hasFilters(r *pb.RangeRequest) bool {
@@ -199,7 +199,7 @@ func hasFilters(r *pb.RangeRequest) bool {
 // order. A limit above 0 is the maximum, plus one key if r sorts by anything but the
 // key, as in etcd. more says that some keys were left out. expected is the possible
 // number of keys, or 0 if that is unknown.
-func (st *state) collect(s span, rev, limit, expected int64, r *pb.RangeRequest) (hits []found, more bool) {
+func (st *state) collect(s span, rev, limit, expected int64, r *pb.RangeRequest) (hits []hit, more bool) {
 	if s.empty() {
 		return nil, false
 	}
@@ -211,7 +211,7 @@ func (st *state) collect(s span, rev, limit, expected int64, r *pb.RangeRequest)
 		expected = min(expected, limit)
 	}
 	if !hasFilters(r) {
-		hits = make([]found, 0, expected)
+		hits = make([]hit, 0, expected)
 	}
 	st.ascend(s, 0, func(e *entry) bool {
 		v, alive := e.at(rev)
@@ -226,16 +226,16 @@ func (st *state) collect(s span, rev, limit, expected int64, r *pb.RangeRequest)
 			more = true
 			return false
 		}
-		hits = append(hits, found{e, v})
+		hits = append(hits, hit{e, v})
 		return true
 	})
 	return hits, more
 }
 
-// sortFound sorts hits as etcd does. The sort is not stable, and leaves equal elements
+// sortHits sorts hits as etcd does. The sort is not stable, and leaves equal elements
 // in the same order as etcd's.
-func sortFound(hits []found, r *pb.RangeRequest, values valueFunc) ([]found, error) {
-	s := foundSort{hits: hits}
+func sortHits(hits []hit, r *pb.RangeRequest, values valueFunc) ([]hit, error) {
+	s := hitSorter{hits: hits}
 	switch r.SortTarget {
 	case pb.RangeRequest_KEY:
 		s.less = func(i, j int) bool { return hits[i].entry.key < hits[j].entry.key }
@@ -261,15 +261,15 @@ func sortFound(hits []found, r *pb.RangeRequest, values valueFunc) ([]found, err
 	return hits, nil
 }
 
-type foundSort struct {
-	hits   []found
+type hitSorter struct {
+	hits   []hit
 	values [][]byte // reordered with hits, if set
 	less   func(i, j int) bool
 }
 
-func (s *foundSort) Len() int           { return len(s.hits) }
-func (s *foundSort) Less(i, j int) bool { return s.less(i, j) }
-func (s *foundSort) Swap(i, j int) {
+func (s *hitSorter) Len() int           { return len(s.hits) }
+func (s *hitSorter) Less(i, j int) bool { return s.less(i, j) }
+func (s *hitSorter) Swap(i, j int) {
 	s.hits[i], s.hits[j] = s.hits[j], s.hits[i]
 	if s.values != nil {
 		s.values[i], s.values[j] = s.values[j], s.values[i]
@@ -282,7 +282,7 @@ func (s *foundSort) Swap(i, j int) {
 func (st *state) compare(c *pb.Compare, values valueFunc) (bool, error) {
 	var (
 		s      = newSpan(c.Key, c.RangeEnd)
-		hits   []found
+		hits   []hit
 		result = true
 	)
 	if !s.empty() {
@@ -292,17 +292,17 @@ func (st *state) compare(c *pb.Compare, values valueFunc) (bool, error) {
 				return true
 			}
 			if c.Target == pb.Compare_VALUE {
-				hits = append(hits, found{e, v})
+				hits = append(hits, hit{e, v})
 				return true
 			}
-			hits = append(hits[:0], found{e, v})
-			result = holds(c, compareVersion(c, v))
+			hits = append(hits[:0], hit{e, v})
+			result = compareHolds(c, compareVersion(c, v))
 			return result
 		})
 	}
 	switch {
 	case c.Target != pb.Compare_VALUE && len(hits) == 0:
-		return holds(c, compareVersion(c, &version{})), nil
+		return compareHolds(c, compareVersion(c, &version{})), nil
 	case c.Target != pb.Compare_VALUE:
 		return result, nil
 	case len(hits) == 0:
@@ -313,7 +313,7 @@ func (st *state) compare(c *pb.Compare, values valueFunc) (bool, error) {
 		return false, err
 	}
 	for _, value := range read {
-		if !holds(c, bytes.Compare(value, c.GetValue())) {
+		if !compareHolds(c, bytes.Compare(value, c.GetValue())) {
 			return false, nil
 		}
 	}
@@ -335,9 +335,9 @@ func compareVersion(c *pb.Compare, v *version) int {
 	return 0 // etcd's answer for an unknown target
 }
 
-// holds reports whether result is the one that c asks for. If c asks for an unknown
+// compareHolds reports whether result is the one that c asks for. If c asks for an unknown
 // one, it always holds, as in etcd.
-func holds(c *pb.Compare, result int) bool {
+func compareHolds(c *pb.Compare, result int) bool {
 	switch c.Result {
 	case pb.Compare_EQUAL:
 		return result == 0

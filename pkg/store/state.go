@@ -27,15 +27,15 @@ type state struct {
 	compacted int64             // compact revision; -1 before the first compaction
 	time      int64             // of the newest put or delete that has one
 
-	keys     cowtree.Tree[*entry]
-	leases   cowtree.Tree[grant]
-	holdings cowtree.Tree[holding] // number of leases by owner
-	attached cowtree.Tree[attachment]
-	alarms   []alarm // replaced as a whole, never changed in place
-	auth     auth.State
+	keys        cowtree.Tree[*entry]
+	leases      cowtree.Tree[grant]
+	leaseCounts cowtree.Tree[leaseCount] // number of leases by owner
+	attached    cowtree.Tree[attachment]
+	alarms      []alarm // replaced as a whole, never changed in place
+	auth        auth.State
 
-	mark    int64 // seq of the newest KindCompact record; 0 if none
-	garbage garbage
+	compactSeq int64 // seq of the newest KindCompact record; 0 if none
+	garbage    garbage
 }
 
 func newState() state { return state{revision: 1, compacted: -1} }
@@ -45,7 +45,7 @@ func (st *state) edit() state {
 	c := *st
 	c.keys = st.keys.Edit()
 	c.leases = st.leases.Edit()
-	c.holdings = st.holdings.Edit()
+	c.leaseCounts = st.leaseCounts.Edit()
 	c.attached = st.attached.Edit()
 	return c
 }
@@ -129,14 +129,14 @@ func (e *entry) kv(v *version, kv *mvccpb.KeyValue) {
 	kv.Lease = v.lease
 }
 
-// wrongClock is by how many seconds the newest record may be ahead of the clock before it
-// is the one whose clock was wrong.
-const wrongClock = 24 * 60 * 60
+// maxClockSkew is how many seconds the newest record may be ahead of the clock before its
+// own timestamp is considered wrong.
+const maxClockSkew = 24 * 60 * 60
 
-// stamp returns the time of what is written at now. Times do not go back when a clock is
-// set back a little.
-func (st *state) stamp(now int64) int64 {
-	if st.time-now > wrongClock {
+// timestamp returns the time to record for a write at now. Timestamps never go back after a
+// small clock adjustment.
+func (st *state) timestamp(now int64) int64 {
+	if st.time-now > maxClockSkew {
 		return now
 	}
 	return max(st.time, now)
@@ -224,21 +224,21 @@ func (st *state) apply(r *eventlog.Record) error {
 		return st.applyEvent(r)
 	case eventlog.KindLeaseGrant:
 		st.leases.Set(grant{lease: leaseKeyOf(r.Lease), ttl: r.TTL, seq: r.Seq, owner: owner(r.Member)})
-		st.hold(owner(r.Member), 1)
+		st.countLeases(owner(r.Member), 1)
 	case eventlog.KindLeaseRevoke:
 		if g, ok := st.lease(r.Lease); ok {
 			st.garbage.retire(g.seq)
 			st.leases.Delete(string(g.lease))
-			st.hold(g.owner, -1)
+			st.countLeases(g.owner, -1)
 		}
 		st.garbage.retire(r.Seq)
 	case eventlog.KindCompact:
-		if st.mark != 0 {
-			st.garbage.retire(st.mark)
+		if st.compactSeq != 0 {
+			st.garbage.retire(st.compactSeq)
 		}
-		st.mark = r.Seq
+		st.compactSeq = r.Seq
 		st.compacted = max(st.compacted, r.Revision.Main)
-		st.garbage.due = len(st.garbage.retired)
+		st.garbage.freeable = len(st.garbage.retired)
 	case eventlog.KindAlarmRaise:
 		st.alarms = append(slices.Clone(st.alarms), alarm{r.Member, r.Alarm, r.Seq})
 	case eventlog.KindAlarmDisarm:
@@ -282,7 +282,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 		e.older = append(prev.older, prev.last)
 		e.bytes = prev.bytes
 		if !prev.last.tombstone() {
-			st.garbage.superseded = append(st.garbage.superseded, corpse{r.Revision.Main, prev.last.seq, e.key})
+			st.garbage.superseded = append(st.garbage.superseded, deadVersion{r.Revision.Main, prev.last.seq, e.key})
 			if prev.last.lease != 0 {
 				st.attached.Delete(string(attachmentOf(prev.last.lease, e.key)))
 			}
@@ -292,7 +292,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 	}
 	e.bytes += e.last.cost(e.key)
 	if e.last.tombstone() {
-		st.garbage.tombstones = append(st.garbage.tombstones, corpse{r.Revision.Main, r.Seq, e.key})
+		st.garbage.tombstones = append(st.garbage.tombstones, deadVersion{r.Revision.Main, r.Seq, e.key})
 	} else if _, granted := st.lease(r.Lease); granted { // an imported key may name a lease that was not imported
 		a := attachmentOf(r.Lease, e.key)
 		e.key = a.key() // so that the key is in memory only once

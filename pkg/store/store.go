@@ -118,29 +118,29 @@ type Applied struct {
 // Store is a revisioned key-value store on a log. Its methods are safe for concurrent
 // use. Those that change something wait until Run is called.
 type Store struct {
-	log          eventlog.Log
-	opt          Options
-	values       *values
-	published    atomic.Pointer[published]
-	queue        *queue
-	patience     patience
-	deleter      *deleter
-	tokens       *auth.Tokens
-	plans        plans
-	aheadOf      chan string   // the key of a get whose value was not cached; 1 buffered
-	aheadRests   atomic.Int64  // how many more of these gets are not to look ahead
-	hashing      chan struct{} // holds a token while a HashKV is under way
-	reading      chan struct{} // holds each Versions under way
-	listener     Listener      // set by Run, for the committer
-	quotaNotices share.Notices // about users with a full quota
-	leaseNotices share.Notices // about users with too many leases
+	log           eventlog.Log
+	opt           Options
+	values        *values
+	published     atomic.Pointer[published]
+	queue         *queue
+	timeout       sharedTimeout
+	deleter       *deleter
+	tokens        *auth.Tokens
+	cursors       cursorCache
+	prefetchKey   chan string   // the key of a get whose value was not cached; 1 buffered
+	prefetchSkips atomic.Int64  // cache misses to ignore before the next prefetch
+	hashSlot      chan struct{} // holds a token while a HashKV is in flight
+	versionsSlots chan struct{} // holds each Versions in flight
+	listener      Listener      // set by Run, for the committer
+	quotaNotices  share.Notices // about users with a full quota
+	leaseNotices  share.Notices // about users with too many leases
 }
 
 // published is a state that readers may see.
 type published struct {
 	state
-	told chan struct{} // closed when OnApply has returned
-	next chan struct{} // closed when the next state is published
+	notified chan struct{} // closed when OnApply has returned
+	next     chan struct{} // closed when the next state is published
 }
 
 // Open loads log into a new Store, which does not change until Run is called. Open
@@ -181,15 +181,15 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	st.revision = max(st.revision, head.Revision)
 
 	s := &Store{
-		log:      log,
-		opt:      opt,
-		values:   &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
-		queue:    newQueue(opt.QueueBytes),
-		patience: patience{limit: opt.RequestTimeout},
-		aheadOf:  make(chan string, 1),
-		hashing:  make(chan struct{}, 1),
-		reading:  make(chan struct{}, maxVersions),
-		tokens:   auth.NewTokens(opt.TokenTTL),
+		log:           log,
+		opt:           opt,
+		values:        &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
+		queue:         newQueue(opt.QueueBytes),
+		timeout:       sharedTimeout{limit: opt.RequestTimeout},
+		prefetchKey:   make(chan string, 1),
+		hashSlot:      make(chan struct{}, 1),
+		versionsSlots: make(chan struct{}, maxVersions),
+		tokens:        auth.NewTokens(opt.TokenTTL),
 	}
 	s.sizeCache()
 	s.deleter = newDeleter(log, opt.Logger)
@@ -200,7 +200,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	}
 	told := make(chan struct{})
 	close(told) // listeners begin with this state
-	s.published.Store(&published{state: st, told: told, next: make(chan struct{})})
+	s.published.Store(&published{state: st, notified: told, next: make(chan struct{})})
 	for _, a := range st.alarms {
 		s.logAlarm(a.alarm, true)
 	}
@@ -215,16 +215,16 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 // Revision and Leases, therefore misses nothing.
 func (s *Store) Run(ctx context.Context, listener Listener) error {
 	s.listener = listener
-	// The deleter goes on after ctx has ended, until the committer has stopped.
+	// The deleter continues after ctx has ended, until the committer has stopped.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	var g errgroup.Group
 	g.Go(func() error {
 		defer stop()
-		return s.commitUntil(ctx)
+		return s.commitLoop(ctx)
 	})
 	g.Go(func() error {
-		s.readAhead(background)
+		s.prefetchLoop(background)
 		return nil
 	})
 	g.Go(func() error {
@@ -246,36 +246,36 @@ func (s *Store) Notify(position eventlog.Position) {
 	}
 }
 
-// now returns the newest state.
-func (s *Store) now() *state { return &s.published.Load().state }
+// current returns the newest state.
+func (s *Store) current() *state { return &s.published.Load().state }
 
 // Fence waits until reads of this store show every write that any instance had
 // acknowledged before the call, and until OnApply was told of these writes.
 func (s *Store) Fence(ctx context.Context) error {
 	head, err := s.log.Head(ctx)
 	if err != nil {
-		return logError(err)
+		return fromLogError(err)
 	}
-	return s.waitApplied(ctx, head, 0, &s.patience)
+	return s.waitApplied(ctx, head, 0, &s.timeout)
 }
 
 // Reach waits until reads of this store show revision, and OnApply has been called for it.
 func (s *Store) Reach(ctx context.Context, revision int64) error {
-	return s.waitApplied(ctx, 0, revision, &patience{})
+	return s.waitApplied(ctx, 0, revision, &sharedTimeout{})
 }
 
 // waitApplied waits until the published state has reached both position and revision, or
 // until timeout expires.
-func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, revision int64, timeout *patience) error {
+func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, revision int64, timeout *sharedTimeout) error {
 	var expired <-chan struct{} // one timeout for the whole wait
 	for {
 		p := s.published.Load()
 		if p.position >= position && p.revision >= revision {
-			<-p.told
+			<-p.notified
 			return nil
 		}
 		if expired == nil {
-			expired = timeout.over()
+			expired = timeout.expired()
 		}
 		s.queue.wakeUp()
 		select {
@@ -290,8 +290,8 @@ func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, rev
 	}
 }
 
-// complete makes the key-value pairs of parts, once there is memory for them.
-func (s *Store) complete(ctx context.Context, parts ...ranged) error {
+// loadTxnValues reserves memory for the ranges of a transaction, and builds their pairs.
+func (s *Store) loadTxnValues(ctx context.Context, parts ...rangeResult) error {
 	var need Need
 	for i := range parts {
 		need = need.plus(parts[i].need())
@@ -300,7 +300,7 @@ func (s *Store) complete(ctx context.Context, parts ...ranged) error {
 		return err
 	}
 	for i := range parts {
-		if err := s.values.fill(ctx, parts[i].complete()); err != nil {
+		if err := s.values.fill(ctx, parts[i].buildKVs()); err != nil {
 			return err
 		}
 	}
@@ -314,11 +314,11 @@ func (s *Store) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, err
 
 // DeleteRange answers a delete request; it is durable when the error is nil.
 func (s *Store) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	left, st := effort(math.MaxInt64), s.now()
+	left, st := workLimit(math.MaxInt64), s.current()
 	if err := s.opt.Admit(ctx, st.deleteNeed(r, &left)); err != nil {
 		return nil, err
 	}
-	return submitFor(ctx, s, int64(len(r.Key))+min(st.dwell(r.Key, r.RangeEnd), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.DeleteRangeResponse, error) { return ev.deleteRange(r) })
+	return submitFor(ctx, s, int64(len(r.Key))+min(st.scanCost(r.Key, r.RangeEnd), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.DeleteRangeResponse, error) { return ev.deleteRange(r) })
 }
 
 // Txn answers a transaction. Its changes are durable when the error is nil.
@@ -331,29 +331,29 @@ func (s *Store) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, err
 		}
 		return s.ReadTxn(ctx, r)
 	}
-	left, st := effort(maxTxnKeys), s.now()
+	left, st := workLimit(maxTxnKeys), s.current()
 	if err := s.opt.Admit(ctx, st.txnNeed(r, &left)); err != nil {
 		return nil, err
 	}
-	return submitFor(ctx, s, txnCost(r)+min(st.txnDwell(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) { return ev.txn(r) })
+	return submitFor(ctx, s, txnCost(r)+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) { return ev.txn(r) })
 }
 
 // ReadTxn answers a transaction that has only ranges, without a fence.
 func (s *Store) ReadTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	left := effort(maxTxnKeys)
-	if err := s.opt.Admit(ctx, s.now().txnNeed(r, &left)); err != nil {
+	left := workLimit(maxTxnKeys)
+	if err := s.opt.Admit(ctx, s.current().txnNeed(r, &left)); err != nil {
 		return nil, err
 	}
-	err = s.read(ctx, func(st *state) error {
-		var parts []ranged
+	err = s.retryOnCompaction(ctx, func(st *state) error {
+		var parts []rangeResult
 		err := st.check(ctx)
 		if err != nil {
 			return err
 		}
-		if resp, parts, err = readOnlyTxn(st, r, s.reader(ctx)); err != nil {
+		if resp, parts, err = readOnlyTxn(st, r, s.valueReader(ctx)); err != nil {
 			return err
 		}
-		return s.complete(ctx, parts...)
+		return s.loadTxnValues(ctx, parts...)
 	})
 	return resp, err
 }
@@ -393,7 +393,7 @@ func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespons
 				resp.Alarms = append(resp.Alarms, a)
 			}
 		}
-		resp.Header = &pb.ResponseHeader{Revision: s.now().revision}
+		resp.Header = &pb.ResponseHeader{Revision: s.current().revision}
 		return resp, nil
 	}
 	if r.Action == pb.AlarmRequest_DEACTIVATE && r.Alarm == pb.AlarmType_NOSPACE && s.opt.DiskFull() {
@@ -409,7 +409,7 @@ func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespons
 func (s *Store) Alarms() []*pb.AlarmMember {
 	var all []*pb.AlarmMember
 	full := alarm{member: s.opt.MemberID, alarm: int32(pb.AlarmType_NOSPACE)}
-	alarms := s.now().alarms
+	alarms := s.current().alarms
 	if s.opt.DiskFull() && !slices.ContainsFunc(alarms, full.same) {
 		alarms = append(slices.Clip(alarms), full)
 	}
@@ -422,28 +422,28 @@ func (s *Store) Alarms() []*pb.AlarmMember {
 // Revision returns the current and the compact revision; the latter is -1
 // before the first compaction.
 func (s *Store) Revision() (current, compacted int64) {
-	st := s.now()
+	st := s.current()
 	return st.revision, st.compacted
 }
 
 // Position returns the position of the newest batch applied.
-func (s *Store) Position() eventlog.Position { return s.now().position }
+func (s *Store) Position() eventlog.Position { return s.current().position }
 
 // OverQuota reports whether the log has reached its quota. While a compaction is still
 // deleting records, it returns false.
 func (s *Store) OverQuota() bool {
-	return s.opt.QuotaBytes > 0 && s.log.Size().InUse >= s.opt.QuotaBytes && s.deleter.idle(s.now().compacted)
+	return s.opt.QuotaBytes > 0 && s.log.Size().InUse >= s.opt.QuotaBytes && s.deleter.idle(s.current().compacted)
 }
 
 // Size returns the space that the log takes.
 func (s *Store) Size() eventlog.Size { return s.log.Size() }
 
 // Keys returns the number of living keys.
-func (s *Store) Keys() int { return s.now().keys.Count() }
+func (s *Store) Keys() int { return s.current().keys.Count() }
 
 // sizeCache lets the value cache grow with the data, up to a quarter of it. So keelson
 // takes less memory than etcd, which maps its whole file. The cache takes twice its
-// size, since Go's collector lets the heap grow that far, and the log keeps other
+// size, since the garbage collector lets the heap grow that far, and the log keeps other
 // records and a part of its file in memory.
 func (s *Store) sizeCache() {
 	s.values.cache.limit.Store(max(s.opt.CacheBytes, min(s.log.Size().InUse/4, s.opt.CacheGrown)))
@@ -464,14 +464,14 @@ func (s *Store) Defragment(ctx context.Context) error {
 	if err := s.Fence(fenced); err != nil && ctx.Err() == nil {
 		s.opt.Logger.WithError(err).Warn("defragmenting data that may lack the newest compaction")
 	}
-	if err := s.deleter.wait(ctx, s.now().compacted); err != nil {
+	if err := s.deleter.wait(ctx, s.current().compacted); err != nil {
 		return err
 	}
 	err := s.log.Defragment(ctx)
 	if err == nil {
 		return nil
 	}
-	if known := logError(err); !errors.Is(known, ErrUnavailable) {
+	if known := fromLogError(err); !errors.Is(known, ErrUnavailable) {
 		return known
 	}
 	// Clients see ErrUnavailable as "no leader", but the operator needs the cause: a

@@ -220,7 +220,7 @@ func TestCompactionFreesRecords(t *testing.T) {
 	if n := disk.Records(); n != 2 { // k9 and the compaction mark
 		t.Fatalf("%d records are left", n)
 	}
-	if n := f.now().keys.Len(); n != 1 {
+	if n := f.current().keys.Len(); n != 1 {
 		t.Fatalf("%d keys are left in the index", n)
 	}
 	f.wantGet("k9", 0, fmt.Sprintf("last c11 m%d v%d", rev, 201))

@@ -24,7 +24,7 @@ const (
 // all. There is no fence.
 func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
 	if r.CountOnly || r.SortTarget != pb.RangeRequest_KEY {
-		resp, err := s.rangeNow(ctx, r)
+		resp, err := s.rangeLocal(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 	var header *pb.ResponseHeader
 	total := int64(0)
 	for {
-		resp, err := s.rangeNow(ctx, chunk)
+		resp, err := s.rangeLocal(ctx, chunk)
 		if err != nil {
 			return err
 		}

@@ -208,7 +208,7 @@ func TestEvictedValues(t *testing.T) {
 	err := f.submit(t.Context(), 0, func(ev *evaluation) error {
 		put := &pb.PutRequest{Key: []byte("a"), IgnoreValue: true}
 		list := &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c"), SortTarget: pb.RangeRequest_VALUE, SortOrder: pb.RangeRequest_DESCEND}
-		if err := errors.Join(ev.canPut(put), ev.checkTxnRange(list)); err != nil {
+		if err := errors.Join(ev.checkPut(put), ev.checkTxnRange(list)); err != nil {
 			return err
 		}
 		evict()
@@ -248,7 +248,7 @@ func TestLargePrevious(t *testing.T) {
 	if events := remove(); events != nil {
 		t.Errorf("%d events", len(events))
 	}
-	events, _, err := f.History(t.Context(), []byte("k0"), []byte("k9"), f.now().revision, 1, true)
+	events, _, err := f.History(t.Context(), []byte("k0"), []byte("k9"), f.current().revision, 1, true)
 	if err != nil || len(events) != keys {
 		t.Fatalf("%d events are in the history: %v", len(events), err)
 	}

@@ -18,7 +18,7 @@ func TestTimes(t *testing.T) {
 	opt := Options{Now: func() time.Time { return time.Unix(now.Load(), 0) }}
 	f := open(t, disk, opt)
 	const begin = 1_800_000_000
-	for i, at := range []int64{begin, begin + 5, begin + 2, begin + 6, begin + 3*wrongClock, begin + 7} {
+	for i, at := range []int64{begin, begin + 5, begin + 2, begin + 6, begin + 3*maxClockSkew, begin + 7} {
 		if now.Store(at); i == 2 { // the log knows the time, not the process
 			if err := f.stop(); err != nil {
 				t.Fatal(err)
@@ -34,7 +34,7 @@ func TestTimes(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if want := []int64{0, 5, 5, 6, 3 * wrongClock, 7}; !slices.Equal(times, want) {
+	if want := []int64{0, 5, 5, 6, 3 * maxClockSkew, 7}; !slices.Equal(times, want) {
 		t.Errorf("the times are %v, want %v", times, want)
 	}
 }

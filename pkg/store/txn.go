@@ -18,7 +18,7 @@ func (ev *evaluation) txn(r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if err := ev.chargeTxn(r, cost); err != nil {
 		return nil, err
 	}
-	left := effort(maxTxnKeys)
+	left := workLimit(maxTxnKeys)
 	path, err := ev.comparePath(r, nil, &left)
 	if err != nil {
 		return nil, err
@@ -33,9 +33,9 @@ func (ev *evaluation) txn(r *pb.TxnRequest) (*pb.TxnResponse, error) {
 
 // readOnlyTxn answers a transaction that has only ranges on st. The key-value pairs are
 // still missing in the response: the returned parts can make them.
-func readOnlyTxn(st *state, r *pb.TxnRequest, values valueFunc) (*pb.TxnResponse, []ranged, error) {
+func readOnlyTxn(st *state, r *pb.TxnRequest, values valueFunc) (*pb.TxnResponse, []rangeResult, error) {
 	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: st.revision}}
-	left := effort(maxTxnKeys)
+	left := workLimit(maxTxnKeys)
 	var err error
 	if resp.Succeeded, err = st.compareAll(r.Compare, &left, values); err != nil {
 		return nil, nil, err
@@ -44,13 +44,13 @@ func readOnlyTxn(st *state, r *pb.TxnRequest, values valueFunc) (*pb.TxnResponse
 		if err := checkRange(st, op.GetRequestRange()); err != nil {
 			return nil, nil, err
 		}
-		if err := left.read(st, op.GetRequestRange()); err != nil {
+		if err := left.chargeRange(st, op.GetRequestRange()); err != nil {
 			return nil, nil, err
 		}
 	}
-	var parts []ranged
+	var parts []rangeResult
 	for _, op := range branch(r, resp.Succeeded) {
-		part, err := st.rangeRequest(op.GetRequestRange(), values)
+		part, err := st.evalRange(op.GetRequestRange(), values)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -114,7 +114,7 @@ const maxRevisionDigits = 19
 
 // comparePath appends to path the outcome of r's compares and of those of the
 // transactions nested in the branch taken, depth first.
-func (ev *evaluation) comparePath(r *pb.TxnRequest, path []bool, left *effort) ([]bool, error) {
+func (ev *evaluation) comparePath(r *pb.TxnRequest, path []bool, left *workLimit) ([]bool, error) {
 	succeeded, err := ev.state.compareAll(r.Compare, left, ev.values)
 	if err != nil {
 		return nil, err
@@ -132,9 +132,9 @@ func (ev *evaluation) comparePath(r *pb.TxnRequest, path []bool, left *effort) (
 
 // compareAll reports whether all compares hold. It stops at the first one that does
 // not.
-func (st *state) compareAll(compares []*pb.Compare, left *effort, values valueFunc) (bool, error) {
+func (st *state) compareAll(compares []*pb.Compare, left *workLimit, values valueFunc) (bool, error) {
 	for _, c := range compares {
-		if err := left.walk(st, newSpan(c.Key, c.RangeEnd)); err != nil {
+		if err := left.chargeScan(st, newSpan(c.Key, c.RangeEnd)); err != nil {
 			return false, err
 		}
 		if ok, err := st.compare(c, values); err != nil || !ok {
@@ -146,7 +146,7 @@ func (st *state) compareAll(compares []*pb.Compare, left *effort, values valueFu
 
 // txnCheck is what the check of a transaction knows about the operations so far.
 type txnCheck struct {
-	left effort
+	left workLimit
 	// deleted is what the operations so far delete. A put that keeps the value or the lease
 	// of such a key has nothing to keep. (etcd checks this only on the state before the
 	// transaction, and panics later.)
@@ -162,19 +162,19 @@ func (ev *evaluation) checkTxn(r *pb.TxnRequest, path []bool, check *txnCheck) (
 		var err error
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			if err = check.left.read(&ev.state, op.RequestRange); err == nil {
+			if err = check.left.chargeRange(&ev.state, op.RequestRange); err == nil {
 				err = ev.checkTxnRange(op.RequestRange)
 			}
 		case *pb.RequestOp_RequestPut:
 			put := op.RequestPut
 			takes := put.IgnoreValue || put.IgnoreLease
-			if err = ev.canPut(put); err == nil && takes && slices.ContainsFunc(check.deleted, func(s span) bool { return s.contains(stringOf(put.Key)) }) {
+			if err = ev.checkPut(put); err == nil && takes && slices.ContainsFunc(check.deleted, func(s span) bool { return s.contains(stringOf(put.Key)) }) {
 				err = ErrKeyNotFound
 			}
 		case *pb.RequestOp_RequestDeleteRange:
 			s := newSpan(op.RequestDeleteRange.Key, op.RequestDeleteRange.RangeEnd)
 			check.deleted = append(check.deleted, s)
-			err = check.left.walk(&ev.state, s)
+			err = check.left.chargeScan(&ev.state, s)
 		case *pb.RequestOp_RequestTxn:
 			path, err = ev.checkTxn(op.RequestTxn, path, check)
 		}
@@ -191,7 +191,7 @@ func (ev *evaluation) checkTxnRange(r *pb.RangeRequest) error {
 	if err := checkRange(&ev.state, r); err != nil || r.SortTarget != pb.RangeRequest_VALUE {
 		return err
 	}
-	hits, _ := ev.state.collect(newSpan(r.Key, r.RangeEnd), readable(&ev.state, r.Revision), 0, 0, &pb.RangeRequest{})
+	hits, _ := ev.state.collect(newSpan(r.Key, r.RangeEnd), effectiveRevision(&ev.state, r.Revision), 0, 0, &pb.RangeRequest{})
 	_, err := ev.values(seqsOf(hits))
 	return err
 }
@@ -210,8 +210,9 @@ func checkRange(st *state, r *pb.RangeRequest) error {
 	return nil
 }
 
-// readable returns the revision at which a range reads that checkRange has accepted.
-func readable(st *state, rev int64) int64 {
+// effectiveRevision returns the revision that a range reads. checkRange must have accepted
+// rev.
+func effectiveRevision(st *state, rev int64) int64 {
 	if rev <= 0 {
 		return st.revision
 	}
@@ -246,10 +247,10 @@ func (ev *evaluation) applyTxn(r *pb.TxnRequest, path []bool) (*pb.TxnResponse, 
 // applyRange answers a range within a transaction. It sees the changes that the
 // transaction has made before.
 func (ev *evaluation) applyRange(r *pb.RangeRequest) *pb.RangeResponse {
-	ranged, err := ev.state.rangeRequest(r, ev.values)
+	ranged, err := ev.state.evalRange(r, ev.values)
 	if err != nil {
 		panic("store: a checked range failed: " + err.Error())
 	}
-	ev.fills = append(ev.fills, ranged.complete()...)
+	ev.fills = append(ev.fills, ranged.buildKVs()...)
 	return ranged.resp
 }

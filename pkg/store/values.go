@@ -46,18 +46,18 @@ const (
 	// valuesPerRead bounds one call of Log.Values.
 	valuesPerRead = 1000
 
-	// readsAtOnce bounds the calls of one request that overlap. Its client gets nothing
-	// before the last of them has ended.
-	readsAtOnce = 4
+	// maxParallelReads limits the concurrent log reads of one request. The client gets
+	// nothing until all of them have finished.
+	maxParallelReads = 4
 )
 
 // A list that is much larger than the cache would replace everything in it, and the
 // next list would find nothing. So when the cache is full, a read of more than
-// fewValues offers it only one in oneIn of the values that it had to read. Values that
+// smallReadValues offers it only one in cacheSampleRate of the values that it had to read. Values that
 // are read again and again are soon cached.
 const (
-	fewValues = 100
-	oneIn     = 4
+	smallReadValues = 100
+	cacheSampleRate = 4
 )
 
 // fill reads the values that fills wait for. ErrCompacted means that one of them has
@@ -104,7 +104,7 @@ func (v *values) readInto(ctx context.Context, seqs []int64, values [][]byte, lo
 	// Each call then reads one part of the log, and not some records of every part.
 	slices.SortFunc(missing, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
 	reads, failed := errgroup.WithContext(ctx)
-	reads.SetLimit(min(runtime.GOMAXPROCS(0), readsAtOnce))
+	reads.SetLimit(min(runtime.GOMAXPROCS(0), maxParallelReads))
 	for part := range slices.Chunk(missing, valuesPerRead) {
 		loan := loan.Part()
 		reads.Go(func() error {
@@ -132,14 +132,14 @@ func (v *values) readMissing(ctx context.Context, seqs []int64, values [][]byte,
 		v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
 	}
 	if err != nil {
-		return logError(err)
+		return fromLogError(err)
 	}
 	for i, at := range missing {
 		if read[i] == nil {
 			read[i] = []byte{} // nil means not read
 		}
 		values[at] = read[i]
-		if len(seqs) <= fewValues || !v.cache.full() || rand.IntN(oneIn) == 0 {
+		if len(seqs) <= smallReadValues || !v.cache.full() || rand.IntN(cacheSampleRate) == 0 {
 			v.cache.offer(wanted[i], read[i], loan != nil)
 		}
 	}
@@ -168,8 +168,8 @@ func isDamage(err error) bool {
 	return errors.Is(err, eventlog.ErrCorrupt) && !errors.Is(err, eventlog.ErrFailed)
 }
 
-// logError converts an error of the log that a reader has got into one of the store.
-func logError(err error) error {
+// fromLogError converts an error from reading the log into a store error.
+func fromLogError(err error) error {
 	switch {
 	case errors.Is(err, eventlog.ErrCompacted):
 		return fmt.Errorf("%w: %w", ErrCompacted, err)

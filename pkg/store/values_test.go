@@ -28,26 +28,26 @@ func (l *slowValues) Values(_ context.Context, seqs []int64, loan *eventlog.Loan
 	return values, err
 }
 
-// TestReadsOverlap: a long list has readsAtOnce reads under way, and begins no further one
+// TestReadsOverlap: a long list has maxParallelReads reads under way, and begins no further one
 // after a failure.
 func TestReadsOverlap(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2 * readsAtOnce))
-	seqs := make([]int64, 3*readsAtOnce*valuesPerRead)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2 * maxParallelReads))
+	seqs := make([]int64, 3*maxParallelReads*valuesPerRead)
 	for i := range seqs {
 		seqs[i] = int64(len(seqs) - i)
 	}
 	for _, c := range []struct {
 		first, want error
 		reads       int64
-	}{{nil, nil, 3 * readsAtOnce}, {eventlog.ErrCompacted, ErrCompacted, readsAtOnce}} {
+	}{{nil, nil, 3 * maxParallelReads}, {eventlog.ErrCompacted, ErrCompacted, maxParallelReads}} {
 		synctest.Test(t, func(t *testing.T) {
 			log := &slowValues{outcomes: make(chan error)}
 			v := values{cache: newValueCache(10 * slotOverhead), log: log}
 			got, done := make([][]byte, len(seqs)), make(chan error)
 			go func() { done <- v.readInto(t.Context(), seqs, got, new(eventlog.Loan)) }()
 			synctest.Wait()
-			if n := log.began.Load(); n != readsAtOnce {
-				t.Errorf("%d reads at once, want %d", n, readsAtOnce)
+			if n := log.began.Load(); n != maxParallelReads {
+				t.Errorf("%d reads at once, want %d", n, maxParallelReads)
 			}
 			log.outcomes <- c.first
 			synctest.Wait()

@@ -39,26 +39,26 @@ type backlog struct {
 	busy    bool           // the stream is in Hub.ready or Hub.failed, or with a worker
 }
 
-// fallBehind takes w, which was in sync, out of the index; it goes on from
+// markUnsynced removes the synced watcher w from the index, and queues it to catch up from
 // revision next. The caller holds h.mu.
-func (h *Hub) fallBehind(w *watcher, next int64) {
+func (h *Hub) markUnsynced(w *watcher, next int64) {
 	h.index.remove(w)
-	h.enterBehind(w, next)
+	h.enterUnsynced(w, next)
 	w.stream.behind.waiting.push(w)
 	h.schedule(w.stream)
 }
 
-// enterBehind notes that w is behind and goes on from revision next. The caller
-// holds h.mu, and settles w or queues it for the workers.
-func (h *Hub) enterBehind(w *watcher, next int64) {
-	w.state, w.next, w.limit = behind, next, h.firstPage()
+// enterUnsynced marks w as unsynced from revision next. The caller holds h.mu, and must
+// call trySync or queue w for the workers.
+func (h *Hub) enterUnsynced(w *watcher, next int64) {
+	w.state, w.next, w.limit = unsynced, next, h.firstPage()
 	h.slow++
 	w.stream.behind.slow++
 }
 
-// leaveBehind takes w off the counts of those behind. The caller holds h.mu and
+// leaveUnsynced removes w from the counts of unsynced watchers. The caller holds h.mu and
 // sets w's next state.
-func (h *Hub) leaveBehind(w *watcher) {
+func (h *Hub) leaveUnsynced(w *watcher) {
 	h.slow--
 	w.stream.behind.slow--
 }
@@ -66,7 +66,7 @@ func (h *Hub) leaveBehind(w *watcher) {
 // schedule hands s to the workers if a watcher of it is behind and its queue
 // has room; without room, Pop does it later. The caller holds h.mu.
 func (h *Hub) schedule(s *Stream) {
-	if s.behind.busy || s.closed || s.behind.waiting.len() == 0 || s.queue.starve() {
+	if s.behind.busy || s.closed || s.behind.waiting.len() == 0 || s.queue.awaitSpace() {
 		return
 	}
 	s.behind.busy = true
@@ -106,7 +106,7 @@ func (h *Hub) worker(ctx context.Context) {
 		if s == nil {
 			return
 		}
-		err := h.advance(ctx, w)
+		err := h.catchUpPage(ctx, w)
 		damaged := errors.Is(err, eventlog.ErrCorrupt) && !errors.Is(err, eventlog.ErrFailed)
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -121,8 +121,8 @@ func (h *Hub) worker(ctx context.Context) {
 			h.failed = append(h.failed, s) // stays busy until then
 			signal(h.retry)
 		} else {
-			if damaged && w.state == behind {
-				h.end(w, Response{Revision: h.published, CancelReason: errDamaged.Error()})
+			if damaged && w.state == unsynced {
+				h.cancel(w, Response{Revision: h.published, CancelReason: errDamaged.Error()})
 				h.wake()
 			}
 			s.behind.busy = false
@@ -160,12 +160,12 @@ func (h *Hub) retryFailed(ctx context.Context) {
 	}
 }
 
-// advance takes w, which is behind, one page further, and queues it for the
-// next one if need be. Only one worker has w. After an error w is as before.
-func (h *Hub) advance(ctx context.Context, w *watcher) error {
+// catchUpPage advances the unsynced watcher w by one page, and requeues it if it needs
+// more. Only one worker has w. An error leaves w unchanged.
+func (h *Hub) catchUpPage(ctx context.Context, w *watcher) error {
 	_, compacted := h.source.Revision()
 	h.mu.Lock()
-	if h.settle(w, compacted) {
+	if h.trySync(w, compacted) {
 		h.wake()
 		h.mu.Unlock()
 		return nil
@@ -178,11 +178,11 @@ func (h *Hub) advance(ctx context.Context, w *watcher) error {
 	var r *run
 	var next int64
 	if inRing {
-		r, next = w.collect(chunks, from, compacted, page{maxRevisions, h.pageBytes()})
+		r, next = w.collect(chunks, from, compacted, pageLimit{maxRevisions, h.pageBytes()})
 	} else {
 		events, n, err := h.source.History(ctx, w.key, w.end, from, w.limit, w.prevKV)
 		if err != nil {
-			return h.unread(w, fmt.Errorf("history from revision %d: %w", from, err))
+			return h.handleReadError(w, fmt.Errorf("history from revision %d: %w", from, err))
 		}
 		if n <= from {
 			return fmt.Errorf("%w: from %d to %d", errNoAdvance, from, n)
@@ -193,12 +193,12 @@ func (h *Hub) advance(ctx context.Context, w *watcher) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.wake()
-	if w.state != behind {
+	if w.state != unsynced {
 		return nil
 	}
 	h.deliver(w, r, next)
 	// If a compaction came meanwhile, it is told on the next turn.
-	if !h.settle(w, compacted) {
+	if !h.trySync(w, compacted) {
 		w.stream.behind.waiting.push(w)
 	}
 	return nil
@@ -206,7 +206,7 @@ func (h *Hub) advance(ctx context.Context, w *watcher) error {
 
 // pageBytes is what a page should hold at most at the moment: less than usual
 // where many streams are not read.
-func (h *Hub) pageBytes() int { return max(minPageBytes, min(pageBytes, h.budget.share()/2)) }
+func (h *Hub) pageBytes() int { return max(minPageBytes, min(pageBytes, h.budget.perQueue()/2)) }
 
 // firstPage is how many revisions a watcher's first page of the log has.
 func (h *Hub) firstPage() int {
@@ -226,7 +226,7 @@ func pageOf(w *watcher, events []*mvccpb.Event, bytes int) *run {
 	case r.bytes < bytes/4:
 		w.limit = min(maxRevisions, w.limit*4)
 	}
-	return r.narrow(w.filter, 0)
+	return r.filterFrom(w.filter, 0)
 }
 
 // deliver queues a page of the past. The caller holds h.mu, w is behind.
@@ -235,27 +235,27 @@ func (h *Hub) deliver(w *watcher, r *run, next int64) {
 	if !r.empty() {
 		w.stream.queue.pushPage(w, r, max(h.published, r.last()))
 		h.pushed += uint64(len(r.changes))
-		h.mark(w.stream)
+		h.markForWake(w.stream)
 	}
 }
 
-// settle ends w's being behind, if that can be done at once: it is cancelled
-// if compaction has overtaken it, and put in sync if what it misses is little
-// enough to be looked through under the lock and its stream has room for it.
-// It reports whether nothing is left to do. The caller holds h.mu.
-func (h *Hub) settle(w *watcher, compacted int64) bool {
-	if w.state != behind {
+// trySync finishes catching up w if that takes little work. It cancels w if compaction has
+// overtaken it, and marks it synced if the missing events are few enough to scan under the
+// lock and fit into its stream. It reports whether nothing is left to do. The caller holds
+// h.mu.
+func (h *Hub) trySync(w *watcher, compacted int64) bool {
+	if w.state != unsynced {
 		return true
 	}
 	if w.next < compacted {
-		h.end(w, Response{CompactRevision: compacted})
+		h.cancel(w, Response{CompactRevision: compacted})
 		return true
 	}
 	if w.next <= h.published {
 		chunks, events, ok := h.ring.since(w.next, w.prevKV)
-		bound := page{promoteEvents, h.pageBytes()}
+		bound := pageLimit{promoteEvents, h.pageBytes()}
 		if len(chunks) == 1 { // what Publish would have pushed
-			bound = page{events + 1, h.opt.RingBytes + 1}
+			bound = pageLimit{events + 1, h.opt.RingBytes + 1}
 		} else if events > promoteEvents {
 			return false
 		}
@@ -263,49 +263,49 @@ func (h *Hub) settle(w *watcher, compacted int64) bool {
 			return false
 		}
 		r, next := w.collect(chunks, w.next, compacted, bound)
-		if next <= h.published || !r.empty() && w.stream.queue.crowded() {
+		if next <= h.published || !r.empty() && w.stream.queue.isFull() {
 			return false
 		}
 		h.deliver(w, r, next)
 	}
-	h.leaveBehind(w)
-	h.join(w)
+	h.leaveUnsynced(w)
+	h.markSynced(w)
 	return true
 }
 
-// join puts w in sync: it gets what is published from revision w.next on. The
-// caller holds h.mu.
-func (h *Hub) join(w *watcher) {
-	w.state = inSync
+// markSynced makes w receive what is published from revision w.next on. The caller holds
+// h.mu.
+func (h *Hub) markSynced(w *watcher) {
+	w.state = synced
 	h.index.add(w)
 	if w.required() > h.published {
 		w.stream.watchers.future[w] = struct{}{}
 	}
 }
 
-// end cancels w, which is not gone, for the reason that resp has. Its id stays
-// taken until the client cancels it. The caller holds h.mu.
-func (h *Hub) end(w *watcher, resp Response) {
+// cancel stops the live watcher w and queues resp, which gives the reason. The ID stays in
+// use until the client cancels it. The caller holds h.mu.
+func (h *Hub) cancel(w *watcher, resp Response) {
 	h.stop(w)
 	delete(w.stream.watchers.future, w)
 	delete(w.stream.watchers.notify, w)
 	resp.WatchID, resp.Canceled = w.id, true
 	w.stream.queue.pushControl(resp)
-	h.mark(w.stream)
+	h.markForWake(w.stream)
 }
 
-// unread follows a failed read of w's past: compaction is the reason if it has
-// overtaken w, which is cancelled then; else the error is.
-func (h *Hub) unread(w *watcher, err error) error {
+// handleReadError handles a failed history read for w. If compaction has overtaken w, it
+// cancels w; otherwise it returns err.
+func (h *Hub) handleReadError(w *watcher, err error) error {
 	_, compacted := h.source.Revision()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.wake()
 	switch {
-	case w.state != behind:
+	case w.state != unsynced:
 		return nil
 	case w.next < compacted:
-		h.end(w, Response{CompactRevision: compacted})
+		h.cancel(w, Response{CompactRevision: compacted})
 		return nil
 	}
 	return err

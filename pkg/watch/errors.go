@@ -13,7 +13,7 @@ var (
 	ErrClosed = errors.New("watch: stream closed")
 )
 
-// errNoAdvance: after a page of history, the source names no later revision to go on from.
+// errNoAdvance: after a page of history, the source names no later revision to continue from.
 var errNoAdvance = errors.New("watch: history does not advance")
 
 // errDamaged: a value that a watcher's past needs is damaged. The text is etcd's

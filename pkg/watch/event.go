@@ -102,9 +102,9 @@ func (r *run) empty() bool  { return len(r.changes) == 0 }
 func (r *run) first() int64 { return r.changes[0].revision() }
 func (r *run) last() int64  { return r.changes[len(r.changes)-1].revision() }
 
-// narrow returns the part of r at or after revision from that passes f. The
-// caller holds the hub's lock, or r is its own.
-func (r *run) narrow(f filter, from int64) *run {
+// filterFrom returns the changes of r that pass f, starting at revision from. The caller
+// holds the hub's lock or owns r.
+func (r *run) filterFrom(f filter, from int64) *run {
 	if r.empty() {
 		return r
 	}

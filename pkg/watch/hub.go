@@ -15,9 +15,9 @@
 //
 // In sync: it is in the index, and Publish appends to its stream's queue.
 // Behind: it starts in the past or its stream's queue was full; it holds only
-// the revision to go on from. A worker reads a page of the past for it, from
+// the revision to continue from. A worker reads a page of the past for it, from
 // the ring of recent batches or else from the log, and promotes it under the
-// hub's lock at exactly the revision where Publish goes on: no gap, no
+// hub's lock at exactly the revision where Publish continues: no gap, no
 // duplicate. Nobody is dropped, and a client that does not read holds up
 // neither Publish nor the watchers of other streams. The workers serve the
 // users in turn, and the streams of each user in turn.
@@ -117,14 +117,14 @@ func (o Options) withDefaults() Options {
 
 // Hub hands published events to watchers. Make it with [New].
 type Hub struct {
-	source Source
-	opt    Options
-	done   chan struct{} // closed when Run ends
-	work   chan struct{} // wakes a worker
-	retry  chan struct{} // wakes the retry loop
-	budget budget        // of the streams' queues
-	full   share.Notices // about users without memory for another watcher
-	prevs  atomic.Int64  // watchers that want previous key-value pairs
+	source         Source
+	opt            Options
+	done           chan struct{} // closed when Run ends
+	work           chan struct{} // wakes a worker
+	retry          chan struct{} // wakes the retry loop
+	budget         budget        // of the streams' queues
+	userMemoryLog  share.Notices // about users without memory for another watcher
+	prevKVWatchers atomic.Int64  // watchers that want previous key-value pairs
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -145,7 +145,7 @@ type Hub struct {
 	woken     []*Stream // streams to wake before the lock is released
 }
 
-// New returns a hub that goes on from the source's current revision. No
+// New returns a hub that continues from the source's current revision. No
 // revision may be committed between New and the first Publish without being
 // published.
 func New(source Source, opt Options) *Hub {
@@ -273,30 +273,30 @@ func (h *Hub) Publish(revision int64, events []*mvccpb.Event, partial bool) {
 }
 
 // WantsPrev says whether any watcher wants to know what a key was before.
-func (h *Hub) WantsPrev() bool { return h.prevs.Load() > 0 }
+func (h *Hub) WantsPrev() bool { return h.prevKVWatchers.Load() > 0 }
 
 // count adds n watchers like w to the hub's counts. The caller holds h.mu.
 func (h *Hub) count(w *watcher, n int) {
 	w.stream.watchers.alive += n
 	h.watchers += n
 	if w.prevKV {
-		h.prevs.Add(int64(n))
+		h.prevKVWatchers.Add(int64(n))
 	}
 }
 
 // push gives w, which is in sync, its part of a run, or notes that it is
 // behind now. The caller holds h.mu.
 func (h *Hub) push(w *watcher, r *run) {
-	r = r.narrow(w.filter, w.next)
+	r = r.filterFrom(w.filter, w.next)
 	if r.empty() {
 		return
 	}
 	if (!w.prevKV || !r.partial) && w.stream.queue.offer(w, r) {
 		h.pushed += uint64(len(r.changes))
-		h.mark(w.stream)
+		h.markForWake(w.stream)
 		return
 	}
-	h.fallBehind(w, r.first())
+	h.markUnsynced(w, r.first())
 }
 
 // skipTo moves on to revision without knowing the events up to it. The caller
@@ -307,15 +307,15 @@ func (h *Hub) skipTo(revision int64) {
 	h.ring.reset(revision + 1)
 	for s := range h.streams {
 		for _, w := range s.watchers.byID {
-			if w.state == inSync && w.next <= revision {
-				h.fallBehind(w, max(w.next, unseen))
+			if w.state == synced && w.next <= revision {
+				h.markUnsynced(w, max(w.next, unseen))
 			}
 		}
 	}
 }
 
-// mark notes that s has something new to read. The caller holds h.mu.
-func (h *Hub) mark(s *Stream) {
+// markForWake records that s has new responses. The caller holds h.mu.
+func (h *Hub) markForWake(s *Stream) {
 	if !s.marked {
 		s.marked = true
 		h.woken = append(h.woken, s)

@@ -589,7 +589,7 @@ func TestUnreadStreamsShareABudget(t *testing.T) {
 			t.Error("more than was published")
 		}
 	}
-	if n := h.hub.budget.loaded.Load(); n != 0 {
+	if n := h.hub.budget.active.Load(); n != 0 {
 		t.Errorf("%d streams are counted that hold nothing", n)
 	}
 }

@@ -66,15 +66,15 @@ func (x *index) add(w *watcher) {
 		g = &group{span: w.span}
 		x.ranges = x.ranges.insert(g)
 	}
-	w.group, w.place = g, len(g.watchers)
+	w.group, w.groupIndex = g, len(g.watchers)
 	g.watchers = append(g.watchers, w)
 }
 
 func (x *index) remove(w *watcher) {
 	g := w.group
 	end := len(g.watchers) - 1
-	g.watchers[w.place] = g.watchers[end]
-	g.watchers[w.place].place = w.place
+	g.watchers[w.groupIndex] = g.watchers[end]
+	g.watchers[w.groupIndex].groupIndex = w.groupIndex
 	g.watchers[end] = nil
 	g.watchers = g.watchers[:end]
 	w.group = nil

@@ -27,12 +27,12 @@ type Response struct {
 type budget struct {
 	queueEvents, queueBytes int          // of one queue
 	totalBytes              int          // of all queues together
-	loaded                  atomic.Int64 // queues that hold events
+	active                  atomic.Int64 // queues that hold events
 }
 
-// share is how many bytes of events one queue may hold.
-func (b *budget) share() int {
-	return max(1, min(b.queueBytes, b.totalBytes/int(max(1, b.loaded.Load()))))
+// perQueue is how many bytes of events one queue may hold.
+func (b *budget) perQueue() int {
+	return max(1, min(b.queueBytes, b.totalBytes/int(max(1, b.active.Load()))))
 }
 
 // queue holds the responses that one client has not read yet. Writers hold
@@ -42,30 +42,30 @@ func (b *budget) share() int {
 // Invariant: events and bytes are the number and the size of the items' unsent
 // changes, and controls is the number of answers among the items.
 type queue struct {
-	budget *budget
-	wake   chan struct{} // there is something to pop
-	room   chan struct{} // an answer was popped
+	budget        *budget
+	wake          chan struct{} // there is something to pop
+	controlPopped chan struct{} // an answer was popped
 
 	mu sync.Mutex
 	// Guarded by mu.
-	items    fifo[*item]
-	events   int
-	bytes    int
-	sending  int  // bytes of the events that were popped last: they are being sent
-	loaded   bool // counted in budget.loaded
-	controls int
-	epoch    uint64 // counts the barriers: no event may be put before an earlier one
-	voided   uint64 // progress of the stream up to this barrier is not sent
-	starved  bool   // a watcher is behind, and waits for room
-	ended    bool   // it stays empty
+	items           fifo[*item]
+	events          int
+	bytes           int
+	sending         int  // bytes of the events that were popped last: they are being sent
+	active          bool // counted in budget.loaded
+	controls        int
+	epoch           uint64 // counts the barriers: no event may be put before an earlier one
+	droppedEpoch    uint64 // progress of the stream up to this barrier is not sent
+	waitingForSpace bool   // a watcher is behind, and waits for room
+	closed          bool   // it stays empty
 }
 
 // item is one entry of a stream's queue: an answer, progress, or events of one
 // watcher, which become one response or, if they are many, several.
 type item struct {
-	w      *watcher  // nil if the item is for the whole stream
-	answer *Response // nil if it is events or progress
-	epoch  uint64    // see queue.epoch
+	w       *watcher  // nil if the item is for the whole stream
+	control *Response // nil if it is events or progress
+	epoch   uint64    // see queue.epoch
 
 	// Events: those of first, from sent on, and of more. None is progress.
 	first *run
@@ -76,44 +76,45 @@ type item struct {
 	revision int64
 }
 
-// full says whether the queue takes no further events. The caller holds q.mu.
-func (q *queue) full() bool {
-	return q.events >= q.budget.queueEvents || q.bytes+q.sending >= q.budget.share()
+// isFullLocked reports whether the queue accepts no more events. The caller holds q.mu.
+func (q *queue) isFullLocked() bool {
+	return q.events >= q.budget.queueEvents || q.bytes+q.sending >= q.budget.perQueue()
 }
 
-// reckon sees to it that the budget counts q if it holds events. The caller
-// holds q.mu and has changed bytes or sending.
-func (q *queue) reckon() {
+// updateBudget keeps the budget's count of non-empty queues current. The caller holds q.mu
+// and has changed bytes or sending.
+func (q *queue) updateBudget() {
 	loaded := q.bytes+q.sending > 0
 	switch {
-	case loaded && !q.loaded:
-		q.budget.loaded.Add(1)
-	case !loaded && q.loaded:
-		q.budget.loaded.Add(-1)
+	case loaded && !q.active:
+		q.budget.active.Add(1)
+	case !loaded && q.active:
+		q.budget.active.Add(-1)
 	}
-	q.loaded = loaded
+	q.active = loaded
 }
 
-// crowded is full for callers that hold only Hub.mu.
-func (q *queue) crowded() bool {
+// isFull is isFullLocked for callers that hold only Hub.mu.
+func (q *queue) isFull() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.full()
+	return q.isFullLocked()
 }
 
-// starve is crowded, and if so, take reports once there is room.
-func (q *queue) starve() bool {
+// awaitSpace reports whether the queue is full. If so, take reports when space is
+// available.
+func (q *queue) awaitSpace() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.starved = q.full()
-	return q.starved
+	q.waitingForSpace = q.isFullLocked()
+	return q.waitingForSpace
 }
 
 // offer queues published events of w, false if there is no room.
 func (q *queue) offer(w *watcher, r *run) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.full() {
+	if q.isFullLocked() {
 		return false
 	}
 	q.enqueue(w, r, 0)
@@ -130,12 +131,12 @@ func (q *queue) pushPage(w *watcher, r *run, current int64) {
 // enqueue appends to w's newest item, if its events have not all been sent and
 // no barrier came after it. The caller holds q.mu.
 func (q *queue) enqueue(w *watcher, r *run, current int64) {
-	if q.ended {
+	if q.closed {
 		return
 	}
 	q.events += len(r.changes)
 	q.bytes += r.bytes
-	q.reckon()
+	q.updateBudget()
 	if it := w.newest; it != nil && it.first != nil && it.epoch == q.epoch {
 		it.more = append(it.more, r)
 		it.revision = max(it.revision, current)
@@ -149,11 +150,11 @@ func (q *queue) enqueue(w *watcher, r *run, current int64) {
 func (q *queue) pushControl(resp Response) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended {
+	if q.closed {
 		return
 	}
 	q.controls++
-	q.items.push(&item{answer: &resp})
+	q.items.push(&item{control: &resp})
 }
 
 // pushProgressAll queues progress for the whole stream. It is a barrier: what
@@ -161,10 +162,10 @@ func (q *queue) pushControl(resp Response) {
 func (q *queue) pushProgressAll(revision int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended {
+	if q.closed {
 		return
 	}
-	if it := q.items.last(); it != nil && it.w == nil && it.answer == nil && it.epoch > q.voided {
+	if it := q.items.last(); it != nil && it.w == nil && it.control == nil && it.epoch > q.droppedEpoch {
 		it.revision = revision
 		return
 	}
@@ -177,7 +178,7 @@ func (q *queue) pushProgressAll(revision int64) {
 func (q *queue) pushProgress(w *watcher, revision int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended {
+	if q.closed {
 		return
 	}
 	if it := w.newest; it != nil && it.first == nil && it.epoch == q.epoch {
@@ -188,16 +189,16 @@ func (q *queue) pushProgress(w *watcher, revision int64) {
 	q.items.push(w.newest)
 }
 
-// takeQuiet returns whether w was sent no events since the last call.
-func (q *queue) takeQuiet(w *watcher) bool {
+// takeIdle reports whether no events were sent to w since the last call.
+func (q *queue) takeIdle(w *watcher) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	quiet := w.quiet
-	w.quiet = true
+	quiet := w.idle
+	w.idle = true
 	return quiet
 }
 
-// drop makes take pass over what is queued for w since the last barrier.
+// drop makes take skip what is queued for w since the last barrier.
 func (q *queue) drop(w *watcher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -206,23 +207,23 @@ func (q *queue) drop(w *watcher) {
 	}
 }
 
-// dropAll makes take pass over all that is queued for w, and over the stream's queued
+// dropAll makes take skip all that is queued for w, and over the stream's queued
 // progress, which would tell the client that w has missed nothing.
 func (q *queue) dropAll(w *watcher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w.dropped, w.dropAt, q.voided = true, 0, q.epoch
+	w.dropped, w.dropAt, q.droppedEpoch = true, 0, q.epoch
 }
 
-// end empties the queue for good.
-func (q *queue) end() {
+// close empties the queue permanently.
+func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.ended = true
+	q.closed = true
 	q.items = fifo[*item]{}
 	q.events, q.bytes, q.sending, q.controls = 0, 0, 0, 0
-	q.reckon()
-	signal(q.room)
+	q.updateBudget()
+	signal(q.controlPopped)
 	signal(q.wake)
 }
 
@@ -230,17 +231,17 @@ func (q *queue) end() {
 func (q *queue) admits() (admitted, ended bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.controls < maxControls, q.ended
+	return q.controls < maxControls, q.closed
 }
 
-// taken has the source of a response's events: a run, or changes.
-type taken struct {
+// eventSource holds the events of a response: a shared run, or individual changes.
+type eventSource struct {
 	run     *run
 	changes []*change
 	watcher *watcher // nil if there are no events
 }
 
-func (t taken) make() []*mvccpb.Event {
+func (t eventSource) build() []*mvccpb.Event {
 	switch {
 	case t.run != nil:
 		return t.run.events(t.watcher.prevKV)
@@ -253,7 +254,7 @@ func (t taken) make() []*mvccpb.Event {
 // take takes the next response; ok is false if there is none. The caller makes
 // its events, which needs no lock. If hungry is true, a watcher that is behind
 // has waited for room, and there is room again.
-func (q *queue) take() (resp Response, events taken, ok, hungry bool) {
+func (q *queue) take() (resp Response, events eventSource, ok, hungry bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.sending = 0 // the last response is sent, or the caller would not be back
@@ -261,18 +262,18 @@ func (q *queue) take() (resp Response, events taken, ok, hungry bool) {
 		it := q.items.first()
 		ok = true
 		switch {
-		case it.answer != nil:
+		case it.control != nil:
 			q.items.pop()
 			q.controls--
-			signal(q.room)
-			resp = *it.answer
-		case it.w != nil && it.w.dropped && it.epoch >= it.w.dropAt, it.w == nil && it.epoch <= q.voided:
+			signal(q.controlPopped)
+			resp = *it.control
+		case it.w != nil && it.w.dropped && it.epoch >= it.w.dropAt, it.w == nil && it.epoch <= q.droppedEpoch:
 			q.items.pop()
-			q.forget(it)
+			q.discard(it)
 			ok = false
 		case it.first == nil: // progress
 			q.items.pop()
-			q.retire(it)
+			q.unlink(it)
 			resp = Response{WatchID: NoWatch, Revision: it.revision}
 			if it.w != nil {
 				resp.WatchID = it.w.id
@@ -283,9 +284,9 @@ func (q *queue) take() (resp Response, events taken, ok, hungry bool) {
 			q.sending = queued - q.bytes
 		}
 	}
-	q.reckon()
-	if q.starved && q.events <= q.budget.queueEvents/2 && q.bytes+q.sending <= q.budget.share()/2 {
-		q.starved = false
+	q.updateBudget()
+	if q.waitingForSpace && q.events <= q.budget.queueEvents/2 && q.bytes+q.sending <= q.budget.perQueue()/2 {
+		q.waitingForSpace = false
 		hungry = true
 	}
 	return resp, events, ok, hungry
@@ -293,21 +294,21 @@ func (q *queue) take() (resp Response, events taken, ok, hungry bool) {
 
 // takeEvents takes as many whole revisions of the queue's first item as make
 // one response. The caller holds q.mu.
-func (q *queue) takeEvents(it *item) (Response, taken) {
+func (q *queue) takeEvents(it *item) (Response, eventSource) {
 	w := it.w
-	w.quiet = false
+	w.idle = false
 	resp := Response{WatchID: w.id, Fragment: w.fragment}
 	if r := it.first; it.sent == 0 && len(it.more) == 0 && r.revisions <= maxRevisions && r.bytes <= pageBytes {
 		q.items.pop()
-		q.retire(it)
+		q.unlink(it)
 		q.events -= len(r.changes)
 		q.bytes -= r.bytes
 		resp.Revision = max(it.revision, r.last())
-		return resp, taken{run: r, watcher: w}
+		return resp, eventSource{run: r, watcher: w}
 	}
 	changes := q.cut(it)
 	resp.Revision = max(it.revision, changes[len(changes)-1].revision())
-	return resp, taken{changes: changes, watcher: w}
+	return resp, eventSource{changes: changes, watcher: w}
 }
 
 // cut takes one response's worth of changes off the queue's first item. The
@@ -331,7 +332,7 @@ func (q *queue) cut(it *item) []*change {
 		}
 		if len(it.more) == 0 {
 			q.items.pop()
-			q.retire(it)
+			q.unlink(it)
 			return taken
 		}
 		it.first, it.sent = it.more[0], 0
@@ -340,16 +341,17 @@ func (q *queue) cut(it *item) []*change {
 	}
 }
 
-// retire notes that nothing of it is queued any more. The caller holds q.mu.
-func (q *queue) retire(it *item) {
+// unlink detaches a dequeued item from its watcher. The caller holds q.mu.
+func (q *queue) unlink(it *item) {
 	if it.w != nil && it.w.newest == it {
 		it.w.newest = nil
 	}
 }
 
-// forget takes what it holds off the queue's account. The caller holds q.mu.
-func (q *queue) forget(it *item) {
-	q.retire(it)
+// discard subtracts the unsent events of an item from the queue's counts. The caller holds
+// q.mu.
+func (q *queue) discard(it *item) {
+	q.unlink(it)
 	if it.first == nil {
 		return
 	}

@@ -41,8 +41,8 @@ func (s *Stream) revokeIfDenied(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.wake()
-	if w.state != gone {
-		h.end(w, Response{Revision: h.published, CancelReason: err.Error()})
+	if w.state != canceled {
+		h.cancel(w, Response{Revision: h.published, CancelReason: err.Error()})
 	}
 	s.queue.dropAll(w)
 	return true

@@ -54,10 +54,9 @@ func (r *ring) append(changes []*change, partial bool) {
 	r.chunks = r.chunks[drop:]
 }
 
-// since returns the chunks from revision from on and how many changes they
-// hold, false if the ring does not reach back that far, with previous
-// key-value pairs if prevKV is set. The slice is valid while the hub's lock is
-// held.
+// since returns the chunks from revision from on, and the number of changes in them. ok is
+// false if the ring does not reach back that far, or lacks previous values that prevKV
+// requires. The slice is valid while the hub's lock is held.
 func (r *ring) since(from int64, prevKV bool) (chunks []*chunk, events int, ok bool) {
 	if from < r.floor || prevKV && from <= r.partial {
 		return nil, 0, false
@@ -69,14 +68,13 @@ func (r *ring) since(from int64, prevKV bool) (chunks []*chunk, events int, ok b
 	return r.chunks[i:], r.total - r.chunks[i].before, true
 }
 
-// page is a bound on what one look at the past may bring.
-type page struct{ revisions, bytes int }
+// pageLimit bounds one read of the history.
+type pageLimit struct{ revisions, bytes int }
 
-// collect returns w's changes in chunks from revision from on, at most about
-// one page of them, and the revision to go on from. As from the log, what
-// compaction has taken is not shown: the version before the compacted
-// revision's own event.
-func (w *watcher) collect(chunks []*chunk, from, compacted int64, p page) (r *run, next int64) {
+// collect returns about one page of w's changes in chunks, starting at revision from, and
+// the revision at which to continue. Like a read from the log, it omits the previous value
+// of events at or before the compact revision.
+func (w *watcher) collect(chunks []*chunk, from, compacted int64, p pageLimit) (r *run, next int64) {
 	r = &run{}
 	for _, ck := range chunks {
 		for _, c := range ck.changes {

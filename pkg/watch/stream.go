@@ -43,10 +43,10 @@ type Request struct {
 type watcherState uint8
 
 const (
-	fresh  watcherState = iota
-	inSync              // in the index
-	behind              // in its stream's backlog, or with a worker
-	gone                // gets nothing any more
+	stateNew watcherState = iota
+	synced                // in the index
+	unsynced              // in its stream's backlog, or with a worker
+	canceled              // gets nothing any more
 )
 
 // watcher is one watch of a stream.
@@ -62,16 +62,16 @@ type watcher struct {
 	allowed  func() error
 
 	// Guarded by Hub.mu.
-	state watcherState
-	next  int64 // the first revision it still accepts
-	group *group
-	place int // in group.watchers
+	state      watcherState
+	next       int64 // the first revision it still accepts
+	group      *group
+	groupIndex int // in group.watchers
 
 	limit int // revisions of its next page; owned by the worker that has it
 
 	// Guarded by the mu of the stream's queue.
 	newest  *item // its last queued events or progress, if not all sent
-	quiet   bool  // no events were sent since the last progress interval
+	idle    bool  // no events were sent since the last progress interval
 	dropped bool  // cancelled: what is queued for it since dropAt is not sent
 	dropAt  uint64
 }
@@ -158,9 +158,9 @@ func (h *Hub) NewStream() *Stream {
 	s := &Stream{
 		hub: h,
 		queue: queue{
-			budget: &h.budget,
-			wake:   make(chan struct{}, 1),
-			room:   make(chan struct{}, 1),
+			budget:        &h.budget,
+			wake:          make(chan struct{}, 1),
+			controlPopped: make(chan struct{}, 1),
 		},
 		watchers: watcherSet{
 			byID:   map[int64]*watcher{},
@@ -177,7 +177,7 @@ func (h *Hub) NewStream() *Stream {
 // Create adds a watcher and queues the answer, ahead of its events: created,
 // or created and cancelled with the reason.
 func (s *Stream) Create(req Request) {
-	if err := s.create(req); err != nil && s.hub.full.Due(req.User) {
+	if err := s.create(req); err != nil && s.hub.userMemoryLog.Due(req.User) {
 		s.hub.opt.Logger.WithField("user", req.User).WithError(err).Warn("refused a watch")
 	}
 	if req.Allowed != nil && req.Allowed() != nil { // a Recheck may have just missed the watcher
@@ -199,7 +199,7 @@ func (s *Stream) create(req Request) error {
 	now := max(current, h.published)
 	w := &watcher{
 		stream: s, span: newSpan(req.Key, req.End), key: req.Key, end: req.End, start: req.StartRevision,
-		prevKV: req.PrevKV, fragment: req.Fragment, allowed: req.Allowed, quiet: true,
+		prevKV: req.PrevKV, fragment: req.Fragment, allowed: req.Allowed, idle: true,
 	}
 	if req.NoPut {
 		w.filter |= noPut
@@ -231,15 +231,15 @@ func (s *Stream) create(req Request) error {
 		s.watchers.notify[w] = struct{}{}
 	}
 	s.queue.pushControl(Response{WatchID: w.id, Created: true, Revision: now})
-	h.mark(s)
+	h.markForWake(s)
 	if w.start == 0 || w.start > now {
 		w.next = max(w.start, now+1)
-		h.join(w)
+		h.markSynced(w)
 		return nil
 	}
 	// Take the short way where it is one; else the workers get it.
-	h.enterBehind(w, w.start)
-	if !h.settle(w, compacted) {
+	h.enterUnsynced(w, w.start)
+	if !h.trySync(w, compacted) {
 		s.behind.waiting.push(w)
 		h.schedule(s)
 	}
@@ -259,7 +259,7 @@ func (s *Stream) Refuse(reason string) {
 // refuse is Refuse under h.mu.
 func (s *Stream) refuse(revision int64, reason string) {
 	s.queue.pushControl(Response{WatchID: NoWatch, Created: true, Canceled: true, CancelReason: reason, Revision: revision})
-	s.hub.mark(s)
+	s.hub.markForWake(s)
 }
 
 // Cancel ends a watcher and queues the answer. What is still queued for the
@@ -278,7 +278,7 @@ func (s *Stream) Cancel(id int64) {
 	h.remove(w)
 	s.queue.drop(w)
 	s.queue.pushControl(Response{WatchID: id, Canceled: true, Revision: max(current, h.published)})
-	h.mark(s)
+	h.markForWake(s)
 }
 
 // remove forgets w. The caller holds h.mu.
@@ -293,14 +293,14 @@ func (h *Hub) remove(w *watcher) {
 // stop makes sure that w gets no more events. The caller holds h.mu.
 func (h *Hub) stop(w *watcher) {
 	switch w.state {
-	case gone:
+	case canceled:
 		return
-	case inSync:
+	case synced:
 		h.index.remove(w)
-	case behind:
-		h.leaveBehind(w)
+	case unsynced:
+		h.leaveUnsynced(w)
 	}
-	w.state = gone
+	w.state = canceled
 	h.count(w, -1)
 }
 
@@ -316,7 +316,7 @@ func (s *Stream) RequestProgress() bool {
 		return false
 	}
 	s.queue.pushProgressAll(h.published)
-	h.mark(s)
+	h.markForWake(s)
 	return true
 }
 
@@ -329,9 +329,9 @@ func (s *Stream) NotifyProgress() {
 	defer h.mu.Unlock()
 	defer h.wake()
 	for w := range s.watchers.notify {
-		if s.queue.takeQuiet(w) && w.state == inSync && w.required() <= h.published {
+		if s.queue.takeIdle(w) && w.state == synced && w.required() <= h.published {
 			s.queue.pushProgress(w, h.published)
-			h.mark(s)
+			h.markForWake(s)
 		}
 	}
 }
@@ -355,7 +355,7 @@ func (s *Stream) Close() {
 		}
 	}
 	s.behind.waiting = fifo[*watcher]{}
-	s.queue.end()
+	s.queue.close()
 }
 
 // Pop takes the next response from the queue, false if there is none now.
@@ -372,7 +372,7 @@ func (s *Stream) Pop() (Response, bool) {
 		}
 		// The check follows the read, so it sees every change of rights that precedes the events.
 		if events.watcher == nil || !s.revokeIfDenied(events.watcher) {
-			resp.Events = events.make()
+			resp.Events = events.build()
 			return resp, ok
 		}
 	}
@@ -394,7 +394,7 @@ func (s *Stream) Admit(ctx context.Context) error {
 			return nil
 		}
 		select {
-		case <-s.queue.room:
+		case <-s.queue.controlPopped:
 		case <-s.hub.done:
 			return ErrStopped
 		case <-ctx.Done():

@@ -16,7 +16,7 @@ func TestBound(t *testing.T) {
 		parent, cancelParent := context.WithCancel(context.WithValue(t.Context(), key{}, "v"))
 		defer cancelParent()
 
-		ctx, cancel := s.bound(parent)
+		ctx, cancel := s.withTimeout(parent)
 		time.Sleep(time.Hour)
 		if _, ok := ctx.Deadline(); ok || ctx.Err() != nil || ctx.Value(key{}) != "v" {
 			t.Error("the timeout began before anybody waited")
@@ -38,7 +38,7 @@ func TestBound(t *testing.T) {
 		}
 		cancel()
 
-		ctx, cancel = s.bound(parent)
+		ctx, cancel = s.withTimeout(parent)
 		done := ctx.Done()
 		cancel()
 		<-done
@@ -46,7 +46,7 @@ func TestBound(t *testing.T) {
 			t.Errorf("after cancel: %v", ctx.Err())
 		}
 
-		ctx, cancel = s.bound(parent)
+		ctx, cancel = s.withTimeout(parent)
 		defer cancel()
 		cancelParent()
 		<-ctx.Done()
@@ -56,14 +56,14 @@ func TestBound(t *testing.T) {
 
 		sooner, cancelSooner := context.WithTimeout(t.Context(), 7*time.Second)
 		defer cancelSooner()
-		if ctx, cancel := s.bound(sooner); ctx != sooner {
+		if ctx, cancel := s.withTimeout(sooner); ctx != sooner {
 			t.Error("a context that ends in time must stay as it is")
 		} else {
 			cancel()
 		}
 		later, cancelLater := context.WithTimeout(t.Context(), time.Hour)
 		defer cancelLater()
-		ctx, cancel = s.bound(later)
+		ctx, cancel = s.withTimeout(later)
 		defer cancel()
 		<-ctx.Done()
 		if later.Err() != nil {

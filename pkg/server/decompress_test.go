@@ -55,7 +55,7 @@ func TestCompressed(t *testing.T) {
 		kv := pb.NewKVClient(conn)
 		text, noise := bytes.Repeat([]byte("text"), 300<<10), make([]byte, 1<<20)
 		_, _ = rand.Read(noise)
-		for _, value := range [][]byte{{}, []byte("short"), text[:unpackedAtOnce], text, noise} {
+		for _, value := range [][]byte{{}, []byte("short"), text[:smallRequestBytes], text, noise} {
 			if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: value}); err != nil {
 				t.Fatalf("a put of %d bytes: %v", len(value), err)
 			}
@@ -89,8 +89,8 @@ func TestCompressed(t *testing.T) {
 // TestCutOffRequest: if a compressed request is cut off, the rest is not taken for a
 // shorter request.
 func TestCutOffRequest(t *testing.T) {
-	u := newUnpacker(1 << 20)
-	for _, size := range []int{100, unpackedAtOnce, 100 << 10} {
+	u := newDecompressor(1 << 20)
+	for _, size := range []int{100, smallRequestBytes, 100 << 10} {
 		var packed bytes.Buffer
 		z, err := encoding.GetCompressor(u.Type()).Compress(&packed)
 		if err != nil {

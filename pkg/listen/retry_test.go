@@ -50,7 +50,7 @@ func TestLateAddress(t *testing.T) {
 	t.Parallel()
 	logger, _ := test.NewNullLogger()
 	tries := 0
-	_, err := withPatience(t.Context(), logrus.NewEntry(logger), func() (struct{}, error) {
+	_, err := retryWhileMissing(t.Context(), logrus.NewEntry(logger), func() (struct{}, error) {
 		if tries++; tries < 3 {
 			return struct{}{}, fmt.Errorf("listen: %w", ErrNoAddress)
 		}

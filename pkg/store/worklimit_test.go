@@ -18,11 +18,11 @@ func TestEffort(t *testing.T) {
 	for i := range 100 {
 		f.put(fmt.Sprintf("a%02d", i), "1")
 	}
-	past := f.now().revision
+	past := f.current().revision
 	if _, err := f.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("a5")}); err != nil {
 		t.Fatal(err)
 	}
-	st := f.now()
+	st := f.current()
 	all := func(r *pb.RangeRequest) *pb.RangeRequest {
 		r.Key, r.RangeEnd = []byte("a"), []byte("b")
 		return r
@@ -30,7 +30,7 @@ func TestEffort(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		r    *pb.RangeRequest
-		want effort
+		want workLimit
 	}{
 		{"one key", &pb.RangeRequest{Key: []byte("a77")}, 2},
 		{"no key", &pb.RangeRequest{Key: []byte("b"), RangeEnd: []byte("a")}, 1},
@@ -42,13 +42,13 @@ func TestEffort(t *testing.T) {
 		{"past", all(&pb.RangeRequest{Revision: past, Limit: 5}), 101},
 		{"past and counted", all(&pb.RangeRequest{Revision: past, CountOnly: true}), 101},
 	} {
-		left := effort(1000)
-		if err := left.read(st, c.r); err != nil || 1000-left != c.want {
+		left := workLimit(1000)
+		if err := left.chargeRange(st, c.r); err != nil || 1000-left != c.want {
 			t.Errorf("%s: %d, %v, want %d", c.name, 1000-left, err, c.want)
 		}
 	}
-	left := effort(50)
-	if err := left.walk(st, newSpan([]byte("a"), []byte{0})); !errors.Is(err, ErrTooManyKeys) || left < -10 {
+	left := workLimit(50)
+	if err := left.chargeScan(st, newSpan([]byte("a"), []byte{0})); !errors.Is(err, ErrTooManyKeys) || left < -10 {
 		t.Errorf("%v, %d left: the walk should stop when the effort is used up", err, left)
 	}
 }
@@ -62,7 +62,7 @@ func TestTooManyKeys(t *testing.T) {
 		f.put(fmt.Sprintf("a%04d", i), "1")
 	}
 	key, end := []byte("a"), []byte("b")
-	past := f.now().revision - 1
+	past := f.current().revision - 1
 	ops := map[string]func(r *pb.TxnRequest){
 		"ranges": func(r *pb.TxnRequest) {
 			r.Success = append(r.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, RangeEnd: end}}})
@@ -88,11 +88,11 @@ func TestTooManyKeys(t *testing.T) {
 			if writing {
 				r = &pb.TxnRequest{Success: []*pb.RequestOp{put, {Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}}}
 			}
-			before := f.now().revision
+			before := f.current().revision
 			if _, err := f.Txn(t.Context(), r); !errors.Is(err, ErrTooManyKeys) {
 				t.Errorf("%s, with writes %v: %v", name, writing, err)
 			}
-			if after := f.now().revision; after != before {
+			if after := f.current().revision; after != before {
 				t.Errorf("%s, with writes %v: a refused transaction has changed something", name, writing)
 			}
 		}

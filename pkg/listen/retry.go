@@ -15,10 +15,9 @@ import (
 // failed starts take longer.
 const Patience = 3 * time.Second
 
-// withPatience calls fn again, for at most Patience, while it lacks something that may
-// still appear: a file whose file system is not mounted yet, or an address of this
-// machine.
-func withPatience[T any](ctx context.Context, log *logrus.Entry, fn func() (T, error)) (T, error) {
+// retryWhileMissing retries fn for up to Patience while it fails on something that may
+// still appear: a file whose file system is not mounted yet, or a local address.
+func retryWhileMissing[T any](ctx context.Context, log *logrus.Entry, fn func() (T, error)) (T, error) {
 	began, said := time.Now(), false
 	for {
 		got, err := fn()
@@ -39,10 +38,10 @@ func withPatience[T any](ctx context.Context, log *logrus.Entry, fn func() (T, e
 
 // LoadCertsPatiently is LoadCerts, and waits for files that may come yet.
 func LoadCertsPatiently(ctx context.Context, files TLSFiles, log *logrus.Entry) (*Certs, error) {
-	return withPatience(ctx, log, func() (*Certs, error) { return LoadCerts(files, log) })
+	return retryWhileMissing(ctx, log, func() (*Certs, error) { return LoadCerts(files, log) })
 }
 
 // Patiently is Listen, and waits for an address or a directory that may come yet.
 func Patiently(ctx context.Context, u URL, opt SocketOptions, log *logrus.Entry) (net.Listener, error) {
-	return withPatience(ctx, log, func() (net.Listener, error) { return Listen(ctx, u, opt) })
+	return retryWhileMissing(ctx, log, func() (net.Listener, error) { return Listen(ctx, u, opt) })
 }

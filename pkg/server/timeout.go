@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// boundContext is a context whose timeout begins when somebody first waits for its end.
-// Most reads never wait, and a timer would cost more than the read itself.
-type boundContext struct {
+// lazyTimeoutContext starts its timeout on the first call to Done. Most reads never wait,
+// and a timer would cost more than the read itself.
+type lazyTimeoutContext struct {
 	context.Context
 	timeout time.Duration
 	timed   atomic.Pointer[timedContext] // nil until somebody waits
@@ -19,17 +19,17 @@ type timedContext struct {
 	cancel context.CancelFunc
 }
 
-// bound returns ctx with RequestTimeout, unless ctx ends earlier.
-func (s *Server) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout applies RequestTimeout to ctx, unless ctx has an earlier deadline.
+func (s *Server) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= s.cfg.RequestTimeout {
 		return ctx, func() {}
 	}
-	b := &boundContext{Context: ctx, timeout: s.cfg.RequestTimeout}
-	return b, b.end
+	b := &lazyTimeoutContext{Context: ctx, timeout: s.cfg.RequestTimeout}
+	return b, b.stop
 }
 
 // Done starts the timeout.
-func (b *boundContext) Done() <-chan struct{} {
+func (b *lazyTimeoutContext) Done() <-chan struct{} {
 	if t := b.timed.Load(); t != nil {
 		return t.Done()
 	}
@@ -40,14 +40,14 @@ func (b *boundContext) Done() <-chan struct{} {
 	return b.timed.Load().Done()
 }
 
-func (b *boundContext) Err() error {
+func (b *lazyTimeoutContext) Err() error {
 	if t := b.timed.Load(); t != nil {
 		return t.Err()
 	}
 	return b.Context.Err()
 }
 
-func (b *boundContext) Deadline() (time.Time, bool) {
+func (b *lazyTimeoutContext) Deadline() (time.Time, bool) {
 	if t := b.timed.Load(); t != nil {
 		return t.Deadline()
 	}
@@ -56,14 +56,14 @@ func (b *boundContext) Deadline() (time.Time, bool) {
 
 // Value looks in the context of Done. Contexts made from b are then its children, and
 // need no goroutine of their own.
-func (b *boundContext) Value(key any) any {
+func (b *lazyTimeoutContext) Value(key any) any {
 	if t := b.timed.Load(); t != nil {
 		return t.Value(key)
 	}
 	return b.Context.Value(key)
 }
 
-func (b *boundContext) end() {
+func (b *lazyTimeoutContext) stop() {
 	if t := b.timed.Load(); t != nil {
 		t.cancel()
 	}

@@ -14,7 +14,7 @@ import (
 func TestReadAhead(t *testing.T) {
 	disk := &memlog.Disk{}
 	f := open(t, disk, Options{})
-	const keys = 3 * aheadKeys
+	const keys = 3 * prefetchKeys
 	key := func(i int) string { return fmt.Sprintf("key%04d", i) }
 	for i := range keys {
 		f.put(key(i), "old")
@@ -26,7 +26,7 @@ func TestReadAhead(t *testing.T) {
 	}
 	cached := func(f *fixture) (n int) {
 		for i := range keys {
-			if e, ok := f.now().keys.Get(key(i)); ok && f.values.cache.has(e.last.seq) {
+			if e, ok := f.current().keys.Get(key(i)); ok && f.values.cache.has(e.last.seq) {
 				n++
 			}
 		}
@@ -39,21 +39,21 @@ func TestReadAhead(t *testing.T) {
 	reads := make(chan struct{}, keys)
 	l.set(&l.values, func() error { reads <- struct{}{}; return nil })
 	f.get(key(3), 0)
-	await(t, "the values after that of a get", func() bool { return cached(f) == 1+aheadKeys })
+	await(t, "the values after that of a get", func() bool { return cached(f) == 1+prefetchKeys })
 	f.get(key(4), 0)
-	f.get(key(1+aheadKeys), 0)
+	f.get(key(1+prefetchKeys), 0)
 	if n := len(reads); n != 2 {
 		t.Errorf("%d reads, want that of the get and one of the keys after it", n)
 	}
-	if e, _ := f.now().keys.Get(key(5)); f.values.cache.has(e.last.seq) {
+	if e, _ := f.current().keys.Get(key(5)); f.values.cache.has(e.last.seq) {
 		t.Error("the value of a deleted key is cached")
 	}
 
 	// A cache that is half full takes in only the requested value.
 	f.opt.CacheBytes = 2 * f.values.cache.size()
 	f.get(key(keys-10), 0)
-	if n := len(f.aheadOf); n != 0 || cached(f) != 2+aheadKeys {
-		t.Errorf("%d values are cached, want %d", cached(f), 2+aheadKeys)
+	if n := len(f.prefetchKey); n != 0 || cached(f) != 2+prefetchKeys {
+		t.Errorf("%d values are cached, want %d", cached(f), 2+prefetchKeys)
 	}
 
 	// The client gets no error if only values read ahead cannot be read.
@@ -84,7 +84,7 @@ func TestReadAhead(t *testing.T) {
 func TestReadAheadNear(t *testing.T) {
 	f := open(t, &memlog.Disk{}, Options{})
 	f.put("a", "")
-	for range aheadNear + 1 {
+	for range prefetchWindow + 1 {
 		f.put("z", "")
 	}
 	f.put("b", "")
@@ -92,9 +92,9 @@ func TestReadAheadNear(t *testing.T) {
 	none := func(int64) bool { return false }
 	for key, want := range map[string]string{
 		"a": "[1]",
-		"b": fmt.Sprint([]int{aheadNear + 3, aheadNear + 4, aheadNear + 2}),
+		"b": fmt.Sprint([]int{prefetchWindow + 3, prefetchWindow + 4, prefetchWindow + 2}),
 	} {
-		if got := fmt.Sprint(f.now().valuesFrom(key, none)); got != want {
+		if got := fmt.Sprint(f.current().valuesFrom(key, none)); got != want {
 			t.Errorf("the values from %s on are %s, want %s", key, got, want)
 		}
 	}
@@ -111,23 +111,23 @@ func TestReadAheadRests(t *testing.T) {
 		f.get("a", 0)
 	}
 	cold()
-	await(t, "a rest", func() bool { return f.aheadRests.Load() == aheadRest })
-	for range aheadRest {
+	await(t, "a rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
+	for range prefetchBackoff {
 		cold()
 	}
-	if n := f.aheadRests.Load(); n != 0 {
+	if n := f.prefetchSkips.Load(); n != 0 {
 		t.Errorf("%d gets are left out after as many as there should be", n)
 	}
 	cold()
-	await(t, "another rest", func() bool { return f.aheadRests.Load() == aheadRest })
+	await(t, "another rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
 }
 
 // TestReadAheadDamage: the values next to a damaged record are read ahead, and that
 // record is tried only once.
 func TestReadAheadDamage(t *testing.T) {
-	const keys = 2 * aheadKeys
+	const keys = 2 * prefetchKeys
 	disk := &memlog.Disk{}
-	l := &damagedLog{Log: disk.Open(nil), seqs: []int64{aheadKeys / 2}}
+	l := &damagedLog{Log: disk.Open(nil), seqs: []int64{prefetchKeys / 2}}
 	f := openOn(t, disk, l, Options{CacheBytes: 1})
 	key := func(i int) string { return fmt.Sprintf("key%04d", i) }
 	for i := range keys {
@@ -138,7 +138,7 @@ func TestReadAheadDamage(t *testing.T) {
 	all := func(n int64) func() bool {
 		return func() bool {
 			for seq := int64(1); seq <= n; seq++ {
-				if f.values.cache.has(seq) == (seq == aheadKeys/2) {
+				if f.values.cache.has(seq) == (seq == prefetchKeys/2) {
 					return false
 				}
 			}
@@ -146,7 +146,7 @@ func TestReadAheadDamage(t *testing.T) {
 		}
 	}
 	f.get(key(0), 0)
-	await(t, "the values beside a record that is damaged", all(aheadKeys+1))
+	await(t, "the values beside a record that is damaged", all(prefetchKeys+1))
 	if n := l.failed.Load(); n != 2 {
 		t.Errorf("%d reads have failed, want the one of many and that of the record", n)
 	}

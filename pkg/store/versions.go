@@ -20,7 +20,7 @@ type Past struct {
 	Oldest int64
 }
 
-// maxVersions calls of Versions may be under way: each takes some megabytes.
+// maxVersions calls of Versions may be in flight: each takes some megabytes.
 const maxVersions = 4
 
 // versionsPage is how many records Versions asks for at once, at most.
@@ -34,12 +34,12 @@ const versionsPage = 1000
 // ErrCompacted means that a compaction has overtaken it: another call finds what is missing.
 func (s *Store) Versions(ctx context.Context, keys []Keys, begin func(Past) error, fn func([]eventlog.Record) error) error {
 	select {
-	case s.reading <- struct{}{}:
-		defer func() { <-s.reading }()
+	case s.versionsSlots <- struct{}{}:
+		defer func() { <-s.versionsSlots }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	st := s.now()
+	st := s.current()
 	if err := st.check(ctx); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (s *Store) Versions(ctx context.Context, keys []Keys, begin func(Past) erro
 		return err
 	}
 	if kept != nil {
-		if err := s.replay(ctx, kept, spans, fn); err != nil {
+		if err := s.readArchive(ctx, kept, spans, fn); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (s *Store) Versions(ctx context.Context, keys []Keys, begin func(Past) erro
 		page := seqs[:min(len(seqs), versionsPage)]
 		records, rest, err := s.log.Records(ctx, page)
 		if err != nil {
-			return logError(err)
+			return fromLogError(err)
 		}
 		if len(records) < len(page)-len(rest) {
 			return fmt.Errorf("%w: the history was compacted while it was read: try again", ErrCompacted)
@@ -97,8 +97,8 @@ func (s *Store) archived(ctx context.Context, st *state) (*archive.View, error) 
 	return view, nil
 }
 
-// replay calls fn with the records of kept that are in spans.
-func (s *Store) replay(ctx context.Context, kept *archive.View, spans []span, fn func([]eventlog.Record) error) error {
+// readArchive calls fn with the archived records that are in spans.
+func (s *Store) readArchive(ctx context.Context, kept *archive.View, spans []span, fn func([]eventlog.Record) error) error {
 	var refused error
 	var page []eventlog.Record
 	bytes := 0

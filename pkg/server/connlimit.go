@@ -8,20 +8,20 @@ import (
 )
 
 // connectionBytes is the memory that a connection with TLS takes while no request is
-// under way.
+// in flight.
 const connectionBytes = 56 << 10
 
 // admitConnection counts a connection whose certificate names user, until it is closed.
 // It refuses one for which the user has no memory left. A connection whose user is
 // known only by the token of its requests does not count.
 func (s *Server) admitConnection(conn net.Conn, user string) (net.Conn, error) {
-	if user == "" || !s.checksRights() {
+	if user == "" || !s.authEnabled() {
 		return conn, nil
 	}
 	open := s.cfg.Open
 	if !open.TryTake(user, connectionBytes) {
 		err := watch.NoMemory(user, open.Users()[user])
-		if s.fullUsers.Due(user) {
+		if s.userMemoryLog.Due(user) {
 			s.log.WithField("user", user).WithField("remote-addr", conn.RemoteAddr().String()).WithError(err).Warn("refused a connection")
 		}
 		return nil, err
