@@ -56,7 +56,7 @@ func TestPeersWithoutCA(t *testing.T) {
 	if _, err := n.client.Put(timeout(t), "k", "v"); err != nil {
 		t.Errorf("Put: %v", err)
 	}
-	if !n.set.anyPeer() {
+	if !n.set.peersUnverified() {
 		t.Error("the log does not say that everybody who reaches the peer URL is a node")
 	}
 	cfg.DataDir = filepath.Join(dir, "other")

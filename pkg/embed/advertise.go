@@ -15,12 +15,12 @@ import (
 // no other.
 func (s *Server) defaultAdvertise() []string {
 	var urls []listen.URL
-	best := onMachine
+	best := viaUnixSocket
 	for _, b := range s.listeners {
 		if b.metrics {
 			continue
 		}
-		switch r := reachOf(b.url); {
+		switch r := reachabilityOf(b.url); {
 		case r > best:
 			best, urls = r, []listen.URL{b.url}
 		case r == best:
@@ -28,7 +28,7 @@ func (s *Server) defaultAdvertise() []string {
 		}
 	}
 	warning := ""
-	if n := s.backend.node; n != nil && best != byOthers && !slices.ContainsFunc(n.PeerURLs(), listen.URL.Loopback) {
+	if n := s.backend.node; n != nil && best != viaNetwork && !slices.ContainsFunc(n.PeerURLs(), listen.URL.Loopback) {
 		warning = "clients on other machines cannot use this node's URLs in the member list: set --advertise-client-urls"
 	}
 	advertise := make([]string, len(urls))
@@ -54,11 +54,11 @@ func (s *Server) hostOf(u listen.URL) (host, doubt string) {
 	hosts := []string{u.Host()}
 	switch {
 	case u.Wildcard():
-		hosts = hostsOfAll(u.Host())
+		hosts = wildcardHosts(u.Host())
 	case u.Host() == "::1":
 		hosts = append(hosts, "localhost")
 	case u.Loopback():
-		hosts = append(hosts, loopback...)
+		hosts = append(hosts, loopbackHosts...)
 	}
 	switch {
 	case u.Secure():
@@ -72,38 +72,38 @@ func (s *Server) hostOf(u listen.URL) (host, doubt string) {
 	switch {
 	case at < 0:
 		return hosts[0], refused
-	case u.Wildcard() && at > 0 && slices.Contains(loopback, hosts[at]):
+	case u.Wildcard() && at > 0 && slices.Contains(loopbackHosts, hosts[at]):
 		return hosts[at], refused
 	}
 	return hosts[at], ""
 }
 
-// reach says who can use a URL.
-type reach int
+// reachability says which clients can use a URL.
+type reachability int
 
 const (
-	onMachine reach = iota // clients of unix sockets
-	byLoopback
-	byOthers
+	viaUnixSocket reachability = iota // clients of unix sockets
+	viaLoopback
+	viaNetwork
 )
 
-func reachOf(u listen.URL) reach {
+func reachabilityOf(u listen.URL) reachability {
 	switch {
 	case u.Network() == "unix":
-		return onMachine
+		return viaUnixSocket
 	case u.Loopback():
-		return byLoopback
+		return viaLoopback
 	}
-	return byOthers
+	return viaNetwork
 }
 
-// loopback has the hosts by which clients on this machine reach it.
-var loopback = []string{"127.0.0.1", "localhost"}
+// loopbackHosts are the hosts by which local clients reach this machine.
+var loopbackHosts = []string{"127.0.0.1", "localhost"}
 
-// hostsOfAll returns the hosts by which clients may reach this machine if it listens on
-// all its addresses: the addresses that other machines reach, its name, and its
-// loopback. The loopback comes first if there is no other address.
-func hostsOfAll(wildcard string) (hosts []string) {
+// wildcardHosts returns the hosts by which clients can reach a wildcard listener: the
+// machine's external addresses, its name, and loopback. Loopback comes first if there is no
+// external address.
+func wildcardHosts(wildcard string) (hosts []string) {
 	addrs, _ := net.InterfaceAddrs() // without them the loopback is left
 	for _, a := range addrs {
 		n, ok := a.(*net.IPNet)
@@ -112,10 +112,10 @@ func hostsOfAll(wildcard string) (hosts []string) {
 		}
 	}
 	if len(hosts) == 0 {
-		hosts = loopback[:1:1]
+		hosts = loopbackHosts[:1:1]
 	}
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
-	return append(hosts, loopback...)
+	return append(hosts, loopbackHosts...)
 }

@@ -31,7 +31,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := hostsOfAll("0.0.0.0")[0]
+	address := wildcardHosts("0.0.0.0")[0]
 	peers := func(url string) datastore.Node {
 		u, err := listen.ParseURL(url)
 		if err != nil {
@@ -69,9 +69,9 @@ func TestAdvertisedByDefault(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.listeners = []bound{{url: listen.URL{Scheme: "http", Address: "10.0.0.9:9"}, metrics: true}}
+			s.listeners = []boundListener{{url: listen.URL{Scheme: "http", Address: "10.0.0.9:9"}, metrics: true}}
 			for _, u := range urls {
-				s.listeners = append(s.listeners, bound{url: u})
+				s.listeners = append(s.listeners, boundListener{url: u})
 			}
 			if tc.cert != "" {
 				dir := t.TempDir()

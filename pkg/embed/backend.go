@@ -73,8 +73,8 @@ const (
 // openBackend opens the data, which is locked from then on if it is in a directory.
 func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	b := &backend{
-		set: set, log: set.Logger, memberID: identity("member", set.Name),
-		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newOpen(set),
+		set: set, log: set.Logger, memberID: deriveID("member", set.Name),
+		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
 	var err error
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {

@@ -40,11 +40,11 @@ type BackupConfig struct {
 
 // backupSettings is a BackupConfig that was understood.
 type backupSettings struct {
-	schedule  backup.Schedule
-	retention backup.Retention
-	place     backup.Place
-	dir       string // of files that are being made
-	insecure  bool   // the place is reached without TLS
+	schedule    backup.Schedule
+	retention   backup.Retention
+	destination backup.Place
+	dir         string // of files that are being made
+	insecure    bool   // the place is reached without TLS
 }
 
 func (s *settings) resolveBackup() error {
@@ -70,7 +70,7 @@ func (s *settings) resolveBackup() error {
 		if err != nil {
 			return flagError("--snapshot-dir and --snapshot-s3-…", err)
 		}
-		b.place, b.insecure = place, !place.Secure()
+		b.destination, b.insecure = place, !place.Secure()
 	case c.S3Endpoint != "" || c.S3Region != "" || c.S3CAFile != "" || c.S3PathStyle:
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")
 	case strings.Contains(c.Dir, "://"):
@@ -83,7 +83,7 @@ func (s *settings) resolveBackup() error {
 				return fmt.Errorf("--snapshot-dir: %w", err)
 			}
 		}
-		b.place = backup.Directory(b.dir)
+		b.destination = backup.Directory(b.dir)
 	}
 	s.backup = &b
 	return nil
@@ -96,9 +96,9 @@ func flagError(flag string, err error) error {
 
 // backups is the part of the server that makes backups; nil if there is none.
 type backups struct {
-	run  *backup.Backups
-	end  context.CancelFunc
-	done chan struct{}
+	scheduler *backup.Backups
+	stop      context.CancelFunc
+	done      chan struct{}
 }
 
 // newBackups prepares what start starts.
@@ -111,18 +111,18 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 		return nil, fmt.Errorf("name the backups: %w", err)
 	}
 	if set.insecure {
-		b.log.WithField("place", set.place.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
+		b.log.WithField("place", set.destination.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 	}
 	return &backups{
 		done: make(chan struct{}),
-		run: backup.New(backup.Options{
-			Schedule: set.schedule, Retention: set.retention, Place: set.place, Dir: set.dir,
+		scheduler: backup.New(backup.Options{
+			Schedule: set.schedule, Retention: set.retention, Place: set.destination, Dir: set.dir,
 			ID:      b.backupID,
 			Write:   b.writeSnapshot,
 			Verify:  readSnapshot,
 			Size:    func() int64 { return b.newest().store.Size().InUse },
-			Mine:    b.makesBackups,
-			Doubt:   b.doubt,
+			Mine:    b.isBackupLeader,
+			Doubt:   b.retentionHold,
 			Origin:  b.origin(),
 			Reserve: space.Spare(set.dir),
 			Metrics: backup.NewMetrics(registry),
@@ -137,40 +137,40 @@ func (b *backups) start() {
 		return
 	}
 	ctx, end := context.WithCancel(context.Background())
-	b.end = end
+	b.stop = end
 	go func() {
 		defer close(b.done)
-		_ = b.run.Run(ctx) // has none
+		_ = b.scheduler.Run(ctx) // has none
 	}()
 }
 
-// cancel ends a backup that is under way, too; wait waits for that.
+// cancel ends a backup that is in flight, too; wait waits for that.
 func (b *backups) cancel() {
-	if b != nil && b.end != nil {
-		b.end()
+	if b != nil && b.stop != nil {
+		b.stop()
 	}
 }
 
 // wait returns false if the backup has not ended in time: no call of the file
 // system can be ended, and one over a network may take forever.
 func (b *backups) wait() bool {
-	if b == nil || b.end == nil {
+	if b == nil || b.stop == nil {
 		return true
 	}
 	select {
 	case <-b.done:
 		return true
-	case <-time.After(backupPatience):
+	case <-time.After(backupStopTimeout):
 		return false
 	}
 }
 
-// backupPatience is how long a stop waits for a backup.
-const backupPatience = 10 * time.Second
+// backupStopTimeout is how long shutdown waits for a running backup.
+const backupStopTimeout = 10 * time.Second
 
-// makesBackups reports whether this is the one of several servers that does; the
-// error is why none can now.
-func (b *backend) makesBackups() (bool, error) {
+// isBackupLeader reports whether this is the server that takes the backups. The error says
+// why no server can at the moment.
+func (b *backend) isBackupLeader() (bool, error) {
 	m := b.now.Load()
 	if m.phase != datastore.Serving {
 		return false, errors.New("the server is not serving the data now")
@@ -178,8 +178,8 @@ func (b *backend) makesBackups() (bool, error) {
 	return m.generation.data.Leads()
 }
 
-// doubt says why older backups may be better than new ones.
-func (b *backend) doubt() string {
+// retentionHold returns a reason to keep older backups regardless of the retention, if any.
+func (b *backend) retentionHold() string {
 	for _, a := range b.newest().store.Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
 			return "the alarm CORRUPT is raised: the data of the nodes differs, and you may need an older backup"
@@ -249,13 +249,13 @@ type hashingSink struct {
 	added int // bytes since the last look at the disk
 }
 
-// roomEvery is how much is written between two looks at the disk.
-const roomEvery = 1 << 20
+// diskCheckBytes is how much is written between two checks of the free disk space.
+const diskCheckBytes = 1 << 20
 
 // Add implements snapshot.Sink.
 func (s *hashingSink) Add(ctx context.Context, r *eventlog.Record) error {
 	s.hash.Add(r)
-	if s.added += len(r.Key) + len(r.Value); s.added >= roomEvery {
+	if s.added += len(r.Key) + len(r.Value); s.added >= diskCheckBytes {
 		s.added = 0
 		if err := durable.CheckRoom(s.dir, 0, space.Spare(s.dir)/2); err != nil {
 			return err

@@ -205,12 +205,12 @@ func TestBackupsOfDoubtfulData(t *testing.T) {
 func TestMakesBackups(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t, Config{})
-	if mine, err := s.backend.makesBackups(); err != nil || !mine {
+	if mine, err := s.backend.isBackupLeader(); err != nil || !mine {
 		t.Errorf("%v, %v", mine, err)
 	}
 	b := &backend{}
 	b.now.Store(&moment{phase: datastore.Reopening, generation: s.backend.newest()})
-	if _, err := b.makesBackups(); err == nil {
+	if _, err := b.isBackupLeader(); err == nil {
 		t.Error("data that is not served can be backed up")
 	}
 }
@@ -220,12 +220,12 @@ func TestMakesBackups(t *testing.T) {
 func TestStopWithBackup(t *testing.T) {
 	t.Parallel()
 	s, hook := start(t, Config{})
-	s.backups = &backups{end: func() {}, done: make(chan struct{})}
+	s.backups = &backups{stop: func() {}, done: make(chan struct{})}
 	began := time.Now()
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > backupPatience+10*time.Second || countLog(hook, "a backup does not finish") != 1 {
+	if took := time.Since(began); took > backupStopTimeout+10*time.Second || countLog(hook, "a backup does not finish") != 1 {
 		t.Errorf("it took %v", took)
 	}
 }

@@ -106,7 +106,7 @@ type Config struct {
 	MaxTxnOps            uint   // --max-txn-ops
 	MaxConcurrentStreams uint32 // --max-concurrent-streams
 	CacheBytes           int64  // --cache-bytes: values kept in memory
-	ResponseBytes        int64  // --response-bytes: of large responses under way; negative is no bound
+	ResponseBytes        int64  // --response-bytes: of large responses in flight; negative is no bound
 
 	// MemoryBytes is how much memory the server may take (--memory-bytes). Where
 	// that is little, CacheBytes and ResponseBytes have smaller defaults if they
@@ -129,7 +129,7 @@ type Config struct {
 	EnablePprof      bool // --enable-pprof: /debug/pprof/ on the client and metrics URLs
 	NoGRPCGateway    bool // --enable-grpc-gateway=false: no JSON API on the client URLs
 
-	// DrainTimeout is how long requests under way may take once the server
+	// DrainTimeout is how long requests in flight may take once the server
 	// stops (--drain-timeout).
 	DrainTimeout time.Duration
 
@@ -175,22 +175,22 @@ type ClusterConfig = datastore.ClusterConfig
 // settings is a Config that was understood.
 type settings struct {
 	Config
-	place       datastore.Place
-	data        datastore.Config
-	etcd        string // the directory whose data is to be taken over; see findEtcd
-	beside      string // where an etcd would have its data; empty if DataDir was set
-	noSocket    bool   // the path of the default one is too long
-	client      []listen.URL
-	metrics     []listen.URL
-	http        []listen.URL // of ListenClientHTTPURLs
-	unreachable []string     // of AdvertiseClientURLs: clients are told others
-	advertise   []string     // empty: what the client listeners turn out to be
-	tls         listen.TLSFiles
-	origins     *http.CrossOriginProtection // of CORS
-	weakSuites  []string                    // of TLS.CipherSuites: they are not offered
-	policy      compactor.Policy
-	backup      *backupSettings // nil: none are made
-	memory      memlimit.Parts
+	place          datastore.Place
+	data           datastore.Config
+	etcd           string // the directory whose data is to be taken over; see findEtcd
+	etcdDefaultDir string // where an etcd would have its data; empty if DataDir was set
+	noSocket       bool   // the path of the default one is too long
+	client         []listen.URL
+	metrics        []listen.URL
+	http           []listen.URL // of ListenClientHTTPURLs
+	unreachable    []string     // of AdvertiseClientURLs: clients are told others
+	advertise      []string     // empty: what the client listeners turn out to be
+	tls            listen.TLSFiles
+	origins        *http.CrossOriginProtection // of CORS
+	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
+	policy         compactor.Policy
+	backup         *backupSettings // nil: none are made
+	memory         memlimit.Parts
 }
 
 func orDefault[T comparable](v *T, def T) {
@@ -251,13 +251,13 @@ func (c Config) resolve() (*settings, error) {
 	}
 	s.setDefaults()
 	if c.DataDir == "" {
-		s.beside = s.Name + ".etcd"
+		s.etcdDefaultDir = s.Name + ".etcd"
 	}
 	orDefault(&s.DataDir, s.Name+".keelson")
 	if s.Logger == nil {
 		s.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	for _, step := range []func() error{s.resolveData, s.checkBeside, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate} {
+	for _, step := range []func() error{s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}

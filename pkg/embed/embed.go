@@ -37,7 +37,7 @@ type Server struct {
 	advertise []string
 
 	certs     *listen.Certs // nil without TLS
-	listeners []bound
+	listeners []boundListener
 	backend   *backend
 	api       *server.Server
 	grpc      *grpc.Server
@@ -51,15 +51,15 @@ type Server struct {
 	serving sync.WaitGroup // accept loops, servers and watchCertificates
 	closing chan struct{}  // closed by shutdown
 	failed  chan error     // the first failure; has room for one
-	ready   chan struct{}  // closed by becomeReady
+	ready   chan struct{}  // closed by markReady
 	stop    chan struct{}  // closed by Close
 	once    sync.Once
 	done    chan struct{} // closed when everything has ended; then err is set
 	err     error
 }
 
-// bound is a URL that is listened at.
-type bound struct {
+// boundListener is a listener and its URL.
+type boundListener struct {
 	net.Listener            // nil if it is that of another URL: see both
 	url          listen.URL // with the port it got
 	metrics      bool
@@ -96,9 +96,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.serve()
-	s.warn()
+	s.logWarnings()
 	if s.backend.node == nil {
-		s.becomeReady()
+		s.markReady()
 	}
 	go s.supervise(ctx)
 	return s, nil
@@ -130,7 +130,7 @@ func (s *Server) Wait() error {
 	return s.err
 }
 
-// Close stops the server and waits for its end: requests under way are
+// Close stops the server and waits for its end: requests in flight are
 // answered, as long as that takes no longer than DrainTimeout. It returns
 // Err, and may be called more than once.
 func (s *Server) Close() error {
@@ -149,7 +149,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 			return fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}
-	if err := s.set.takeOver(ctx); err != nil {
+	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
@@ -174,13 +174,13 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.backend.load(ctx); err != nil {
 		return err
 	}
-	s.sayEmpty()
+	s.logIfEmpty()
 	return s.build()
 }
 
 func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) error {
 	for _, u := range urls {
-		if s.join(u, metrics) {
+		if s.shareListener(u, metrics) {
 			continue
 		}
 		opt := listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, ReusePort: s.set.SocketReusePort}
@@ -194,7 +194,7 @@ func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) er
 			}
 			return err
 		}
-		b := bound{Listener: l, url: u, metrics: metrics}
+		b := boundListener{Listener: l, url: u, metrics: metrics}
 		if u.Network() == "tcp" {
 			_, port, err := net.SplitHostPort(l.Addr().String())
 			if err != nil {
@@ -205,29 +205,29 @@ func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) er
 		if u.Secure() {
 			b.certs = s.certs
 		}
-		s.add(b)
+		s.addListener(b)
 	}
 	return nil
 }
 
-func (s *Server) add(b bound) {
+func (s *Server) addListener(b boundListener) {
 	s.listeners = append(s.listeners, b)
 	if !b.metrics {
 		s.endpoints = append(s.endpoints, reachable(b.url).String())
 	}
 }
 
-// join reports whether u has the address of a URL that is listened at already, one of them
-// with TLS and one without. Then both are served there.
-func (s *Server) join(u listen.URL, metrics bool) bool {
-	i := slices.IndexFunc(s.listeners, func(b bound) bool {
+// shareListener reports whether an existing listener has the address of u, with only one of
+// the two using TLS. That listener then serves both.
+func (s *Server) shareListener(u listen.URL, metrics bool) bool {
+	i := slices.IndexFunc(s.listeners, func(b boundListener) bool {
 		return b.metrics == metrics && b.url.SamePlace(u) && b.url.Secure() != u.Secure()
 	})
 	if i < 0 {
 		return false
 	}
 	s.listeners[i].both, s.listeners[i].certs = true, s.certs
-	s.add(bound{url: u, metrics: metrics})
+	s.addListener(boundListener{url: u, metrics: metrics})
 	return true
 }
 
@@ -253,8 +253,8 @@ func (s *Server) closeListeners() {
 	}
 }
 
-// warn tells the operator what is allowed and yet unwise.
-func (s *Server) warn() {
+// logWarnings warns about settings that are allowed but unwise.
+func (s *Server) logWarnings() {
 	if s.set.noSocket {
 		s.log.WithField("data-dir", s.set.DataDir).Warnf("no unix socket was created in the data directory: its path would exceed the system's limit of %d bytes; set a shorter one with --listen-client-urls=unix:///run/keelson.sock,%s", listen.MaxSocketPath, DefaultClientURL)
 	}
@@ -265,7 +265,7 @@ func (s *Server) warn() {
 		s.log.WithField("cipher-suites", strings.Join(s.set.weakSuites, ",")).Warn("these cipher suites are insecure, and keelson does not offer them")
 	}
 	for _, b := range s.listeners {
-		s.warnOfDirectory(b.url)
+		s.warnOfSocketDir(b.url)
 		if b.url.Secure() || b.url.Loopback() {
 			if b.url.Secure() && s.set.TLS.TrustedCAFile == "" && !b.url.Loopback() && !b.metrics {
 				s.log.WithField("url", b.url.String()).Warn("every machine that reaches this address can read and write everything: require client certificates with --client-cert-auth and --trusted-ca-file")
@@ -278,7 +278,7 @@ func (s *Server) warn() {
 	}
 	if n := s.backend.node; n != nil {
 		for _, u := range n.PeerURLs() {
-			if (!u.Secure() || s.set.anyPeer()) && !u.Loopback() {
+			if (!u.Secure() || s.set.peersUnverified()) && !u.Loopback() {
 				s.log.WithField("url", u.String()).Warn("every machine that reaches this address can write everything as a node of the cluster would: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 			}
 		}
@@ -288,9 +288,9 @@ func (s *Server) warn() {
 	}
 }
 
-// sayEmpty logs that there is no data, so that an operator who expects data looks for
-// it elsewhere.
-func (s *Server) sayEmpty() {
+// logIfEmpty logs that the store is empty, so that an operator who expected data can look
+// for it elsewhere.
+func (s *Server) logIfEmpty() {
 	if revision, _ := s.backend.newest().store.Revision(); revision > 1 || s.backend.node != nil && !s.backend.node.IsNew() {
 		return
 	}
@@ -301,9 +301,8 @@ func (s *Server) sayEmpty() {
 	s.log.WithField(field, s.set.place.String()).Info("new, empty data: nothing was ever written here; if you expected data, check --data-dir and --datastore")
 }
 
-// warnOfDirectory warns if a socket is open to others and its directory is
-// not.
-func (s *Server) warnOfDirectory(u listen.URL) {
+// warnOfSocketDir warns if other users may access a socket but not its directory.
+func (s *Server) warnOfSocketDir(u listen.URL) {
 	if u.Network() != "unix" || s.set.SocketGroup == "" && s.set.SocketMode&0o066 == 0 {
 		return
 	}
@@ -313,9 +312,9 @@ func (s *Server) warnOfDirectory(u listen.URL) {
 	}
 }
 
-// identity derives a member or cluster id from a name. Invariant: never 0,
+// deriveID derives a member or cluster id from a name. Invariant: never 0,
 // which means "none" on the wire.
-func identity(parts ...string) uint64 {
+func deriveID(parts ...string) uint64 {
 	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return max(1, binary.BigEndian.Uint64(sum[:8]))
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
-// checkBeside refuses to begin with no data beside that of an etcd that was started in
-// the same way.
-func (s *settings) checkBeside() error {
-	if s.beside == "" || s.etcd != "" || s.place.Directory() == "" {
+// checkEtcdDefaultDir refuses to start empty next to the data of an etcd that was started
+// with the same command line.
+func (s *settings) checkEtcdDefaultDir() error {
+	if s.etcdDefaultDir == "" || s.etcd != "" || s.place.Directory() == "" {
 		return nil
 	}
-	return drivers.CheckBeside(s.place.Directory(), s.beside)
+	return drivers.CheckBeside(s.place.Directory(), s.etcdDefaultDir)
 }
 
 // listenHTTP opens the sockets of ListenClientHTTPURLs, which are neither endpoints nor
@@ -46,16 +46,16 @@ func (s *Server) makeCertificate() (err error) {
 	return durable.Explain(err, s.set.DataDir)
 }
 
-// anyPeer reports whether nodes are let in whatever certificate they have, or without
-// one: no CA says who they are.
-func (s *settings) anyPeer() bool { return s.Cluster.PeerTLS.TrustedCAFile == "" }
+// peersUnverified reports whether peers are accepted with any certificate or none, because
+// no CA is configured for them.
+func (s *settings) peersUnverified() bool { return s.Cluster.PeerTLS.TrustedCAFile == "" }
 
-// anything stands for every host, or origin, as in etcd.
-const anything = "*"
+// wildcard matches every host or origin, as in etcd.
+const wildcard = "*"
 
 func (s *settings) resolveOrigins() error {
 	s.origins = http.NewCrossOriginProtection()
-	s.CORS = slices.DeleteFunc(slices.Clone(s.CORS), func(origin string) bool { return origin == anything })
+	s.CORS = slices.DeleteFunc(slices.Clone(s.CORS), func(origin string) bool { return origin == wildcard })
 	for _, origin := range s.CORS {
 		if err := s.origins.AddTrustedOrigin(origin); err != nil {
 			return fmt.Errorf("--cors: %q is not an origin: write scheme and host as browsers do, such as https://ui.example.com", origin)
@@ -64,12 +64,12 @@ func (s *settings) resolveOrigins() error {
 	return nil
 }
 
-// guard passes on to next the requests of web pages that may use it. If HostWhitelist
-// is set, it must have the host of each request without TLS. A foreign page whose host
-// name leads to this machine (DNS rebinding) sends its own host.
-func (s *settings) guard(next http.Handler) http.Handler {
+// checkHostAndOrigin applies HostWhitelist and CORS before next. If HostWhitelist is set,
+// it must list the host of every request without TLS. That stops DNS rebinding, where a
+// foreign page's host name resolves to this machine.
+func (s *settings) checkHostAndOrigin(next http.Handler) http.Handler {
 	hosts := s.HostWhitelist
-	if len(hosts) == 0 || slices.Contains(hosts, anything) {
+	if len(hosts) == 0 || slices.Contains(hosts, wildcard) {
 		hosts = nil
 	}
 	if hosts == nil && len(s.CORS) == 0 {

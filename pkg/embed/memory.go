@@ -18,9 +18,10 @@ func newResponseBudget(set *settings) *server.ResponseBudget {
 	return b
 }
 
-// newOpen returns the memory for what users keep open. Each gets at most half of what the
-// collector has, so that others can still connect when one leaks connections or watches.
-func newOpen(set *settings) *share.Room { return share.NewRoom(set.memory.Collector) }
+// newConnectionBudget returns the memory budget for connections and watches. Each user gets
+// at most half of the garbage collector's limit, so that others can still connect when one
+// leaks them.
+func newConnectionBudget(set *settings) *share.Room { return share.NewRoom(set.memory.Collector) }
 
 // leaseBytes is roughly the memory that a lease takes.
 const leaseBytes = 1 << 10

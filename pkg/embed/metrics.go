@@ -139,14 +139,14 @@ func (m *compactionMetrics) observe(records int, took time.Duration) {
 	m.last.SetToCurrentTime()
 }
 
-// slownessPause is the time between two lines of the log about slow writes.
-const slownessPause = time.Minute
+// slowWriteLogInterval is the minimum time between two warnings about slow writes.
+const slowWriteLogInterval = time.Minute
 
 // committed is called for each batch of writes, when it is durable. Only the committer of
 // the generation that serves calls it.
 func (b *backend) committed(requests, _ int, took time.Duration) {
 	b.commits.observe(requests, took)
-	if limit := b.set.WarningUnaryRequestDuration; limit <= 0 || took <= limit || time.Since(b.saidSlow) < slownessPause {
+	if limit := b.set.WarningUnaryRequestDuration; limit <= 0 || took <= limit || time.Since(b.saidSlow) < slowWriteLogInterval {
 		return
 	}
 	b.saidSlow = time.Now()

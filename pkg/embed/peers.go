@@ -2,8 +2,8 @@ package embed
 
 import "time"
 
-// usersInterval is how soon after auth enable the log warns of an open peer port.
-const usersInterval = 500 * time.Millisecond
+// authPollInterval is how often warnOfPeers checks whether authentication has been enabled.
+const authPollInterval = 500 * time.Millisecond
 
 // warnOfPeers warns, once users are enabled, if a client may get around them on the peer port.
 func (s *Server) warnOfPeers() {
@@ -13,7 +13,7 @@ func (s *Server) warnOfPeers() {
 	}
 	for !s.backend.newest().store.Auth().Enabled() {
 		select {
-		case <-time.After(usersInterval):
+		case <-time.After(authPollInterval):
 		case <-s.closing:
 			return
 		}
@@ -23,7 +23,7 @@ func (s *Server) warnOfPeers() {
 
 func (s *Server) peerWarning() string {
 	const advice = "use https:// peer URLs, and a --peer-trusted-ca-file whose CA signs only nodes"
-	if s.set.anyPeer() {
+	if s.set.peersUnverified() {
 		for _, u := range s.backend.node.PeerURLs() {
 			if u.Network() != "unix" { // a socket's mode keeps others out
 				return "users are enabled, but whoever reaches " + u.String() + " can act as a node, and read and write every key: " + advice

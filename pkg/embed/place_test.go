@@ -60,7 +60,7 @@ func TestLongDirectoryName(t *testing.T) {
 		t.Error(err)
 	}
 	server.set.noSocket = true // as with the default URLs, whose port may be taken here
-	server.warn()
+	server.logWarnings()
 	if e := hook.LastEntry(); !strings.Contains(e.Message, "--listen-client-urls") {
 		t.Errorf("the last entry is %q", e.Message)
 	}

@@ -22,8 +22,8 @@ func (s *Server) WaitsFor() string {
 	return ""
 }
 
-// becomeReady is called once.
-func (s *Server) becomeReady() {
+// markReady is called once.
+func (s *Server) markReady() {
 	s.log.WithFields(logrus.Fields{
 		"endpoints": strings.Join(s.endpoints, ","),
 		"advertise": strings.Join(s.advertise, ","),
@@ -40,14 +40,14 @@ type readiness struct {
 	serving, joined bool // mu
 }
 
-func (r *readiness) serve(serving bool) {
+func (r *readiness) setServing(serving bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.serving = serving
 	r.report(r.serving && r.joined)
 }
 
-func (r *readiness) join() {
+func (r *readiness) setJoined() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.joined = true

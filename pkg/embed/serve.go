@@ -89,7 +89,7 @@ func (s *Server) build() error {
 		client.Handle("/v3/", s.gateway)
 		client.Handle("/v3beta/", s.gateway)
 	}
-	s.http = listen.NewHTTPServer(s.log, grpcOr(s.grpc, set.guard(client)))
+	s.http = listen.NewHTTPServer(s.log, grpcOr(s.grpc, set.checkHostAndOrigin(client)))
 	s.metrics = listen.NewHTTPServer(s.log, set.withPprof(api.MetricsHandler()))
 	s.metrics.ConnState = (&evictor{limit: metricsConns - 5}).track
 	s.mux = listen.NewMux(s.log, 0, clientConns(listen.MaxFiles()))
@@ -97,8 +97,8 @@ func (s *Server) build() error {
 	return s.metricsMux.GRPC().Close() // turns gRPC away
 }
 
-// grpcOr passes gRPC on that came in through net/http: from clients that
-// offered HTTP/1.1 too, so that the mux could not tell.
+// grpcOr routes gRPC requests to g and all others to rest. gRPC arrives here from clients
+// that also offer HTTP/1.1, which the mux cannot tell from HTTP clients.
 func grpcOr(g *grpc.Server, rest http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
@@ -113,7 +113,7 @@ func grpcOr(g *grpc.Server, rest http.Handler) http.Handler {
 func (s *Server) serve() {
 	ready := &readiness{report: s.api.SetReady, joined: s.backend.node == nil}
 	if n := s.backend.node; n != nil { // first: it registers the services once more
-		n.Serve(s.api, s.advertise, func() { ready.join(); s.becomeReady() }, s.fail)
+		n.Serve(s.api, s.advertise, func() { ready.setJoined(); s.markReady() }, s.fail)
 		s.serving.Go(s.warnOfPeers)
 	}
 	s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.grpc.Serve(s.mux.GRPC()))) })
@@ -136,8 +136,8 @@ func (s *Server) serve() {
 		}
 	}
 	s.serving.Go(s.watchCertificates)
-	ready.serve(true)
-	s.backend.run(ready.serve, s.fail)
+	ready.setServing(true)
+	s.backend.run(ready.setServing, s.fail)
 	s.backups.start()
 }
 
@@ -161,7 +161,7 @@ func (s *Server) shutdown() error {
 	_ = s.metricsMux.Close()
 	s.serving.Wait()
 	if !s.backups.wait() {
-		s.log.WithField("after", backupPatience.String()).Warn("a backup does not finish; the server stops without it")
+		s.log.WithField("after", backupStopTimeout.String()).Warn("a backup does not finish; the server stops without it")
 	}
 	var flushing sync.WaitGroup
 	flushing.Go(s.traces.stop)
@@ -171,7 +171,7 @@ func (s *Server) shutdown() error {
 	return err
 }
 
-// drain lets requests under way end and reports whether they did in time.
+// drain lets requests in flight end and reports whether they did in time.
 func (s *Server) drain() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), s.set.DrainTimeout)
 	defer cancel()

@@ -17,13 +17,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-// takingOver is a file that is in the data directory during the import of an etcd's
-// data. If the server is killed then, the next start repeats the import: etcd's files
-// are moved aside only at its end.
-const takingOver = "import-etcd.unfinished"
+// importMarker is a file that exists in the data directory while etcd's data is imported.
+// If the server is killed meanwhile, the next start repeats the import: etcd's files are
+// moved aside only at the end.
+const importMarker = "import-etcd.unfinished"
 
-func (s *settings) isTakingOver() bool {
-	_, err := os.Stat(filepath.Join(s.DataDir, takingOver))
+func (s *settings) importInterrupted() bool {
+	_, err := os.Stat(filepath.Join(s.DataDir, importMarker))
 	return err == nil
 }
 
@@ -33,26 +33,25 @@ func (s *settings) findEtcd() (string, error) {
 	switch {
 	case s.Datastore != DefaultDatastore:
 		return "", nil
-	case !s.ImportEtcd && s.isTakingOver():
+	case !s.ImportEtcd && s.importInterrupted():
 		return "", fmt.Errorf("--data-dir: the import of an etcd's data into %s was interrupted: start keelson with --import-etcd again to repeat it", s.DataDir)
 	case !s.ImportEtcd:
 		return "", nil
 	case etcddir.Is(s.DataDir):
 		return s.DataDir, nil
-	case s.beside != "" && drivers.CheckBeside(s.DataDir, s.beside) != nil:
-		return s.beside, nil //nolint:nilerr // the error is that an etcd's data is there, and is wanted
+	case s.etcdDefaultDir != "" && drivers.CheckBeside(s.DataDir, s.etcdDefaultDir) != nil:
+		return s.etcdDefaultDir, nil //nolint:nilerr // the error is that an etcd's data is there, and is wanted
 	}
 	return "", nil
 }
 
-// takeOver imports the data of the etcd that used the directory before. It does so
-// once: it needs a directory without keelson's data, and leaves none of etcd's in
-// place.
-func (s *settings) takeOver(ctx context.Context) error {
+// maybeImportEtcd imports the data of the etcd that used the directory before. It runs only
+// once: it requires a directory without keelson data, and moves etcd's files aside.
+func (s *settings) maybeImportEtcd(ctx context.Context) error {
 	if !s.ImportEtcd {
 		return nil
 	}
-	unfinished := filepath.Join(s.DataDir, takingOver)
+	unfinished := filepath.Join(s.DataDir, importMarker)
 	if s.etcd != "" {
 		if err := s.importEtcd(ctx, unfinished); err != nil {
 			return fmt.Errorf("--import-etcd: %s: %w", s.etcd, err)
@@ -65,7 +64,7 @@ func (s *settings) takeOver(ctx context.Context) error {
 }
 
 func (s *settings) importEtcd(ctx context.Context, unfinished string) (err error) {
-	began, again := time.Now(), s.isTakingOver()
+	began, again := time.Now(), s.importInterrupted()
 	target, err := s.place.Target(&s.data, again)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
@@ -125,7 +124,7 @@ func (s *settings) openEtcd(ctx context.Context) (*etcdfile.Reader, error) {
 }
 
 // checkMembers refuses the data of one of several etcds where this server would be alone:
-// the others may be a majority that goes on without it. kubeadm's first node names only
+// the others may be a majority that continues without it. kubeadm's first node names only
 // itself in --initial-cluster, however many have joined it.
 func (s *settings) checkMembers(src *etcdfile.Reader) error {
 	if s.Cluster.DiscoverySRV != "" {

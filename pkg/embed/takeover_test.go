@@ -85,7 +85,7 @@ func TestImportEtcd(t *testing.T) {
 		}
 		touch := func() {
 			t.Helper()
-			if err := os.WriteFile(filepath.Join(data, takingOver), nil, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(data, importMarker), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -58,7 +58,7 @@ type traces struct {
 
 func newTraces(cfg *TracingConfig, log *logrus.Entry) (*traces, error) {
 	options := []otlptracegrpc.Option{otlptracegrpc.WithEndpoint(cfg.Address)}
-	if !securityIsSet() {
+	if !otelTLSConfigured() {
 		options = append(options, otlptracegrpc.WithInsecure())
 	}
 	client, err := otlptracegrpc.New(context.Background(), options...)
@@ -82,10 +82,11 @@ func newTraces(cfg *TracingConfig, log *logrus.Entry) (*traces, error) {
 	return t, nil
 }
 
-// securityIsSet reports whether one of OpenTelemetry's variables says how to connect to the
-// collector. The exporter reads them. If a file that they name cannot be read, it uses TLS
-// all the same, unless WithInsecure allows it to send keys in clear text.
-func securityIsSet() bool {
+// otelTLSConfigured reports whether an OpenTelemetry variable configures the security of
+// the connection to the collector. The exporter reads these variables. If a file that they
+// name is unreadable it still uses TLS, unless WithInsecure lets it send keys in clear
+// text.
+func otelTLSConfigured() bool {
 	for _, prefix := range []string{"OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"} {
 		for _, name := range []string{"INSECURE", "CERTIFICATE", "CLIENT_CERTIFICATE"} {
 			if strings.TrimSpace(os.Getenv(prefix+name)) != "" {
