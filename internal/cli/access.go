@@ -22,25 +22,25 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// AccessFlags say how to read places and how to reach servers.
+// AccessFlags configure how to read locations and connect to servers.
 type AccessFlags struct {
 	ServerFlags
 	TempDir       snapshot.Aside // where to copy data that cannot be read in place
 	to            secondFlags
-	TwoServers    bool // both places are servers
+	TwoServers    bool // both locations are servers
 	noSnapshot    bool
 	WhileRunning  bool
 	WithoutAuth   bool
 	SkipHashCheck bool
 }
 
-// secondFlags are the flags for the second place.
+// secondFlags are the credentials for the second server.
 type secondFlags struct{ cacert, cert, key, user, password string }
 
 // EtcdctlPrefix begins the names of etcdctl's variables, which are also read.
 const EtcdctlPrefix = "ETCDCTL_"
 
-// Complete reads the variables for flags that were not typed.
+// Complete fills unset flags from the environment.
 func (a *AccessFlags) Complete(f *pflag.FlagSet, environ []string) error {
 	a.to.password = LookupEnviron(environ, config.EnvPrefix+"TO_PASSWORD")
 	if name, password, ok := strings.Cut(a.to.user, ":"); ok {
@@ -84,7 +84,7 @@ func (a *AccessFlags) ClientConfig(second bool) remote.Config {
 	return c
 }
 
-// Open opens the place to read from.
+// Open opens a location for reading. second selects the credentials of the second server.
 func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
 	src, err := a.openLocation(ctx, cmd, p, second)
 	if err != nil && ctx.Err() != nil {
@@ -202,7 +202,7 @@ func (a *AccessFlags) openServer(ctx context.Context, cmd *cobra.Command, p Loca
 	return src, nil
 }
 
-// WarnIfPassword warns of a password on the command line, which others can see.
+// WarnIfPassword warns if text contains a password, which other users can see with ps.
 func WarnIfPassword(cmd *cobra.Command, text, instead string) {
 	endpoint := strings.TrimPrefix(text, KinePrefix)
 	_, rest, _ := strings.Cut(endpoint, "://")

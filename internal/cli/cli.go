@@ -21,14 +21,14 @@ import (
 // PasswordWarning is the warning about a password in --datastore.
 const PasswordWarning = "every user of this machine can see the database's password in the process list (ps): remove it from --datastore, and use KEELSON_DATASTORE, PGPASSFILE or the configuration file"
 
-// LoggedError is an error that was already logged, where operators look for it.
+// LoggedError wraps an error that was already reported and must not be printed again.
 type LoggedError struct{ Err error }
 
 func (e *LoggedError) Error() string { return e.Err.Error() }
 func (e *LoggedError) Unwrap() error { return e.Err }
 
-// QuietLogger returns the logger for packages that log what happens in a server. Commands
-// print themselves what matters, so it prints only warnings.
+// QuietLogger returns a logger for the server's packages that prints only warnings, because
+// commands report their own results.
 func QuietLogger(cmd *cobra.Command) *logrus.Entry {
 	logger := logrus.New()
 	logger.SetOutput(cmd.ErrOrStderr())
@@ -37,7 +37,7 @@ func QuietLogger(cmd *cobra.Command) *logrus.Entry {
 	return logrus.NewEntry(logger)
 }
 
-// warningFormatter formats log entries like the output of warn.
+// warningFormatter formats log entries like Warnf.
 type warningFormatter struct{}
 
 // Format implements logrus.Formatter.
@@ -49,9 +49,9 @@ func (warningFormatter) Format(e *logrus.Entry) ([]byte, error) {
 	return fmt.Appendf(nil, warningLine, text), nil
 }
 
-// Interruptible returns a context that ends with the first signal. A second signal ends
-// the process at once. Ending the context does not wait for the goroutine that receives
-// signals; signal.Stop would. Long waits in the context are reported on stderr.
+// Interruptible returns a context that the first signal cancels; a second signal kills the
+// process. Long waits under the context are reported on stderr. Cancelling does not wait for
+// the goroutine, because signal.Stop can block.
 func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
 	signals := make(chan os.Signal, 1)

@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// ElectionWait is how long commands that only show data wait for a leader before they
-// read a server's local data. An ordinary election is over by then.
+// ElectionWait is how long read-only commands wait for a leader before they fall back to a
+// server's local data. A normal election takes less.
 const ElectionWait = 2 * time.Second
 
 // Connect returns a client of one of the endpoints of p, if possible one with a leader.
@@ -46,12 +46,12 @@ func (a *AccessFlags) Dial(ctx context.Context, p Location, second bool) (*clien
 	return nil, errors.Join(err, client.Close())
 }
 
-// ServerFlags say how to reach a server. They are etcdctl's.
+// ServerFlags are etcdctl's connection flags.
 type ServerFlags struct {
 	remote.Config
 }
 
-// Add adds all of them except --endpoints.
+// Add registers the flags, except --endpoints.
 func (s *ServerFlags) Add(f *pflag.FlagSet) {
 	f.StringVar(&s.CACert, "cacert", "", "`file` with the CA of the server's certificate; the variable ETCDCTL_CACERT works, too, as for all of these flags")
 	f.StringVar(&s.Cert, "cert", "", "`file` with this client's certificate")
@@ -70,7 +70,7 @@ func (s *ServerFlags) Changed(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(serverFlagNames, cmd.Flags().Changed)
 }
 
-// Complete reads etcdctl's variables for flags that were not typed.
+// Complete fills unset flags from etcdctl's variables.
 func (s *ServerFlags) Complete(f *pflag.FlagSet, environ []string) error {
 	typed := f.Changed("password")
 	for _, name := range serverFlagNames {

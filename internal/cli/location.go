@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
-// Kind is the kind of data at a place.
+// Kind is the kind of data at a location.
 type Kind int
 
 const (
@@ -34,7 +34,7 @@ const (
 	KindKine        // kine's table: a file, a directory or a URL
 )
 
-// Location is where data is read or written.
+// Location is where a command reads or writes data. The help calls it a place.
 type Location struct {
 	Kind    Kind
 	Address string            // URL or path; empty for KindData
@@ -43,7 +43,7 @@ type Location struct {
 
 func DataLocation(data datastore.Offline) Location { return Location{Kind: KindData, Data: data} }
 
-// ParseLocation parses a place as given on the command line:
+// ParseLocation parses a location from the command line:
 //
 //	sqlite:///directory, postgres://…     keelson's data, in any datastore
 //	http://host:port, https://, unix://   a server
@@ -80,7 +80,7 @@ func ParseLocation(text string) (Location, error) {
 		scheme, strings.Join(drivers.Schemes(), ", "))
 }
 
-// datastoreLocation returns the place for a datastore's URL, or for its scheme alone.
+// datastoreLocation returns the location for a datastore's URL or bare scheme.
 func datastoreLocation(text string) (Location, error) {
 	data, err := drivers.Find(text).Place(text, "")
 	if err != nil {
@@ -93,7 +93,7 @@ func datastoreLocation(text string) (Location, error) {
 // the network and may leave out the host. keelson's form is mysql://user@host/database.
 var kineMySQL = regexp.MustCompile(`^mysql://(.*@(tcp|unix)\b|(tcp|unix)\(|([^/@]*@)?/[^?]*$)`)
 
-// KinePrefix marks a place of kine that would otherwise be taken for keelson's.
+// KinePrefix marks a kine URL or path that would otherwise be taken for keelson's data.
 const KinePrefix = "kine:"
 
 // BrokenURL matches a URL whose scheme is missing or misspelt. It may contain a password,
@@ -132,7 +132,7 @@ func diskLocation(path string) (Location, error) {
 	return DataLocation(drivers.Directory(path)), nil
 }
 
-// String returns the place without a password.
+// String returns the location without its password.
 func (p Location) String() string {
 	switch p.Kind {
 	case KindData:
@@ -143,7 +143,7 @@ func (p Location) String() string {
 	return p.Address
 }
 
-// StartWait begins a wait for a place other than a server, whose client reports its waits itself.
+// StartWait reports a long wait for p. It is not for servers, whose clients report their own.
 func (p Location) StartWait(ctx context.Context) *waiting.Wait {
 	why := "the database is slow or does not answer, or another session holds a lock"
 	switch {
@@ -155,13 +155,13 @@ func (p Location) StartWait(ctx context.Context) *waiting.Wait {
 	return waiting.For(ctx, p.String()+": "+why)
 }
 
-// CheckSink returns an error if sink, which writes to p, would be refused.
+// CheckSink returns the error with which p would refuse sink, if any.
 func (p Location) CheckSink(ctx context.Context, sink *datalog.Sink) error {
 	defer p.StartWait(ctx).End()
 	return p.Explain(sink.Check(ctx))
 }
 
-// Directory returns the directory of a place on disk; empty for other places.
+// Directory returns the directory of a location on disk, or "".
 func (p Location) Directory() string {
 	switch p.Kind {
 	case KindData:
@@ -172,8 +172,8 @@ func (p Location) Directory() string {
 	return ""
 }
 
-// TempDir returns where temporary data goes on its way to p: next to p, where space is
-// needed anyway.
+// TempDir returns where to put temporary data bound for p: next to p, which needs the space
+// anyway.
 func (p Location) TempDir() snapshot.Aside { return snapshot.Aside{Beside: p.Directory()} }
 
 // rowBytes is roughly what a record needs in addition to its key and value.
@@ -199,8 +199,8 @@ func (p Location) Target(cfg *datastore.Config, replace bool) (datalog.Target, e
 	return t, nil
 }
 
-// Explain translates an error of a Copy to p for people. As long as a sink has not
-// finished, nothing has changed.
+// Explain turns an error from a copy to p into a message for the user. A sink changes nothing
+// until it finishes.
 func (p Location) Explain(err error) error {
 	switch {
 	case err == nil:

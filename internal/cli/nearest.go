@@ -10,12 +10,11 @@ import (
 	"time"
 )
 
-// PackagedServer is where the service listens that keelson's packages install: see
-// packaging/keelson.yaml.
+// PackagedServer is the address of the packaged service; see packaging/keelson.yaml.
 const PackagedServer = "unix:///run/keelson/keelson.sock"
 
-// NearestServer returns the server to use if none is named: usual, or if nothing listens
-// there, the one that has the unix socket packaged.
+// NearestServer returns the default server: usual, or packaged if nothing listens on usual
+// and the packaged socket exists.
 func NearestServer(ctx context.Context, usual, packaged string) string {
 	if _, err := os.Stat(strings.TrimPrefix(packaged, "unix://")); err != nil {
 		return usual

@@ -19,11 +19,11 @@ import (
 // records is the unit that is counted, unless bytes are.
 const records = " records"
 
-// lineInterval is how often progress is printed where there is no bar.
+// lineInterval is the time between progress lines when there is no bar.
 const lineInterval = 5 * time.Second
 
-// Progress shows how far a long task is: with a bar on a terminal, and elsewhere with a
-// line every few seconds.
+// Progress reports on a long task: with a bar on a terminal, and otherwise with a line every
+// few seconds.
 type Progress struct {
 	w     io.Writer
 	verb  string
@@ -41,8 +41,7 @@ func StartProgress(w io.Writer, verb string, total int64) *Progress {
 	return newProgress(w, verb, total, false)
 }
 
-// StartByteProgress is StartProgress for a task that is counted in bytes. The task reports its
-// total later, if it is known (of).
+// StartByteProgress is StartProgress for a task that counts bytes. Update supplies the total.
 func StartByteProgress(w io.Writer, verb string) *Progress {
 	return newProgress(w, verb, 0, true)
 }
@@ -69,7 +68,7 @@ func (p *Progress) Report(done snapshot.Progress) {
 	}
 }
 
-// Set sets how much of the total is done.
+// Set sets the amount that is done.
 func (p *Progress) Set(n int64) {
 	p.Wait.Progress()
 	switch {
@@ -88,7 +87,7 @@ func (p *Progress) Set(n int64) {
 	}
 }
 
-// Update is set for a task that also reports its total.
+// Update is Set for a task that also knows its total.
 func (p *Progress) Update(n, total int64) {
 	if p.total != total {
 		p.total = total
@@ -106,7 +105,7 @@ func (p *Progress) amount(n int64) string {
 	return fmt.Sprint(n, records)
 }
 
-// End ends the display and removes the bar, even if the task has failed.
+// End removes the bar. It must be called even if the task fails.
 func (p *Progress) End() {
 	p.Wait.End()
 	if p.bar != nil {

@@ -1,7 +1,6 @@
-// Package config reads what the operator asks for: flags, KEELSON_*
-// environment variables, etcd's ETCD_* variables and a YAML file, in this
-// order of precedence, above the defaults. With a file, etcd's variables are
-// not read: etcd does not do so either.
+// Package config reads the server's settings. In order of precedence they come from flags,
+// KEELSON_* variables, etcd's ETCD_* variables, a YAML file and the defaults. As in etcd,
+// ETCD_* variables are ignored if there is a file.
 //
 // The flags are the only list of settings. A variable is the flag's name in
 // capitals with underscores and a prefix; a key of the file is the flag's
@@ -25,8 +24,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// ErrUsage: the configuration cannot be used; the message says why and what
-// to do. Every error of this package is one.
+// ErrUsage marks an invalid configuration. The message gives the cause and the fix.
 var ErrUsage = errors.New("usage")
 
 // usageError is an ErrUsage whose text is the message alone.
@@ -35,13 +33,13 @@ type usageError struct{ msg string }
 func (e *usageError) Error() string        { return e.msg }
 func (e *usageError) Is(target error) bool { return target == ErrUsage }
 
-// Usagef makes an ErrUsage of one line.
+// Usagef returns a one-line ErrUsage.
 func Usagef(format string, args ...any) error {
 	return usageLines([]string{fmt.Sprintf(format, args...)})
 }
 
-// usageLines makes an ErrUsage with a line for each message. The names and
-// values in them are anybody's: control characters are escaped.
+// usageLines returns an ErrUsage with one line per message. It escapes control characters,
+// since the messages quote user input.
 func usageLines(messages []string) error {
 	lines := make([]string, len(messages))
 	for i, message := range messages {
@@ -58,22 +56,22 @@ func usageLines(messages []string) error {
 	return &usageError{strings.Join(lines, "\n")}
 }
 
-// Config is everything the command can be told.
+// Config holds all settings of the server command.
 type Config struct {
 	Server     embed.Config
 	Log        Log
 	ConfigFile string
 	TimerSlack time.Duration // of the process; 0 is the default
 
-	groups []Group
-	others *pflag.FlagSet // see othersFlags
-	gates  gatesValue
-	said   map[string]string // where a setting was made that is not from the command line
-	// Warnings are problems that Load has found and that are no errors.
+	groups  []Group
+	compat  *pflag.FlagSet // see compatFlags
+	gates   gatesValue
+	origins map[string]string // the variable or line of the file that set each flag
+	// Warnings are the non-fatal problems that Load found.
 	Warnings []string
-	// FromEtcd are the variables of etcd's that were read.
+	// FromEtcd lists the ETCD_* variables that were used.
 	FromEtcd []string
-	// Idle are the settings of etcd's that were made and have no effect here.
+	// Idle lists the etcd settings that were given and have no effect in keelson.
 	Idle []string
 }
 
@@ -88,7 +86,7 @@ type Group struct {
 
 // New returns the defaults.
 func New() *Config {
-	c := &Config{Server: embed.DefaultConfig(), Log: defaultLog(), others: othersFlags(), gates: gatesValue{}, said: map[string]string{}}
+	c := &Config{Server: embed.DefaultConfig(), Log: defaultLog(), compat: compatFlags(), gates: gatesValue{}, origins: map[string]string{}}
 	c.defineFlags()
 	return c
 }
@@ -101,18 +99,18 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	for _, g := range c.groups {
 		fs.AddFlagSet(g.Flags)
 	}
-	fs.AddFlagSet(c.others)
+	fs.AddFlagSet(c.compat)
 }
 
-// Load completes what the command line said, which fs has parsed, with the
-// environment and the file, and checks that a server can run so.
+// Load adds the environment and the file to the command line, which fs has parsed, and
+// validates the result.
 func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 	if err := c.Read(fs, environ); err != nil {
 		return err
 	}
 	c.zeroIsOff()
 	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
-	c.warnOfSmallSizes(fs)
+	c.warnSmallSizes(fs)
 	if err := c.applyEtcd(); err != nil {
 		return err
 	}
@@ -128,7 +126,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 	return nil
 }
 
-// Read is Load without the check.
+// Read is Load without validation.
 func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	env := readEnviron(environ, fs)
 	if !fs.Changed("config-file") {
@@ -151,12 +149,12 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 			return
 		}
 		if v, ok := env.lookup(f.Name); ok {
-			c.said[f.Name] = v.name
+			c.origins[f.Name] = v.name
 			if err := fs.Set(f.Name, v.value); err != nil {
 				errs = append(errs, fmt.Sprintf("%s=%q: %s", v.name, v.value, reason(err)))
 			}
 		} else if v, ok := file[f.Name]; ok {
-			c.said[f.Name] = fmt.Sprintf("%s, line %d: %s", c.ConfigFile, v.line, f.Name)
+			c.origins[f.Name] = fmt.Sprintf("%s, line %d: %s", c.ConfigFile, v.line, f.Name)
 			if err := fs.Set(f.Name, v.text); err != nil {
 				errs = append(errs, fmt.Sprintf("%s, line %d: %s: %q: %s", c.ConfigFile, v.line, f.Name, v.text, reason(err)))
 			}
@@ -170,11 +168,11 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 		return usageLines(strings.Split(err.Error(), "\n"))
 	}
 	c.Warnings = append(c.Warnings, warnings...)
-	return c.walBelow()
+	return c.ignoreNestedWALDir()
 }
 
-// warnOfSmallSizes warns of sizes that were probably meant in MiB or GiB.
-func (c *Config) warnOfSmallSizes(fs *pflag.FlagSet) {
+// warnSmallSizes warns of sizes that were probably meant in MiB or GiB.
+func (c *Config) warnSmallSizes(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		plausible := int64(1 << 20)
 		if f.Name == "max-request-bytes" {
@@ -213,8 +211,7 @@ func reason(err error) string {
 	return invalid.Unwrap().Error()
 }
 
-// FlagError turns an error of the flag parser into one that helps; args are
-// the command line's.
+// FlagError turns an error from the flag parser into a helpful one. args is the command line.
 func FlagError(err error, args []string, fs *pflag.FlagSet) error {
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
@@ -230,8 +227,7 @@ func FlagError(err error, args []string, fs *pflag.FlagSet) error {
 	return Usagef("%s", err)
 }
 
-// unknownFlags names every flag of args that is not there, so that a command line is
-// mended in one go.
+// unknownFlags reports every unknown flag in args, so that all can be fixed at once.
 func unknownFlags(args []string, fs *pflag.FlagSet, first *pflag.NotExistError) error {
 	var lines []string
 	for _, arg := range args {
@@ -242,7 +238,7 @@ func unknownFlags(args []string, fs *pflag.FlagSet, first *pflag.NotExistError) 
 			continue
 		}
 		name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
-		if modernName, _ := modern(name, "", fs); fs.Lookup(modernName) == nil && (strings.HasPrefix(arg, "--") || len(name) > 1) {
+		if modernName, _ := currentFlag(name, "", fs); fs.Lookup(modernName) == nil && (strings.HasPrefix(arg, "--") || len(name) > 1) {
 			lines = append(lines, unknownFlag(name, fs))
 		}
 	}

@@ -271,14 +271,14 @@ func TestEveryEtcdFlagHasATreatment(t *testing.T) {
 		}
 	}
 	for _, f := range etcdFlags {
-		if (f.treatment == obeyed) != (own.Lookup(f.name) != nil) || (f.treatment == obeyed) != (f.why == "") {
-			t.Errorf("--%s: keelson has it: %v; treatment %v, why: %q", f.name, own.Lookup(f.name) != nil, f.treatment, f.why)
+		if (f.support == supported) != (own.Lookup(f.name) != nil) || (f.support == supported) != (f.reason == "") {
+			t.Errorf("--%s: keelson has it: %v; treatment %v, why: %q", f.name, own.Lookup(f.name) != nil, f.support, f.reason)
 		}
-		if !f.older && f.name != "config-file" && !slices.Contains(names, f.name) {
+		if !f.removed && f.name != "config-file" && !slices.Contains(names, f.name) {
 			t.Errorf("etcd 3.7 has no --%s", f.name)
 		}
-		if v := (&otherValue{takes: f.takes}); f.usual != "" && (v.Set(f.usual) != nil || v.text != f.usual) {
-			t.Errorf("--%s: the default is %q, and would be %q", f.name, f.usual, v.text)
+		if v := (&compatValue{kind: f.kind}); f.defValue != "" && (v.Set(f.defValue) != nil || v.text != f.defValue) {
+			t.Errorf("--%s: the default is %q, and would be %q", f.name, f.defValue, v.text)
 		}
 	}
 }

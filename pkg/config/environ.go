@@ -9,18 +9,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// What the variables' names begin with. etcd's are read for the flags that
-// keelson has of etcd.
+// Prefixes of environment variables. ETCD_* variables are read only for etcd's flags.
 const (
 	EnvPrefix     = "KEELSON_"
 	EtcdEnvPrefix = "ETCD_"
 )
 
-// notSettings are variables of etcd's that no flag stands for.
-var notSettings = []string{"ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY", "ETCD_CLIENT_DEBUG"}
+// nonFlagVariables are etcd's variables that correspond to no flag.
+var nonFlagVariables = []string{"ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY", "ETCD_CLIENT_DEBUG"}
 
-// kubeVariable matches what Kubernetes tells a pod about a service that is
-// called keelson, etcd or, say, etcd-proxy, behind the prefix.
+// kubeVariable matches, after the prefix, the variables that Kubernetes sets in a pod for a
+// service with a name such as keelson, etcd or etcd-proxy.
 var kubeVariable = regexp.MustCompile(`^([A-Z0-9_]+_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?=)`)
 
 func envName(flag string) string { return EnvPrefix + envSuffix(flag) }
@@ -33,15 +32,15 @@ func flagName(suffix string) string {
 	return strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))
 }
 
-// variable is a setting of the environment.
+// variable is an environment variable.
 type variable struct{ name, value string }
 
-// environment is the settings among a process's variables, by flag name.
+// environment holds the relevant variables by flag name.
 type environment struct {
 	own, etcd map[string]variable
 }
 
-// lookup returns the variable that counts for a flag.
+// lookup returns the variable that takes precedence for a flag.
 func (e *environment) lookup(flag string) (variable, bool) {
 	if v, ok := e.own[flag]; ok {
 		return v, true
@@ -50,11 +49,10 @@ func (e *environment) lookup(flag string) (variable, bool) {
 	return v, ok
 }
 
-// add puts a variable where the flag that it is about is looked for. One with a name
-// that etcd has given up goes after the one with the name of today.
-func add(to map[string]variable, suffix string, v variable, fs *pflag.FlagSet) {
+// addVariable stores v under the name of its flag. A current name wins over a deprecated one.
+func addVariable(to map[string]variable, suffix string, v variable, fs *pflag.FlagSet) {
 	old := flagName(suffix)
-	flag, value := modern(old, v.value, fs)
+	flag, value := currentFlag(old, v.value, fs)
 	before, twice := to[flag]
 	switch {
 	case twice && flag == gatesFlag:
@@ -65,7 +63,7 @@ func add(to map[string]variable, suffix string, v variable, fs *pflag.FlagSet) {
 	to[flag] = variable{v.name, value}
 }
 
-// readEnviron sorts environ. An empty variable counts as absent, as in etcd.
+// readEnviron collects the relevant variables. As in etcd, an empty one counts as unset.
 func readEnviron(environ []string, fs *pflag.FlagSet) *environment {
 	env := &environment{own: map[string]variable{}, etcd: map[string]variable{}}
 	for _, pair := range environ {
@@ -75,22 +73,21 @@ func readEnviron(environ []string, fs *pflag.FlagSet) *environment {
 		switch {
 		case value == "" || kubeVariable.MatchString(own) && ownFound || kubeVariable.MatchString(etcd) && etcdFound:
 		case ownFound:
-			add(env.own, strings.TrimPrefix(name, EnvPrefix), variable{name, value}, fs)
-		case etcdFound && !slices.Contains(notSettings, name):
-			add(env.etcd, strings.TrimPrefix(name, EtcdEnvPrefix), variable{name, value}, fs)
+			addVariable(env.own, strings.TrimPrefix(name, EnvPrefix), variable{name, value}, fs)
+		case etcdFound && !slices.Contains(nonFlagVariables, name):
+			addVariable(env.etcd, strings.TrimPrefix(name, EtcdEnvPrefix), variable{name, value}, fs)
 		}
 	}
 	return env
 }
 
-// configFile is where the file is, which the environment can say and the file
-// cannot.
+// configFile returns the path of the configuration file that the environment names.
 func (e *environment) configFile() string {
 	v, _ := e.lookup("config-file")
 	return v.value
 }
 
-// checkEnviron keeps of env what are settings, and warns of the others.
+// checkEnviron removes unknown and ignored variables from env, and warns about them.
 func (c *Config) checkEnviron(fs *pflag.FlagSet, env *environment) {
 	for flag, v := range env.own {
 		if fs.Lookup(flag) != nil {
@@ -110,7 +107,7 @@ func (c *Config) checkEnviron(fs *pflag.FlagSet, env *environment) {
 		}
 		if given == nil || !isEtcdFlag(flag) {
 			delete(env.etcd, flag)
-			c.warnOfUnknown(fs, flag, v)
+			c.warnUnknownVariable(fs, flag, v)
 			continue
 		}
 		if own, ok := env.own[flag]; ok && own.value != v.value {
@@ -125,8 +122,8 @@ func (c *Config) checkEnviron(fs *pflag.FlagSet, env *environment) {
 	slices.Sort(c.Warnings)
 }
 
-// warnOfUnknown warns of a variable of etcd's for which there is no flag, as etcd does.
-func (c *Config) warnOfUnknown(fs *pflag.FlagSet, flag string, v variable) {
+// warnUnknownVariable warns about an ETCD_* variable that matches no flag, as etcd does.
+func (c *Config) warnUnknownVariable(fs *pflag.FlagSet, flag string, v variable) {
 	switch near := Nearest(flag, fs); {
 	case near == "":
 		c.warnf("%s is not known", v.name)

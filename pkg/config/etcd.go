@@ -14,38 +14,37 @@ import (
 	"github.com/keelson-io/keelson/internal/units"
 )
 
-// treatment says how keelson treats a flag of etcd's.
-type treatment int
+// support says how keelson treats one of etcd's flags.
+type support int
 
 const (
-	obeyed  treatment = iota // it is a flag of keelson's
-	idle                     // it is accepted, and means nothing here; why says why
-	refused                  // any value but etcd's default is an error; why says what to do
+	supported support = iota // keelson has the flag
+	ignored                  // accepted without effect; reason says why
+	rejected                 // any value but etcd's default is an error; reason says what to do
 )
 
-// etcdFlag is a flag of etcd's. The zero value of everything but name is that of one
-// which keelson has, too.
+// etcdFlag describes one of etcd's flags. A supported flag needs only its name.
 type etcdFlag struct {
 	name string
-	treatment
-	takes string // the type of its values, as pflag calls it
-	usual string // etcd's default, which needs no word
-	why   string
-	older bool // etcd 3.7 does not have it any more
+	support
+	kind     string // the type of its values, as pflag calls it
+	defValue string // etcd's default, which is always accepted
+	reason   string
+	removed  bool // not in etcd 3.7
 }
 
-// Why flags that come in groups have no effect, or are refused.
+// Reasons that several ignored or rejected flags share.
 const (
-	ownRaft     = "keelson uses fixed values for this"
-	noDiscovery = "the node would begin a cluster of its own: name the nodes with --initial-cluster, or use --discovery-srv"
-	noClient    = "only used with a discovery service"
-	ownBatches  = "waiting requests are committed together, without a delay"
-	ownSteps    = "compaction works in small steps with a time budget"
-	noProxy     = "keelson is not a proxy: point clients directly at the server"
+	fixedValue            = "keelson uses fixed values for this"
+	noDiscovery           = "the node would begin a cluster of its own: name the nodes with --initial-cluster, or use --discovery-srv"
+	discoveryOnly         = "only used with a discovery service"
+	noBatchDelay          = "waiting requests are committed together, without a delay"
+	incrementalCompaction = "compaction works in small steps with a time budget"
+	noProxy               = "keelson is not a proxy: point clients directly at the server"
 )
 
-// etcdFlags has a row for each flag of etcd 3.7, in the order of its help, and those
-// of older ones that installations still set.
+// etcdFlags lists the flags of etcd 3.7 in the order of its help, followed by removed flags
+// that installations still set.
 var etcdFlags = []etcdFlag{
 	{name: "name"},
 	{name: "data-dir"},
@@ -53,16 +52,16 @@ var etcdFlags = []etcdFlag{
 	{name: "snapshot-count"},
 	{name: "heartbeat-interval"},
 	{name: "election-timeout"},
-	{name: "initial-election-tick-advance", treatment: idle, takes: "bool", usual: "true", why: ownRaft},
+	{name: "initial-election-tick-advance", support: ignored, kind: "bool", defValue: "true", reason: fixedValue},
 	{name: "listen-peer-urls"},
 	{name: "listen-client-urls"},
-	{name: "max-snapshots", treatment: idle, takes: "uint", usual: "5", why: "keelson keeps no snapshot files"},
-	{name: "max-wals", treatment: idle, takes: "uint", usual: "5", why: "the size of the log is always limited"},
-	{name: "memory-mlock", treatment: idle, takes: "bool", usual: "false", why: "keelson does not lock memory: to prevent swapping, turn swap off"},
+	{name: "max-snapshots", support: ignored, kind: "uint", defValue: "5", reason: "keelson keeps no snapshot files"},
+	{name: "max-wals", support: ignored, kind: "uint", defValue: "5", reason: "the size of the log is always limited"},
+	{name: "memory-mlock", support: ignored, kind: "bool", defValue: "false", reason: "keelson does not lock memory: to prevent swapping, turn swap off"},
 	{name: "quota-backend-bytes"},
-	{name: "backend-bbolt-freelist-type", treatment: idle, takes: "string", usual: "map", why: "keelson has no bbolt file"},
-	{name: "backend-batch-interval", treatment: idle, takes: "duration", usual: "0s", why: ownBatches},
-	{name: "backend-batch-limit", treatment: idle, takes: "int", usual: "0", why: ownBatches},
+	{name: "backend-bbolt-freelist-type", support: ignored, kind: "string", defValue: "map", reason: "keelson has no bbolt file"},
+	{name: "backend-batch-interval", support: ignored, kind: "duration", defValue: "0s", reason: noBatchDelay},
+	{name: "backend-batch-limit", support: ignored, kind: "int", defValue: "0", reason: noBatchDelay},
 	{name: "max-txn-ops"},
 	{name: "max-request-bytes"},
 	{name: "max-concurrent-streams"},
@@ -70,10 +69,10 @@ var etcdFlags = []etcdFlag{
 	{name: "grpc-keepalive-interval"},
 	{name: "grpc-keepalive-timeout"},
 	{name: "socket-reuse-port"},
-	{name: "socket-reuse-address", treatment: idle, takes: "bool", usual: "false", why: "listeners always have SO_REUSEADDR"},
+	{name: "socket-reuse-address", support: ignored, kind: "bool", defValue: "false", reason: "listeners always have SO_REUSEADDR"},
 	{name: "enable-grpc-gateway"},
-	{name: "raft-read-timeout", treatment: idle, takes: "duration", usual: "5s", why: ownRaft},
-	{name: "raft-write-timeout", treatment: idle, takes: "duration", usual: "5s", why: ownRaft},
+	{name: "raft-read-timeout", support: ignored, kind: "duration", defValue: "5s", reason: fixedValue},
+	{name: "raft-write-timeout", support: ignored, kind: "duration", defValue: "5s", reason: fixedValue},
 	{name: gatesFlag},
 
 	{name: "initial-advertise-peer-urls"},
@@ -81,33 +80,33 @@ var etcdFlags = []etcdFlag{
 	{name: "initial-cluster-state"},
 	{name: "initial-cluster-token"},
 	{name: "advertise-client-urls"},
-	{name: "discovery-token", treatment: refused, takes: "string", why: noDiscovery},
-	{name: "discovery-endpoints", treatment: refused, takes: "string", why: noDiscovery},
-	{name: "discovery-dial-timeout", treatment: idle, takes: "duration", usual: "2s", why: noClient},
-	{name: "discovery-request-timeout", treatment: idle, takes: "duration", usual: "5s", why: noClient},
-	{name: "discovery-keepalive-time", treatment: idle, takes: "duration", usual: "2s", why: noClient},
-	{name: "discovery-keepalive-timeout", treatment: idle, takes: "duration", usual: "6s", why: noClient},
-	{name: "discovery-insecure-transport", treatment: idle, takes: "bool", usual: "true", why: noClient},
-	{name: "discovery-insecure-skip-tls-verify", treatment: idle, takes: "bool", usual: "false", why: noClient},
-	{name: "discovery-cert", treatment: idle, takes: "string", why: noClient},
-	{name: "discovery-key", treatment: idle, takes: "string", why: noClient},
-	{name: "discovery-cacert", treatment: idle, takes: "string", why: noClient},
-	{name: "discovery-user", treatment: idle, takes: "string", why: noClient},
-	{name: "discovery-password", treatment: idle, takes: "string", why: noClient},
-	{name: "discovery-fallback", treatment: idle, takes: "string", usual: "exit", why: noClient},
+	{name: "discovery-token", support: rejected, kind: "string", reason: noDiscovery},
+	{name: "discovery-endpoints", support: rejected, kind: "string", reason: noDiscovery},
+	{name: "discovery-dial-timeout", support: ignored, kind: "duration", defValue: "2s", reason: discoveryOnly},
+	{name: "discovery-request-timeout", support: ignored, kind: "duration", defValue: "5s", reason: discoveryOnly},
+	{name: "discovery-keepalive-time", support: ignored, kind: "duration", defValue: "2s", reason: discoveryOnly},
+	{name: "discovery-keepalive-timeout", support: ignored, kind: "duration", defValue: "6s", reason: discoveryOnly},
+	{name: "discovery-insecure-transport", support: ignored, kind: "bool", defValue: "true", reason: discoveryOnly},
+	{name: "discovery-insecure-skip-tls-verify", support: ignored, kind: "bool", defValue: "false", reason: discoveryOnly},
+	{name: "discovery-cert", support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "discovery-key", support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "discovery-cacert", support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "discovery-user", support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "discovery-password", support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "discovery-fallback", support: ignored, kind: "string", defValue: "exit", reason: discoveryOnly},
 	{name: "discovery-srv"},
 	{name: "discovery-srv-name"},
 	{name: "strict-reconfig-check"},
-	{name: "pre-vote", treatment: idle, takes: "bool", usual: "true", why: "nodes always use pre-vote"},
+	{name: "pre-vote", support: ignored, kind: "bool", defValue: "true", reason: "nodes always use pre-vote"},
 	{name: "auto-compaction-retention"},
 	{name: "auto-compaction-mode"},
-	{name: "v2-deprecation", treatment: idle, takes: "string", usual: "write-only-drop-data", why: "etcd ignores it, too"},
+	{name: "v2-deprecation", support: ignored, kind: "string", defValue: "write-only-drop-data", reason: "etcd ignores it, too"},
 
 	{name: "cert-file"},
 	{name: "key-file"},
 	{name: "client-cert-auth"},
-	{name: "client-cert-file", treatment: idle, takes: "string", why: "the server makes no connections as a client of its own"},
-	{name: "client-key-file", treatment: idle, takes: "string", why: "the server makes no connections as a client of its own"},
+	{name: "client-cert-file", support: ignored, kind: "string", reason: "the server makes no connections as a client of its own"},
+	{name: "client-key-file", support: ignored, kind: "string", reason: "the server makes no connections as a client of its own"},
 	{name: "client-crl-file"},
 	{name: "client-cert-allowed-hostname"},
 	{name: "trusted-ca-file"},
@@ -115,15 +114,15 @@ var etcdFlags = []etcdFlag{
 	{name: "peer-cert-file"},
 	{name: "peer-key-file"},
 	{name: "peer-client-cert-auth"},
-	{name: "peer-client-cert-file", treatment: refused, takes: "string", why: "a node uses one certificate as server and client: --peer-cert-file"},
-	{name: "peer-client-key-file", treatment: refused, takes: "string", why: "a node uses one certificate as server and client: --peer-cert-file"},
+	{name: "peer-client-cert-file", support: rejected, kind: "string", reason: "a node uses one certificate as server and client: --peer-cert-file"},
+	{name: "peer-client-key-file", support: rejected, kind: "string", reason: "a node uses one certificate as server and client: --peer-cert-file"},
 	{name: "peer-trusted-ca-file"},
 	{name: "peer-cert-allowed-cn"},
 	{name: "peer-cert-allowed-hostname"},
 	{name: "peer-auto-tls"},
 	{name: "self-signed-cert-validity"},
 	{name: "peer-crl-file"},
-	{name: "peer-skip-client-san-verification", treatment: idle, takes: "bool", usual: "false", why: "keelson never checks a peer's source address; while users are enabled, its certificate must be valid for a member's peer URL"},
+	{name: "peer-skip-client-san-verification", support: ignored, kind: "bool", defValue: "false", reason: "keelson never checks a peer's source address; while users are enabled, its certificate must be valid for a member's peer URL"},
 	{name: "cipher-suites"},
 	{name: "cors"},
 	{name: "host-whitelist"},
@@ -139,12 +138,12 @@ var etcdFlags = []etcdFlag{
 	{name: "listen-metrics-urls"},
 	{name: "listen-client-http-urls"},
 
-	{name: "logger", treatment: idle, takes: "string", usual: "zap", why: "keelson has one logger: use --log-level, --log-format and --log-outputs"},
+	{name: "logger", support: ignored, kind: "string", defValue: "zap", reason: "keelson has one logger: use --log-level, --log-format and --log-outputs"},
 	{name: "log-outputs"},
 	{name: "log-level"},
 	{name: "log-format"},
-	{name: "enable-log-rotation", treatment: refused, takes: "bool", usual: "false", why: "the log file would fill the disk: let journald, the container runtime or logrotate do it (SIGHUP reopens the files of --log-outputs)"},
-	{name: "log-rotation-config-json", treatment: idle, takes: "string", usual: `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, why: "keelson does not rotate log files"},
+	{name: "enable-log-rotation", support: rejected, kind: "bool", defValue: "false", reason: "the log file would fill the disk: let journald, the container runtime or logrotate do it (SIGHUP reopens the files of --log-outputs)"},
+	{name: "log-rotation-config-json", support: ignored, kind: "string", defValue: `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, reason: "keelson does not rotate log files"},
 	{name: "warning-unary-request-duration"},
 
 	{name: "enable-distributed-tracing"},
@@ -154,34 +153,34 @@ var etcdFlags = []etcdFlag{
 	{name: "distributed-tracing-sampling-rate"},
 
 	{name: "corrupt-check-time"},
-	{name: "compact-hash-check-time", treatment: idle, takes: "duration", usual: "1m0s", why: "keelson verifies each record's checksum when it reads the record; --corrupt-check-time compares the nodes"},
-	{name: "compaction-batch-limit", treatment: idle, takes: "int", usual: "1000", why: ownSteps},
+	{name: "compact-hash-check-time", support: ignored, kind: "duration", defValue: "1m0s", reason: "keelson verifies each record's checksum when it reads the record; --corrupt-check-time compares the nodes"},
+	{name: "compaction-batch-limit", support: ignored, kind: "int", defValue: "1000", reason: incrementalCompaction},
 	{name: "watch-progress-notify-interval"},
-	{name: "warning-apply-duration", treatment: idle, takes: "duration", usual: "100ms", why: "use --warning-unary-request-duration, which covers the whole request"},
-	{name: "bootstrap-defrag-threshold-megabytes", treatment: idle, takes: "uint", usual: "0", why: "compaction frees space while the server runs"},
-	{name: "max-learners", treatment: idle, takes: "int", usual: "1", why: "a cluster can have one learner at a time"},
-	{name: "compaction-sleep-interval", treatment: idle, takes: "duration", usual: "10ms", why: ownSteps},
-	{name: "downgrade-check-time", treatment: idle, takes: "duration", usual: "5s", why: "keelson does not support downgrades"},
-	{name: "snapshot-catchup-entries", treatment: idle, takes: "uint64", usual: "5000", why: ownRaft},
+	{name: "warning-apply-duration", support: ignored, kind: "duration", defValue: "100ms", reason: "use --warning-unary-request-duration, which covers the whole request"},
+	{name: "bootstrap-defrag-threshold-megabytes", support: ignored, kind: "uint", defValue: "0", reason: "compaction frees space while the server runs"},
+	{name: "max-learners", support: ignored, kind: "int", defValue: "1", reason: "a cluster can have one learner at a time"},
+	{name: "compaction-sleep-interval", support: ignored, kind: "duration", defValue: "10ms", reason: incrementalCompaction},
+	{name: "downgrade-check-time", support: ignored, kind: "duration", defValue: "5s", reason: "keelson does not support downgrades"},
+	{name: "snapshot-catchup-entries", support: ignored, kind: "uint64", defValue: "5000", reason: fixedValue},
 
-	{name: "unsafe-no-fsync", treatment: idle, takes: "bool", usual: "false", why: "every acknowledged write is on disk"},
+	{name: "unsafe-no-fsync", support: ignored, kind: "bool", defValue: "false", reason: "every acknowledged write is on disk"},
 	{name: "force-new-cluster"},
 	{name: "config-file"},
 
-	{name: "discovery", older: true, treatment: refused, takes: "string", why: noDiscovery},
-	{name: "discovery-proxy", older: true, treatment: idle, takes: "string", why: noClient},
-	{name: "enable-v2", older: true, treatment: idle, takes: "bool", usual: "false", why: "there is no v2 API, as in etcd since 3.6"},
-	{name: "enable-v2v3", older: true, treatment: idle, takes: "string", why: "there is no v2 API, as in etcd since 3.6"},
-	{name: "proxy", older: true, treatment: refused, takes: "string", usual: "off", why: noProxy},
-	{name: "proxy-failure-wait", older: true, treatment: idle, takes: "uint", usual: "5000", why: noProxy},
-	{name: "proxy-refresh-interval", older: true, treatment: idle, takes: "uint", usual: "30000", why: noProxy},
-	{name: "proxy-dial-timeout", older: true, treatment: idle, takes: "uint", usual: "1000", why: noProxy},
-	{name: "proxy-write-timeout", older: true, treatment: idle, takes: "uint", usual: "5000", why: noProxy},
-	{name: "proxy-read-timeout", older: true, treatment: idle, takes: "uint", usual: "0", why: noProxy},
-	{name: "debug", older: true, treatment: idle, takes: "bool", usual: "false", why: "use --log-level=debug"},
-	{name: "log-output", older: true, treatment: idle, takes: "string", usual: "default", why: "use --log-outputs"},
-	{name: "log-package-levels", older: true, treatment: idle, takes: "string", why: "use --log-level"},
-	{name: "wait-cluster-ready-timeout", older: true, treatment: idle, takes: "duration", usual: "5s", why: "a node serves requests that need no leader at once"},
+	{name: "discovery", removed: true, support: rejected, kind: "string", reason: noDiscovery},
+	{name: "discovery-proxy", removed: true, support: ignored, kind: "string", reason: discoveryOnly},
+	{name: "enable-v2", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "there is no v2 API, as in etcd since 3.6"},
+	{name: "enable-v2v3", removed: true, support: ignored, kind: "string", reason: "there is no v2 API, as in etcd since 3.6"},
+	{name: "proxy", removed: true, support: rejected, kind: "string", defValue: "off", reason: noProxy},
+	{name: "proxy-failure-wait", removed: true, support: ignored, kind: "uint", defValue: "5000", reason: noProxy},
+	{name: "proxy-refresh-interval", removed: true, support: ignored, kind: "uint", defValue: "30000", reason: noProxy},
+	{name: "proxy-dial-timeout", removed: true, support: ignored, kind: "uint", defValue: "1000", reason: noProxy},
+	{name: "proxy-write-timeout", removed: true, support: ignored, kind: "uint", defValue: "5000", reason: noProxy},
+	{name: "proxy-read-timeout", removed: true, support: ignored, kind: "uint", defValue: "0", reason: noProxy},
+	{name: "debug", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "use --log-level=debug"},
+	{name: "log-output", removed: true, support: ignored, kind: "string", defValue: "default", reason: "use --log-outputs"},
+	{name: "log-package-levels", removed: true, support: ignored, kind: "string", reason: "use --log-level"},
+	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node serves requests that need no leader at once"},
 }
 
 // isEtcdFlag reports whether etcd has the flag. Only those are read from ETCD_* variables.
@@ -189,16 +188,15 @@ func isEtcdFlag(name string) bool {
 	return slices.ContainsFunc(etcdFlags, func(f etcdFlag) bool { return f.name == name })
 }
 
-// othersFlags are the flags of etcd that no field of Config stands for. The help does
-// not list them.
-func othersFlags() *pflag.FlagSet {
+// compatFlags returns the ignored and rejected flags of etcd, which the help does not list.
+func compatFlags() *pflag.FlagSet {
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, f := range etcdFlags {
-		if f.treatment == obeyed {
+		if f.support == supported {
 			continue
 		}
-		fs.Var(&otherValue{text: f.usual, takes: f.takes}, f.name, f.why)
-		if f.takes == "bool" {
+		fs.Var(&compatValue{text: f.defValue, kind: f.kind}, f.name, f.reason)
+		if f.kind == "bool" {
 			fs.Lookup(f.name).NoOptDefVal = "true"
 		}
 		fs.Lookup(f.name).Hidden = true
@@ -207,12 +205,11 @@ func othersFlags() *pflag.FlagSet {
 	return fs
 }
 
-// otherValue is the value of a flag that is only accepted. It must be one that etcd
-// takes: what is misspelt was meant otherwise.
-type otherValue struct{ text, takes string }
+// compatValue is the value of such a flag. It is validated as in etcd, to catch typos.
+type compatValue struct{ text, kind string }
 
-func (v *otherValue) Set(text string) (err error) {
-	switch v.takes {
+func (v *compatValue) Set(text string) (err error) {
+	switch v.kind {
 	case "bool":
 		var on bool
 		on, err = strconv.ParseBool(text)
@@ -228,19 +225,19 @@ func (v *otherValue) Set(text string) (err error) {
 	return err
 }
 
-func (v *otherValue) Type() string   { return v.takes }
-func (v *otherValue) String() string { return v.text }
+func (v *compatValue) Type() string   { return v.kind }
+func (v *compatValue) String() string { return v.text }
 
-// applyEtcd returns an error for each flag of etcd's that keelson refuses, puts the
-// names of those without effect into c.Idle, and applies the feature gates.
+// applyEtcd reports rejected flags, records ignored ones in c.Idle, and applies the feature
+// gates.
 func (c *Config) applyEtcd() error {
 	var wrong []string
-	c.others.VisitAll(func(f *pflag.Flag) {
+	c.compat.VisitAll(func(f *pflag.Flag) {
 		row := etcdFlags[slices.IndexFunc(etcdFlags, func(row etcdFlag) bool { return row.name == f.Name })]
 		switch value := f.Value.String(); {
-		case !f.Changed || value == row.usual || value == "":
-		case row.treatment == refused && !c.sameHere(f.Name, value):
-			wrong = append(wrong, fmt.Sprintf("%s is not supported: %s", cmp.Or(c.said[f.Name], "--"+f.Name), row.why))
+		case !f.Changed || value == row.defValue || value == "":
+		case row.support == rejected && !c.isRedundant(f.Name, value):
+			wrong = append(wrong, fmt.Sprintf("%s is not supported: %s", cmp.Or(c.origins[f.Name], "--"+f.Name), row.reason))
 		default:
 			c.Idle = append(c.Idle, f.Name)
 		}
@@ -259,16 +256,16 @@ func (c *Config) applyEtcd() error {
 	return nil
 }
 
-// sameHere reports whether a setting that is refused otherwise asks for what keelson does.
-func (c *Config) sameHere(flag, value string) bool {
+// isRedundant reports whether a rejected flag only asks for what keelson does anyway.
+func (c *Config) isRedundant(flag, value string) bool {
 	peer := &c.Server.Cluster.PeerTLS
 	return flag == "peer-client-cert-file" && value == peer.CertFile || flag == "peer-client-key-file" && value == peer.KeyFile
 }
 
 const walDirFlag = "wal-dir"
 
-// walBelow ignores a --wal-dir in the data directory, where the Raft log is anyway.
-func (c *Config) walBelow() error {
+// ignoreNestedWALDir ignores a --wal-dir in the data directory, where the Raft log is anyway.
+func (c *Config) ignoreNestedWALDir() error {
 	if c.Server.DataDir == "" || c.Server.Cluster.WALDir == "" {
 		return nil
 	}
@@ -299,7 +296,7 @@ const (
 	initialCorruptCheck = "InitialCorruptCheck"
 )
 
-// gateFlags are the flags by which etcd 3.5 had what are feature gates since.
+// gateFlags maps flags of etcd 3.5 to the feature gates that replaced them.
 var gateFlags = map[string]string{
 	"experimental-compact-hash-check-enabled":        "CompactHashCheck",
 	"experimental-enable-lease-checkpoint":           "LeaseCheckpoint",
@@ -343,9 +340,9 @@ func (g gatesValue) String() string {
 	return strings.Join(all, ",")
 }
 
-// modern returns the flag that an older or experimental flag of etcd's has become, and
-// the value as that takes it. Others stay as they are.
-func modern(name, value string, fs *pflag.FlagSet) (string, string) {
+// currentFlag translates a deprecated or experimental etcd flag and its value to the current
+// form. It returns other flags unchanged.
+func currentFlag(name, value string, fs *pflag.FlagSet) (string, string) {
 	if gate, ok := gateFlags[name]; ok {
 		return gatesFlag, gate + "=" + value
 	}
@@ -355,9 +352,9 @@ func modern(name, value string, fs *pflag.FlagSet) (string, string) {
 	return name, value
 }
 
-// Args returns the command line of a server as the flags in fs take it: etcd's may have
-// one dash, and some have had other names. What comes after the first word that is no
-// flag belongs to a command.
+// Args rewrites a server's command line for fs: etcd accepts flags with one dash, and some
+// have been renamed. Everything from the first non-flag argument on belongs to a subcommand
+// and is left alone.
 func Args(args []string, fs *pflag.FlagSet) []string {
 	all := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
@@ -369,7 +366,7 @@ func Args(args []string, fs *pflag.FlagSet) []string {
 		if _, gate := gateFlags[old]; gate && !assigned { // it was a switch
 			value, assigned = "true", true
 		}
-		name, value := modern(old, value, fs)
+		name, value := currentFlag(old, value, fs)
 		flag := fs.Lookup(name)
 		switch {
 		case len(name) == 1 || flag == nil && name != "help":

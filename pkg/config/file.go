@@ -19,14 +19,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// fileValue is a setting of the file as a flag would take it.
+// fileValue is a value from the file, in the syntax of its flag.
 type fileValue struct {
 	text string
 	line int
 }
 
-// readFile reads a YAML (or JSON) mapping of flag names to values; a list may
-// be a YAML list or text with commas. All that is wrong is reported at once.
+// readFile reads a YAML or JSON mapping from flag names to values. A list may be a sequence
+// or comma-separated text. All errors are reported together.
 func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -37,7 +37,7 @@ func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // nothing but comments
 	} else if err != nil {
-		return nil, Usagef("%s: %s", path, notYAML(content, err))
+		return nil, Usagef("%s: %s", path, explainSyntaxError(content, err))
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, Usagef("%s: write one YAML document, not several", path)
@@ -49,7 +49,7 @@ func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	if root.Kind != yaml.MappingNode {
 		return nil, Usagef("%s, line %d: write a mapping such as \"data-dir: /var/lib/keelson\"", path, root.Line)
 	}
-	f := &file{path: path, fs: fs, values: make(map[string]fileValue)}
+	f := &fileParser{path: path, fs: fs, values: make(map[string]fileValue)}
 	f.read(root)
 	if len(f.errs) > 0 {
 		return nil, usageLines(f.errs)
@@ -57,15 +57,15 @@ func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	return f.values, nil
 }
 
-// file is one that is being read.
-type file struct {
+// fileParser collects the values and errors of a configuration file.
+type fileParser struct {
 	path   string
 	fs     *pflag.FlagSet
 	values map[string]fileValue
 	errs   []string
 }
 
-// sections are the mappings in etcd's file: the flags that their keys stand for.
+// sections maps the nested keys of etcd's file to flags.
 var sections = map[string]map[string]string{
 	"client-transport-security": {
 		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file", "client-key-file": "client-key-file",
@@ -82,15 +82,15 @@ var sections = map[string]map[string]string{
 	"discovery-config": {"token": "discovery-token", "endpoints": "discovery-endpoints"},
 }
 
-// read takes the settings of a mapping. A key without a value is not set, as in etcd.
-func (f *file) read(mapping *yaml.Node) {
+// read parses the top-level mapping. As in etcd, a key without a value counts as unset.
+func (f *fileParser) read(mapping *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], resolved(mapping.Content[i+1])
 		keys, section := sections[key.Value]
 		switch {
 		case isNull(value) && (section || f.known(key.Value)):
 		case section && value.Kind != yaml.MappingNode:
-			f.wrong(key, fmt.Errorf("%s takes a mapping, such as {cert-file: server.crt}", key.Value))
+			f.addError(key, fmt.Errorf("%s takes a mapping, such as {cert-file: server.crt}", key.Value))
 		case section:
 			f.readSection(key.Value, keys, value)
 		default:
@@ -99,28 +99,28 @@ func (f *file) read(mapping *yaml.Node) {
 	}
 }
 
-func (f *file) readSection(section string, keys map[string]string, mapping *yaml.Node) {
+func (f *fileParser) readSection(section string, keys map[string]string, mapping *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], resolved(mapping.Content[i+1])
 		switch flag, known := keys[key.Value]; {
 		case isNull(value):
 		case !known:
-			f.wrong(key, fmt.Errorf("unknown key %q in %s: it has %s", key.Value, section, strings.Join(slices.Sorted(maps.Keys(keys)), ", ")))
+			f.addError(key, fmt.Errorf("unknown key %q in %s: it has %s", key.Value, section, strings.Join(slices.Sorted(maps.Keys(keys)), ", ")))
 		default:
 			f.set(key, flag, value)
 		}
 	}
 }
 
-// set takes the value for what name, a flag, stands for.
-func (f *file) set(key *yaml.Node, name string, value *yaml.Node) {
+// set records the value of the flag called name.
+func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 	if !f.known(name) {
-		f.wrong(key, unknownKey(name, f.fs))
+		f.addError(key, unknownKey(name, f.fs))
 		return
 	}
-	flag, _ := modern(name, "", f.fs)
+	flag, _ := currentFlag(name, "", f.fs)
 	text, err := fileSetting(name, value, f.fs.Lookup(flag).Value.Type())
-	_, text = modern(name, text, f.fs)
+	_, text = currentFlag(name, text, f.fs)
 	previous, twice := f.values[flag]
 	if twice && flag == gatesFlag {
 		text = previous.text + "," + text
@@ -128,18 +128,18 @@ func (f *file) set(key *yaml.Node, name string, value *yaml.Node) {
 		err = fmt.Errorf("%s is set twice, first in line %d", flag, previous.line)
 	}
 	if err != nil {
-		f.wrong(key, err)
+		f.addError(key, err)
 		return
 	}
 	f.values[flag] = fileValue{text, key.Line}
 }
 
-func (f *file) known(name string) bool {
-	name, _ = modern(name, "", f.fs)
+func (f *fileParser) known(name string) bool {
+	name, _ = currentFlag(name, "", f.fs)
 	return f.fs.Lookup(name) != nil && name != "config-file" && name != "help" && name != "version"
 }
 
-func (f *file) wrong(key *yaml.Node, err error) {
+func (f *fileParser) addError(key *yaml.Node, err error) {
 	f.errs = append(f.errs, fmt.Sprintf("%s, line %d: %s", f.path, key.Line, err))
 }
 
@@ -152,9 +152,9 @@ func resolved(n *yaml.Node) *yaml.Node {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// notYAML returns err, with which content was refused, or a clearer error if the cause
-// is hard to see: another encoding, or a tab or no-break space in place of a space.
-func notYAML(content []byte, err error) error {
+// explainSyntaxError returns the parser's error, or a clearer one if the cause is hard to
+// see: the wrong encoding, a tab or a no-break space.
+func explainSyntaxError(content []byte, err error) error {
 	n := 0
 	for line := range bytes.Lines(content) {
 		n++
@@ -170,15 +170,15 @@ func notYAML(content []byte, err error) error {
 			return fmt.Errorf("line %d begins with a tab: YAML allows only spaces there", n)
 		}
 	}
-	return cmp.Or(needsQuotes(content, err), err)
+	return cmp.Or(findUnquoted(content, err), err)
 }
 
 // plainSetting matches a key and a value that is neither quoted nor a list or mapping.
 var plainSetting = regexp.MustCompile(`(?m)^ *([\w-]+): +([^\s"'\[{#][^\r\n]*)`)
 
-// needsQuotes returns an error for the value that causes err because YAML takes a part
+// findUnquoted returns an error for the value that causes err because YAML takes a part
 // of it for syntax, as in @daily and */15 * * * *. It returns nil if there is none.
-func needsQuotes(content []byte, err error) error {
+func findUnquoted(content []byte, err error) error {
 	for _, at := range plainSetting.FindAllSubmatchIndex(content, -1) {
 		quoted := slices.Concat(content[:at[4]], []byte(`""`), content[at[5]:])
 		alone := yaml.Unmarshal(content[at[0]:at[1]], new(yaml.Node))
@@ -190,7 +190,7 @@ func needsQuotes(content []byte, err error) error {
 	return nil
 }
 
-// fileSetting returns a value as the flag takes it, whose values are of a type.
+// fileSetting converts a value to the syntax of a flag whose pflag type is kind.
 func fileSetting(name string, value *yaml.Node, kind string) (string, error) {
 	switch value.Kind {
 	case yaml.ScalarNode:

@@ -58,7 +58,7 @@ func (c *Config) clientFlags(f *pflag.FlagSet) {
 	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, octal `mode` (default 0600, with a group 0660)")
 	f.StringVar(&s.SocketGroup, "unix-socket-group", "", "`group` of unix sockets, name or number")
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
-	f.Var((*notValue)(&s.NoGRPCGateway), "enable-grpc-gateway", "also serve the JSON API, at /v3/ of the client URLs")
+	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "also serve the JSON API, at /v3/ of the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"
 	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` that HTTP requests without TLS may name, against DNS rebinding (default all)")
 	listVar(f, &s.CORS, "cors", "`origins`, such as https://ui.example.com, whose web pages may use the JSON API (default: the server's own)")
@@ -108,7 +108,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "`number` of entries in the Raft log after which it drops those that the database has")
 	f.DurationVar(&s.CorruptCheckTime, "corrupt-check-time", s.CorruptCheckTime, "`time` between comparisons of all nodes' data by the leader; 0 is never")
 	f.Var(c.gates, gatesFlag, "etcd's feature `gates`, as comma-separated Name=true: with InitialCorruptCheck a node compares its data with that of the others after its start; the rest have no effect")
-	f.Var((*notValue)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that costs the majority is always refused")
+	f.Var((*invertedBool)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that costs the majority is always refused")
 	f.Lookup("strict-reconfig-check").NoOptDefVal = "true"
 	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "continue as the only member after the majority is lost for good; refused while a majority answers, and ignored if left on; never start the other nodes again with their data")
 	t := &s.PeerTLS
@@ -245,18 +245,18 @@ func countOf(unit time.Duration, text string) (uint64, error) {
 	return strconv.ParseUint(text, 0, 64)
 }
 
-// notValue is a bool that says the opposite of its flag.
-type notValue bool
+// invertedBool is a bool that stores the negation of its flag.
+type invertedBool bool
 
-func (n *notValue) Set(text string) error {
+func (n *invertedBool) Set(text string) error {
 	yes, err := strconv.ParseBool(text)
-	*n = notValue(!yes)
+	*n = invertedBool(!yes)
 	return err
 }
 
-func (n *notValue) Type() string { return "bool" }
+func (n *invertedBool) Type() string { return "bool" }
 
-func (n *notValue) String() string { return strconv.FormatBool(!bool(*n)) }
+func (n *invertedBool) String() string { return strconv.FormatBool(!bool(*n)) }
 
 // modeValue is permissions in octal.
 type modeValue fs.FileMode

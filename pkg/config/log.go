@@ -12,7 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// Log says what the command logs, how and where.
+// Log configures the level, format and destinations of the log.
 type Log struct {
 	Level   string
 	Format  string
@@ -40,8 +40,8 @@ func (l Log) validate() error {
 	return nil
 }
 
-// Open returns the logger. Files are appended to, and stay open until reopen opens
-// their paths anew, as after a rotation.
+// Open returns the logger. It appends to log files, and reopen opens them again after a
+// rotation.
 func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 	out := new(outputs)
 	terminal := len(l.Outputs) > 0
@@ -70,7 +70,7 @@ func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 	logger.SetLevel(level)
 	logger.SetOutput(out)
 	if l.Format == "json" || l.Format == "auto" && !terminal {
-		logger.SetFormatter(jsonLines{})
+		logger.SetFormatter(jsonFormatter{})
 	} else {
 		logger.SetFormatter(&logrus.TextFormatter{
 			FullTimestamp: true, TimestampFormat: time.RFC3339,
@@ -88,7 +88,7 @@ func openLogFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// outputs are where the log goes. One that fails keeps no line from the others.
+// outputs writes to every destination of the log, even if some of them fail.
 type outputs struct {
 	mu  sync.Mutex
 	all []output // mu
@@ -99,7 +99,7 @@ type output struct {
 	path string // empty: a stream that the process was given
 }
 
-// Write implements io.Writer. It fails if nobody has got all of p.
+// Write implements io.Writer. It fails only if every destination does.
 func (o *outputs) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -115,7 +115,7 @@ func (o *outputs) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// reopen opens the paths of the files anew. Where that fails the previous one stays.
+// reopen opens the log files again. If that fails, the old file stays in use.
 func (o *outputs) reopen() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -7,13 +7,12 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// jsonLines writes an entry as one line of JSON, with etcd's names of the fields, for the
-// tools that read its logs. What a person looks for comes first: time, level, message.
-// (logrus' own formatter sorts all by name.)
-type jsonLines struct{}
+// jsonFormatter writes each entry as one line of JSON with etcd's field names. Time, level
+// and message come first, whereas logrus's own formatter sorts the fields by name.
+type jsonFormatter struct{}
 
 // Format implements logrus.Formatter.
-func (jsonLines) Format(e *logrus.Entry) ([]byte, error) {
+func (jsonFormatter) Format(e *logrus.Entry) ([]byte, error) {
 	first := struct {
 		Time    string `json:"ts"`
 		Level   string `json:"level"`

@@ -25,7 +25,7 @@ func TestJSONLines(t *testing.T) {
 	} {
 		entry := logger.WithFields(c.fields)
 		entry.Time, entry.Level, entry.Message = at, logrus.WarnLevel, `a <b> "c"`
-		if line, err := (jsonLines{}).Format(entry); err != nil || string(line) != c.want {
+		if line, err := (jsonFormatter{}).Format(entry); err != nil || string(line) != c.want {
 			t.Errorf("%v, %s, not %s", err, line, c.want)
 		}
 	}

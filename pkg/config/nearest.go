@@ -6,13 +6,12 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Nearest returns the flag that name was most likely meant to be, or "": the
-// one with the fewest different letters, or else one that goes on where the
-// other ends, as in data-directory.
+// Nearest returns the flag that name most likely misspells, or "". It prefers the smallest
+// edit distance, and falls back to a prefix match, as for data-directory.
 func Nearest(name string, fs *pflag.FlagSet) string {
 	best, bestDistance := "", max(2, len(name)/4)+1
 	fs.VisitAll(func(f *pflag.Flag) {
-		if d := distance(name, f.Name); d < bestDistance {
+		if d := editDistance(name, f.Name); d < bestDistance {
 			best, bestDistance = f.Name, d
 		}
 	})
@@ -27,8 +26,8 @@ func Nearest(name string, fs *pflag.FlagSet) string {
 	return best
 }
 
-// distance is how many insertions, deletions and replacements make a of b.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance between a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

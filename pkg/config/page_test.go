@@ -15,11 +15,11 @@ func TestFlagsPage(t *testing.T) {
 	}
 	rows := 0
 	for _, f := range etcdFlags {
-		if f.treatment == obeyed {
+		if f.support == supported {
 			continue
 		}
 		rows++
-		if line := fmt.Sprintf("| `%s` | %s |\n", f.name, f.why); !strings.Contains(string(page), line) {
+		if line := fmt.Sprintf("| `%s` | %s |\n", f.name, f.reason); !strings.Contains(string(page), line) {
 			t.Errorf("docs/flags.md lacks: %s", line)
 		}
 	}

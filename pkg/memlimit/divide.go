@@ -5,40 +5,39 @@ import (
 	"math/bits"
 )
 
-// Parts are the bounds of those who hold much memory, in bytes.
+// Parts are the budgets of the largest consumers of memory, in bytes.
 type Parts struct {
-	// Collector is the limit for Go's collector, which keeps the program below it. It
-	// does not see SQLite's memory, the kernel's buffers and the program's file.
+	// Collector is the limit of Go's garbage collector, which does not see SQLite's memory,
+	// kernel buffers or the executable.
 	Collector int64
 
-	Values    int64 // that the store caches
-	Grown     int64 // to which that may grow with the data
+	Values    int64 // the store's value cache
+	Grown     int64 // the size to which that cache may grow with the data
 	Queue     int64 // writes that wait for the log
 	Previous  int64 // previous values for the events of one batch
-	Requests  int64 // large requests under way
-	Responses int64 // large responses under way
-	Response  int64 // the largest one
-	Bodies    int64 // JSON requests under way
-	Replies   int64 // large JSON responses under way
+	Requests  int64 // large requests in flight
+	Responses int64 // large responses in flight
+	Response  int64 // the largest single response
+	Bodies    int64 // JSON requests in flight
+	Replies   int64 // large JSON responses in flight
 
-	Events int64 // that watch clients have not read
-	Stream int64 // of them, those of one client
-	Recent int64 // events kept for watchers that come late
+	Events int64 // events that watch clients have not read
+	Stream int64 // the share of Events for one client
+	Recent int64 // events kept for watchers that start in the past
 }
 
 const (
 	mib = 1 << 20
 
-	// Least is the smallest limit that is of use: what an idle server takes, and
-	// a little for requests.
+	// Least is the smallest useful limit: enough for an idle server and a few requests.
 	Least = 48 * mib
 
-	// outside is the memory that the collector does not see, beside a sixteenth of the
-	// limit. More than half of it is the program's file.
+	// outside is the memory that the garbage collector does not see, in addition to a
+	// sixteenth of the limit. The executable accounts for more than half of it.
 	outside = 40 * mib
 )
 
-// full are the parts where there is memory enough.
+// full are the budgets without a memory limit.
 var full = Parts{
 	Collector: math.MaxInt64,
 	Values:    64 * mib,
@@ -55,10 +54,9 @@ var full = Parts{
 	Recent:    16 * mib,
 }
 
-// Divide returns the parts of a limit; 0 and less mean that there is no limit. The
-// parts are not all full at the same time. What they leave of the collector's part is
-// for the index of the keys, for connections and for garbage: without room for garbage
-// the collector would run all the time.
+// Divide returns the budgets for a limit; zero or less means no limit. The budgets are not
+// all exhausted at once. The rest of the garbage collector's limit is for the key index,
+// connections and garbage; without that headroom it would run constantly.
 //
 // A 32-bit program always has a limit: its address space.
 func Divide(limit int64) Parts { return divide(limit, bits.UintSize) }
@@ -92,7 +90,7 @@ func divide(limit int64, addressBits int) Parts {
 	}
 }
 
-// Around returns the limit of which the collector has that part.
+// Around returns the memory limit for which Divide gives the garbage collector this limit.
 func Around(collector int64) int64 {
 	if collector > math.MaxInt64/2 {
 		return 0

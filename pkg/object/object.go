@@ -1,12 +1,12 @@
 // Package object turns what kube-apiserver stores into what kubectl prints.
 //
-// kube-apiserver stores most objects in protobuf, which does not say how a
-// field is called or whether kubectl prints it when it is empty. table.json.gz
-// does, for all kinds of a version of Kubernetes; "make kubernetes-table" writes
-// it. Custom resources are stored as JSON.
+// kube-apiserver stores most objects as protobuf, which carries neither field names nor
+// whether kubectl prints an empty field. table.json.gz has both for every kind of one
+// Kubernetes version; "make kubernetes-table" generates it. Custom resources are stored as
+// JSON.
 //
-// Values may come from anywhere: decoding takes memory in proportion to the
-// value, and fails on one that is damaged.
+// Values are untrusted: decoding uses memory in proportion to the value, and fails if it is
+// damaged.
 package object
 
 import (
@@ -62,13 +62,12 @@ func drop(value any, path []string) {
 	}
 }
 
-// Decode reads a value of the store. The revision that wrote it becomes the
-// object's resourceVersion. The error is ErrEncrypted or ErrNotObject if that is
-// the reason; with any other one the value is damaged.
+// Decode decodes a stored value, using revision as its resourceVersion. Any error other than
+// ErrEncrypted and ErrNotObject means that the value is damaged.
 func Decode(value []byte, revision int64) (Object, error) { return decode(value, revision, false) }
 
-// DecodeShort is Decode for those who do not look at managedFields, which may be a third
-// of an object. They are missing if the value is protobuf.
+// DecodeShort is Decode, but skips managedFields in protobuf, where they can be a third of
+// the object.
 func DecodeShort(value []byte, revision int64) (Object, error) { return decode(value, revision, true) }
 
 func decode(value []byte, revision int64, short bool) (Object, error) {

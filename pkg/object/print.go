@@ -17,7 +17,7 @@ func (o Object) YAML() ([]byte, error) { return PrintYAML(o.withoutManagedFields
 // JSON returns what kubectl get -o json prints, without managedFields.
 func (o Object) JSON() ([]byte, error) { return PrintJSON(o.withoutManagedFields().Fields) }
 
-// List returns the object that kubectl prints for several, or for none.
+// List returns the List object in which kubectl wraps any number of objects.
 func List(objects []Object) Object {
 	items := make([]any, len(objects))
 	for i, o := range objects {
@@ -32,9 +32,8 @@ func List(objects []Object) Object {
 // --show-managed-fields does.
 func PrintYAML(fields map[string]any) ([]byte, error) { return yaml.Marshal(yamlValue(fields)) }
 
-// yamlValue returns a value as kubectl has it when it prints YAML: it makes
-// JSON first, and reads that as YAML, which finds other types of numbers. Where
-// kubectl then fails, as it does with some control characters, keelson prints.
+// yamlValue converts a value as kubectl does before it prints YAML: its round trip through
+// JSON changes the types of numbers. Unlike kubectl, it accepts all control characters.
 func yamlValue(value any) any {
 	switch value := value.(type) {
 	case map[string]any:
@@ -66,7 +65,7 @@ func yamlValue(value any) any {
 	return value
 }
 
-// validUTF8 replaces bytes that are not, each by one character, as JSON does.
+// validUTF8 replaces each invalid byte with U+FFFD, as encoding/json does.
 func validUTF8(s string) string {
 	if utf8.ValidString(s) {
 		return s
@@ -81,10 +80,10 @@ func PrintJSON(fields map[string]any) ([]byte, error) {
 	return append(data, '\n'), err
 }
 
-// managedFields is where objects say which program has set what.
+// managedFields is the metadata field that records which program set which fields.
 const managedFields = "managedFields"
 
-// withoutManagedFields leaves o as it is.
+// withoutManagedFields returns a copy without managedFields, and does not modify o.
 func (o Object) withoutManagedFields() Object {
 	if items, ok := o.Fields["items"].([]any); ok && o.Kind() == "List" {
 		short := make([]any, len(items))

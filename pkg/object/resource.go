@@ -24,10 +24,10 @@ var table = sync.OnceValue(func() schema.Table {
 // Kubernetes returns the version whose kinds are known, as v1.36.3.
 func Kubernetes() string { return table().Kubernetes }
 
-// Resource is where the objects of a kind are stored and how people call it.
+// Resource describes the key prefix and the names of a kind.
 type Resource = schema.Resource
 
-// Resources returns all resources of Kubernetes' own, the core group first.
+// Resources returns the built-in resources, starting with the core group.
 func Resources() []Resource { return slices.Clone(table().Resources) }
 
 // CustomResource returns the resource that a CustomResourceDefinition defines.
@@ -49,9 +49,8 @@ func CustomResource(crd Object) (r Resource, ok bool) {
 	return r, r.Group != "" && r.Name != ""
 }
 
-// FindResource returns the resource that people mean by a name, as kubectl
-// takes it: "deploy", "deployments.apps", "deployments.v1.apps", "Deployment".
-// Kubernetes' own come before custom ones.
+// FindResource resolves a name as kubectl does: "deploy", "deployments.apps",
+// "deployments.v1.apps" or "Deployment". Built-in resources take precedence over custom ones.
 func FindResource(name string, custom ...Resource) (Resource, bool) {
 	name = strings.ToLower(name)
 	for _, r := range slices.Concat(table().Resources, custom) {
@@ -70,10 +69,9 @@ func FindResource(name string, custom ...Resource) (Resource, bool) {
 	return Resource{}, false
 }
 
-// ParseKey says what a key holds, such as "deployments/shop/web" or
-// "minions/node-1". It takes the key without the prefix of the store, which is
-// "/registry/" unless kube-apiserver has another --etcd-prefix. A resource that
-// is not Kubernetes' own has no Kind here: the object has.
+// ParseKey parses a key such as "deployments/shop/web" or "minions/node-1", given without
+// kube-apiserver's --etcd-prefix. The Kind of a custom resource is empty, since only the
+// object has it.
 func ParseKey(key string) (r Resource, namespace, name string, ok bool) {
 	for _, r := range table().Resources {
 		rest, found := strings.CutPrefix(key, r.Prefix+"/")

@@ -10,10 +10,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
-// line is one of a text: Name is that of a field of YAML.
+// line is a line of text. Name is set if it starts a YAML field.
 type line struct{ Indent, Name, Rest string }
 
-// field begins a line of YAML that has one.
+// field matches a line that starts a YAML field.
 var field = regexp.MustCompile(`^((?: |- )*)([^\s"'|>#:-][^\s:]*:)( .*)?$`)
 
 func linesOf(text string) []line {
@@ -29,13 +29,13 @@ func linesOf(text string) []line {
 	return lines
 }
 
-// pair is a line of two texts side by side.
+// pair is one row of a side-by-side diff.
 type pair struct {
 	Kind          string // same, changed, removed, added or gap
 	Before, After string
 }
 
-// compare sets two texts side by side, with what is around each difference.
+// compare returns a side-by-side diff with context.
 func compare(before, after string) []pair {
 	text := diff.Diff("a", []byte(before), "b", []byte(after))
 	var (

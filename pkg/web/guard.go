@@ -10,39 +10,37 @@ import (
 	"sync/atomic"
 )
 
-// guard lets in who has the token, once, and then who has the cookie that this has
-// given. Pages of others, which a browser may show at the same time, get nothing: they
-// cannot read the token, and the cookie does not go with their requests.
+// guard exchanges a one-time token for a cookie, and then requires the cookie. Other sites in
+// the same browser cannot read the token, and their requests lack the cookie.
 type guard struct {
 	token  string
 	used   atomic.Bool
 	cookie string // its value
-	host   string // that is good beside localhost and addresses
+	host   string // accepted besides localhost and IP addresses
 }
 
 func newGuard(host string) *guard { return &guard{token: rand.Text(), cookie: rand.Text(), host: host} }
 
-// policy lets a page use what comes from here, and no script or style inside it.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+// contentSecurityPolicy allows only resources from this server, and no inline code or style.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// Query is that of the address that lets somebody in, once.
+// Query returns the query string of the one-time login URL.
 func (p *Page) Query() string { return url.Values{"token": {p.guard.token}}.Encode() }
 
-// cookieName has the port, since cookies of one host are for all its ports.
+// cookieName includes the port, because browsers share cookies among a host's ports.
 func cookieName(r *http.Request) string {
 	_, port, _ := net.SplitHostPort(r.Host)
 	return "keelson-" + port
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+func secureEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 
-// protect lets requests through to next that may see the store, and others to open,
-// which has nothing of it.
+// protect passes authorized requests to next, and others to open, which must not reveal data.
 func (g *guard) protect(next, open http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
@@ -52,13 +50,13 @@ func (g *guard) protect(next, open http.Handler) http.Handler {
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			h.Set("Allow", "GET, HEAD")
 			http.Error(w, "This page only reads.", http.StatusMethodNotAllowed)
-		case !g.knows(r.Host):
+		case !g.allowsHost(r.Host):
 			http.Error(w, "The address has another name than this page: use 127.0.0.1 or localhost.", http.StatusMisdirectedRequest)
-		case !fromHere(r):
+		case !sameOrigin(r):
 			http.Error(w, "Another page has asked for this.", http.StatusForbidden)
 		case r.URL.Path == "/" && r.URL.Query().Has("token"):
-			g.enter(w, r)
-		case g.has(r):
+			g.redeemToken(w, r)
+		case g.hasCookie(r):
 			next.ServeHTTP(w, r)
 		default:
 			open.ServeHTTP(w, r)
@@ -66,9 +64,9 @@ func (g *guard) protect(next, open http.Handler) http.Handler {
 	})
 }
 
-// knows reports whether a request is for this host. A name that somebody else owns may
-// lead here; an address cannot be another's.
-func (g *guard) knows(hostport string) bool {
+// allowsHost checks the Host header against DNS rebinding: an attacker can point a name at
+// this server, but not an IP address.
+func (g *guard) allowsHost(hostport string) bool {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
 		host = strings.Trim(hostport, "[]")
@@ -76,9 +74,9 @@ func (g *guard) knows(hostport string) bool {
 	return host == "localhost" || net.ParseIP(host) != nil || host != "" && strings.EqualFold(host, g.host)
 }
 
-// fromHere reports whether a person or this page has asked, and not the page of another.
-// A link elsewhere may lead here with the token.
-func fromHere(r *http.Request) bool {
+// sameOrigin reports whether the user or this page made the request. Another site may only
+// link to the login URL.
+func sameOrigin(r *http.Request) bool {
 	if origin := r.Header.Get("Origin"); origin != "" && origin != "http://"+r.Host {
 		return false
 	}
@@ -89,16 +87,16 @@ func fromHere(r *http.Request) bool {
 	return r.URL.Query().Has("token") && r.Header.Get("Sec-Fetch-Mode") == "navigate"
 }
 
-func (g *guard) has(r *http.Request) bool {
+func (g *guard) hasCookie(r *http.Request) bool {
 	cookie, err := r.Cookie(cookieName(r))
-	return err == nil && same(cookie.Value, g.cookie)
+	return err == nil && secureEqual(cookie.Value, g.cookie)
 }
 
-// enter takes the token for a cookie. The browser goes on by itself: a redirection would
-// not have the cookie if another page has the link.
-func (g *guard) enter(w http.ResponseWriter, r *http.Request) {
-	if !g.has(r) {
-		if r.Method != http.MethodGet || !same(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
+// redeemToken exchanges the token for a cookie. It uses a meta refresh, because an HTTP
+// redirect would lack the cookie if the link was on another site.
+func (g *guard) redeemToken(w http.ResponseWriter, r *http.Request) {
+	if !g.hasCookie(r) {
+		if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
 			http.Error(w, "This address lets somebody in once, and was used. Start keelson web again for another one.", http.StatusForbidden)
 			return
 		}

@@ -12,60 +12,60 @@ import (
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
-// keepChanges is how many changes are remembered, and how many deletions.
-const keepChanges = 250
+// maxChanges is the number of recent changes, and of recent deletions, that the index keeps.
+const maxChanges = 250
 
-// index knows the keys of a place, and its last changes.
+// index holds the live keys and the recent changes.
 type index struct {
 	mu        sync.RWMutex
 	revision  int64
-	keys      cowtree.Tree[*live]
-	groups    map[group]*amount
-	changes   recent // but deletions
-	deletions recent
+	keys      cowtree.Tree[*liveKey]
+	groups    map[group]*usage
+	changes   recentChanges // but deletions
+	deletions recentChanges
 }
 
-// live is a key that is there.
-type live struct{ Write }
+// liveKey is a key that exists.
+type liveKey struct{ Write }
 
 // Key implements cowtree.Item.
-func (l *live) Key() string { return l.Write.Key }
+func (l *liveKey) Key() string { return l.Write.Key }
 
 // Weight implements cowtree.Item.
-func (l *live) Weight() cowtree.Weight { return cowtree.Weight{Count: 1, Size: l.Size} }
+func (l *liveKey) Weight() cowtree.Weight { return cowtree.Weight{Count: 1, Size: l.Size} }
 
 type group struct{ resource, namespace string }
 
-type amount struct{ n, bytes int64 }
+type usage struct{ n, bytes int64 }
 
 func newIndex() *index {
-	return &index{groups: make(map[group]*amount), keys: cowtree.Tree[*live]{}.Edit()}
+	return &index{groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit()}
 }
 
-// recent are the last changes, in order of revision once cut was called.
-type recent struct{ all []Change }
+// recentChanges are the latest changes. They are in revision order after trim.
+type recentChanges struct{ all []Change }
 
-func (r *recent) add(c Change) {
-	if r.all = append(r.all, c); len(r.all) >= 2*keepChanges {
-		r.cut()
+func (r *recentChanges) add(c Change) {
+	if r.all = append(r.all, c); len(r.all) >= 2*maxChanges {
+		r.trim()
 	}
 }
 
-func (r *recent) cut() {
+func (r *recentChanges) trim() {
 	slices.SortStableFunc(r.all, func(a, b Change) int { return cmp.Compare(a.Revision, b.Revision) })
-	if n := len(r.all) - keepChanges; n > 0 {
+	if n := len(r.all) - maxChanges; n > 0 {
 		r.all = slices.Clone(r.all[n:])
 	}
 }
 
 // newest returns up to n changes, the newest first.
-func (r *recent) newest(n int) []Change {
+func (r *recentChanges) newest(n int) []Change {
 	last := slices.Clone(r.all[max(len(r.all)-n, 0):])
 	slices.Reverse(last)
 	return last
 }
 
-// follow takes in the next write of a key.
+// follow applies a change from the watch.
 func (x *index) follow(c Change) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -73,7 +73,7 @@ func (x *index) follow(c Change) {
 	x.add(c)
 }
 
-// load takes in a write whose change is not known yet, while nobody reads.
+// load applies a write during the initial load, when there are no readers yet.
 func (x *index) load(w Write) { x.add(Change{Write: w}) }
 
 func (x *index) add(c Change) {
@@ -81,7 +81,7 @@ func (x *index) add(c Change) {
 	in := group{c.Resource, c.Namespace}
 	sum := x.groups[in]
 	if sum == nil {
-		sum = &amount{}
+		sum = &usage{}
 		x.groups[in] = sum
 	}
 	before, was := x.keys.Get(c.Key)
@@ -93,7 +93,7 @@ func (x *index) add(c Change) {
 		x.keys.Delete(c.Key)
 		list = &x.deletions
 	} else {
-		x.keys.Set(&live{c.Write})
+		x.keys.Set(&liveKey{c.Write})
 		sum.n, sum.bytes = sum.n+1, sum.bytes+c.Size
 	}
 	if sum.n == 0 {
@@ -104,10 +104,10 @@ func (x *index) add(c Change) {
 	}
 }
 
-// describe finds out what the last changes were that load has taken in.
+// describe fills in the details of the recent changes after the initial load.
 func (x *index) describe(ctx context.Context, place Place) error {
-	for _, r := range []*recent{&x.changes, &x.deletions} {
-		r.cut()
+	for _, r := range []*recentChanges{&x.changes, &x.deletions} {
+		r.trim()
 		writes := make([]Write, len(r.all))
 		for i, c := range r.all {
 			writes[i] = c.Write
@@ -120,9 +120,9 @@ func (x *index) describe(ctx context.Context, place Place) error {
 	return nil
 }
 
-// of returns the revision of a key, which is 0 if it is not there, or of the store if
-// key is empty.
-func (x *index) of(key string) int64 {
+// revisionOf returns the revision of a key, 0 if it does not exist, or the store's revision
+// if key is empty.
+func (x *index) revisionOf(key string) int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if key == "" {
@@ -134,8 +134,8 @@ func (x *index) of(key string) int64 {
 	return 0
 }
 
-// snapshot returns what does not change any more.
-func (x *index) snapshot() (keys cowtree.Tree[*live], revision int64) {
+// snapshot returns an immutable view of the keys.
+func (x *index) snapshot() (keys cowtree.Tree[*liveKey], revision int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.keys, x.revision
@@ -151,20 +151,20 @@ func (x *index) last(deleted bool, n int) []Change {
 	return x.changes.newest(n)
 }
 
-// share is how much there is of something.
-type share struct {
+// usageRow is the number and size of the keys in a resource or namespace.
+type usageRow struct {
 	Name         string
 	Count, Bytes int64
 }
 
 // sums returns what fills the store, the largest first, by resource and by namespace.
-func (x *index) sums() (resources, namespaces []share) {
+func (x *index) sums() (resources, namespaces []usageRow) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	byResource, byNamespace := make(map[string]*share), make(map[string]*share)
-	add := func(to map[string]*share, name string, a *amount) {
+	byResource, byNamespace := make(map[string]*usageRow), make(map[string]*usageRow)
+	add := func(to map[string]*usageRow, name string, a *usage) {
 		if to[name] == nil {
-			to[name] = &share{Name: name}
+			to[name] = &usageRow{Name: name}
 		}
 		to[name].Count += a.n
 		to[name].Bytes += a.bytes
@@ -178,23 +178,23 @@ func (x *index) sums() (resources, namespaces []share) {
 	return largest(byResource), largest(byNamespace)
 }
 
-func largest(shares map[string]*share) []share {
-	all := make([]share, 0, len(shares))
+func largest(shares map[string]*usageRow) []usageRow {
+	all := make([]usageRow, 0, len(shares))
 	for _, s := range shares {
 		all = append(all, *s)
 	}
-	slices.SortFunc(all, func(a, b share) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(all, func(a, b usageRow) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
 	return all
 }
 
-// query is what somebody looks for.
+// query is a search.
 type query struct {
 	Text, Resource, Namespace string
 	Sort                      string // one of orders
 }
 
-// orders are those of a list. Without one, the best come first.
-var orders = map[string]func(a, b *Write) int{
+// sortOrders are the explicit orders of a list. By default, the best matches come first.
+var sortOrders = map[string]func(a, b *Write) int{
 	"size":     func(a, b *Write) int { return cmp.Compare(b.Size, a.Size) },
 	"revision": func(a, b *Write) int { return cmp.Compare(b.Revision, a.Revision) },
 }
@@ -203,7 +203,7 @@ var orders = map[string]func(a, b *Write) int{
 func (x *index) find(q query) []*Write {
 	keys, _ := x.snapshot()
 	ranks, terms := make(map[int][]*Write), termsOf(q.Text)
-	keys.Ascend("", func(l *live) bool {
+	keys.Ascend("", func(l *liveKey) bool {
 		if rank, ok := q.match(terms, &l.Write); ok {
 			ranks[rank] = append(ranks[rank], &l.Write)
 		}
@@ -213,7 +213,7 @@ func (x *index) find(q query) []*Write {
 	for _, rank := range slices.Sorted(maps.Keys(ranks)) {
 		found = append(found, ranks[rank]...)
 	}
-	if order := orders[q.Sort]; order != nil {
+	if order := sortOrders[q.Sort]; order != nil {
 		slices.SortFunc(found, func(a, b *Write) int { return cmp.Or(order(a, b), strings.Compare(a.Key, b.Key)) })
 	}
 	return found
@@ -222,18 +222,18 @@ func (x *index) find(q query) []*Write {
 // findDeleted returns the last deletions that match, the newest first.
 func (x *index) findDeleted(q query) (found []Change) {
 	terms := termsOf(q.Text)
-	for _, c := range x.last(true, keepChanges) {
-		if _, ok := q.match(terms, &c.Write); ok && x.of(c.Key) == 0 {
+	for _, c := range x.last(true, maxChanges) {
+		if _, ok := q.match(terms, &c.Write); ok && x.revisionOf(c.Key) == 0 {
 			found = append(found, c)
 		}
 	}
 	return found
 }
 
-// term is a word of a search: "web", or "shop/web" and "deploy/web", which have a place.
+// term is one word of a search: "web", or qualified as in "shop/web" and "deploy/web".
 type term struct{ within, name word }
 
-// word is a part of one, and the resource that it is a name of.
+// word is one half of a term, and the resource that it names, if any.
 type word struct{ text, resource string }
 
 func termsOf(text string) (terms []term) {

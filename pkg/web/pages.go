@@ -42,7 +42,7 @@ func (p *Page) Handler() http.Handler {
 	}))
 }
 
-// view is what every page has.
+// view is the data that every template receives.
 type view struct {
 	Title, Place string
 	Page         string // which of the templates
@@ -55,16 +55,16 @@ type view struct {
 	Data         any
 }
 
-func (p *Page) show(w http.ResponseWriter, code int, v view) {
+func (p *Page) render(w http.ResponseWriter, code int, v view) {
 	v.Place, v.Live = p.opt.Name, p.opt.Live
-	if lost := p.lost.Load(); lost != nil {
+	if lost := p.watchErr.Load(); lost != nil {
 		v.Lost = *lost
 	}
 	if p.opt.Notice != nil && p.opt.Notice.Load() != nil {
 		v.Notice = *p.opt.Notice.Load()
 	}
 	if v.Revision == 0 {
-		v.Revision = p.index.Load().of("")
+		v.Revision = p.index.Load().revisionOf("")
 	}
 	var b bytes.Buffer // a half page would look whole
 	if err := templates.ExecuteTemplate(&b, "layout.html", v); err != nil {
@@ -76,16 +76,16 @@ func (p *Page) show(w http.ResponseWriter, code int, v view) {
 	_, _ = w.Write(b.Bytes())
 }
 
-// How many lines lists have.
+// Lengths of lists.
 const (
-	fewLines = 10  // on the overview
-	perPage  = 100 // of a list
+	overviewRows = 10  // on the overview
+	perPage      = 100 // of a list
 )
 
 type overview struct {
 	Objects               int
 	Bytes                 int64
-	Resources, Namespaces []share
+	Resources, Namespaces []usageRow
 	MoreResources         int
 	MoreNamespaces        int
 	Changes, Deletions    []Change
@@ -98,10 +98,10 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 	keys, revision := x.snapshot()
 	o := overview{Objects: keys.Len(), Bytes: keys.Size()}
 	o.Resources, o.Namespaces = x.sums()
-	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-fewLines, 0), max(len(o.Namespaces)-fewLines, 0)
+	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-overviewRows, 0), max(len(o.Namespaces)-overviewRows, 0)
 	o.Resources, o.Namespaces = o.Resources[:len(o.Resources)-o.MoreResources], o.Namespaces[:len(o.Namespaces)-o.MoreNamespaces]
-	o.Changes = x.last(false, fewLines)
-	o.Deletions = x.last(true, fewLines)
+	o.Changes = x.last(false, overviewRows)
+	o.Deletions = x.last(true, overviewRows)
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
 	}
@@ -113,7 +113,7 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 			o.Answering++
 		}
 	}
-	p.show(w, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
+	p.render(w, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
 }
 
 type list struct {
@@ -128,7 +128,7 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 	form := r.URL.Query()
 	q := query{Text: form.Get("q"), Resource: form.Get("resource"), Namespace: form.Get("namespace"), Sort: form.Get("sort")}
 	x := p.index.Load()
-	revision := x.of("")
+	revision := x.revisionOf("")
 	found := x.find(q)
 	l := list{Found: len(found)}
 	page, _ := strconv.Atoi(form.Get("page"))
@@ -141,7 +141,7 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 		l.Deleted = x.findDeleted(q)
 		l.Deleted = l.Deleted[:min(len(l.Deleted), perPage)]
 	}
-	p.show(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Data: l})
+	p.render(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Data: l})
 }
 
 type changes struct {
@@ -151,10 +151,10 @@ type changes struct {
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
 	x := p.index.Load()
-	revision := x.of("")
+	revision := x.revisionOf("")
 	c := changes{Deleted: r.URL.Query().Has("deleted")}
-	c.Changes = x.last(c.Deleted, keepChanges)
-	p.show(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Data: c})
+	c.Changes = x.last(c.Deleted, maxChanges)
+	p.render(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Data: c})
 }
 
 type objectView struct {
@@ -165,7 +165,7 @@ type objectView struct {
 func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 	form := r.URL.Query()
 	key := form.Get("key")
-	v := view{Page: "object", Watched: key, Revision: p.index.Load().of(key)}
+	v := view{Page: "object", Watched: key, Revision: p.index.Load().revisionOf(key)}
 	var numbers [2]int64
 	for i, name := range []string{"revision", "against"} {
 		if text := form.Get(name); text != "" {
@@ -191,22 +191,22 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 		o.Pairs = compare(found.Before, found.After)
 	}
 	v.Title, v.Data = found.Name, o
-	p.show(w, http.StatusOK, v)
+	p.render(w, http.StatusOK, v)
 }
 
 func (p *Page) fail(w http.ResponseWriter, code int, err error) {
-	p.show(w, code, view{Title: http.StatusText(code), Page: "failure", Data: err.Error()})
+	p.render(w, code, view{Title: http.StatusText(code), Page: "failure", Data: err.Error()})
 }
 
-// revision answers page.js, which asks whether a page is still as it was.
+// revision lets page.js poll for changes.
 func (p *Page) revision(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	code := http.StatusOK
-	if p.lost.Load() != nil {
+	if p.watchErr.Load() != nil {
 		code = http.StatusBadGateway
 	}
 	w.WriteHeader(code)
-	fmt.Fprint(w, p.index.Load().of(r.URL.Query().Get("key")))
+	fmt.Fprint(w, p.index.Load().revisionOf(r.URL.Query().Get("key")))
 }
 
 // percent is the width of a bar.
@@ -232,7 +232,7 @@ func ago(at time.Time) string {
 	return fmt.Sprintf("%.0f days ago", d.Hours()/24)
 }
 
-// Title is how people call an object.
+// Title returns the object's name as kubectl prints it.
 func (i Item) Title() string {
 	if i.Kind == "" {
 		return i.Name
@@ -248,8 +248,8 @@ func (o objectView) Previous(i int) int64 {
 	return o.Changes[i+1].Revision
 }
 
-// Older reports whether a line can be compared with the newest version, which its
-// neighbour already is.
+// Older reports whether row i needs its own link for a comparison with the newest version.
+// Row 1 is already compared with it by row 0.
 func (o objectView) Older(i int) bool {
 	return i > 1 && !o.Changes[i].Deleted && !o.Changes[0].Deleted
 }

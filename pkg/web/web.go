@@ -1,11 +1,11 @@
-// Package web is a page that shows what is in a store, and changes nothing.
+// Package web serves a read-only view of a store to a browser.
 //
-// It keeps an index of keys and sizes in memory, and asks the [Place] for values when
-// somebody looks at one. Pages are plain HTML that the server renders; without
-// JavaScript they lack the keyboard, live changes and search as you type.
+// It keeps an index of keys and sizes in memory, and fetches values from the [Place] on
+// demand. Pages are rendered on the server. JavaScript only adds keyboard shortcuts, live
+// updates and incremental search.
 //
-// Invariant: what comes from the store is text. html/template escapes it, printable
-// shows its control characters, and the policy of each answer runs no script but page.js.
+// Invariant: stored data is always rendered as text. html/template escapes it, printable
+// reveals control characters, and the content security policy allows only page.js.
 package web
 
 import (
@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// ErrNotFound: there is no version of the key, or not the one that was asked for.
+// ErrNotFound means that the key, or the requested version of it, does not exist.
 var ErrNotFound = errors.New("not found")
 
-// Item is what a key stands for.
+// Item identifies a key and the object in it.
 type Item struct {
 	Key       string
 	Resource  string // as deployments.apps, or how the key begins
@@ -27,11 +27,11 @@ type Item struct {
 	Namespace string
 	Name      string // of the object, or the key
 
-	// Quiet: its changes are left out of the lists, where they would hide others.
+	// Quiet items change so often that lists of changes omit them.
 	Quiet bool
 }
 
-// Write is one of a key.
+// Write is one put or deletion of a key.
 type Write struct {
 	Item
 	Revision int64
@@ -52,34 +52,34 @@ type Object struct {
 	Item
 	Changes []Change // the newest first
 	More    bool     // there are older ones
-	Shown   Change   // whose text is shown; of a deletion, that before
+	Shown   Change   // the displayed version; for a deletion, Text is the previous one
 	Text    string
 	Command string // that prints it as a manifest; empty if there is none
 
-	// What is compared with the text if a second revision was asked for.
+	// The two texts to compare, if a second revision was requested.
 	Against int64
 	Before  string
 	After   string
 }
 
-// Node is a server, or one of a cluster.
+// Node is a single server or a cluster member.
 type Node struct {
 	Endpoint, Name, Version string
 	Leader                  bool
 	Size, InUse             int64         // of its database
-	Answers                 time.Duration // what a read took that the datastore, or a quorum, confirms
+	Answers                 time.Duration // latency of a linearizable read
 	Problems                []string
 	Down                    bool // it does not answer
 	Uncounted               bool // it is an address that belongs to no known member, or to one that is listed already
 }
 
-// Place is what the page shows. Its methods may be called concurrently.
+// Place is the source of the page's data. Its methods may be called concurrently.
 type Place interface {
-	// Load calls fn with every version that there is, of each key the oldest first, and
-	// returns the newest revision.
+	// Load calls fn with every stored version, each key's in order, and returns the newest
+	// revision.
 	Load(ctx context.Context, fn func(Write)) (revision int64, err error)
 
-	// Describe says what writes have changed, as far as that is still known.
+	// Describe returns what the writes changed, where that is still known.
 	Describe(ctx context.Context, writes []Write) ([]Change, error)
 
 	// Object returns a key with the text of the version at revision; 0 is the newest.
@@ -89,32 +89,32 @@ type Place interface {
 	// Follow calls fn with each write after revision until ctx ends or it fails.
 	Follow(ctx context.Context, revision int64, fn func(Change)) error
 
-	// Nodes says how the servers are.
+	// Nodes returns the health of the servers.
 	Nodes(ctx context.Context) []Node
 }
 
-// Options are those of a page.
+// Options configure a Page.
 type Options struct {
 	Name string // of the place
 	Live bool   // the place is a server: Follow and Nodes are called
-	Host string // that people may use beside localhost and addresses
+	Host string // host name to accept besides localhost and IP addresses
 
 	// Notice, unless it is nil or empty, has a warning for every page, such as that the
 	// data may be stale.
 	Notice *atomic.Pointer[string]
 }
 
-// Page is the page of a place.
+// Page is the web interface of a Place.
 type Page struct {
-	place Place
-	opt   Options
-	guard *guard
-	index atomic.Pointer[index]
-	nodes atomic.Pointer[[]Node]
-	lost  atomic.Pointer[string] // why changes do not come; nil if they do
+	place    Place
+	opt      Options
+	guard    *guard
+	index    atomic.Pointer[index]
+	nodes    atomic.Pointer[[]Node]
+	watchErr atomic.Pointer[string] // why the watch is down; nil if it works
 }
 
-// New returns a page that has read the place.
+// New loads place and returns its Page.
 func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 	p := &Page{place: place, opt: opt, guard: newGuard(opt.Host)}
 	if err := p.load(ctx); err != nil {
@@ -141,11 +141,11 @@ func (p *Page) load(ctx context.Context) error {
 }
 
 const (
-	retryEvery = time.Second
-	askEvery   = 10 * time.Second // how the nodes are
+	retryInterval = time.Second
+	probeInterval = 10 * time.Second
 )
 
-// Run follows the place until ctx ends. A server that was away is read anew.
+// Run follows changes until ctx is done. It reloads the data after an outage.
 func (p *Page) Run(ctx context.Context) {
 	if !p.opt.Live {
 		return
@@ -153,7 +153,7 @@ func (p *Page) Run(ctx context.Context) {
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
 	nodes.Go(func() {
-		for wait(ctx, askEvery); ctx.Err() == nil; wait(ctx, askEvery) {
+		for wait(ctx, probeInterval); ctx.Err() == nil; wait(ctx, probeInterval) {
 			p.nodes.Store(new(p.place.Nodes(ctx)))
 		}
 	})
@@ -162,14 +162,14 @@ func (p *Page) Run(ctx context.Context) {
 		err := p.place.Follow(ctx, x.revision, x.follow)
 		for err != nil && ctx.Err() == nil {
 			why := err.Error()
-			p.lost.Store(&why)
-			wait(ctx, retryEvery)
+			p.watchErr.Store(&why)
+			wait(ctx, retryInterval)
 			err = p.load(ctx)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		p.lost.Store(nil)
+		p.watchErr.Store(nil)
 	}
 }
 

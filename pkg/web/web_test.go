@@ -175,7 +175,7 @@ func TestGuard(t *testing.T) {
 		if resp.code != tt.code || (tt.code != http.StatusOK && strings.Contains(body, "secret")) {
 			t.Errorf("a request %s: %d\n%s", tt.name, resp.code, body)
 		}
-		if resp.header.Get("Content-Security-Policy") != policy {
+		if resp.header.Get("Content-Security-Policy") != contentSecurityPolicy {
 			t.Errorf("a request %s: there is no policy", tt.name)
 		}
 	}
@@ -230,7 +230,7 @@ func TestHostile(t *testing.T) {
 		b := open(t, s, Options{Name: text, Live: true}).enter()
 		nodes := s.Nodes(t.Context())
 		b.page.nodes.Store(&nodes)
-		b.page.lost.Store(&text)
+		b.page.watchErr.Store(&text)
 		looked := map[string]bool{"/object?key=none": true}
 		todo := []string{"/"}
 		for len(todo) > 0 {
@@ -321,7 +321,7 @@ func TestFollow(t *testing.T) {
 		defer close(done)
 		b.page.Run(ctx)
 	}()
-	for b.page.index.Load().of("") < 300 { // the changes come at once
+	for b.page.index.Load().revisionOf("") < 300 { // the changes come at once
 		if t.Context().Err() != nil {
 			t.Fatal("the changes do not come")
 		}

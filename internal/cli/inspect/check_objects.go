@@ -24,7 +24,7 @@ const objectAdvice = "list the resource with kubectl get: if that works, leave t
 
 // checkObjects reads all objects at a place, and finds those that kube-apiserver probably
 // cannot read: a single one makes every list of its resource fail.
-func checkObjects(ctx context.Context, all *objects) (*check.Report, error) {
+func checkObjects(ctx context.Context, all *objectReader) (*check.Report, error) {
 	c := check.New("objects", nil)
 	c.Advice = func(check.Kind) string { return objectAdvice }
 	c.Revision, c.Compacted = all.Revisions()
@@ -32,7 +32,7 @@ func checkObjects(ctx context.Context, all *objects) (*check.Report, error) {
 	var example string
 	foreign := make(map[string]int)
 	err := all.Live(ctx, past.In(past.Prefix(all.prefix)), 0, func(v *past.Version) error {
-		e := all.entryOf(v)
+		e := all.decodeEntry(v)
 		if e.resource.Name == "" {
 			return nil // not an object, such as an address range, or stored by another program
 		}
@@ -84,7 +84,7 @@ func foreignFormat(value []byte) string {
 type ObjectCheck struct{ flags *objectFlags }
 
 // AddObjectCheck adds the flags that say where to read objects.
-func AddObjectCheck(cmd *cobra.Command) ObjectCheck { return ObjectCheck{addPlaceFlags(cmd)} }
+func AddObjectCheck(cmd *cobra.Command) ObjectCheck { return ObjectCheck{addSourceFlags(cmd)} }
 
 // HasSource reports whether --from was given.
 func (c ObjectCheck) HasSource() bool { return len(c.flags.from) > 0 }
@@ -92,7 +92,7 @@ func (c ObjectCheck) HasSource() bool { return len(c.flags.from) > 0 }
 // Run checks the data that the server's flags select, or else the source that get would
 // read, and passes the result to report.
 func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFlags, report func(cli.Location, *check.Report) error) error {
-	return looks(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+	return readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		all, err := c.open(ctx, cmd, environ, data)
 		if err != nil {
 			return err
@@ -102,11 +102,11 @@ func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFla
 		if err != nil {
 			return err
 		}
-		return report(all.at, r)
+		return report(all.location, r)
 	})(cmd, nil)
 }
 
-func (c ObjectCheck) open(ctx context.Context, cmd *cobra.Command, environ []string, data *cli.DataFlags) (*objects, error) {
+func (c ObjectCheck) open(ctx context.Context, cmd *cobra.Command, environ []string, data *cli.DataFlags) (*objectReader, error) {
 	if !data.Changed() {
 		return c.flags.open(ctx, cmd, environ, false)
 	}
@@ -114,5 +114,5 @@ func (c ObjectCheck) open(ctx context.Context, cmd *cobra.Command, environ []str
 	if err != nil {
 		return nil, err
 	}
-	return c.flags.openPlace(ctx, cmd, at, false)
+	return c.flags.openLocation(ctx, cmd, at, false)
 }

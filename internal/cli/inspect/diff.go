@@ -38,13 +38,13 @@ const diffExamples = `  # What was changed since the last compaction, and in the
   # This backup and now
   keelson diff -n shop --from=backup.db --to=http://127.0.0.1:2379`
 
-// moments are the two sides of a comparison, as given by the flags.
-type moments struct {
-	to           string
-	revision     [2]int64
-	at           [2]string
-	otherPlace   bool
-	first, other *objects
+// comparison holds the two sides of a diff.
+type comparison struct {
+	to            string
+	revision      [2]int64
+	at            [2]string
+	twoLocations  bool
+	first, second *objectReader
 }
 
 func newDiff(environ []string) *cobra.Command {
@@ -54,15 +54,15 @@ func newDiff(environ []string) *cobra.Command {
 		Long:    diffHelp,
 		Example: diffExamples,
 	}
-	flags, m := addObjectFlags(cmd), &moments{}
+	flags, m := addObjectFlags(cmd), &comparison{}
 	f := cmd.Flags()
 	f.StringVar(&m.to, "to", "", "second `place` (default the same as the first)")
 	f.Int64Var(&m.revision[0], "revision", 0, "first `revision`")
-	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeForms)
+	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeFormats)
 	f.Int64Var(&m.revision[1], "to-revision", 0, "second `revision` (default the newest)")
 	f.StringVar(&m.at[1], "to-at", "", "second `time`, instead of --to-revision")
 	flags.access.AddSecond(f)
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		n, err := m.compare(ctx, cmd, flags, environ, args)
 		if err != nil {
 			return &cli.CompareError{Err: err}
@@ -77,22 +77,22 @@ func newDiff(environ []string) *cobra.Command {
 
 // compare prints the differences between the two sides, and returns the number of keys
 // that differ.
-func (m *moments) compare(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ, args []string) (n int, err error) {
+func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ, args []string) (n int, err error) {
 	if err := m.open(ctx, cmd, flags, environ); err != nil {
 		return 0, err
 	}
 	defer func() {
 		err = errors.Join(err, m.first.Close())
-		if m.otherPlace {
-			err = errors.Join(err, m.other.Close())
+		if m.twoLocations {
+			err = errors.Join(err, m.second.Close())
 		}
 	}()
-	what, err := m.first.findOrMost(ctx, args)
+	what, err := m.first.findOrDefault(ctx, args)
 	if err != nil {
 		return 0, err
 	}
-	fromOldest := !m.otherPlace && m.revision[0] == 0 && m.at[0] == ""
-	if err := m.fix(ctx); err != nil {
+	fromOldest := !m.twoLocations && m.revision[0] == 0 && m.at[0] == ""
+	if err := m.resolveRevisions(ctx); err != nil {
 		return 0, err
 	}
 	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
@@ -105,38 +105,38 @@ func (m *moments) compare(ctx context.Context, cmd *cobra.Command, flags *object
 	return m.print(ctx, cmd.OutOrStdout(), what.selection(), differing)
 }
 
-func (m *moments) open(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ []string) (err error) {
+func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ []string) (err error) {
 	if err := flags.access.Complete(cmd.Flags(), environ); err != nil {
 		return err
 	}
-	from, err := flags.origins(ctx, cmd, environ)
+	from, err := flags.sources(ctx, cmd, environ)
 	if err != nil {
 		return err
 	}
 	var to cli.Location
-	if m.otherPlace = m.to != ""; m.otherPlace {
+	if m.twoLocations = m.to != ""; m.twoLocations {
 		cli.WarnIfPassword(cmd, m.to, "PGPASSWORD")
 		if to, err = cli.ParseLocation(m.to); err != nil {
 			return err
 		}
-		flags.access.TwoServers = to.Kind == cli.KindServer && slices.ContainsFunc(from, func(f origin) bool { return f.Kind == cli.KindServer })
+		flags.access.TwoServers = to.Kind == cli.KindServer && slices.ContainsFunc(from, func(f source) bool { return f.Kind == cli.KindServer })
 	}
-	history := !m.otherPlace || m.revision[0] != 0 || m.at[0] != ""
-	if m.first, err = flags.openOrigins(ctx, cmd, from, history); err != nil {
+	history := !m.twoLocations || m.revision[0] != 0 || m.at[0] != ""
+	if m.first, err = flags.openSources(ctx, cmd, from, history); err != nil {
 		return err
 	}
-	m.other = m.first
-	if m.otherPlace {
-		if m.other, err = flags.openPlace(ctx, cmd, to, true); err != nil {
+	m.second = m.first
+	if m.twoLocations {
+		if m.second, err = flags.openLocation(ctx, cmd, to, true); err != nil {
 			return errors.Join(err, m.first.Close())
 		}
 	}
 	return nil
 }
 
-// fix determines the revisions to compare.
-func (m *moments) fix(ctx context.Context) (err error) {
-	for i, o := range []*objects{m.first, m.other} {
+// resolveRevisions determines the revisions to compare.
+func (m *comparison) resolveRevisions(ctx context.Context) (err error) {
+	for i, o := range []*objectReader{m.first, m.second} {
 		if m.at[i] == "" {
 			continue
 		}
@@ -153,19 +153,19 @@ func (m *moments) fix(ctx context.Context) (err error) {
 	}
 	newest, compacted := m.first.Revisions()
 	switch {
-	case m.revision[0] == 0 && m.otherPlace:
+	case m.revision[0] == 0 && m.twoLocations:
 		m.revision[0] = newest
 	case m.revision[0] == 0:
 		m.revision[0] = max(compacted, 1)
 	}
 	if m.revision[1] == 0 {
-		m.revision[1], _ = m.other.Revisions()
+		m.revision[1], _ = m.second.Revisions()
 	}
 	return nil
 }
 
 // differing returns the keys whose values differ. It keeps only hashes of the values.
-func (m *moments) differing(ctx context.Context, s past.Selection) (map[string]bool, error) {
+func (m *comparison) differing(ctx context.Context, s past.Selection) (map[string]bool, error) {
 	first := make(map[string][sha256.Size]byte)
 	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
 		first[string(v.Key)] = sha256.Sum256(v.Value)
@@ -174,7 +174,7 @@ func (m *moments) differing(ctx context.Context, s past.Selection) (map[string]b
 		return nil, err
 	}
 	differing := make(map[string]bool)
-	err := m.other.Live(ctx, s, m.revision[1], func(v *past.Version) error {
+	err := m.second.Live(ctx, s, m.revision[1], func(v *past.Version) error {
 		key := string(v.Key)
 		if digest, ok := first[key]; !ok || digest != sha256.Sum256(v.Value) {
 			differing[key] = true
@@ -190,24 +190,24 @@ func (m *moments) differing(ctx context.Context, s past.Selection) (map[string]b
 
 // print prints the differences in the order of keys, and returns how many keys have one.
 // An object that was only encrypted again has none.
-func (m *moments) print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
+func (m *comparison) print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
 	match := s.Match
 	s.Match = func(key []byte) bool { return differing[string(key)] && (match == nil || match(key)) }
 	first, titles := make(map[string]*entry), [2]string{}
-	for i, o := range []*objects{m.first, m.other} {
-		titles[i] = fmt.Sprintf("revision %d of %s", m.revision[i], o.at)
+	for i, o := range []*objectReader{m.first, m.second} {
+		titles[i] = fmt.Sprintf("revision %d of %s", m.revision[i], o.location)
 	}
 	show := func(a, b *entry) error {
 		one := b
 		if b == nil {
 			one = a
 		}
-		m.first.read(a)
-		m.other.read(b)
-		if !m.first.labels.takes(one.object) {
+		m.first.decodeForDiff(a)
+		m.second.decodeForDiff(b)
+		if !m.first.labels.matches(one.object) {
 			return nil
 		}
-		maskDifference(a, b, m.first.flags.secrets)
+		maskDifference(a, b, m.first.flags.showSecrets)
 		before, err := a.text()
 		if err != nil {
 			return err
@@ -230,18 +230,18 @@ func (m *moments) print(ctx context.Context, w io.Writer, s past.Selection, diff
 		return err
 	}
 	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
-		e := m.first.named(v)
+		e := m.first.parseKey(v)
 		e.Value = slices.Clone(v.Value)
 		first[string(v.Key)] = e
 		return nil
 	}); err != nil {
 		return n, err
 	}
-	if err := m.other.Live(ctx, s, m.revision[1], func(v *past.Version) error {
+	if err := m.second.Live(ctx, s, m.revision[1], func(v *past.Version) error {
 		key := string(v.Key)
 		a := first[key]
 		delete(first, key)
-		return show(a, m.other.named(v))
+		return show(a, m.second.parseKey(v))
 	}); err != nil {
 		return n, err
 	}
@@ -253,10 +253,10 @@ func (m *moments) print(ctx context.Context, w io.Writer, s past.Selection, diff
 	return n, nil
 }
 
-// read decodes the object of an entry for maskDifference, if there is one.
-func (o *objects) read(e *entry) {
+// decodeForDiff decodes the object of an entry for maskDifference, if there is one.
+func (o *objectReader) decodeForDiff(e *entry) {
 	if e != nil {
-		e.object, e.err = o.unmasked(e.key, e.Value, e.Revision)
+		e.object, e.err = o.decodeUnmasked(e.key, e.Value, e.Revision)
 	}
 }
 

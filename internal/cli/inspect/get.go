@@ -60,7 +60,7 @@ func newGet(environ []string) *cobra.Command {
 			return nil
 		},
 	}
-	return printsObjects(cmd, environ)
+	return addPrintFlags(cmd, environ)
 }
 
 func newLs(environ []string) *cobra.Command {
@@ -70,26 +70,26 @@ func newLs(environ []string) *cobra.Command {
 		Long:    lsHelp,
 		Example: lsExamples,
 	}
-	return printsObjects(cmd, environ)
+	return addPrintFlags(cmd, environ)
 }
 
-// printsObjects makes cmd print the objects in its arguments, or all objects without
-// arguments.
-func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
+// addPrintFlags adds the flags and the RunE that get and ls share. Without arguments, the
+// command prints all objects.
+func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 	flags := addObjectFlags(cmd)
 	var (
 		format  string
 		managed bool
 	)
 	cmd.Flags().StringVarP(&format, "output", "o", "", "`format`: yaml, json, name or wide")
-	moment := addMomentFlags(cmd)
+	moment := addRevisionFlags(cmd)
 	cmd.Flags().BoolVar(&managed, "show-managed-fields", false, "print managedFields in YAML and JSON")
 	listing := cmd.Args == nil
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		if _, ok := objectFormats[format]; !ok {
 			return config.Usagef("--output %s: use yaml, json, name or wide", format)
 		}
-		all, err := flags.open(ctx, cmd, environ, *moment != momentFlags{})
+		all, err := flags.open(ctx, cmd, environ, *moment != revisionFlags{})
 		if err != nil {
 			return err
 		}
@@ -98,9 +98,9 @@ func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all.short = !managed
+		all.skipManaged = !managed
 		if len(args) == 0 {
-			args = []string{everything}
+			args = []string{allKinds}
 			if flags.raw {
 				args = []string{""}
 			}
@@ -112,22 +112,22 @@ func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
 		if format == "" && what.single() && !listing {
 			format = "one"
 		}
-		out := objectFormats[format](&output{w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.everywhere})
+		out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.allNamespaces})
 		missing := make(map[string]string)
 		for _, t := range what {
-			if t.named != "" {
-				missing[t.From] = t.named
+			if t.label != "" {
+				missing[t.From] = t.label
 			}
 		}
 		n := 0
 		err = all.Live(ctx, what.selection(), revision, func(v *past.Version) error {
 			for _, t := range what {
-				if t.takes(v.Key) {
+				if t.matches(v.Key) {
 					delete(missing, t.From)
 				}
 			}
-			e := all.entryOf(v)
-			if !all.labels.takes(e.object) {
+			e := all.decodeEntry(v)
+			if !all.labels.matches(e.object) {
 				return nil
 			}
 			n++
@@ -136,13 +136,13 @@ func printsObjects(cmd *cobra.Command, environ []string) *cobra.Command {
 		if err = errors.Join(err, out.end()); err != nil {
 			return err
 		}
-		all.warnOfNewer(cmd, "printed with numbers instead of names")
+		all.warnUnknownFields(cmd, "printed with numbers instead of names")
 		newest, _ := all.Revisions()
 		for _, from := range slices.Sorted(maps.Keys(missing)) {
-			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.at))
+			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.location))
 		}
 		if n == 0 && err == nil {
-			cli.Notef(cmd, "no objects found at revision %d of %s", cmp.Or(revision, newest), all.at)
+			cli.Notef(cmd, "no objects found at revision %d of %s", cmp.Or(revision, newest), all.location)
 		}
 		return err
 	})

@@ -21,7 +21,7 @@ import (
 // healthTimeout is how long a member may take to answer before the page shows it as down.
 const healthTimeout = 3 * time.Second
 
-// nodeState is what one address has answered.
+// nodeState is the result of probing one address.
 type nodeState struct {
 	web.Node
 	id      uint64       // 0 if it is unknown
@@ -30,12 +30,12 @@ type nodeState struct {
 
 // Nodes implements web.Place. It asks the given endpoints, and then the members that are
 // not among them.
-func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
-	endpoints := strings.Split(s.all.at.Address, ",")
+func (s *webSource) Nodes(ctx context.Context) []web.Node {
+	endpoints := strings.Split(s.reader.location.Address, ",")
 	given := make([]nodeState, len(endpoints))
 	var asking sync.WaitGroup
 	for i, endpoint := range endpoints {
-		asking.Go(func() { given[i] = askNode(ctx, s.flags.access.Config, endpoint) })
+		asking.Go(func() { given[i] = probeNode(ctx, s.flags.access.Config, endpoint) })
 	}
 	asking.Wait()
 	if i := slices.IndexFunc(given, func(n nodeState) bool { return n.members != nil }); i >= 0 {
@@ -56,7 +56,7 @@ func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
 			nodes[i] = given[at].Node
 			given = slices.Delete(given, at, at+1)
 		case len(members) > 1:
-			asking.Go(func() { nodes[i] = askMember(ctx, s.flags.access.Config, m, members) })
+			asking.Go(func() { nodes[i] = probeMember(ctx, s.flags.access.Config, m, members) })
 		default: // a single server that is down at the given address
 			nodes, members = nil, nil
 		}
@@ -73,16 +73,16 @@ func (s *shownPlace) Nodes(ctx context.Context) []web.Node {
 	return slices.Concat(nodes, others)
 }
 
-// askMember asks a member at the addresses that it advertises. The password is only for
+// probeMember asks a member at the addresses that it advertises. The password is only for
 // addresses that the user gave.
-func askMember(ctx context.Context, c remote.Config, m *pb.Member, members []*pb.Member) web.Node {
+func probeMember(ctx context.Context, c remote.Config, m *pb.Member, members []*pb.Member) web.Node {
 	c.User, c.Password = "", ""
 	urls := slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool { // such as localhost on each machine
 		return slices.ContainsFunc(members, func(other *pb.Member) bool { return other != m && slices.Contains(other.ClientURLs, url) })
 	})
 	node := web.Node{Down: true, Problems: []string{"it cannot be asked: it has never started, or advertises no client URL that is unique in the cluster"}}
 	for _, url := range urls {
-		n := askNode(ctx, c, url)
+		n := probeNode(ctx, c, url)
 		if n.id != 0 && n.id != m.ID {
 			n.Node = web.Node{Endpoint: url, Down: true, Problems: []string{"another server answers at " + url}}
 		}
@@ -93,7 +93,7 @@ func askMember(ctx context.Context, c remote.Config, m *pb.Member, members []*pb
 	return node
 }
 
-func askNode(ctx context.Context, c remote.Config, endpoint string) (n nodeState) {
+func probeNode(ctx context.Context, c remote.Config, endpoint string) (n nodeState) {
 	c.Endpoints, c.DialTimeout, n.Endpoint = []string{endpoint}, healthTimeout, endpoint
 	client, leader, err := remote.Connect(ctx, c, 0)
 	switch {

@@ -54,7 +54,7 @@ func newLog(environ []string) *cobra.Command {
 	flags := addObjectFlags(cmd)
 	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
 	noStatus := cmd.Flags().Bool("no-status", false, "leave out what was changed in status")
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		write, ok := logFormats[*format]
 		if !ok {
 			return config.Usagef("--output %s: use wide or json", *format)
@@ -64,7 +64,7 @@ func newLog(environ []string) *cobra.Command {
 			return err
 		}
 		defer func() { err = errors.Join(err, all.Close()) }()
-		what, err := all.findOrMost(ctx, args)
+		what, err := all.findOrDefault(ctx, args)
 		if err != nil {
 			return err
 		}
@@ -72,12 +72,12 @@ func newLog(environ []string) *cobra.Command {
 		selection.Before = true
 		var lines []*logLine
 		if err := all.Versions(ctx, selection, func(v *past.Version) error {
-			e := all.named(v)
+			e := all.parseKey(v)
 			line := all.lineOf(e)
-			if *noStatus && !line.leaveOutStatus() {
+			if *noStatus && !line.dropStatus() {
 				return nil
 			}
-			if all.labels.takes(e.object) {
+			if all.labels.matches(e.object) {
 				lines = append(lines, line)
 			}
 			return nil
@@ -90,7 +90,7 @@ func newLog(environ []string) *cobra.Command {
 		}
 		newest, compacted := all.Revisions()
 		if len(lines) == 0 {
-			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.at)
+			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.location)
 		}
 		if compacted > 0 {
 			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
@@ -100,23 +100,23 @@ func newLog(environ []string) *cobra.Command {
 	return cmd
 }
 
-// frequent lists resources that change all the time and would hide the others.
-var frequent = []string{"events", "leases"}
+// noisyResources lists resources that change all the time and would hide the others.
+var noisyResources = []string{"events", "leases"}
 
-// findOrMost is find. Without arguments it selects all objects except frequent ones, or all
+// findOrDefault is find with a default: all objects except noisy ones, or with --raw all
 // keys.
-func (o *objects) findOrMost(ctx context.Context, args []string) (targets, error) {
+func (o *objectReader) findOrDefault(ctx context.Context, args []string) (targets, error) {
 	switch {
 	case len(args) > 0:
 		return o.find(ctx, args)
 	case o.flags.raw:
 		return targets{keyTarget("")}, nil
 	}
-	t := o.everything()
+	t := o.allTarget()
 	match := t.match
 	t.match = func(key []byte) bool {
 		r, _, _, ok := object.ParseKey(strings.TrimPrefix(string(key), o.prefix))
-		return ok && !slices.Contains(frequent, r.Name) && (match == nil || match(key))
+		return ok && !slices.Contains(noisyResources, r.Name) && (match == nil || match(key))
 	}
 	return targets{t}, nil
 }
@@ -151,16 +151,16 @@ const (
 	logOldest   = "oldest stored version"
 )
 
-func (o *objects) lineOf(e *entry) *logLine {
+func (o *objectReader) lineOf(e *entry) *logLine {
 	c := o.changeOf(e)
 	line := &logLine{Revision: e.Revision, Since: e.Unseen, By: c.By, Namespace: e.namespace, Name: e.title(), Change: logChanged}
 	switch {
 	case !c.At.IsZero():
-		line.Time = stamp(c.At)
+		line.Time = formatTime(c.At)
 	case !e.Until.IsZero():
-		line.Until = stamp(e.Until)
+		line.Until = formatTime(e.Until)
 		if !e.After.IsZero() {
-			line.After = stamp(e.After)
+			line.After = formatTime(e.After)
 		}
 	}
 	switch {
@@ -183,9 +183,9 @@ func (o *objects) lineOf(e *entry) *logLine {
 	return line
 }
 
-// leaveOutStatus removes the fields of the status, and reports whether the line still says
+// dropStatus removes the fields of the status, and reports whether the line still says
 // anything.
-func (l *logLine) leaveOutStatus() bool {
+func (l *logLine) dropStatus() bool {
 	all := len(l.Fields)
 	l.Fields = slices.DeleteFunc(l.Fields, func(f logField) bool {
 		return f.Path == "status" || strings.HasPrefix(f.Path, "status.")
@@ -196,16 +196,16 @@ func (l *logLine) leaveOutStatus() bool {
 // unknown is printed if the objects do not contain the information.
 const unknown = "unknown"
 
-// stamp formats a time as Kubernetes does.
-func stamp(at time.Time) string { return at.UTC().Format(time.RFC3339) }
+// formatTime formats a time as Kubernetes does.
+func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
 // changeOf returns what was changed between a version and the one before it, and sets the
 // entry's object. It masks the values of Secrets, unless --show-secrets is set.
-func (o *objects) changeOf(e *entry) (c change.Change) {
-	before, beforeErr := o.unmasked(e.key, e.Before, e.Revision)
+func (o *objectReader) changeOf(e *entry) (c change.Change) {
+	before, beforeErr := o.decodeUnmasked(e.key, e.Before, e.Revision)
 	now := before // a deleted object has only this one
 	if !e.Deleted {
-		now, e.err = o.unmasked(e.key, e.Value, e.Revision)
+		now, e.err = o.decodeUnmasked(e.key, e.Value, e.Revision)
 	}
 	switch {
 	case e.Deleted || now.Fields == nil:
@@ -219,7 +219,7 @@ func (o *objects) changeOf(e *entry) (c change.Change) {
 	if c.At.IsZero() {
 		c.At = e.Time
 	}
-	if now.Kind() == "Secret" && !o.flags.secrets {
+	if now.Kind() == "Secret" && !o.flags.showSecrets {
 		now.MaskSecrets()
 		for i := range c.Fields {
 			c.Fields[i].Before, c.Fields[i].After = maskedValue(c.Fields[i].Before), maskedValue(c.Fields[i].After)
@@ -309,7 +309,7 @@ func (l *logLine) describe(most int) string {
 			break
 		}
 		text := f.Path
-		if before, after := short(f.Before), short(f.After); before != "" && after != "" {
+		if before, after := shortValue(f.Before), shortValue(f.After); before != "" && after != "" {
 			text += ": " + before + " → " + after
 		}
 		texts = append(texts, text)
@@ -321,8 +321,8 @@ func (l *logLine) describe(most int) string {
 	return text
 }
 
-// short returns a value as text if it fits into a line, or else "".
-func short(value any) string {
+// shortValue returns a value as text if it fits into a line, or else "".
+func shortValue(value any) string {
 	switch value := value.(type) {
 	case nil:
 		return "none"

@@ -22,8 +22,8 @@ type printer interface {
 	end() error
 }
 
-// output says how entries are printed.
-type output struct {
+// outputOptions says how entries are printed.
+type outputOptions struct {
 	w          io.Writer
 	one        bool // one entry, not a list
 	managed    bool // print managedFields, too
@@ -31,48 +31,52 @@ type output struct {
 }
 
 // objectFormats has the values of --output.
-var objectFormats = map[string]func(*output) printer{
-	"":     func(o *output) printer { return newTable(o, false) },
-	"wide": func(o *output) printer { return newTable(o, true) },
-	"name": func(o *output) printer { return &names{bufio.NewWriter(o.w)} },
-	"one":  func(o *output) printer { return &plain{o} },
-	"yaml": func(o *output) printer { return &documents{output: o, form: yamlForm, out: bufio.NewWriter(o.w)} },
-	"json": func(o *output) printer { return &documents{output: o, form: jsonForm, out: bufio.NewWriter(o.w)} },
+var objectFormats = map[string]func(*outputOptions) printer{
+	"":     func(o *outputOptions) printer { return newTablePrinter(o, false) },
+	"wide": func(o *outputOptions) printer { return newTablePrinter(o, true) },
+	"name": func(o *outputOptions) printer { return &namePrinter{bufio.NewWriter(o.w)} },
+	"one":  func(o *outputOptions) printer { return &valuePrinter{o} },
+	"yaml": func(o *outputOptions) printer {
+		return &documentPrinter{outputOptions: o, listFormat: yamlFormat, out: bufio.NewWriter(o.w)}
+	},
+	"json": func(o *outputOptions) printer {
+		return &documentPrinter{outputOptions: o, listFormat: jsonFormat, out: bufio.NewWriter(o.w)}
+	},
 }
 
-// form is the format of a document. A list may be larger than memory, so it is written
+// listFormat is the format of a document. A list may be larger than memory, so it is written
 // item by item; begin and end surround the items.
-type form struct {
+type listFormat struct {
 	text             func(object.Object) ([]byte, error)
 	managedText      func(fields map[string]any) ([]byte, error)
 	begin, end       string
-	between, nothing string
+	separator, empty string
 }
 
 var (
-	yamlForm = form{
+	yamlFormat = listFormat{
 		text: object.Object.YAML, managedText: object.PrintYAML,
 		begin: "apiVersion: v1\nitems:\n", end: "kind: List\nmetadata:\n  resourceVersion: \"\"\n",
-		nothing: "apiVersion: v1\nitems: []\n",
+		empty: "apiVersion: v1\nitems: []\n",
 	}
-	jsonForm = form{
+	jsonFormat = listFormat{
 		text: object.Object.JSON, managedText: object.PrintJSON,
 		begin: "{\n    \"apiVersion\": \"v1\",\n    \"items\": [\n",
 		end:   "\n    ],\n    \"kind\": \"List\",\n    \"metadata\": {\n        \"resourceVersion\": \"\"\n    }\n}\n",
 
-		between: ",\n", nothing: "{\n    \"apiVersion\": \"v1\",\n    \"items\": [",
+		separator: ",\n", empty: "{\n    \"apiVersion\": \"v1\",\n    \"items\": [",
 	}
 )
 
-// documents prints objects in YAML or JSON, as kubectl does.
-type documents struct {
-	*output
-	form
+// documentPrinter prints objects in YAML or JSON, as kubectl does.
+type documentPrinter struct {
+	*outputOptions
+	listFormat
 	out *bufio.Writer
 	n   int
 }
 
-func (d *documents) add(e *entry) error {
+func (d *documentPrinter) add(e *entry) error {
 	o := object.Object{Fields: e.fields()}
 	if !d.one {
 		o = object.List([]object.Object{o})
@@ -86,11 +90,11 @@ func (d *documents) add(e *entry) error {
 	}
 	printed := string(text)
 	if !d.one {
-		printed = strings.TrimSuffix(strings.TrimPrefix(printed, d.begin), d.form.end)
+		printed = strings.TrimSuffix(strings.TrimPrefix(printed, d.begin), d.listFormat.end)
 		if d.n == 0 {
 			printed = d.begin + printed
 		} else {
-			printed = d.between + printed
+			printed = d.separator + printed
 		}
 	}
 	d.n++
@@ -101,13 +105,13 @@ func (d *documents) add(e *entry) error {
 	return err
 }
 
-func (d *documents) end() error {
-	end := d.form.end
+func (d *documentPrinter) end() error {
+	end := d.listFormat.end
 	switch {
 	case d.one:
 		end = ""
 	case d.n == 0:
-		end = d.nothing + strings.TrimPrefix(end, "\n    ")
+		end = d.empty + strings.TrimPrefix(end, "\n    ")
 	}
 	_, err := d.out.WriteString(end)
 	return errors.Join(err, d.out.Flush())
@@ -134,13 +138,13 @@ func (e *entry) fields() map[string]any {
 	return fields
 }
 
-// plain prints the named entry: an object as YAML, and any other value unchanged. On a
+// valuePrinter prints the named entry: an object as YAML, and any other value unchanged. On a
 // terminal, control characters in the value are escaped.
-type plain struct{ *output }
+type valuePrinter struct{ *outputOptions }
 
-func (p *plain) add(e *entry) error {
+func (p *valuePrinter) add(e *entry) error {
 	if !errors.Is(e.err, object.ErrNotObject) {
-		d := objectFormats["yaml"](p.output)
+		d := objectFormats["yaml"](p.outputOptions)
 		return errors.Join(d.add(e), d.end())
 	}
 	value := e.Value
@@ -151,34 +155,34 @@ func (p *plain) add(e *entry) error {
 	return err
 }
 
-func (p *plain) end() error { return nil }
+func (p *valuePrinter) end() error { return nil }
 
-// names prints names like kubectl get -o name.
-type names struct{ out *bufio.Writer }
+// namePrinter prints names like kubectl get -o name.
+type namePrinter struct{ out *bufio.Writer }
 
-func (n *names) add(e *entry) error {
+func (n *namePrinter) add(e *entry) error {
 	_, err := fmt.Fprintln(n.out, escape(e.title()))
 	return err
 }
 
-func (n *names) end() error { return n.out.Flush() }
+func (n *namePrinter) end() error { return n.out.Flush() }
 
-// table prints a line for each entry.
-type table struct {
-	*output
+// tablePrinter prints a line for each entry.
+type tablePrinter struct {
+	*outputOptions
 	out  *tabwriter.Writer
 	wide bool
 	n    int
 }
 
-func newTable(o *output, wide bool) *table {
-	return &table{output: o, out: newColumns(o.w), wide: wide}
+func newTablePrinter(o *outputOptions, wide bool) *tablePrinter {
+	return &tablePrinter{outputOptions: o, out: newColumns(o.w), wide: wide}
 }
 
 // newColumns aligns cells that end with a tab, like kubectl.
 func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
 
-func (t *table) add(e *entry) error {
+func (t *tablePrinter) add(e *entry) error {
 	namespace, title, key := "", "", ""
 	if t.namespaces {
 		namespace, title = escape(e.namespace)+"\t", "NAMESPACE\t"
@@ -197,7 +201,7 @@ func (t *table) add(e *entry) error {
 	return err
 }
 
-func (t *table) end() error { return t.out.Flush() }
+func (t *tablePrinter) end() error { return t.out.Flush() }
 
 // created returns the creation time in the object's metadata, or why it is not known.
 func (e *entry) created() string {

@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// timeForms describes the values of --at.
-const timeForms = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04:05Z, or how long ago, such as 10m or 1d"
+// timeFormats describes the values of --at.
+const timeFormats = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04:05Z, or how long ago, such as 10m or 1d"
 
 // parseTime parses the value of --at. A time of day means its latest occurrence.
 func parseTime(text string, now time.Time) (time.Time, error) {
@@ -42,24 +42,24 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if ago, err := units.ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
-	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, timeForms)
+	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, timeFormats)
 }
 
-// momentFlags select a past state by its revision or its time.
-type momentFlags struct {
+// revisionFlags select a past state by its revision or its time.
+type revisionFlags struct {
 	revision int64
 	at       string
 }
 
-func addMomentFlags(cmd *cobra.Command) *momentFlags {
-	m := &momentFlags{}
+func addRevisionFlags(cmd *cobra.Command) *revisionFlags {
+	m := &revisionFlags{}
 	cmd.Flags().Int64Var(&m.revision, "revision", 0, "print the objects at this `revision`, unless it is compacted")
-	cmd.Flags().StringVar(&m.at, "at", "", "print the objects at this `time`: "+timeForms)
+	cmd.Flags().StringVar(&m.at, "at", "", "print the objects at this `time`: "+timeFormats)
 	return m
 }
 
 // resolve returns the selected revision; 0 if none is.
-func (m *momentFlags) resolve(ctx context.Context, cmd *cobra.Command, all *objects) (int64, error) {
+func (m *revisionFlags) resolve(ctx context.Context, cmd *cobra.Command, all *objectReader) (int64, error) {
 	if m.at == "" {
 		return m.revision, nil
 	}
@@ -80,9 +80,9 @@ func (m *momentFlags) resolve(ctx context.Context, cmd *cobra.Command, all *obje
 // revisionAt returns the newest revision that is known to be from a time or earlier. If
 // the place has no times, it uses the creation times of objects and the renewal times of
 // leases.
-func (o *objects) revisionAt(ctx context.Context, until time.Time) (int64, error) {
+func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, error) {
 	dated := past.In(past.Prefix(o.prefix))
-	if r, ok := o.Reader.(*restricted); ok {
+	if r, ok := o.Reader.(*restrictedReader); ok {
 		dated = past.In(r.readable...)
 	} else if o.flags.raw || len(o.flags.namedKeys()) > 0 {
 		dated = past.In(past.Prefix(""))
@@ -114,18 +114,18 @@ func (o *objects) revisionAt(ctx context.Context, until time.Time) (int64, error
 		return nil
 	})
 	if err == nil && newest == 0 {
-		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.at, stamp(until), compacted)
+		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), compacted)
 	}
 	return newest, err
 }
 
 // writtenAt returns when a version was written, according to the place, a new object or a
 // renewed lease; zero if that is unknown.
-func (o *objects) writtenAt(v *past.Version) (at time.Time, lease bool) {
+func (o *objectReader) writtenAt(v *past.Version) (at time.Time, lease bool) {
 	if !v.Time.IsZero() || v.Deleted {
 		return v.Time, false
 	}
-	e := o.named(v)
+	e := o.parseKey(v)
 	lease = e.resource.Name == "leases"
 	if !lease && v.Created != v.Revision {
 		return at, lease
@@ -134,6 +134,6 @@ func (o *objects) writtenAt(v *past.Version) (at time.Time, lease bool) {
 	if lease {
 		from, name = "spec", "renewTime"
 	}
-	at, _ = time.Parse(time.RFC3339, nested.String(o.entryOf(v).object.Fields, from, name)) // zero if it is missing
+	at, _ = time.Parse(time.RFC3339, nested.String(o.decodeEntry(v).object.Fields, from, name)) // zero if it is missing
 	return at, lease
 }

@@ -23,7 +23,7 @@ func TestParseTime(t *testing.T) {
 		"1d":                        "2026-02-28T10:00:00Z",
 		"10m ago":                   "2026-03-01T09:50:00Z",
 	} {
-		if got, err := parseTime(text, now); err != nil || stamp(got) != want {
+		if got, err := parseTime(text, now); err != nil || formatTime(got) != want {
 			t.Errorf("%q: %v, %v, want %s", text, got, err, want)
 		}
 	}

@@ -47,8 +47,8 @@ func parseSelector(text string) (selector, error) {
 	return s, nil
 }
 
-// takes reports whether the labels of an object match.
-func (s selector) takes(o object.Object) bool {
+// matches reports whether the labels of an object match.
+func (s selector) matches(o object.Object) bool {
 	labels := nested.Map(o.Fields, "metadata", "labels")
 	for _, r := range s {
 		value, has := labels[r.label].(string)

@@ -14,7 +14,7 @@ func TestSelector(t *testing.T) {
 		"app notin (api)": true, "app notin (web,api)": false, "none notin (a)": true,
 	} {
 		s, err := parseSelector(text)
-		if err != nil || s.takes(objectWith("labels", labels)) != want {
+		if err != nil || s.matches(objectWith("labels", labels)) != want {
 			t.Errorf("%q: %v, want %v", text, err, want)
 		}
 	}

@@ -35,7 +35,7 @@ func (o *objectFlags) openSession(ctx context.Context, p cli.Location, second bo
 		return nil, err
 	}
 	s := &session{Client: client, ReadOptions: remote.ReadOptions{Serializable: !leader}}
-	if err := s.findRights(ctx, o, second); err != nil {
+	if err := s.loadPermissions(ctx, o, second); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", p, err), client.Close())
 	}
 	return s, nil
@@ -47,8 +47,8 @@ func staleNotice(endpoint string) string {
 }
 
 // openServer returns a reader of the server at p, and tells the user about its limits.
-func (o *objects) openServer(ctx context.Context, cmd *cobra.Command, p cli.Location, second bool) (past.Reader, error) {
-	s, err := o.flags.openSession(ctx, p, second, o.patience)
+func (o *objectReader) openServer(ctx context.Context, cmd *cobra.Command, p cli.Location, second bool) (past.Reader, error) {
+	s, err := o.flags.openSession(ctx, p, second, o.leaderWait)
 	if err != nil {
 		return nil, err
 	}
@@ -61,11 +61,11 @@ func (o *objects) openServer(ctx context.Context, cmd *cobra.Command, p cli.Loca
 	if err != nil || s.readable == nil {
 		return r, err
 	}
-	return &restricted{Reader: r, readable: s.readable, notify: func(text string) { o.notice(cmd, text) }}, nil
+	return &restrictedReader{Reader: r, readable: s.readable, notify: func(text string) { o.notice(cmd, text) }}, nil
 }
 
 // notice warns that the result may be incomplete. A command prints each text once.
-func (o *objects) notice(cmd *cobra.Command, text string) {
+func (o *objectReader) notice(cmd *cobra.Command, text string) {
 	o.notices = append(o.notices, text)
 	if _, printed := o.flags.noticed.LoadOrStore(text, true); !printed {
 		cli.Warnf(cmd, "%s", text)

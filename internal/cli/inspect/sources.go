@@ -24,11 +24,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
-// origin is a place from which objects are read.
-type origin struct {
+// source is a location from which objects are read.
+type source struct {
 	cli.Location
-	named string // as given on the command line: the directory of a backup, or a pattern
-	found bool   // found by keelson, in a directory or with a pattern
+	given      string // as given on the command line: the directory of a backup, or a pattern
+	discovered bool   // found by keelson, in a directory or with a pattern
 
 	// What is known about a backup before it is opened.
 	id       string
@@ -37,9 +37,9 @@ type origin struct {
 	exact    bool      // taken is the exact time: later revisions did not exist yet
 }
 
-// origins returns the places in the flags or variables. For a directory of backups, it
-// returns each backup.
-func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ []string) ([]origin, error) {
+// sources returns the sources that the flags or variables name, with each backup in a
+// directory as a separate source.
+func (o *objectFlags) sources(ctx context.Context, cmd *cobra.Command, environ []string) ([]source, error) {
 	texts := o.from
 	if len(texts) == 0 {
 		if text := cli.LookupEnviron(environ, config.EnvPrefix+"FROM"); text != "" {
@@ -49,10 +49,10 @@ func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ [
 			if at.Address == "" {
 				at.Address = cli.NearestServer(ctx, defaultServer, cli.PackagedServer)
 			}
-			return []origin{{Location: at, named: at.String(), exact: true}}, nil
+			return []source{{Location: at, given: at.String(), exact: true}}, nil
 		}
 	}
-	var all []origin
+	var all []source
 	for _, text := range texts {
 		if len(o.from) > 0 {
 			cli.WarnIfPassword(cmd, text, config.EnvPrefix+"FROM")
@@ -66,11 +66,11 @@ func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ [
 			if err != nil {
 				return nil, err
 			}
-			one := origin{Location: at, named: at.String(), exact: at.Kind == cli.KindServer}
+			one := source{Location: at, given: at.String(), exact: at.Kind == cli.KindServer}
 			if at.Kind == cli.KindFile || at.Kind == cli.KindS3 {
 				one = backupAt(at, fileTime(at.Address))
 			}
-			found = []origin{one}
+			found = []source{one}
 		}
 		all = append(all, found...)
 	}
@@ -79,8 +79,8 @@ func (o *objectFlags) origins(ctx context.Context, cmd *cobra.Command, environ [
 
 // withoutEmpty leaves out backups of a store that was never written to, unless there are no
 // others. After a disk loss they would be the newest, and hide the real ones.
-func withoutEmpty(found []origin) []origin {
-	if others := slices.DeleteFunc(slices.Clone(found), func(o origin) bool { return o.revision == 1 }); len(others) > 0 {
+func withoutEmpty(found []source) []source {
+	if others := slices.DeleteFunc(slices.Clone(found), func(o source) bool { return o.revision == 1 }); len(others) > 0 {
 		return others
 	}
 	return found
@@ -88,10 +88,10 @@ func withoutEmpty(found []origin) []origin {
 
 func isAuxiliary(file string) bool { return backup.IsAuxiliary(filepath.Base(file)) }
 
-// backupAt returns the origin for a backup. If its name does not say when it was made, it
-// is only known that it existed at the time modified.
-func backupAt(at cli.Location, modified time.Time) origin {
-	from := origin{Location: at, named: at.String(), taken: modified}
+// backupAt returns the source for a backup. If its name has no timestamp, the modification
+// time is an upper bound.
+func backupAt(at cli.Location, modified time.Time) source {
+	from := source{Location: at, given: at.String(), taken: modified}
 	if id, revision, made, ok := backup.ParseName(path.Base(at.Address)); ok {
 		from.id, from.revision, from.taken, from.exact = id, revision, made, true
 	}
@@ -111,7 +111,7 @@ func isPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 
 // backupsAt returns the backups in a directory, with a prefix in S3, or that match a
 // pattern. It returns nil if text names a single place.
-func backupsAt(ctx context.Context, text string) ([]origin, error) {
+func backupsAt(ctx context.Context, text string) ([]source, error) {
 	if strings.HasPrefix(text, backup.S3Scheme) {
 		return backupsInS3(ctx, text)
 	}
@@ -135,14 +135,14 @@ func backupsAt(ctx context.Context, text string) ([]origin, error) {
 	default:
 		return nil, nil
 	}
-	var all []origin
+	var all []source
 	for _, file := range files {
 		at, err := cli.ParseLocation(file)
 		if err != nil {
 			return nil, err
 		}
 		one := backupAt(at, fileTime(file))
-		one.named, one.found = text, true
+		one.given, one.discovered = text, true
 		all = append(all, one)
 	}
 	return all, nil
@@ -172,7 +172,7 @@ func backupsIn(dir string) (files []string, err error) {
 
 // backupsInS3 returns the objects that match a pattern, or without a pattern those with
 // the prefix and the name of a backup.
-func backupsInS3(ctx context.Context, text string) ([]origin, error) {
+func backupsInS3(ctx context.Context, text string) ([]source, error) {
 	dir, pattern := text, "*.db"
 	if at := strings.LastIndex(text, "/"); isPattern(text[at:]) {
 		dir, pattern = text[:at], text[at+1:]
@@ -192,13 +192,13 @@ func backupsInS3(ctx context.Context, text string) ([]origin, error) {
 	case err != nil:
 		return nil, err
 	}
-	var all []origin
+	var all []source
 	for _, object := range objects {
 		if ok, _ := path.Match(pattern, object.Name); !ok || isAuxiliary(object.Name) && !isAuxiliary(pattern) {
 			continue
 		}
 		one := backupAt(cli.Location{Kind: cli.KindS3, Address: strings.TrimSuffix(dir, "/") + "/" + object.Name}, object.Modified)
-		one.named, one.found = text, true
+		one.given, one.discovered = text, true
 		all = append(all, one)
 	}
 	if len(all) == 0 && dir != text {
@@ -207,19 +207,18 @@ func backupsInS3(ctx context.Context, text string) ([]origin, error) {
 	return all, nil
 }
 
-// openOrigins opens all places as one history. Without history, it opens only the newest
-// one.
-func (o *objectFlags) openOrigins(ctx context.Context, cmd *cobra.Command, from []origin, history bool) (*objects, error) {
+// openSources opens all sources as one history, or only the newest if history is false.
+func (o *objectFlags) openSources(ctx context.Context, cmd *cobra.Command, from []source, history bool) (*objectReader, error) {
 	if newest, ok := newestOf(from); len(from) == 1 || ok && !history {
-		return o.openPlace(ctx, cmd, newest.Location, false)
+		return o.openLocation(ctx, cmd, newest.Location, false)
 	}
 	kind, names := cli.KindFile, []string(nil)
 	for _, f := range from {
 		if f.Kind == cli.KindServer {
 			kind = cli.KindServer
 		}
-		if !slices.Contains(names, f.named) {
-			names = append(names, f.named)
+		if !slices.Contains(names, f.given) {
+			names = append(names, f.given)
 		}
 	}
 	all, err := o.prepare(cli.Location{Kind: kind, Address: strings.Join(names, " and ")})
@@ -231,7 +230,7 @@ func (o *objectFlags) openOrigins(ctx context.Context, cmd *cobra.Command, from 
 	found := make(map[string]bool)
 	for _, f := range from {
 		name := f.String()
-		found[name] = f.found
+		found[name] = f.discovered
 		parts = append(parts, past.Part{
 			Name: name, ID: f.id, Revision: f.revision, Taken: f.taken, Exact: f.exact,
 			Open: func(ctx context.Context) (past.Reader, error) { return all.openReader(ctx, cmd, f.Location, false) },
@@ -255,14 +254,13 @@ func (o *objectFlags) openOrigins(ctx context.Context, cmd *cobra.Command, from 
 }
 
 // historyStart says where the history starts, for output that would otherwise look complete.
-func (o *objects) historyStart() string {
+func (o *objectReader) historyStart() string {
 	_, oldest := o.Revisions()
-	return fmt.Sprintf("the history of %s starts at revision %d", o.at, oldest)
+	return fmt.Sprintf("the history of %s starts at revision %d", o.location, oldest)
 }
 
-// newestOf returns the newest place. sure is false if the times do not show which one it
-// is.
-func newestOf(from []origin) (newest origin, sure bool) {
+// newestOf returns the newest source. sure is false if the timestamps are inconclusive.
+func newestOf(from []source) (newest source, sure bool) {
 	newest = from[0]
 	for _, f := range from {
 		if !f.exact && !f.taken.IsZero() {

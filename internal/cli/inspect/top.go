@@ -36,10 +36,10 @@ func newTop(environ []string) *cobra.Command {
 		Example: topExamples,
 		Args:    cli.NoArgs,
 	}
-	flags := addPlaceFlags(cmd)
+	flags := addSourceFlags(cmd)
 	writes := cmd.Flags().Bool("writes", false, "show which program wrote how much since the last compaction")
 	show := cmd.Flags().Int("show", 20, "number of lines to print; 0 prints all")
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		if *show < 0 {
 			return config.Usagef("--show=%d: use 0 for all lines", *show)
 		}
@@ -73,19 +73,19 @@ func (e *entry) group() group {
 	return group{name, e.namespace}
 }
 
-// amount is a number of items and their size.
-type amount struct{ n, bytes int64 }
+// usage is a number of items and their size.
+type usage struct{ n, bytes int64 }
 
-func (a *amount) add(n, bytes int64) { a.n, a.bytes = a.n+n, a.bytes+bytes }
+func (a *usage) add(n, bytes int64) { a.n, a.bytes = a.n+n, a.bytes+bytes }
 
 // topSizes prints what fills the store. It keeps only a hash and a size of each key in
 // memory.
-func (o *objects) topSizes(ctx context.Context, cmd *cobra.Command, show int) error {
-	type sums struct{ live, old amount }
+func (o *objectReader) topSizes(ctx context.Context, cmd *cobra.Command, show int) error {
+	type sums struct{ live, old usage }
 	groups, total := make(map[group]*sums), sums{}
 	live, seed := make(map[uint64]int64), maphash.MakeSeed()
 	err := o.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
-		in := o.named(v).group()
+		in := o.parseKey(v).group()
 		if groups[in] == nil {
 			groups[in] = &sums{}
 		}
@@ -135,16 +135,16 @@ func (o *objects) topSizes(ctx context.Context, cmd *cobra.Command, show int) er
 }
 
 // topWrites prints which program has written how much since the last compaction.
-func (o *objects) topWrites(ctx context.Context, cmd *cobra.Command, show int) error {
+func (o *objectReader) topWrites(ctx context.Context, cmd *cobra.Command, show int) error {
 	type writer struct{ by, resource string }
-	writers, total := make(map[writer]*amount), amount{}
+	writers, total := make(map[writer]*usage), usage{}
 	var first, last time.Time
 	_, compacted := o.Revisions()
 	err := o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
 		if v.Revision <= compacted {
 			return nil // it may have been written at any time
 		}
-		e := o.named(v)
+		e := o.parseKey(v)
 		c := o.changeOf(e)
 		if !c.At.IsZero() && (first.IsZero() || c.At.Before(first)) {
 			first = c.At
@@ -154,7 +154,7 @@ func (o *objects) topWrites(ctx context.Context, cmd *cobra.Command, show int) e
 		}
 		by := writer{cmp.Or(strings.Join(c.By, ","), unknown), e.group().resource}
 		if writers[by] == nil {
-			writers[by] = &amount{}
+			writers[by] = &usage{}
 		}
 		writers[by].add(1, int64(len(v.Key)+len(v.Value)))
 		total.add(1, int64(len(v.Key)+len(v.Value)))
@@ -166,7 +166,7 @@ func (o *objects) topWrites(ctx context.Context, cmd *cobra.Command, show int) e
 	newest, _ := o.Revisions()
 	period := "their times are unknown"
 	if !first.IsZero() {
-		period = fmt.Sprintf("%s until %s, %v", stamp(first), stamp(last), last.Sub(first))
+		period = fmt.Sprintf("%s until %s, %v", formatTime(first), formatTime(last), last.Sub(first))
 	}
 	cli.Printf(cmd, "revisions %d to %d: %s", max(compacted, 1)+1, newest, period)
 	out := newColumns(cmd.OutOrStdout())
@@ -176,7 +176,7 @@ func (o *objects) topWrites(ctx context.Context, cmd *cobra.Command, show int) e
 	})
 	for i, w := range most {
 		if show > 0 && i == show {
-			rest := amount{}
+			rest := usage{}
 			for _, w := range most[i:] {
 				rest.add(writers[w].n, writers[w].bytes)
 			}

@@ -57,8 +57,8 @@ func newUndelete(environ []string) *cobra.Command {
 		},
 	}
 	flags := addObjectFlags(cmd)
-	moment := addMomentFlags(cmd)
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	moment := addRevisionFlags(cmd)
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		all, err := flags.open(ctx, cmd, environ, true)
 		if err != nil {
 			return err
@@ -71,8 +71,8 @@ func newUndelete(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		u := &undeletion{objects: all, out: bufio.NewWriter(cmd.OutOrStdout()), left: make(map[string]map[string]int)}
-		u.Lives = func(owner manifest.Owner) bool { return u.lives(ctx, owner) }
+		u := &undeleter{objectReader: all, out: bufio.NewWriter(cmd.OutOrStdout()), skipped: make(map[string]map[string]int)}
+		u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, owner) }
 		err = u.print(ctx, args, revision)
 		if err = errors.Join(err, u.out.Flush()); err != nil {
 			return err
@@ -82,14 +82,14 @@ func newUndelete(environ []string) *cobra.Command {
 	return cmd
 }
 
-// undeletion prints manifests, and counts the objects that it leaves out.
-type undeletion struct {
-	*objects
+// undeleter prints manifests, and counts the objects that it leaves out.
+type undeleter struct {
+	*objectReader
 	manifest.Maker
 	out *bufio.Writer
 
 	printed, secrets int
-	left             map[string]map[string]int // by reason and kind
+	skipped          map[string]map[string]int // by reason and kind
 	unreadable       []string
 	current          *entry // the object whose manifest is being made
 	revision         int64  // at which a namespace or definition is being printed; else 0
@@ -97,7 +97,7 @@ type undeletion struct {
 	lost             int // number of deleted objects whose versions are compacted
 }
 
-func (u *undeletion) print(ctx context.Context, args []string, revision int64) error {
+func (u *undeleter) print(ctx context.Context, args []string, revision int64) error {
 	what, err := u.find(ctx, args)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (u *undeletion) print(ctx context.Context, args []string, revision int64) e
 		return err
 	}
 	u.Retained = func(volume string) bool {
-		keeps, note := volumes.keeps(volume, u.current)
+		keeps, note := volumes.keepsVolume(volume, u.current)
 		if note != "" {
 			u.notes = append(u.notes, note)
 		}
@@ -116,12 +116,12 @@ func (u *undeletion) print(ctx context.Context, args []string, revision int64) e
 	// A namespace or a definition is always a single target.
 	var others targets
 	for _, t := range what {
-		within := u.within(t)
+		within := u.contents(t)
 		if within == nil {
 			others = append(others, t)
 			continue
 		}
-		if err := u.printWhole(ctx, t, *within, revision); err != nil {
+		if err := u.printWithContents(ctx, t, *within, revision); err != nil {
 			return err
 		}
 	}
@@ -133,7 +133,7 @@ func (u *undeletion) print(ctx context.Context, args []string, revision int64) e
 	return u.printOthers(ctx, others, revision)
 }
 
-func (u *undeletion) resourceOf(t target) object.Resource {
+func (u *undeleter) resourceOf(t target) object.Resource {
 	for _, r := range slices.Concat(object.Resources(), u.custom) {
 		if strings.HasPrefix(t.From, u.prefix+r.Prefix+"/") {
 			return r
@@ -142,16 +142,16 @@ func (u *undeletion) resourceOf(t target) object.Resource {
 	return object.Resource{}
 }
 
-// within selects a namespace or a custom resource definition with everything it contains;
+// contents selects a namespace or a custom resource definition with everything it contains;
 // nil if t is another object.
-func (u *undeletion) within(t target) *past.Selection {
+func (u *undeleter) contents(t target) *past.Selection {
 	if !t.single() {
 		return nil
 	}
 	r, _, name, _ := object.ParseKey(strings.TrimPrefix(strings.TrimSuffix(t.End, "\x00"), u.prefix))
 	switch r.Name {
 	case "namespaces":
-		return u.withinNamespace(t, name)
+		return u.namespaceContents(t, name)
 	case "customresourcedefinitions":
 		plural, group, _ := strings.Cut(name, ".")
 		s := past.In(t.Range, past.Prefix(u.prefix+group+"/"+plural+"/"))
@@ -160,7 +160,7 @@ func (u *undeletion) within(t target) *past.Selection {
 	return nil
 }
 
-func (u *undeletion) withinNamespace(t target, name string) *past.Selection {
+func (u *undeleter) namespaceContents(t target, name string) *past.Selection {
 	known := object.Resources()
 	slices.SortStableFunc(known, manifest.Compare)
 	s := past.In(t.Range)
@@ -177,8 +177,8 @@ func (u *undeletion) withinNamespace(t target, name string) *past.Selection {
 	return &s
 }
 
-// printWhole prints a namespace or a definition with everything in it.
-func (u *undeletion) printWhole(ctx context.Context, t target, within past.Selection, revision int64) error {
+// printWithContents prints a namespace or a definition with everything in it.
+func (u *undeleter) printWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
 	newest, compacted := u.Revisions()
 	if revision == 0 {
 		began, there, err := u.deletionBegan(ctx, t)
@@ -188,12 +188,12 @@ func (u *undeletion) printWhole(ctx context.Context, t target, within past.Selec
 		case !there:
 			return u.notFound(t)
 		case began == 0 && u.live:
-			return u.isThere(t)
+			return u.notDeleted(t)
 		case began == 0:
 			revision = newest
 		case began <= compacted:
 			revision = compacted
-			u.notes = append(u.notes, fmt.Sprintf("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and a backup may have them", t.named, compacted))
+			u.notes = append(u.notes, fmt.Sprintf("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and a backup may have them", t.label, compacted))
 		default:
 			revision = began - 1
 		}
@@ -204,7 +204,7 @@ func (u *undeletion) printWhole(ctx context.Context, t target, within past.Selec
 
 // deletionBegan returns the revision at which the deletion of an object began, or 0 if
 // the object exists. there is false if no version of it is stored.
-func (u *undeletion) deletionBegan(ctx context.Context, t target) (began int64, there bool, err error) {
+func (u *undeleter) deletionBegan(ctx context.Context, t target) (began int64, there bool, err error) {
 	err = u.Versions(ctx, past.In(t.Range), func(v *past.Version) error {
 		there = there || !v.Deleted
 		switch {
@@ -221,21 +221,21 @@ func (u *undeletion) deletionBegan(ctx context.Context, t target) (began int64, 
 	return began, there, err
 }
 
-func (u *undeletion) deleting(v *past.Version) bool {
-	return !change.DeletionBegan(u.entryOf(v).object.Fields).IsZero()
+func (u *undeleter) deleting(v *past.Version) bool {
+	return !change.DeletionBegan(u.decodeEntry(v).object.Fields).IsZero()
 }
 
-func (u *undeletion) notFound(t target) error {
+func (u *undeleter) notFound(t target) error {
 	newest, compacted := u.Revisions()
-	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; a backup may have it (--from)", t.named, compacted, newest, u.at)
+	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; a backup may have it (--from)", t.label, compacted, newest, u.location)
 }
 
-func (u *undeletion) isThere(t target) error {
-	return fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.named)
+func (u *undeleter) notDeleted(t target) error {
+	return fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.label)
 }
 
 // printOthers prints objects other than namespaces and definitions.
-func (u *undeletion) printOthers(ctx context.Context, what targets, revision int64) error {
+func (u *undeleter) printOthers(ctx context.Context, what targets, revision int64) error {
 	selection := what.selection()
 	found := make(map[string]bool)
 	add := func(v *past.Version) error {
@@ -272,7 +272,7 @@ func (u *undeletion) printOthers(ctx context.Context, what targets, revision int
 		there := false
 		err = u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error { there = true; return nil })
 		if err == nil && there && revision == 0 {
-			err = u.isThere(t)
+			err = u.notDeleted(t)
 		} else if err == nil {
 			err = u.notFound(t)
 		}
@@ -282,13 +282,13 @@ func (u *undeletion) printOthers(ctx context.Context, what targets, revision int
 
 // noteDeleted tells how many objects were deleted before the end of a backup that has others of
 // their types, which were printed.
-func (u *undeletion) noteDeleted(ctx context.Context, types targets) error {
+func (u *undeleter) noteDeleted(ctx context.Context, types targets) error {
 	if len(types) == 0 {
 		return nil
 	}
 	gone := make(map[string]bool)
 	err := u.Versions(ctx, types.selection(), func(v *past.Version) error {
-		if key := string(v.Key); v.Deleted && !slices.Contains(frequent, u.named(v).resource.Name) {
+		if key := string(v.Key); v.Deleted && !slices.Contains(noisyResources, u.parseKey(v).resource.Name) {
 			gone[key] = true
 		} else {
 			delete(gone, key)
@@ -296,19 +296,19 @@ func (u *undeletion) noteDeleted(ctx context.Context, types targets) error {
 		return nil
 	})
 	if len(gone) > 0 {
-		u.notes = append(u.notes, fmt.Sprintf("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.at))
+		u.notes = append(u.notes, fmt.Sprintf("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.location))
 	}
 	return err
 }
 
 // add prints the manifest of an object.
-func (u *undeletion) add(v *past.Version) error {
-	e := u.entryOf(v)
+func (u *undeleter) add(v *past.Version) error {
+	e := u.decodeEntry(v)
 	if e.object.Fields == nil {
 		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", escape(e.title()), e.err))
 		return nil
 	}
-	if !u.labels.takes(e.object) {
+	if !u.labels.matches(e.object) {
 		return nil
 	}
 	if unknown := e.object.DropUnknown(); len(unknown) > 0 {
@@ -317,10 +317,10 @@ func (u *undeletion) add(v *past.Version) error {
 	u.current = e
 	made, left := u.Make(e.object)
 	if left != "" {
-		if u.left[left] == nil {
-			u.left[left] = make(map[string]int)
+		if u.skipped[left] == nil {
+			u.skipped[left] = make(map[string]int)
 		}
-		u.left[left][e.object.Kind()]++
+		u.skipped[left][e.object.Kind()]++
 		return nil
 	}
 	switch made.Kind() {
@@ -346,10 +346,10 @@ func (u *undeletion) add(v *past.Version) error {
 	return err
 }
 
-// lives reports whether an owner still exists, and is the same object. Only a server is
+// ownerExists reports whether an owner still exists, and is the same object. Only a server is
 // asked: a backup does not know it, and a database would be read as a whole each time.
-func (u *undeletion) lives(ctx context.Context, owner manifest.Owner) bool {
-	if u.at.Kind != cli.KindServer {
+func (u *undeleter) ownerExists(ctx context.Context, owner manifest.Owner) bool {
+	if u.location.Kind != cli.KindServer {
 		return false
 	}
 	group, _, grouped := strings.Cut(owner.APIVersion, "/")
@@ -367,33 +367,33 @@ func (u *undeletion) lives(ctx context.Context, owner manifest.Owner) bool {
 	}
 	there := false
 	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {
-		there = nested.Map(u.entryOf(v).object.Fields, "metadata")["uid"] == owner.UID
+		there = nested.Map(u.decodeEntry(v).object.Fields, "metadata")["uid"] == owner.UID
 		return nil
 	})
 	return err == nil && there
 }
 
 // report prints on stderr what the manifests lack, and what to do about it.
-func (u *undeletion) report(cmd *cobra.Command) error {
-	if u.printed == 0 && len(u.left) == 0 && u.lost == 0 && len(u.unreadable) == 0 {
+func (u *undeleter) report(cmd *cobra.Command) error {
+	if u.printed == 0 && len(u.skipped) == 0 && u.lost == 0 && len(u.unreadable) == 0 {
 		newest, compacted := u.Revisions()
-		return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; a backup may have them (--from)", compacted, newest, u.at)
+		return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; a backup may have them (--from)", compacted, newest, u.location)
 	}
 	cli.Notef(cmd, "objects printed: %d", u.printed)
-	for _, reason := range slices.Sorted(maps.Keys(u.left)) {
+	for _, reason := range slices.Sorted(maps.Keys(u.skipped)) {
 		var kinds []string
-		for _, kind := range slices.Sorted(maps.Keys(u.left[reason])) {
-			kinds = append(kinds, fmt.Sprintf("%d %s", u.left[reason][kind], escape(kind)))
+		for _, kind := range slices.Sorted(maps.Keys(u.skipped[reason])) {
+			kinds = append(kinds, fmt.Sprintf("%d %s", u.skipped[reason][kind], escape(kind)))
 		}
 		cli.Notef(cmd, "left out: %s (%s)", strings.Join(kinds, ", "), reason)
 	}
-	if u.secrets > 0 && !u.flags.secrets {
+	if u.secrets > 0 && !u.flags.showSecrets {
 		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", u.secrets)
 	}
 	if u.lost > 0 {
 		cli.Warnf(cmd, "%d more objects were deleted, but their versions are compacted; a backup may have them", u.lost)
 	}
-	u.warnOfNewer(cmd, "left out")
+	u.warnUnknownFields(cmd, "left out")
 	for _, note := range u.notes {
 		cli.Warnf(cmd, "%s", note)
 	}

@@ -24,21 +24,21 @@ type volume struct {
 
 // volumes decides whether a restored claim gets its volume back.
 type volumes struct {
-	byName map[string]volume
-	hidden bool            // the user may not read volumes
-	living map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
+	byName     map[string]volume
+	hidden     bool            // the user may not read volumes
+	liveClaims map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
 }
 
 // readVolumes reads the persistent volumes, and the claims that may still use them.
-func (o *objects) readVolumes(ctx context.Context) (*volumes, error) {
-	v := &volumes{byName: make(map[string]volume), living: make(map[string]bool)}
+func (o *objectReader) readVolumes(ctx context.Context) (*volumes, error) {
+	v := &volumes{byName: make(map[string]volume), liveClaims: make(map[string]bool)}
 	each := func(kind string, fn func(*entry)) error {
 		r, err := o.resource(ctx, kind)
 		if err != nil {
 			return err
 		}
 		return o.Live(ctx, past.In(past.Prefix(o.prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
-			fn(o.entryOf(found))
+			fn(o.decodeEntry(found))
 			return nil
 		})
 	}
@@ -50,7 +50,7 @@ func (o *objects) readVolumes(ctx context.Context) (*volumes, error) {
 		}
 	})
 	if err == nil && o.live && len(v.byName) > 0 {
-		err = each("persistentvolumeclaims", func(e *entry) { v.living[nested.String(e.object.Fields, "metadata", "uid")] = true })
+		err = each("persistentvolumeclaims", func(e *entry) { v.liveClaims[nested.String(e.object.Fields, "metadata", "uid")] = true })
 	}
 	if v.hidden = errors.Is(err, rpctypes.ErrPermissionDenied); v.hidden {
 		return v, nil
@@ -58,16 +58,16 @@ func (o *objects) readVolumes(ctx context.Context) (*volumes, error) {
 	return v, err
 }
 
-// keeps reports whether the manifest of a claim keeps naming its volume, and what the user
+// keepsVolume reports whether the manifest of a claim keeps naming its volume, and what the user
 // has to know about it.
-func (v *volumes) keeps(name string, claim *entry) (keeps bool, note string) {
+func (v *volumes) keepsVolume(name string, claim *entry) (keeps bool, note string) {
 	one := v.byName[name]
 	switch {
 	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
 		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.name))
 	case one.claim != "" && (one.namespace != claim.namespace || one.claim != claim.name):
 		return false, fmt.Sprintf("volume %s belongs to claim %s now, so claim %s gets a new, empty volume", escape(name), escape(one.namespace+"/"+one.claim), escape(claim.name))
-	case one.uid != "" && v.living[one.uid]:
+	case one.uid != "" && v.liveClaims[one.uid]:
 		return true, ""
 	case !one.retained || one.uid == "": // without a UID, it is free or already reserved
 		return one.retained, ""

@@ -56,10 +56,10 @@ func newWeb(environ []string) *cobra.Command {
 		Example: webExamples,
 		Args:    cli.NoArgs,
 	}
-	flags := addPlaceFlags(cmd)
-	cmd.Flags().BoolVar(&flags.secrets, "show-secrets", false, "show the values of Secrets")
+	flags := addSourceFlags(cmd)
+	cmd.Flags().BoolVar(&flags.showSecrets, "show-secrets", false, "show the values of Secrets")
 	listen := cmd.Flags().String("listen", "127.0.0.1:8379", "`address` of the page; port 0 selects a free port")
-	cmd.RunE = looks(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		host, _, err := net.SplitHostPort(*listen)
 		if err != nil {
 			return config.Usagef("--listen: %s", err)
@@ -69,12 +69,12 @@ func newWeb(environ []string) *cobra.Command {
 			return fmt.Errorf("%w; to use another address, set --listen", err)
 		}
 		defer func() { _ = listener.Close() }() // fails if the server has already closed it
-		shown := &shownPlace{cmd: cmd, flags: flags}
+		shown := &webSource{cmd: cmd, flags: flags}
 		if err := shown.open(ctx, environ); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, shown.close()) }()
-		page, err := web.New(ctx, shown, web.Options{Name: shown.all.at.String(), Live: shown.live, Host: host, Notice: &shown.notice})
+		page, err := web.New(ctx, shown, web.Options{Name: shown.reader.location.String(), Live: shown.live, Host: host, Notice: &shown.notice})
 		if err != nil {
 			return err
 		}
@@ -115,27 +115,27 @@ func servePage(ctx context.Context, cmd *cobra.Command, listener net.Listener, h
 	return nil
 }
 
-// shownPlace is the place that the page shows.
-type shownPlace struct {
-	cmd   *cobra.Command
-	flags *objectFlags
-	live  bool     // it is a running server
-	all   *objects // the data; for a server, only how to read it
+// webSource supplies the data of the page.
+type webSource struct {
+	cmd    *cobra.Command
+	flags  *objectFlags
+	live   bool          // it is a running server
+	reader *objectReader // the data; for a server, only how to read it
 
 	notice  atomic.Pointer[string]       // why the loaded data may be stale or incomplete
 	stale   atomic.Bool                  // the server had no leader when the page was last loaded
 	members atomic.Pointer[[]*pb.Member] // the newest member list
 }
 
-var _ web.Place = (*shownPlace)(nil)
+var _ web.Place = (*webSource)(nil)
 
-func (s *shownPlace) open(ctx context.Context, environ []string) error {
+func (s *webSource) open(ctx context.Context, environ []string) error {
 	all, err := s.flags.open(ctx, s.cmd, environ, true)
 	if err != nil {
 		return err
 	}
 	s.stale.Store(all.stale)
-	if s.all, s.live = all, all.at.Kind == cli.KindServer && !all.joined; s.live {
+	if s.reader, s.live = all, all.location.Kind == cli.KindServer && !all.joined; s.live {
 		return all.Close()
 	}
 	if all.joined {
@@ -145,31 +145,31 @@ func (s *shownPlace) open(ctx context.Context, environ []string) error {
 	return err
 }
 
-func (s *shownPlace) close() error {
+func (s *webSource) close() error {
 	if s.live {
 		return nil
 	}
-	return s.all.Close()
+	return s.reader.Close()
 }
 
-// use calls fn with the current data.
-func (s *shownPlace) use(ctx context.Context, fn func(*objects) error) error {
+// withReader calls fn with the current data.
+func (s *webSource) withReader(ctx context.Context, fn func(*objectReader) error) error {
 	if !s.live {
-		return fn(s.all)
+		return fn(s.reader)
 	}
-	all, err := s.flags.prepare(s.all.at)
+	all, err := s.flags.prepare(s.reader.location)
 	if err != nil {
 		return err
 	}
-	all.patience = s.patience()
-	if all.Reader, err = all.openServer(ctx, s.cmd, all.at, false); err != nil {
+	all.leaderWait = s.leaderWait()
+	if all.Reader, err = all.openServer(ctx, s.cmd, all.location, false); err != nil {
 		return err
 	}
 	return errors.Join(fn(all), all.Close())
 }
 
-// patience is how long to wait for a leader: not at all, once it is known to be missing.
-func (s *shownPlace) patience() time.Duration {
+// leaderWait is how long to wait for a leader: zero once it is known that there is none.
+func (s *webSource) leaderWait() time.Duration {
 	if s.stale.Load() {
 		return 0
 	}
@@ -177,11 +177,11 @@ func (s *shownPlace) patience() time.Duration {
 }
 
 // Load implements web.Place.
-func (s *shownPlace) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
-	err = s.use(ctx, func(all *objects) error {
+func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
+	err = s.withReader(ctx, func(all *objectReader) error {
 		revision, _ = all.Revisions()
 		err := all.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
-			fn(all.writeOf(all.named(v)))
+			fn(all.webWrite(all.parseKey(v)))
 			return nil
 		})
 		if err == nil {
@@ -193,12 +193,12 @@ func (s *shownPlace) Load(ctx context.Context, fn func(web.Write)) (revision int
 	return revision, err
 }
 
-func (o *objects) writeOf(e *entry) web.Write {
+func (o *objectReader) webWrite(e *entry) web.Write {
 	w := web.Write{Revision: e.Revision, Size: int64(len(e.key) + len(e.Value)), Deleted: e.Deleted}
 	w.Item = web.Item{Key: e.key, Resource: e.group().resource, Namespace: e.namespace, Name: e.name}
 	if e.resource.Name != "" {
 		w.Kind = strings.TrimSuffix(e.title(), "/"+e.name)
-		w.Quiet = slices.Contains(frequent, e.resource.Name)
+		w.Quiet = slices.Contains(noisyResources, e.resource.Name)
 	} else {
 		w.Name = e.key
 		w.Quiet = strings.HasPrefix(e.key, o.prefix) || strings.HasPrefix(e.key, "compact_rev_key") // kube-apiserver's own keys
@@ -206,8 +206,8 @@ func (o *objects) writeOf(e *entry) web.Write {
 	return w
 }
 
-func (o *objects) shownChange(e *entry) web.Change {
-	c := web.Change{Write: o.writeOf(e)}
+func (o *objectReader) webChange(e *entry) web.Change {
+	c := web.Change{Write: o.webWrite(e)}
 	line := o.lineOf(e)
 	c.At, _ = time.Parse(time.RFC3339, line.Time) // zero if it is unknown
 	c.By, c.Text = strings.Join(line.By, ", "), line.describe(3)
@@ -215,9 +215,9 @@ func (o *objects) shownChange(e *entry) web.Change {
 }
 
 // Describe implements web.Place.
-func (s *shownPlace) Describe(ctx context.Context, writes []web.Write) ([]web.Change, error) {
+func (s *webSource) Describe(ctx context.Context, writes []web.Write) ([]web.Change, error) {
 	changes := make([]web.Change, len(writes))
-	return changes, s.use(ctx, func(all *objects) error {
+	return changes, s.withReader(ctx, func(all *objectReader) error {
 		for i, w := range writes {
 			v := &past.Version{Key: []byte(w.Key), Revision: w.Revision, Deleted: w.Deleted}
 			find := all.findCopied
@@ -227,15 +227,15 @@ func (s *shownPlace) Describe(ctx context.Context, writes []web.Write) ([]web.Ch
 			if err := find(ctx, v); err != nil {
 				return err
 			}
-			changes[i] = all.shownChange(all.named(v))
+			changes[i] = all.webChange(all.parseKey(v))
 			changes[i].Write = w // including its size, in case the value is gone
 		}
 		return nil
 	})
 }
 
-// findCopied completes a version from the copy of the place.
-func (o *objects) findCopied(ctx context.Context, v *past.Version) error {
+// findCopied completes a version from the in-memory copy of the source.
+func (o *objectReader) findCopied(ctx context.Context, v *past.Version) error {
 	selection := past.Selection{Ranges: []past.Range{past.Key(string(v.Key))}, Before: true}
 	return o.Versions(ctx, selection, func(found *past.Version) error {
 		if found.Revision == v.Revision {
@@ -248,7 +248,7 @@ func (o *objects) findCopied(ctx context.Context, v *past.Version) error {
 
 // findLive completes a version from the server, as far as it still has it. It does not
 // read the history, which may be long.
-func (o *objects) findLive(ctx context.Context, v *past.Version) error {
+func (o *objectReader) findLive(ctx context.Context, v *past.Version) error {
 	_, compacted := o.Revisions()
 	read := func(revision int64, fn func(*past.Version)) error {
 		if revision < max(compacted, 1) {
@@ -270,18 +270,18 @@ func (o *objects) findLive(ctx context.Context, v *past.Version) error {
 	return err
 }
 
-// mostVersions is the largest number of versions that the page of an object shows.
-const mostVersions = 50
+// maxVersions is the largest number of versions that the page of an object shows.
+const maxVersions = 50
 
 // Object implements web.Place.
-func (s *shownPlace) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
-	return o, s.use(ctx, func(all *objects) error {
+func (s *webSource) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
+	return o, s.withReader(ctx, func(all *objectReader) error {
 		var versions []*entry
 		selection := past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true}
 		if err := all.Versions(ctx, selection, func(v *past.Version) error {
-			e := all.named(v)
+			e := all.parseKey(v)
 			e.Value, e.Before = bytes.Clone(v.Value), bytes.Clone(v.Before)
-			if versions = append(versions, e); len(versions) > mostVersions+1 {
+			if versions = append(versions, e); len(versions) > maxVersions+1 {
 				versions = versions[1:]
 			}
 			return nil
@@ -299,9 +299,9 @@ func (s *shownPlace) Object(ctx context.Context, key string, revision, against i
 		if shown < 0 {
 			return fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
 		}
-		o = &web.Object{More: len(versions) > mostVersions, Command: s.undeletes(versions, shown)}
+		o = &web.Object{More: len(versions) > maxVersions, Command: s.undeleteCommand(versions, shown)}
 		for i, e := range versions {
-			c := all.shownChange(e)
+			c := all.webChange(e)
 			if i == shown {
 				o.Item, o.Shown = c.Item, c
 			}
@@ -319,7 +319,7 @@ func (s *shownPlace) Object(ctx context.Context, key string, revision, against i
 			return nil
 		}
 		if against == 0 {
-			o.Text, err = all.shownText(versions[text])
+			o.Text, err = all.webText(versions[text])
 			return err
 		}
 		other := versionAt(versions, against)
@@ -327,7 +327,7 @@ func (s *shownPlace) Object(ctx context.Context, key string, revision, against i
 			return fmt.Errorf("%w: revision %d of %s has no content", web.ErrNotFound, against, key)
 		}
 		o.Against = against
-		o.Before, o.After, err = all.compared(versions[other], versions[text])
+		o.Before, o.After, err = all.diffTexts(versions[other], versions[text])
 		return err
 	})
 }
@@ -336,9 +336,9 @@ func versionAt(versions []*entry, revision int64) int {
 	return slices.IndexFunc(versions, func(e *entry) bool { return e.Revision == revision })
 }
 
-// shownText returns the text that keelson get prints.
-func (o *objects) shownText(e *entry) (string, error) {
-	e = o.entryOf(&e.Version)
+// webText returns the text that keelson get prints.
+func (o *objectReader) webText(e *entry) (string, error) {
+	e = o.decodeEntry(&e.Version)
 	text, err := e.object.YAML()
 	if e.object.Fields == nil {
 		text, err = e.text()
@@ -346,12 +346,12 @@ func (o *objects) shownText(e *entry) (string, error) {
 	return string(text), err
 }
 
-// compared returns two versions in the form that keelson diff compares.
-func (o *objects) compared(a, b *entry) (before, after string, err error) {
+// diffTexts returns two versions in the form that keelson diff compares.
+func (o *objectReader) diffTexts(a, b *entry) (before, after string, err error) {
 	first, second := *a, *b
-	o.read(&first)
-	o.read(&second)
-	maskDifference(&first, &second, o.flags.secrets)
+	o.decodeForDiff(&first)
+	o.decodeForDiff(&second)
+	maskDifference(&first, &second, o.flags.showSecrets)
 	one, err := first.text()
 	if err != nil {
 		return "", "", err
@@ -360,8 +360,8 @@ func (o *objects) compared(a, b *entry) (before, after string, err error) {
 	return string(one), string(other), err
 }
 
-// undeletes returns the command that restores a version; empty if the version is current.
-func (s *shownPlace) undeletes(versions []*entry, shown int) string {
+// undeleteCommand returns the command that restores a version; empty if the version is current.
+func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 	last := len(versions) - 1
 	e := versions[shown]
 	if e.resource.Name == "" || shown == last && !e.Deleted && s.live {
@@ -383,7 +383,7 @@ func (s *shownPlace) undeletes(versions []*entry, shown int) string {
 	s.cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch f.Name {
 		case "from":
-			for _, from := range s.all.from {
+			for _, from := range s.reader.from {
 				command += " --from=" + shellquote.Word(from)
 			}
 		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify":
@@ -396,17 +396,17 @@ func (s *shownPlace) undeletes(versions []*entry, shown int) string {
 	return command + " | kubectl replace -f -"
 }
 
-// stillThere is how often the page checks that the server answers and has a leader, since a
+// leaderCheckInterval is how often the page checks that the server answers and has a leader, since a
 // watch does not show this.
-const stillThere = 5 * time.Second
+const leaderCheckInterval = 5 * time.Second
 
 // Follow implements web.Place. It also ends when the server loses or regains its leader.
-func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Change)) (err error) {
+func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Change)) (err error) {
 	stale := s.stale.Load()
 	// Nothing watches the server yet, and the client would wait for a lost leader for minutes.
-	opening, cancel := context.WithTimeout(ctx, s.flags.access.DialTimeout+stillThere)
+	opening, cancel := context.WithTimeout(ctx, s.flags.access.DialTimeout+leaderCheckInterval)
 	defer cancel()
-	server, err := s.flags.openSession(opening, s.all.at, false, s.patience())
+	server, err := s.flags.openSession(opening, s.reader.location, false, s.leaderWait())
 	if err != nil {
 		return err
 	}
@@ -431,7 +431,7 @@ func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Cha
 				}
 				one.Lock()
 				for _, ev := range resp.Events {
-					fn(s.all.watchedChange(ev))
+					fn(s.reader.watchedChange(ev))
 				}
 				one.Unlock()
 			}
@@ -443,9 +443,9 @@ func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Cha
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(stillThere):
+			case <-time.After(leaderCheckInterval):
 			}
-			if err := s.unchanged(ctx, server, stale); err != nil {
+			if err := s.checkLeader(ctx, server, stale); err != nil {
 				return err
 			}
 		}
@@ -453,11 +453,11 @@ func (s *shownPlace) Follow(ctx context.Context, revision int64, fn func(web.Cha
 	return parts.Wait()
 }
 
-// unchanged returns an error if the page must be loaded again: the server does not answer
+// checkLeader returns an error if the page must be loaded again: the server does not answer
 // or has lost its leader, or after a stale load, an endpoint has a leader.
-func (s *shownPlace) unchanged(ctx context.Context, server *session, stale bool) error {
+func (s *webSource) checkLeader(ctx context.Context, server *session, stale bool) error {
 	if stale {
-		client, leader, err := s.flags.access.Connect(ctx, s.all.at, false, 0)
+		client, leader, err := s.flags.access.Connect(ctx, s.reader.location, false, 0)
 		if err != nil {
 			return err
 		}
@@ -466,7 +466,7 @@ func (s *shownPlace) unchanged(ctx context.Context, server *session, stale bool)
 		}
 		return errors.Join(err, client.Close())
 	}
-	ctx, cancel := context.WithTimeout(ctx, stillThere)
+	ctx, cancel := context.WithTimeout(ctx, leaderCheckInterval)
 	defer cancel()
 	if err := remote.Confirm(ctx, server.Client); err != nil {
 		return fmt.Errorf("it is down, or has %w", err)
@@ -474,7 +474,7 @@ func (s *shownPlace) unchanged(ctx context.Context, server *session, stale bool)
 	return nil
 }
 
-func (o *objects) watchedChange(ev *clientv3.Event) web.Change {
+func (o *objectReader) watchedChange(ev *clientv3.Event) web.Change {
 	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
 	if !v.Deleted {
 		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
@@ -482,11 +482,11 @@ func (o *objects) watchedChange(ev *clientv3.Event) web.Change {
 	if ev.PrevKv != nil {
 		v.Before = ev.PrevKv.Value
 	}
-	e := o.named(&v)
-	if w := o.writeOf(e); w.Quiet {
+	e := o.parseKey(&v)
+	if w := o.webWrite(e); w.Quiet {
 		return web.Change{Write: w}
 	}
-	c := o.shownChange(e)
+	c := o.webChange(e)
 	if c.At.IsZero() {
 		c.At = time.Now() // it has just happened
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/memlimit"
 )
 
-// limitMemory finds out how much memory this process may use, unless s sets it. Go's
-// collector and the server then keep to that limit.
+// limitMemory finds the memory limit, unless s sets one, and applies it to the garbage
+// collector and to s.
 func limitMemory(log *logrus.Entry, s *embed.Config) {
 	limit := memlimit.Find(os.DirFS("/"))
 	if s.MemoryBytes != 0 {
@@ -51,8 +51,8 @@ func inMiB(bytes int64) string {
 	return strconv.FormatInt(bytes>>20, 10) + "MiB"
 }
 
-// setGCLimit makes Go's collector keep the program below limit. A GOMEMLIMIT that the
-// user has set takes precedence. It returns the collector's limit.
+// setGCLimit derives the garbage collector's limit from limit, unless GOMEMLIMIT is set. It
+// returns the limit in effect.
 func setGCLimit(limit memlimit.Limit) int64 {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memlimit.Divide(limit.Bytes).Collector)

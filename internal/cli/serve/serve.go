@@ -22,9 +22,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
-// Run serves until a signal or a failure ends it.
+// Run serves until a signal arrives or the server fails.
 func Run(ctx context.Context, c *config.Config) error {
-	signal.Ignore(syscall.SIGPIPE) // a server goes on when nobody reads its log any more
+	signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 	logger, reopen, err := c.Log.Open()
 	if err != nil {
 		return err

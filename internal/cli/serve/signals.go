@@ -14,9 +14,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// hangupHandler handles SIGHUP while the server starts and runs. From systemctl reload,
-// logrotate and kill -HUP it means a reload. When a terminal closes, it ends a server
-// that runs in the terminal's foreground, unless nohup has started the server.
+// hangupHandler handles SIGHUP, which normally asks for a reload. If the server runs in the
+// foreground without nohup and its terminal closes, SIGHUP stops it.
 type hangupHandler struct {
 	log        *logrus.Entry
 	reopen     func() error // reopens the log files
@@ -24,8 +23,7 @@ type hangupHandler struct {
 	server     atomic.Pointer[embed.Server]
 }
 
-// handleHangups begins to handle SIGHUP, until end is called. closed is called when the
-// terminal has closed.
+// handleHangups handles SIGHUP until end is called. It calls closed if the terminal closes.
 func handleHangups(h *hangupHandler, closed func()) (end func()) {
 	h.foreground = !signal.Ignored(syscall.SIGHUP) && inForeground()
 	signals := make(chan os.Signal, 1)

@@ -7,19 +7,19 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// Timer slack is how much later than requested Linux may end a thread's sleep. While a
-// request is under way, Go's runtime polls: its monitor thread sleeps for 20 µs at a time,
-// and a thread that looks for work for 3 µs. With more slack they wake up less often, which
-// saves CPU time (bench/choices.md). A socket, a disk or a lock still wakes a thread at once.
+// Timer slack is how long Linux may delay a thread's wakeup. While a request is in flight,
+// Go's runtime polls: its monitor thread sleeps for 20 µs at a time, and a thread that looks
+// for work sleeps for 3 µs. With more slack they wake less often, which saves CPU time
+// (bench/choices.md). Sockets, disks and locks still wake a thread immediately.
 //
-// The price: the runtime takes up to twice the slack to pass the processor of a thread in
-// a system call on to another thread.
+// The cost is that the runtime takes up to twice the slack to hand off the processor of a
+// thread that is blocked in a system call.
 const (
 	linuxSlack   = 50 * time.Microsecond // what a process inherits, unless an operator changes it
 	relaxedSlack = time.Millisecond
 )
 
-// defaultSlack returns the timer slack for a server with so many processors.
+// defaultSlack returns the timer slack for a server with this many processors.
 func defaultSlack(inherited time.Duration, processors int) time.Duration {
 	switch {
 	case inherited != linuxSlack:

@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// statusInterval is how often systemd learns that a node waits for its cluster. Each time
-// systemd is asked to wait for twice as long.
+// statusInterval is the time between status updates during startup. Each one extends
+// systemd's timeout by twice this interval.
 const statusInterval = 10 * time.Second
 
 // extendStartTimeout asks systemd to wait until done is closed. The server may have a lot
@@ -62,8 +62,8 @@ func notify(log *logrus.Entry, state string) {
 	}
 }
 
-// notifyReloading tells systemd that a reload begins. The returned function tells it the
-// end. Units with Type=notify-reload wait for both.
+// notifyReloading tells systemd that a reload has started, and done that it has finished.
+// Units with Type=notify-reload wait for both.
 func notifyReloading(log *logrus.Entry, server *embed.Server) (done func()) {
 	select {
 	case <-server.Ready():

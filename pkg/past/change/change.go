@@ -25,7 +25,7 @@ type Change struct {
 	Fields []Field   // that differ, in order of their paths
 }
 
-// Field is one that differs. A value that is not there is nil.
+// Field is a field that differs. A missing value is nil.
 type Field struct {
 	Path          string // as spec.containers[web].image
 	Before, After any
@@ -33,13 +33,13 @@ type Field struct {
 	steps []step
 }
 
-// step is one of a path: a field, or an item of a list.
+// step is an element of a path: a field or a list item.
 type step struct {
 	name string
 	item bool
 }
 
-// Created is the Change that made an object: the first version that it ever had.
+// Created returns the Change that created an object, given its first version.
 func Created(fields map[string]any) Change {
 	c := Change{At: timeOf(nested.Map(fields, "metadata")["creationTimestamp"])}
 	for _, e := range entries(fields) {
@@ -49,8 +49,7 @@ func Created(fields map[string]any) Change {
 	return c
 }
 
-// Last is what one version alone says about the Change that made it: when a program
-// changed the object last.
+// Last returns the time of the latest change, which is all that a single version reveals.
 func Last(fields map[string]any) Change {
 	var c Change
 	for _, e := range entries(fields) {
@@ -84,8 +83,7 @@ func Between(before, after map[string]any) Change {
 	return c
 }
 
-// DeletionBegan returns when somebody asked for the deletion of an object that waits for
-// its end; zero if nobody did.
+// DeletionBegan returns when the deletion of a terminating object was requested, or zero.
 func DeletionBegan(fields map[string]any) time.Time {
 	m := nested.Map(fields, "metadata")
 	at := timeOf(m["deletionTimestamp"]) // when the grace period is over
@@ -95,7 +93,7 @@ func DeletionBegan(fields map[string]any) time.Time {
 	return at
 }
 
-// entry is one of managedFields.
+// entry is an entry of managedFields.
 type entry struct {
 	id, manager string
 	at          time.Time
@@ -115,11 +113,10 @@ func entries(fields map[string]any) map[string]entry {
 	return all
 }
 
-// withinSecond returns who has made a change that left the times of all entries as they
-// were: a program that has changed the object before in the same second. Either it has
-// gained fields, or no entry differs and it has all that have changed, since any other
-// program would have taken them over. One that has only lost fields says nothing: who
-// sets a field to zero may not be noted as its owner.
+// withinSecond attributes a change that left all timestamps unchanged, because its manager
+// had already written in the same second. That manager either gained fields or, if no entry
+// differs, owns every changed field, since another manager would have taken them over. Losing
+// fields proves nothing: a manager that zeroes a field may not be recorded as its owner.
 func withinSecond(before, after map[string]entry, changed []Field) (by []string, at time.Time) {
 	var who []entry
 	for id, e := range after {
@@ -140,7 +137,7 @@ func withinSecond(before, after map[string]entry, changed []Field) (by []string,
 	return []string{who[0].manager}, who[0].at
 }
 
-// gained reports whether fieldsV1 has something that it had not before.
+// gained reports whether after has a field that before lacks.
 func gained(before, after map[string]any) bool {
 	for name, value := range after {
 		old, had := before[name].(map[string]any)
@@ -151,8 +148,7 @@ func gained(before, after map[string]any) bool {
 	return false
 }
 
-// has reports whether the program has set a field, or something in it or in the list
-// that it is in.
+// has reports whether the manager owns the field, a part of it, or the list that contains it.
 func (e entry) has(path []step) bool {
 	fields := e.fields
 	for _, s := range path {
@@ -171,8 +167,8 @@ func (e entry) has(path []step) bool {
 	return true
 }
 
-// silent are fields that kube-apiserver sets at each change.
-var silent = []string{"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"}
+// ignoredPaths are fields that kube-apiserver sets at each change.
+var ignoredPaths = []string{"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"}
 
 // Compare returns the fields in which two objects differ.
 func Compare(before, after map[string]any) []Field {
@@ -183,17 +179,17 @@ func Compare(before, after map[string]any) []Field {
 }
 
 func compare(path []step, before, after any, differ func(Field)) {
-	if reflect.DeepEqual(before, after) || slices.Contains(silent, join(path)) {
+	if reflect.DeepEqual(before, after) || slices.Contains(ignoredPaths, formatPath(path)) {
 		return
 	}
 	a, isMap := before.(map[string]any)
 	b, areMaps := after.(map[string]any)
 	items := !isMap || !areMaps
 	if items {
-		a, b = named(before), named(after)
+		a, b = byName(before), byName(after)
 	}
 	if a == nil || b == nil {
-		differ(Field{join(path), before, after, path})
+		differ(Field{formatPath(path), before, after, path})
 		return
 	}
 	all := maps.Clone(a)
@@ -203,8 +199,8 @@ func compare(path []step, before, after any, differ func(Field)) {
 	}
 }
 
-// join writes a path as people do.
-func join(path []step) string {
+// formatPath formats a path, such as spec.containers[web].image.
+func formatPath(path []step) string {
 	var b strings.Builder
 	for i, s := range path {
 		switch {
@@ -219,9 +215,9 @@ func join(path []step) string {
 	return b.String()
 }
 
-// named returns a list by the names of its items, or by their types, as conditions have
-// them; nil if they have none.
-func named(value any) map[string]any {
+// byName indexes a list by the names of its items or, as for conditions, by their types. It
+// returns nil if neither is unique.
+func byName(value any) map[string]any {
 	list, ok := value.([]any)
 	if !ok || len(list) == 0 {
 		return nil

@@ -26,14 +26,14 @@ const (
 // Owner is an object that another one belongs to.
 type Owner struct{ APIVersion, Kind, Name, UID string }
 
-// Maker makes manifests. Services must come before their endpoints, as Compare has it.
+// Maker creates manifests. It must see services before their endpoints, as Compare ensures.
 type Maker struct {
 	// Retained reports whether a persistent volume still has its data when its claim
 	// is deleted.
 	Retained func(volume string) bool
 
-	// Lives reports whether an owner is there as it was, with its UID. Objects that
-	// name one that is not would be deleted again.
+	// Lives reports whether an owner with this UID still exists. The garbage collector would
+	// delete an object whose owner does not.
 	Lives func(Owner) bool
 
 	selecting map[string]bool // services whose endpoints are made by a controller
@@ -41,7 +41,7 @@ type Maker struct {
 
 // Make returns the manifest of an object, or why it is left out. o stays as it is.
 func (m *Maker) Make(o object.Object) (made object.Object, left string) {
-	if left := m.leftOut(o); left != "" {
+	if left := m.skipReason(o); left != "" {
 		return object.Object{}, left
 	}
 	fields, _ := clone(o.Fields).(map[string]any)
@@ -76,8 +76,8 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	return object.Object{Fields: fields}, ""
 }
 
-// leftOut says why an object is left out, or nothing.
-func (m *Maker) leftOut(o object.Object) string {
+// skipReason returns why an object is left out, or "".
+func (m *Maker) skipReason(o object.Object) string {
 	metadata, spec := nested.Map(o.Fields, "metadata"), nested.Map(o.Fields, "spec")
 	labels, annotations := nested.Map(metadata, "labels"), nested.Map(metadata, "annotations")
 	switch o.Kind() {
@@ -114,24 +114,23 @@ func (m *Maker) leftOut(o object.Object) string {
 	if controlled(o) {
 		return Controlled
 	}
-	if ended(o) {
+	if finished(o) {
 		return Ended
 	}
 	return ""
 }
 
-// Customized reports whether a ServiceAccount has more than a new one. A new namespace has
-// one called default already, which must be changed and not created.
+// Customized reports whether a ServiceAccount differs from a new one. Every new namespace
+// already has the account "default", which must be updated rather than created.
 func Customized(o object.Object) bool {
 	metadata := nested.Map(o.Fields, "metadata")
 	return len(nested.Map(metadata, "annotations")) > 0 || len(nested.Map(metadata, "labels")) > 0 ||
 		o.Fields["imagePullSecrets"] != nil || o.Fields["automountServiceAccountToken"] != nil
 }
 
-// controlled reports whether a controller makes an object again when its owner is there.
-// That is so for what Kubernetes' own controllers own, but for claims, whose data it would
-// lose. What others own may have what they cannot make again, such as passwords, unless
-// it is a workload.
+// controlled reports whether a controller recreates the object once its owner exists.
+// Built-in controllers do, but claims would lose their data. Other controllers are trusted
+// only with workloads, because their objects may hold irreplaceable data such as passwords.
 func controlled(o object.Object) bool {
 	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
 		if !nested.Get[bool](owner, "controller") || o.Kind() == "PersistentVolumeClaim" {
@@ -149,8 +148,8 @@ func controlled(o object.Object) bool {
 	return false
 }
 
-// ended reports whether an object is a Job or a Pod that would do its work once more.
-func ended(o object.Object) bool {
+// finished reports whether the object is a completed Job or Pod, which would run again.
+func finished(o object.Object) bool {
 	status := nested.Map(o.Fields, "status")
 	switch o.Kind() {
 	case "Pod":
@@ -178,40 +177,39 @@ func (m *Maker) cleanMetadata(metadata map[string]any) {
 	})
 }
 
-// cleanService keeps the addresses and ports that somebody has asked for: others refer to
-// them. Those that the API server has chosen may be in use by now.
+// cleanService keeps the addresses and ports that were requested explicitly, because others
+// refer to them. Those that the API server allocated may be in use by now.
 func cleanService(o object.Object, spec map[string]any) {
-	if spec["clusterIP"] != "None" && !asked(o, "f:spec", "f:clusterIP") && !asked(o, "f:spec", "f:clusterIPs") {
+	if spec["clusterIP"] != "None" && !isManaged(o, "f:spec", "f:clusterIP") && !isManaged(o, "f:spec", "f:clusterIPs") {
 		remove(spec, "clusterIP", "clusterIPs")
 	}
 	for _, name := range []string{"ipFamilies", "ipFamilyPolicy", "healthCheckNodePort"} {
-		if !asked(o, "f:spec", "f:"+name) {
+		if !isManaged(o, "f:spec", "f:"+name) {
 			delete(spec, name)
 		}
 	}
 	for _, item := range nested.List(spec, "ports") {
-		if port, ok := item.(map[string]any); ok && !asked(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
+		if port, ok := item.(map[string]any); ok && !isManaged(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
 			remove(port, "nodePort")
 		}
 	}
 }
 
-// portKey is how managedFields calls a port of a service.
+// portKey returns the key of a service port in managedFields.
 func portKey(port map[string]any) string {
 	protocol, _ := port["protocol"].(string)
 	number, _ := port["port"].(int64)
 	return `k:{"port":` + strconv.FormatInt(number, 10) + `,"protocol":"` + protocol + `"}`
 }
 
-// asked reports whether a program has set a field, and not the API server by itself.
-func asked(o object.Object, path ...string) bool {
+// isManaged reports whether a client set a field, rather than the API server.
+func isManaged(o object.Object, path ...string) bool {
 	return slices.ContainsFunc(nested.List(o.Fields, "metadata", "managedFields"), func(entry any) bool {
 		return nested.Map(nested.Map(entry, "fieldsV1"), path...) != nil
 	})
 }
 
-// cleanPod lets the scheduler find a node, and the API server a token, which is mounted
-// under a name that it makes.
+// cleanPod removes the node assignment and the token volume, which are generated again.
 func cleanPod(spec map[string]any) {
 	remove(spec, "nodeName", "ephemeralContainers")
 	keep := func(item any) bool { return !strings.HasPrefix(nested.String(item, "name"), "kube-api-access-") }
@@ -232,7 +230,7 @@ func cleanJob(spec, metadata map[string]any) {
 	remove(nested.Map(spec, "template", "metadata", "labels"), own...)
 }
 
-// cleanClaim lets a claim find a volume, unless its own has kept the data.
+// cleanClaim unbinds a claim, unless its volume has retained the data.
 func (m *Maker) cleanClaim(spec, metadata map[string]any) {
 	remove(nested.Map(metadata, "annotations"), "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller",
 		"volume.kubernetes.io/selected-node", "volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
@@ -247,7 +245,7 @@ func remove(fields map[string]any, names ...string) {
 	}
 }
 
-// filter keeps some items of a list, which goes if it has none.
+// filter keeps the matching items of a list, and removes the list if none remain.
 func filter(fields map[string]any, name string, keep func(item any) bool) {
 	items, ok := fields[name].([]any)
 	if !ok {

@@ -101,7 +101,7 @@ func TestCompare(t *testing.T) {
 	if got := strings.Join(names, " "); got != "namespaces serviceaccounts secrets services deployments pods ingresses ships validatingwebhookconfigurations" {
 		t.Errorf("the order is %s", got)
 	}
-	for _, name := range order { // each is a resource
+	for _, name := range applyOrder { // each is a resource
 		if _, ok := object.FindResource(name); !ok && name != "" {
 			t.Errorf("there is no %s", name)
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
-// order is that in which resources are made: each after what it needs. All others, custom
+// applyOrder is that in which resources are made: each after what it needs. All others, custom
 // ones among them, come where the empty name is; what may refuse others is the last.
-var order = []string{
+var applyOrder = []string{
 	"namespaces", "customresourcedefinitions",
 	"serviceaccounts", "clusterroles", "clusterrolebindings", "roles", "rolebindings",
 	"networkpolicies", "limitranges",
@@ -24,10 +24,10 @@ var order = []string{
 }
 
 func rank(r object.Resource) int {
-	if i := slices.Index(order, r.Name); i >= 0 {
+	if i := slices.Index(applyOrder, r.Name); i >= 0 {
 		return i
 	}
-	return slices.Index(order, "")
+	return slices.Index(applyOrder, "")
 }
 
 // Compare orders resources so that objects can be applied one after the other.

@@ -18,17 +18,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// findRights finds the keys that the user may read, unless these are all keys.
-func (s *session) findRights(ctx context.Context, flags *objectFlags, second bool) error {
-	all, err := s.mayRead(ctx, past.Prefix(""))
+// loadPermissions finds the ranges that the user may read. It leaves s.readable nil if there
+// is no restriction.
+func (s *session) loadPermissions(ctx context.Context, flags *objectFlags, second bool) error {
+	all, err := s.canRead(ctx, past.Prefix(""))
 	if all || err != nil {
 		return err
 	}
 	var ranges []past.Range
 	if s.Serializable { // a server shows roles only while it has a leader
-		ranges, err = s.readableOf(ctx, append(flags.namedKeys(), past.Prefix(flags.keyPrefix())))
+		ranges, err = s.filterReadable(ctx, append(flags.namedKeys(), past.Prefix(flags.keyPrefix())))
 	} else {
-		ranges, err = s.granted(ctx, flags.access.ClientConfig(second))
+		ranges, err = s.grantedRanges(ctx, flags.access.ClientConfig(second))
 	}
 	if err != nil {
 		return err
@@ -36,12 +37,12 @@ func (s *session) findRights(ctx context.Context, flags *objectFlags, second boo
 	if len(ranges) == 0 {
 		return fmt.Errorf("%w: this user has no right to read these keys", rpctypes.ErrPermissionDenied)
 	}
-	s.readable = merged(ranges)
+	s.readable = mergeRanges(ranges)
 	s.Key = s.readable[0].From
 	return nil
 }
 
-func (s *session) mayRead(ctx context.Context, r past.Range) (bool, error) {
+func (s *session) canRead(ctx context.Context, r past.Range) (bool, error) {
 	opts := []clientv3.OpOption{clientv3.WithRange(cmp.Or(r.End, "\x00")), clientv3.WithLimit(1), clientv3.WithKeysOnly()}
 	if s.Serializable {
 		opts = append(opts, clientv3.WithSerializable())
@@ -53,9 +54,9 @@ func (s *session) mayRead(ctx context.Context, r past.Range) (bool, error) {
 	return err == nil, err
 }
 
-func (s *session) readableOf(ctx context.Context, ranges []past.Range) (readable []past.Range, err error) {
+func (s *session) filterReadable(ctx context.Context, ranges []past.Range) (readable []past.Range, err error) {
 	for _, r := range ranges {
-		ok, err := s.mayRead(ctx, r)
+		ok, err := s.canRead(ctx, r)
 		if err != nil {
 			return nil, err
 		}
@@ -66,9 +67,9 @@ func (s *session) readableOf(ctx context.Context, ranges []past.Range) (readable
 	return readable, nil
 }
 
-// granted returns the ranges that the user's roles may read. Users may look up their own roles.
-func (s *session) granted(ctx context.Context, c remote.Config) (ranges []past.Range, err error) {
-	name, err := userOf(c)
+// grantedRanges returns the ranges that the user's roles may read. Users may look up their own roles.
+func (s *session) grantedRanges(ctx context.Context, c remote.Config) (ranges []past.Range, err error) {
+	name, err := userName(c)
 	if err != nil {
 		return nil, err
 	}
@@ -96,8 +97,8 @@ func (s *session) granted(ctx context.Context, c remote.Config) (ranges []past.R
 	return ranges, nil
 }
 
-// userOf returns the user who logs in, or else the one that the client certificate names.
-func userOf(c remote.Config) (string, error) {
+// userName returns the user who logs in, or else the one that the client certificate names.
+func userName(c remote.Config) (string, error) {
 	if c.User != "" && c.Password != "" || c.Cert == "" {
 		return c.User, nil
 	}
@@ -116,8 +117,8 @@ func userOf(c remote.Config) (string, error) {
 	return leaf.Subject.CommonName, nil
 }
 
-// merged returns the same keys as sorted ranges that do not touch.
-func merged(ranges []past.Range) (all []past.Range) {
+// mergeRanges returns the same keys as sorted ranges that do not touch.
+func mergeRanges(ranges []past.Range) (all []past.Range) {
 	slices.SortFunc(ranges, func(a, b past.Range) int { return cmp.Compare(a.From, b.From) })
 	for _, r := range ranges {
 		last := len(all) - 1
@@ -133,15 +134,15 @@ func merged(ranges []past.Range) (all []past.Range) {
 
 func endsBefore(a, b past.Range) bool { return a.End != "" && (b.End == "" || a.End < b.End) }
 
-// restricted is a reader for a user who may read only some keys. It narrows each range to
+// restrictedReader is a reader for a user who may read only some keys. It narrows each range to
 // those keys, and says so. A range without any of them is an error.
-type restricted struct {
+type restrictedReader struct {
 	past.Reader
 	readable []past.Range // see merged
 	notify   func(text string)
 }
 
-func (r *restricted) narrow(sel past.Selection) (past.Selection, error) {
+func (r *restrictedReader) narrow(sel past.Selection) (past.Selection, error) {
 	wanted := sel.Ranges
 	sel.Ranges = nil
 	for _, w := range wanted {
@@ -165,7 +166,7 @@ func (r *restricted) narrow(sel past.Selection) (past.Selection, error) {
 }
 
 // Live implements past.Reader.
-func (r *restricted) Live(ctx context.Context, sel past.Selection, revision int64, fn func(*past.Version) error) error {
+func (r *restrictedReader) Live(ctx context.Context, sel past.Selection, revision int64, fn func(*past.Version) error) error {
 	sel, err := r.narrow(sel)
 	if err != nil {
 		return err
@@ -174,7 +175,7 @@ func (r *restricted) Live(ctx context.Context, sel past.Selection, revision int6
 }
 
 // Versions implements past.Reader.
-func (r *restricted) Versions(ctx context.Context, sel past.Selection, fn func(*past.Version) error) error {
+func (r *restrictedReader) Versions(ctx context.Context, sel past.Selection, fn func(*past.Version) error) error {
 	sel, err := r.narrow(sel)
 	if err != nil {
 		return err
