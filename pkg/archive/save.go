@@ -139,7 +139,7 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 	}
 	var payload []byte
 	for len(seqs) > 0 {
-		records, rest, err := log.Records(ctx, seqs[:min(len(seqs), recordsPerRead)])
+		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), recordsPerRead)])
 		if err != nil {
 			return err
 		}
@@ -167,6 +167,32 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		return a.put(ctx, nil, freed.Compacted)
 	}
 	return nil
+}
+
+// LostValue takes the place of a value that was damaged before the history could keep it.
+const LostValue = "keelson: this version's value was damaged and is lost; a backup may have it"
+
+// records is log.Records, except that a damaged value costs only that value, not the history
+// before it.
+func (a *Archive) records(ctx context.Context, log Log, seqs []int64) (records []eventlog.Record, rest []int64, err error) {
+	records, rest, err = log.Records(ctx, seqs)
+	damaged, ok := errors.AsType[*eventlog.ValueError](err)
+	if !ok {
+		return records, rest, err
+	}
+	r := damaged.Record
+	switch at := slices.Index(seqs, r.Seq); {
+	case at < 0:
+		return nil, nil, err
+	case at > 0: // the next call begins with it
+		records, rest, err = a.records(ctx, log, seqs[:at])
+		return records, seqs[at-len(rest):], err
+	}
+	a.opt.Logger.WithError(err).WithField("revision", r.Revision.Main).Error("the value of a compacted version is damaged; the history marks it as lost")
+	if r.Kind == eventlog.KindPut {
+		r.Value = []byte(LostValue)
+	}
+	return []eventlog.Record{r}, seqs[1:], nil
 }
 
 // verify checks that the servers which deleted the missing records have kept them.

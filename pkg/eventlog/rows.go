@@ -47,9 +47,24 @@ func (w *Row) Record() (Record, error) {
 	if err != nil {
 		return r, err
 	}
+	if err := checkValue(&r, h, w.Value); err != nil {
+		intact := r
+		intact.Key = bytes.Clone(r.Key)
+		r.Value = w.Value
+		return r, &ValueError{intact, err}
+	}
 	r.Value = w.Value
-	return r, checkValue(&r, h, w.Value)
+	return r, nil
 }
+
+// ValueError is the ErrCorrupt of a row in which only the value is damaged.
+type ValueError struct {
+	Record Record // without its value
+	cause  error
+}
+
+func (e *ValueError) Error() string { return e.cause.Error() }
+func (e *ValueError) Unwrap() error { return e.cause }
 
 // Loaded returns the record as Log.Load shows it: without the value, which may be
 // missing in the row.

@@ -202,11 +202,12 @@ func (c *copied) extend(ctx context.Context, r Reader) error {
 	newest, compacted := r.Revisions()
 	added, was := make(map[string]*older), *c.values
 	c.parts++
+	lost := maphash.String(c.seed, archive.LostValue) // it may have been any value
 	err := r.Versions(ctx, In(Prefix("")), func(v *Version) error {
 		versions, sum := c.versions[string(v.Key)], maphash.Bytes(c.seed, v.Value)
 		at, there := slices.BinarySearchFunc(versions, v.Revision, func(s stored, revision int64) int { return cmp.Compare(s.revision, revision) })
 		switch {
-		case there && versions[at].sum == sum && versions[at].deleted == v.Deleted:
+		case there && (versions[at].sum == sum || versions[at].sum == lost || sum == lost) && versions[at].deleted == v.Deleted:
 			if o := added[string(v.Key)]; o != nil {
 				o.ended = true
 			}
