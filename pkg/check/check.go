@@ -143,7 +143,7 @@ func (c *Checker) advice(kind Kind) string {
 	case KindLease:
 		return "a key without its lease never expires: delete it, or restore a backup"
 	case KindAlarm:
-		return "etcdctl alarm disarm"
+		return "etcdctl alarm disarm; the finding disappears with the next compaction"
 	case KindAuth:
 		return "check the user with etcdctl user get, and correct its roles, or restore a backup"
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/johannesboyne/gofakes3"
@@ -53,7 +54,7 @@ func TestLostDataBesideBackups(t *testing.T) {
 }
 
 func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
-	dir := shortDir(t)
+	dir, began := shortDir(t), time.Now()
 	endpoint := "unix://" + dir + "/k.sock"
 	serve := func() (*process, *kubeStore) {
 		p := startProcess(t, dir, env, append(args, "--data-dir=data", "--listen-client-urls="+endpoint, "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)
@@ -96,11 +97,15 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", line.Restore, err, out)
 	}
-	server, _ = serve()
+	server, s = serve()
 	if done := server.says("backup done"); strings.Contains(done, "unconfirmed") {
 		t.Errorf("after the restore: %s", done)
 	}
 	finds(t, endpoint, "precious", "get", "/k")
+	// A fixed bump would repeat these revisions after a second loss.
+	if got, err := s.Get(t.Context(), "/k"); err != nil || got.Header.Revision < began.UnixMilli() {
+		t.Errorf("the revision is not raised by the time: %v, %v", got, err)
+	}
 	stop(server)
 }
 

@@ -87,19 +87,22 @@ func newImport(environ []string) *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, src.Close()) }()
 		refused = cmp.Or(refused, to.CheckSpace(src.State()))
+		if flags.force {
+			warnOfLosses(ctx, cmd, to, src.State().Revision)
+		}
 		if flags.dryRun {
 			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), wouldRefuse(refused))
 		}
 		if refused != nil {
 			return refused
 		}
+		defer func() { err = errors.Join(err, giveToOwner(to, "")) }()
 		count, err := copyAll(ctx, cmd, src, sink, "importing")
 		if err != nil {
 			return to.Explain(err)
 		}
 		printCopied(cmd, from, count)
 		warnIfAuthOff(cmd, flags.force, src)
-		warnIfRootOwned(cmd, to, "")
 		for _, a := range sink.Dropped() {
 			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}

@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/repair"
-	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -112,7 +110,11 @@ func (r *restoreCommand) check() error {
 
 func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to cli.Location, target datalog.Target) (err error) {
 	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
-	refused := to.CheckSink(ctx, sink) // before reading the file, which may be large
+	walDir := ""
+	if r.data.Flags.Changed("initial-cluster") {
+		walDir = r.data.Config.Server.Cluster.WALDir
+	}
+	refused := cmp.Or(to.CheckSink(ctx, sink), checkWritable(walDir)) // before reading the file, which may be large
 	if refused != nil && !r.dryRun {
 		return refused
 	}
@@ -128,7 +130,16 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	if refused = cmp.Or(refused, to.CheckSpace(src.State())); refused != nil && !r.dryRun {
 		return refused
 	}
-	kept := cli.FilterAuth(src, r.withoutAuth)
+	var kept snapshot.Source = src
+	if r.withoutAuth {
+		kept = reset{src}
+	}
+	if r.force {
+		warnOfLosses(ctx, cmd, to, src.State().Revision+min(int64(r.bumpRevision), math.MaxInt64-src.State().Revision))
+	}
+	if !r.dryRun { // a failure leaves files, too
+		defer func() { err = errors.Join(err, giveToOwner(to, walDir)) }()
+	}
 	p := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
 	_, err = snapshot.Copy(ctx, count, kept, p.Report)
 	p.End()
@@ -148,12 +159,17 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 	}
 	cli.Printf(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
-	walDir := ""
-	if r.data.Flags.Changed("initial-cluster") {
-		walDir = r.data.Config.Server.Cluster.WALDir
-	}
-	warnIfRootOwned(cmd, to, walDir)
 	return nil
+}
+
+// reset is a source without users and roles. Its auth revision continues, so that JWTs of the
+// old users are too old for new users of the same names.
+type reset struct{ snapshot.Source }
+
+func (r reset) State() snapshot.State {
+	state := r.Source.State()
+	state.Auth, _ = auth.Load(false, state.Auth.Revision(), nil, nil) // the source has checked the revision
+	return state
 }
 
 // open opens the snapshot in a file or in S3, and verifies it.
@@ -167,28 +183,10 @@ func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to 
 	return cli.Verified(ctx, from.Address, src, err, r.skipHashCheck)
 }
 
-// warnIfAuthOff warns if src may replace protected data with open data. It does not read the
-// replaced data to find out, since that is often damaged.
+// warnIfAuthOff warns if src may replace protected data with open data. It does not rely on the
+// replaced data, since that is often damaged.
 func warnIfAuthOff(cmd *cobra.Command, force bool, src snapshot.Source) {
 	if state := src.State(); force && !state.Auth.Enabled() {
 		cli.Warnf(cmd, "%s", repair.AuthOff)
 	}
-}
-
-// warnIfRootOwned warns if root has written into the data directory of another user, whose
-// server cannot open the new files. walDir may be empty.
-func warnIfRootOwned(cmd *cobra.Command, to cli.Location, walDir string) {
-	info, err := os.Stat(to.Directory())
-	if err != nil || os.Geteuid() != 0 {
-		return
-	}
-	owner, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || owner.Uid == 0 {
-		return
-	}
-	dirs := shellquote.Word(to.Directory() + "/") // with the slash, chown follows a link
-	if walDir != "" {
-		dirs += " " + shellquote.Word(walDir+"/")
-	}
-	cli.Warnf(cmd, "the new files belong to root, but the data directory does not; before you start keelson, run: chown -R %d:%d %s", owner.Uid, owner.Gid, dirs)
 }

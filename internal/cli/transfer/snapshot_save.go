@@ -184,6 +184,9 @@ func (s *saveCommand) checkWritable(file string) error {
 	if isDatabaseFile(file) {
 		return fmt.Errorf("%s is a file of a SQLite database, such as that of a data directory, so a snapshot never takes its place: choose another name", file)
 	}
+	if isServerFile(file) {
+		return fmt.Errorf("%s is among a server's own files, such as its Raft log or history, so no snapshot is written there: choose another place", file)
+	}
 	info, err := os.Lstat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && !os.IsPathSeparator(file[len(file)-1]):

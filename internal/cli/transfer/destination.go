@@ -1,0 +1,133 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+)
+
+// warnOfLosses says what --force is about to lose besides keys. revision is that of the new
+// data. It is silent about what it cannot read, because replaced data is often damaged.
+func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, revision int64) {
+	if to.Kind != cli.KindData {
+		return
+	}
+	defer to.StartWait(ctx).End()
+	if old, err := to.Data.Check(ctx, nil); err == nil && old.Revision > revision {
+		cli.Warnf(cmd, "the revision goes back from %d to %d, so clients that have seen later revisions would miss changes. Before clients connect, use keelson snapshot restore with --force --bump-revision=%d --mark-compacted",
+			old.Revision, revision, max(time.Now().UnixMilli(), old.Revision+1))
+	}
+	if history := to.Data.History(); history != nil {
+		if segments, err := history.List(ctx); err == nil && len(segments) > 0 {
+			cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
+		}
+	}
+}
+
+// checkWritable returns an error if the Raft log cannot be created in walDir, which may be empty
+// or not exist yet. The log is only written after the data has been replaced.
+func checkWritable(walDir string) error {
+	if walDir == "" {
+		return nil
+	}
+	dir := filepath.Join(walDir, "wal")
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	if dir == filepath.Join(walDir, "wal") { // a new log is made beside it
+		dir = walDir
+	}
+	probe, err := os.MkdirTemp(dir, ".probe-")
+	if err != nil {
+		return fmt.Errorf("nothing was changed: --wal-dir %s is not writable: %w", walDir, err)
+	}
+	return os.Remove(probe)
+}
+
+// giveToOwner gives what root has written to the owner of the data directory, whose server could
+// not open it otherwise. walDir may be empty.
+func giveToOwner(to cli.Location, walDir string) error {
+	info, err := os.Stat(to.Directory())
+	if err != nil || os.Geteuid() != 0 {
+		return nil // a shared database, or the command has created nothing
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	if owner.Uid == 0 {
+		return nil
+	}
+	err = chownEntries(to.Directory(), owner, sqlite.FileName, sqlite.FileName+".lock", nodefile.Name, "raft", "raft.new")
+	if entries, readErr := os.ReadDir(walDir); readErr == nil {
+		err = errors.Join(err, chownEntries(walDir, owner, "wal"))
+		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "wal" && e.Name() != "lost+found" }) {
+			err = errors.Join(err, os.Chown(walDir, int(owner.Uid), int(owner.Gid)))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the new files belong to root: give them to the owner of %s before you start keelson: %w", to, err)
+	}
+	return nil
+}
+
+// chownEntries changes the owner of these entries of dir, recursively. The owner may have put
+// links there, so it never leaves dir.
+func chownEntries(dir string, owner *syscall.Stat_t, names ...string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(path string, e fs.DirEntry, err error) error {
+		top, _, _ := strings.Cut(path, "/")
+		switch {
+		case err != nil, path == ".":
+			return err
+		case slices.Contains(names, top):
+			return root.Lchown(path, int(owner.Uid), int(owner.Gid))
+		case e.IsDir():
+			return fs.SkipDir
+		}
+		return nil
+	})
+}
+
+// isServerFile reports whether file is, or would be, among the files that keelson or etcd keeps
+// beside a database: a Raft log, the history, or the originals of a repair.
+func isServerFile(file string) bool {
+	dir, err := filepath.EvalSymlinks(filepath.Dir(file))
+	if err == nil {
+		dir, err = filepath.Abs(dir)
+	}
+	if err != nil {
+		return false // the directory is missing
+	}
+	has := func(dir, name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil
+	}
+	for name := filepath.Base(file); ; dir, name = filepath.Dir(dir), filepath.Base(dir) {
+		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlite.NameFile, sqlite.JournalName}, name) || strings.HasPrefix(name, "before-repair-")
+		switch {
+		case own && (has(dir, sqlite.FileName+".lock") || isDatabaseFile(filepath.Join(dir, sqlite.FileName))),
+			name == "wal" && has(dir, "wal/pairing.json"), // --wal-dir
+			name == "member" && has(dir, "member/wal"):
+			return true
+		case dir == filepath.Dir(dir): // only the name tells the files in etcd's --wal-dir
+			return strings.HasSuffix(file, ".wal") && has(filepath.Dir(file), filepath.Base(file))
+		}
+	}
+}
