@@ -47,6 +47,9 @@ var tools = map[string]tool{
 	"kube-apiserver": {"test/apiserver", "k8s.io/kubernetes/cmd/kube-apiserver", KubeVersion, kubeLdflags, nil},
 	"kubeadm":        {"test/apiserver", "k8s.io/kubernetes/cmd/kubeadm", KubeVersion, kubeLdflags, nil},
 	"kubectl":        {"test/apiserver", "k8s.io/kubernetes/cmd/kubectl", KubeVersion, kubeLdflags, nil},
+
+	"kube-controller-manager": {"test/apiserver", "k8s.io/kubernetes/cmd/kube-controller-manager", KubeVersion, kubeLdflags, nil},
+
 	// Built like kine's own releases. Without cgo it would have another SQLite.
 	"kine": {"bench/tools/kine", "github.com/k3s-io/kine", KineVersion, "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1"}},
 }
@@ -55,8 +58,8 @@ var tools = map[string]tool{
 func ToolNames() []string { return slices.Sorted(maps.Keys(tools)) }
 
 // Tool returns the path of the named program (etcd, etcdctl, etcdutl, kube-apiserver,
-// kubeadm, kubectl, kine). It builds the program from its Go module if the cache does not
-// have it yet.
+// kube-controller-manager, kubeadm, kubectl, kine). It builds the program from its Go module
+// if the cache does not have it yet.
 func Tool(t testing.TB, name string) string {
 	t.Helper()
 	path, err := BuildTool(name)
