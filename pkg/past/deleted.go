@@ -9,9 +9,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
-// Deleted calls fn with what the selected keys had that are not there any more: for each
-// the newest version that keep takes, range by range, and in order of keys. lost is how
-// many keys have no such version, since compaction has taken it.
+// Deleted calls fn for each selected key that no longer exists, range by range and in key
+// order, with its newest version that keep accepts. lost counts the keys that have no such
+// version because it was compacted.
 func Deleted(ctx context.Context, r Reader, s Selection, keep func(*Version) bool, fn func(*Version) error) (lost int, err error) {
 	s.Before = false
 	gone := make(map[string]bool)
@@ -25,19 +25,19 @@ func Deleted(ctx context.Context, r Reader, s Selection, keep func(*Version) boo
 	}); err != nil || len(gone) == 0 {
 		return 0, err
 	}
-	// The first pass has told which keys are gone; the second one keeps only their values.
+	// The first pass found the deleted keys, so the second needs to store only their values.
 	type last struct {
 		Version
-		kept
+		valueRef
 	}
-	found, values := make(map[string]last), &shelf{aside: snapshot.Aside{}, room: inMemory}
+	found, values := make(map[string]last), &valueStore{tempDir: snapshot.Aside{}, budget: memoryBudget}
 	defer func() { err = values.close(err) }()
 	if err := r.Versions(ctx, s, func(v *Version) error {
 		key := string(v.Key)
 		if v.Deleted || !gone[key] || !keep(v) {
 			return nil
 		}
-		values.drop(found[key].kept)
+		values.drop(found[key].valueRef)
 		value, err := values.put(v.Value)
 		version := *v
 		version.Key, version.Value = nil, nil // they are valid only now
@@ -49,7 +49,7 @@ func Deleted(ctx context.Context, r Reader, s Selection, keep func(*Version) boo
 	for _, key := range slices.SortedFunc(maps.Keys(found), s.compare) {
 		v := found[key].Version
 		v.Key = []byte(key)
-		if v.Value, err = values.get(found[key].kept); err != nil {
+		if v.Value, err = values.get(found[key].valueRef); err != nil {
 			return 0, err
 		}
 		if err := fn(&v); err != nil {

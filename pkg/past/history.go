@@ -21,28 +21,27 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
-// lasting is a Reader of a place that has versions which clients do not see any more, or that
-// tells when versions were written.
-type lasting struct {
-	Reader           // of what clients see
-	compacted  int64 // their compact revision
-	oldest     int64 // the compact revision that the place has with the other versions
-	aside      snapshot.Aside
-	everything // all versions
+// historyReader adds retained history, or write times, to the versions that clients can see.
+type historyReader struct {
+	Reader          // what clients can see
+	compacted int64 // the compact revision that clients see
+	oldest    int64 // the compact revision including the retained history
+	tempDir   snapshot.Aside
+	scanFunc  // all versions
 }
 
-// everything calls fn with all selected versions. If some are older than clients see, they
-// come in any order, and twice.
-type everything func(ctx context.Context, sel Selection, fn func(*Version) error) error
+// scanFunc calls fn with all selected versions. If there is retained history, they may come
+// in any order and more than once.
+type scanFunc func(ctx context.Context, sel Selection, fn func(*Version) error) error
 
 // Revisions implements Reader.
-func (l *lasting) Revisions() (newest, compacted int64) {
+func (l *historyReader) Revisions() (newest, compacted int64) {
 	newest, _ = l.Reader.Revisions()
 	return newest, l.oldest
 }
 
 // Live implements Reader.
-func (l *lasting) Live(ctx context.Context, sel Selection, revision int64, fn func(*Version) error) error {
+func (l *historyReader) Live(ctx context.Context, sel Selection, revision int64, fn func(*Version) error) error {
 	newest, oldest := l.Revisions()
 	if revision == 0 || revision >= l.compacted {
 		return l.Reader.Live(ctx, sel, revision, fn)
@@ -58,7 +57,7 @@ func (l *lasting) Live(ctx context.Context, sel Selection, revision int64, fn fu
 }
 
 // Versions implements Reader.
-func (l *lasting) Versions(ctx context.Context, sel Selection, fn func(*Version) error) (err error) {
+func (l *historyReader) Versions(ctx context.Context, sel Selection, fn func(*Version) error) (err error) {
 	if l.oldest < l.compacted {
 		c, err := l.collect(ctx, sel)
 		if err != nil {
@@ -67,35 +66,35 @@ func (l *lasting) Versions(ctx context.Context, sel Selection, fn func(*Version)
 		return errors.Join(c.Versions(ctx, sel, fn), c.Close())
 	}
 	if !sel.Before {
-		return l.everything(ctx, sel, fn)
+		return l.scanFunc(ctx, sel, fn)
 	}
-	values := &shelf{aside: l.aside, room: inMemory}
+	values := &valueStore{tempDir: l.tempDir, budget: memoryBudget}
 	defer func() { err = values.close(err) }()
-	return l.everything(ctx, sel, values.withBefore(fn))
+	return l.scanFunc(ctx, sel, values.withBefore(fn))
 }
 
 // collect reads the selected versions, and sorts them.
-func (l *lasting) collect(ctx context.Context, sel Selection) (*copied, error) {
-	c := newCopied(l.aside)
+func (l *historyReader) collect(ctx context.Context, sel Selection) (*indexedReader, error) {
+	c := newIndexedReader(l.tempDir)
 	c.newest, c.compacted = l.Revisions()
-	if err := l.everything(ctx, sel, c.add); err != nil {
+	if err := l.scanFunc(ctx, sel, c.add); err != nil {
 		return nil, c.values.close(err)
 	}
 	for key, versions := range c.versions {
-		slices.SortFunc(versions, func(a, b stored) int { return cmp.Compare(a.revision, b.revision) })
-		versions = slices.CompactFunc(versions, func(a, b stored) bool { return a.revision == b.revision })
-		// What a compaction at oldest would have freed may be there in part.
-		first := max(0, after(versions, l.oldest)-1)
+		slices.SortFunc(versions, func(a, b storedVersion) int { return cmp.Compare(a.revision, b.revision) })
+		versions = slices.CompactFunc(versions, func(a, b storedVersion) bool { return a.revision == b.revision })
+		// Some of the versions that a compaction at oldest would have removed may remain.
+		first := max(0, firstAfter(versions, l.oldest)-1)
 		if first < len(versions) && versions[first].deleted && versions[first].revision < l.oldest {
 			first++
 		}
 		c.versions[key] = versions[first:]
 	}
-	return c.done(), nil
+	return c.finish(), nil
 }
 
-// WithArchive returns a Reader of what r has, and of what keelson has kept beside it in blobs,
-// which may be nil.
+// WithArchive returns a Reader of r together with the retained history in blobs, which may be
+// nil.
 func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snapshot.Aside) (Reader, error) {
 	if blobs == nil {
 		return r, nil
@@ -108,7 +107,7 @@ func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snaps
 	if view.Oldest() == compacted {
 		return r, nil
 	}
-	return &lasting{Reader: r, compacted: compacted, oldest: view.Oldest(), aside: aside, everything: func(ctx context.Context, sel Selection, fn func(*Version) error) error {
+	return &historyReader{Reader: r, compacted: compacted, oldest: view.Oldest(), tempDir: aside, scanFunc: func(ctx context.Context, sel Selection, fn func(*Version) error) error {
 		wait := waiting.For(ctx, "the retained history: its disk or database is slow or does not answer")
 		err := view.Records(ctx, func(r *eventlog.Record) error {
 			wait.Progress()
@@ -127,10 +126,10 @@ func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snaps
 	}}, nil
 }
 
-// historyOf returns a Reader of all that the server has, if it is a keelson that tells, or s.
-func historyOf(ctx context.Context, s *server) (Reader, error) {
-	l := &lasting{Reader: s, compacted: s.compacted, everything: s.everything}
-	err := s.ask(ctx, nil, func(resp *historypb.VersionsResponse) error {
+// addHistoryService adds the server's History service to s, if it has one.
+func addHistoryService(ctx context.Context, s *server) (Reader, error) {
+	l := &historyReader{Reader: s, compacted: s.compacted, scanFunc: s.scanHistory}
+	err := s.callVersions(ctx, nil, func(resp *historypb.VersionsResponse) error {
 		l.oldest = resp.GetRevisions().GetOldest()
 		return nil
 	})
@@ -143,16 +142,15 @@ func historyOf(ctx context.Context, s *server) (Reader, error) {
 	return l, nil
 }
 
-// everything is what the server's History service has, up to the newest revision that there
-// was when the server was opened.
-func (s *server) everything(ctx context.Context, sel Selection, fn func(*Version) error) error {
+// scanHistory reads the History service, up to the revision at which the server was opened.
+func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Version) error) error {
 	newest := s.keys.Revision()
 	ranges := make([]*historypb.Range, len(sel.Ranges))
 	for i, r := range sel.Ranges {
 		from, end := s.keys.Bounds(r.From, r.End)
 		ranges[i] = &historypb.Range{Key: []byte(from), RangeEnd: []byte(end)}
 	}
-	return s.ask(ctx, ranges, func(resp *historypb.VersionsResponse) error {
+	return s.callVersions(ctx, ranges, func(resp *historypb.VersionsResponse) error {
 		if r := resp.Revisions; r != nil && r.Compacted != s.compacted {
 			return errors.New("the history was compacted while it was read: try again")
 		}
@@ -172,7 +170,7 @@ func (s *server) everything(ctx context.Context, sel Selection, fn func(*Version
 	})
 }
 
-func (s *server) ask(ctx context.Context, ranges []*historypb.Range, fn func(*historypb.VersionsResponse) error) error {
+func (s *server) callVersions(ctx context.Context, ranges []*historypb.Range, fn func(*historypb.VersionsResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	client := historypb.NewHistoryClient(s.client.ActiveConnection())

@@ -273,7 +273,7 @@ func TestHistoryIsProtected(t *testing.T) {
 		reader := &server{client: client}
 		defer func() { check(t, reader.Close()) }()
 		from, end := new(remote.Reader).Bounds(r.From, r.End)
-		err = reader.ask(ctx, []*historypb.Range{{Key: []byte(from), RangeEnd: []byte(end)}}, func(resp *historypb.VersionsResponse) error {
+		err = reader.callVersions(ctx, []*historypb.Range{{Key: []byte(from), RangeEnd: []byte(end)}}, func(resp *historypb.VersionsResponse) error {
 			n += len(resp.Versions)
 			return nil
 		})

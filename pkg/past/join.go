@@ -18,7 +18,7 @@ var ErrOtherHistory = errors.New("it has another history")
 
 // Part is one of the places that Join reads, such as a backup.
 type Part struct {
-	Name string // for people
+	Name string // for messages
 
 	// Revision is the newest revision in the place. If it is 0, Join opens the place to
 	// find out.
@@ -44,10 +44,10 @@ type openPart struct {
 // joiner is a Join in progress.
 type joiner struct {
 	parts []openPart // the highest revision first
-	leave func(p *Part, why error) error
+	skip  func(p *Part, why error) error
 
 	newest int // index of the part with the latest time
-	joined *copied
+	joined *indexedReader
 	used   []int           // indexes of the joined parts
 	ids    map[string]bool // their IDs
 }
@@ -58,12 +58,12 @@ type joiner struct {
 //
 // The newest part decides which history is shown. Join calls leave for each part with another
 // history (ErrOtherHistory), and for each part that it cannot read. If leave returns nil, Join
-// goes on without that part.
+// continues without that part.
 //
 // The changes between the end of a part and the compact revision of the next part are not
 // fully known: see Version.Unseen.
 func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p *Part, why error) error) (_ Reader, err error) {
-	j := &joiner{leave: leave, ids: make(map[string]bool)}
+	j := &joiner{skip: leave, ids: make(map[string]bool)}
 	defer func() {
 		for _, p := range j.parts {
 			if p.reader != nil {
@@ -75,7 +75,7 @@ func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p 
 		return nil, err
 	}
 	for i := range j.parts {
-		if err := j.take(ctx, i, aside); err != nil {
+		if err := j.addPart(ctx, i, aside); err != nil {
 			if j.joined != nil {
 				err = j.joined.values.close(err)
 			}
@@ -85,7 +85,7 @@ func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p 
 	if j.joined == nil {
 		return nil, errors.New("none of the places can be read")
 	}
-	return j.joined.done(), nil
+	return j.joined.finish(), nil
 }
 
 // order sorts the parts by their newest revisions, the latest first.
@@ -98,7 +98,7 @@ func (j *joiner) order(ctx context.Context, parts []Part) (err error) {
 		var r Reader
 		if p.Revision == 0 {
 			if r, err = p.Open(ctx); err != nil {
-				if err := j.without(ctx, &p, err); err != nil {
+				if err := j.skipPart(ctx, &p, err); err != nil {
 					return err
 				}
 				continue
@@ -118,8 +118,8 @@ func (j *joiner) order(ctx context.Context, parts []Part) (err error) {
 	return nil
 }
 
-// take adds a part. The parts before it have later revisions.
-func (j *joiner) take(ctx context.Context, i int, aside snapshot.Aside) error {
+// addPart adds a part. The parts before it have later revisions.
+func (j *joiner) addPart(ctx context.Context, i int, aside snapshot.Aside) error {
 	p, r := &j.parts[i].Part, j.parts[i].reader
 	if j.joined != nil && j.joined.compacted == 0 && j.ids[p.ID] && r == nil {
 		j.joined.mark(p) // the joined parts already have every revision since the first
@@ -128,13 +128,13 @@ func (j *joiner) take(ctx context.Context, i int, aside snapshot.Aside) error {
 	if r == nil {
 		var err error
 		if r, err = p.Open(ctx); err != nil {
-			return j.without(ctx, p, err)
+			return j.skipPart(ctx, p, err)
 		}
 	}
 	j.parts[i].reader = nil
 	p.Revision, _ = r.Revisions()
 	if err := errors.Join(j.read(ctx, i, r, aside), r.Close()); err != nil {
-		return j.without(ctx, p, err)
+		return j.skipPart(ctx, p, err)
 	}
 	j.joined.mark(p)
 	j.used = append(j.used, i)
@@ -144,12 +144,12 @@ func (j *joiner) take(ctx context.Context, i int, aside snapshot.Aside) error {
 	return nil
 }
 
-// without asks whether to go on without a part.
-func (j *joiner) without(ctx context.Context, p *Part, why error) error {
+// skipPart asks the caller whether to continue without a part.
+func (j *joiner) skipPart(ctx context.Context, p *Part, why error) error {
 	if ctx.Err() != nil {
 		return why
 	}
-	return j.leave(p, why)
+	return j.skip(p, why)
 }
 
 // read adds the versions of a part.
@@ -162,7 +162,7 @@ func (j *joiner) read(ctx context.Context, i int, r Reader, aside snapshot.Aside
 		// The parts so far are older, but have later revisions: they are from before a
 		// restore.
 		for _, n := range j.used {
-			if err := j.leave(&j.parts[n].Part, err); err != nil {
+			if err := j.skip(&j.parts[n].Part, err); err != nil {
 				return err
 			}
 		}
@@ -172,8 +172,8 @@ func (j *joiner) read(ctx context.Context, i int, r Reader, aside snapshot.Aside
 		j.joined, j.used = nil, nil
 		clear(j.ids)
 	}
-	joined := newCopied(aside)
-	if err := joined.begin(ctx, r); err != nil {
+	joined := newIndexedReader(aside)
+	if err := joined.load(ctx, r); err != nil {
 		return joined.values.close(err)
 	}
 	j.joined = joined
@@ -181,15 +181,15 @@ func (j *joiner) read(ctx context.Context, i int, r Reader, aside snapshot.Aside
 }
 
 // mark records the time of a part's newest revision.
-func (c *copied) mark(p *Part) {
+func (c *indexedReader) mark(p *Part) {
 	c.marks = slices.Insert(c.marks, 0, mark{p.Revision, p.Taken, p.Exact})
 }
 
-// older has the versions that a part adds to a key.
-type older struct {
-	versions []stored
+// olderVersions has the versions that a part adds to a key.
+type olderVersions struct {
+	versions []storedVersion
 	ended    bool // a known version follows
-	left     bool // out, because the next versions are missing in the other parts
+	dropped  bool // the next versions are missing in the other parts
 }
 
 // extend adds older versions from r. The newest revision of r must not be later than that of
@@ -198,14 +198,14 @@ type older struct {
 // A store never changes its past. If both have the same history, they agree on every revision
 // that both must still have. Only noise may be missing: a server that keeps its history leaves
 // that out.
-func (c *copied) extend(ctx context.Context, r Reader) error {
+func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 	newest, compacted := r.Revisions()
-	added, was := make(map[string]*older), *c.values
+	added, was := make(map[string]*olderVersions), *c.values
 	c.parts++
 	lost := maphash.String(c.seed, archive.LostValue) // it may have been any value
 	err := r.Versions(ctx, In(Prefix("")), func(v *Version) error {
 		versions, sum := c.versions[string(v.Key)], maphash.Bytes(c.seed, v.Value)
-		at, there := slices.BinarySearchFunc(versions, v.Revision, func(s stored, revision int64) int { return cmp.Compare(s.revision, revision) })
+		at, there := slices.BinarySearchFunc(versions, v.Revision, func(s storedVersion, revision int64) int { return cmp.Compare(s.revision, revision) })
 		switch {
 		case there && (versions[at].sum == sum || versions[at].sum == lost || sum == lost) && versions[at].deleted == v.Deleted:
 			if o := added[string(v.Key)]; o != nil {
@@ -218,10 +218,10 @@ func (c *copied) extend(ctx context.Context, r Reader) error {
 		}
 		o := added[string(v.Key)]
 		if o == nil {
-			o = &older{}
+			o = &olderVersions{}
 			added[string(v.Key)] = o
 		}
-		if o.left = o.left || v.Revision > c.compacted; o.left {
+		if o.dropped = o.dropped || v.Revision > c.compacted; o.dropped {
 			return nil
 		}
 		s, err := c.store(v, sum)
@@ -246,16 +246,16 @@ func (c *copied) extend(ctx context.Context, r Reader) error {
 
 // prepend puts the added versions before the known ones. They come from a part whose newest
 // revision is newest. It fails if the known versions cannot follow from that part.
-func (c *copied) prepend(added map[string]*older, newest int64) error {
+func (c *indexedReader) prepend(added map[string]*olderVersions, newest int64) error {
 	for key, versions := range c.versions {
-		for _, s := range versions[:after(versions, newest)] {
+		for _, s := range versions[:firstAfter(versions, newest)] {
 			if s.part != c.parts && !archive.IsNoise([]byte(key)) {
 				return fmt.Errorf("%w: it does not have revision %d, which wrote %q", ErrOtherHistory, s.revision, key)
 			}
 		}
 	}
 	for key, o := range added {
-		if o.left {
+		if o.dropped {
 			delete(added, key)
 			continue
 		}
@@ -279,7 +279,7 @@ func (c *copied) prepend(added map[string]*older, newest int64) error {
 			until = min(until, next[0].created-1)
 		}
 		if until > newest {
-			o.versions = append(o.versions, stored{revision: until, deleted: true})
+			o.versions = append(o.versions, storedVersion{revision: until, deleted: true})
 		}
 	}
 	for key, o := range added {

@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// ErrCompacted: the revision is one that compaction has taken.
+// ErrCompacted means that the revision has been compacted.
 var ErrCompacted = errors.New("it was compacted")
 
-// ErrFuture: the place has not reached the revision.
+// ErrFuture means that the source has not reached the revision.
 var ErrFuture = errors.New("it is newer than the newest")
 
-// Version is a version of a key. It is valid only until the function returns that is
-// called with it.
+// Version is a version of a key. It is valid only until the callback that receives it
+// returns.
 type Version struct {
 	Key      []byte
 	Value    []byte
@@ -39,15 +39,15 @@ type Version struct {
 	// Revision.
 	Unseen int64
 
-	// Deleted: it says that the key was deleted, and has no value.
+	// Deleted marks a tombstone, which has no value.
 	Deleted bool
 
-	// Before is the value that was replaced or deleted; nil if there was none, if
-	// compaction has taken it, or if nobody asked for it.
+	// Before is the value that was replaced or deleted. It is nil if there was none, if it
+	// has been compacted, or unless Selection.Before is set.
 	Before []byte
 }
 
-// Range is the keys from From until before End. An empty End stands for none.
+// Range is the half-open range of keys [From, End). An empty End means no upper bound.
 type Range struct{ From, End string }
 
 // Key is the range of one key.
@@ -70,26 +70,25 @@ func (r Range) Has(key []byte) bool {
 	return string(key) >= r.From && (r.End == "" || string(key) < r.End)
 }
 
-// Selection says which keys are looked for: those in the ranges that Match takes. It
-// may be nil.
+// Selection selects the keys in Ranges that Match accepts. A nil Match accepts all.
 type Selection struct {
 	Ranges []Range
 	Match  func(key []byte) bool
 
-	Before bool // is wanted of Reader.Versions
+	Before bool // Reader.Versions sets Version.Before
 }
 
 // In selects all keys in the ranges.
 func In(ranges ...Range) Selection { return Selection{Ranges: ranges} }
 
-// find returns the number of the first range that has key.
+// find returns the index of the first range that contains key, and whether key is selected.
 func (s Selection) find(key []byte) (int, bool) {
 	i := slices.IndexFunc(s.Ranges, func(r Range) bool { return r.Has(key) })
 	return i, i >= 0 && (s.Match == nil || s.Match(key))
 }
 
-// hull is the smallest range that has all others.
-func (s Selection) hull() Range {
+// span returns the smallest range that covers all ranges.
+func (s Selection) span() Range {
 	if len(s.Ranges) == 0 {
 		return Key("\x00")
 	}
@@ -105,19 +104,18 @@ func (s Selection) hull() Range {
 	return hull
 }
 
-// Reader finds versions in one place. It is used by one goroutine.
+// Reader finds versions in one source. It is not safe for concurrent use.
 type Reader interface {
-	// Revisions returns the newest revision, and the compact revision: of what is at
-	// or below that, each key has at most one version. It is 0 before the first
-	// compaction.
+	// Revisions returns the newest revision and the compact revision, which is 0 before the
+	// first compaction. Each key has at most one version at or below the compact revision.
 	Revisions() (newest, compacted int64)
 
-	// Live calls fn with what the keys were at revision: range by range, and in order
-	// of keys. Revision 0 stands for the newest one.
+	// Live calls fn with the keys as of revision, range by range and in key order. Revision 0
+	// means the newest.
 	Live(ctx context.Context, s Selection, revision int64, fn func(*Version) error) error
 
-	// Versions calls fn with every version that there is of the keys. What is after
-	// the compact revision comes in order of revision, and after the rest.
+	// Versions calls fn with every stored version of the keys. Versions after the compact
+	// revision come last, in revision order.
 	Versions(ctx context.Context, s Selection, fn func(*Version) error) error
 
 	// Close releases what the reader holds.

@@ -197,16 +197,16 @@ func live(s Selection, revision int64) func(Reader) finder {
 
 // TestShelf: what has no room in memory is as good in the file.
 func TestShelf(t *testing.T) {
-	s := &shelf{room: 10}
+	s := &valueStore{budget: 10}
 	all := []string{"12345", "", "123456", "12345", "7"}
-	var found []kept
+	var found []valueRef
 	for _, value := range all {
 		k, err := s.put([]byte(value))
 		check(t, err)
 		found = append(found, k)
 	}
-	if s.room != 0 || s.size != 7 {
-		t.Errorf("%d bytes have room in memory, and %d are in the file", s.room, s.size)
+	if s.budget != 0 || s.size != 7 {
+		t.Errorf("%d bytes have room in memory, and %d are in the file", s.budget, s.size)
 	}
 	for i, k := range found {
 		if got, err := s.get(k); err != nil || string(got) != all[i] {
@@ -214,8 +214,8 @@ func TestShelf(t *testing.T) {
 		}
 		s.drop(k)
 	}
-	if s.room != 10 {
-		t.Errorf("in the end %d bytes have room", s.room)
+	if s.budget != 10 {
+		t.Errorf("in the end %d bytes have room", s.budget)
 	}
 	check(t, s.close(nil))
 }

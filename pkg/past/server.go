@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// server is a Reader of a server that runs: keelson, etcd or kine.
+// server is a Reader of a running keelson, etcd or kine.
 type server struct {
 	client    *clientv3.Client
 	keys      *remote.Reader
@@ -43,7 +43,7 @@ func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOpt
 	if opt.Serializable {
 		return s, nil
 	}
-	r, err := historyOf(ctx, s)
+	r, err := addHistoryService(ctx, s)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -54,7 +54,7 @@ func (s *server) open(ctx context.Context, opt remote.ReadOptions) (err error) {
 	if s.keys, err = remote.OpenReader(ctx, s.client, opt); err != nil {
 		return err
 	}
-	// Nothing but a watch that asks for too much tells the compact revision.
+	// Only a watch that starts too early reveals the compact revision.
 	err = s.changes(ctx, In(Key(cmp.Or(opt.Key, "\x00"))), 1, func(*mvccpb.Event) error { return nil })
 	if compacted, ok := errors.AsType[*compactedError](err); ok {
 		s.compacted = compacted.revision
@@ -92,7 +92,7 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 		if sel.Match == nil {
 			err = read(r.From, r.End)
 		} else {
-			err = runs(ctx, keys, r, sel.Match, read)
+			err = readMatchingRuns(ctx, keys, r, sel.Match, read)
 		}
 		if err != nil {
 			return err
@@ -101,9 +101,9 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 	return nil
 }
 
-// runs lists the keys of r without values, and calls read for each run of neighbours that
+// readMatchingRuns lists the keys of r without values, and calls read for each run of neighbours that
 // match. Values of other keys are not transferred.
-func runs(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, read func(from, end string) error) error {
+func readMatchingRuns(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, read func(from, end string) error) error {
 	var first, last string
 	end := func() error {
 		if first == "" {
@@ -132,12 +132,12 @@ func versionOfKV(kv *mvccpb.KeyValue) Version {
 	return Version{Key: kv.Key, Value: kv.Value, Revision: kv.ModRevision, Created: kv.CreateRevision, Lease: kv.Lease}
 }
 
-// Versions implements Reader: what there was at the compact revision, and the changes
-// since then.
+// Versions implements Reader. It reads the keys at the compact revision, and then the
+// changes.
 func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
 	if s.compacted > 0 {
 		if err := s.Live(ctx, sel, s.compacted, fn); err != nil {
-			return explain(err)
+			return explainCompaction(err)
 		}
 	}
 	err := s.changes(ctx, sel, max(s.compacted, 1), func(ev *mvccpb.Event) error {
@@ -145,39 +145,38 @@ func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) 
 		if ev.Type == mvccpb.Event_DELETE {
 			v = Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: true}
 		} else if v.Revision == s.compacted {
-			return nil // it was there
+			return nil // already reported by Live
 		}
 		if ev.PrevKv != nil {
 			v.Before = ev.PrevKv.Value
 		}
 		return fn(&v)
 	})
-	return explain(err)
+	return explainCompaction(err)
 }
 
-// explain says what to do if the server has compacted what is read.
-func explain(err error) error {
+// explainCompaction tells the user to retry if the server compacted during the read.
+func explainCompaction(err error) error {
 	if errors.As(err, new(*compactedError)) || errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("the history was compacted while it was read: try again: %w", err)
 	}
 	return err
 }
 
-// compactedError is the end of a watch that begins before the compact revision.
+// compactedError ends a watch that starts before the compact revision.
 type compactedError struct{ revision int64 }
 
 func (e *compactedError) Error() string { return fmt.Sprintf("compacted at revision %d", e.revision) }
 
-// silence is how long a server may say nothing while its history is read, though it is
-// asked how far it is every askEvery.
+// A watch requests progress every progressInterval, and fails after progressTimeout without a
+// response.
 const (
-	silence  = 30 * time.Second
-	askEvery = 100 * time.Millisecond
+	progressTimeout  = 30 * time.Second
+	progressInterval = 100 * time.Millisecond
 )
 
-// changes calls fn with the selected events from revision until the newest one that
-// there was when the server was opened. It does not use the client's own watch, which
-// takes in without bounds what fn has no time for.
+// changes calls fn with the selected events from revision up to the one at which the server
+// was opened. It avoids the client's Watch, which buffers without limit if fn is slow.
 func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn func(*mvccpb.Event) error) error {
 	newest := s.keys.Revision()
 	if revision > newest {
@@ -189,16 +188,16 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 	if err != nil {
 		return rpctypes.Error(err)
 	}
-	hull := sel.hull()
+	hull := sel.span()
 	from, end := s.keys.Bounds(hull.From, hull.End)
 	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
 		Key: []byte(from), RangeEnd: []byte(end), StartRevision: revision, PrevKv: sel.Before, Fragment: true,
-		ProgressNotify: true, // or kine does not wait for this watch before it says how far it is
+		ProgressNotify: true, // otherwise kine reports progress without waiting for this watch
 	}}}); err != nil {
 		return rpctypes.Error(err)
 	}
-	quiet := time.AfterFunc(silence, func() {
-		cancel(fmt.Errorf("the server does not say how far its history is: there was no answer within %v", silence))
+	quiet := time.AfterFunc(progressTimeout, func() {
+		cancel(fmt.Errorf("the server does not say how far its history is: there was no answer within %v", progressTimeout))
 	})
 	defer quiet.Stop()
 	var progress sync.WaitGroup
@@ -214,14 +213,14 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 			}
 			return rpctypes.Error(err)
 		}
-		quiet.Reset(silence)
+		quiet.Reset(progressTimeout)
 		switch {
 		case resp.Canceled && resp.CompactRevision > 0:
 			return &compactedError{resp.CompactRevision}
 		case resp.Canceled:
 			return fmt.Errorf("the server does not show its history: %s", resp.CancelReason)
 		case resp.Created:
-			progress.Go(func() { askProgress(ctx, stream) })
+			progress.Go(func() { requestProgress(ctx, stream) })
 			continue
 		}
 		for _, ev := range resp.Events {
@@ -235,17 +234,17 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 				return err
 			}
 		}
-		// Without events it is how far the watch is.
+		// A response without events is a progress notification.
 		if len(resp.Events) == 0 && resp.Header.Revision >= newest {
 			return nil
 		}
 	}
 }
 
-// askProgress asks how far the watch is, since nothing else tells that there are no
-// more events. A server may leave it unanswered while the watch is behind.
-func askProgress(ctx context.Context, stream pb.Watch_WatchClient) {
-	tick := time.Tick(askEvery)
+// requestProgress polls for progress notifications, the only sign that no more events follow.
+// A server may ignore the request while the watch is behind.
+func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
+	tick := time.Tick(progressInterval)
 	for {
 		err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 		if err != nil {

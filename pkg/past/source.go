@@ -14,17 +14,17 @@ import (
 // source is a Reader of a snapshot.Source.
 type source struct {
 	snapshot.Source
-	aside  snapshot.Aside
-	report func(snapshot.Progress)
+	tempDir snapshot.Aside
+	report  func(snapshot.Progress)
 }
 
-// OfSource returns a Reader of src, which it closes. Values that are too much for
-// memory are put aside. report, unless nil, is told now and then how far a call is.
+// OfSource returns a Reader that takes ownership of src. Values that do not fit in memory
+// spill to a temporary file. If report is not nil, it receives progress updates.
 func OfSource(src snapshot.Source, aside snapshot.Aside, report func(snapshot.Progress)) Reader {
 	if report == nil {
 		report = func(snapshot.Progress) {}
 	}
-	return &source{Source: src, aside: aside, report: report}
+	return &source{Source: src, tempDir: aside, report: report}
 }
 
 // Revisions implements Reader.
@@ -33,10 +33,10 @@ func (s *source) Revisions() (newest, compacted int64) {
 	return state.Revision, state.Compacted
 }
 
-// errEnough ends the reading of a source.
-var errEnough = errors.New("enough")
+// errStop ends a scan early.
+var errStop = errors.New("enough")
 
-// reportEvery is after how many records report is called.
+// reportEvery is the number of records between progress updates.
 const reportEvery = 1000
 
 // records calls fn with the selected records up to revision.
@@ -44,7 +44,7 @@ func (s *source) records(ctx context.Context, sel Selection, revision int64, fn 
 	var done snapshot.Progress
 	err := s.Records(ctx, func(r *eventlog.Record) error {
 		if r.Revision.Main > revision {
-			return errEnough
+			return errStop
 		}
 		done.Records++
 		done.Bytes += int64(len(r.Key) + len(r.Value))
@@ -59,7 +59,7 @@ func (s *source) records(ctx context.Context, sel Selection, revision int64, fn 
 		}
 		return fn(r)
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStop) {
 		return nil
 	}
 	return err
@@ -73,8 +73,8 @@ func versionOf(r *eventlog.Record) Version {
 	return v
 }
 
-func (s *source) newShelf() *shelf {
-	return &shelf{aside: s.aside, room: inMemory, need: s.State().Bytes}
+func (s *source) newValueStore() *valueStore {
+	return &valueStore{tempDir: s.tempDir, budget: memoryBudget, expected: s.State().Bytes}
 }
 
 // Live implements Reader.
@@ -88,13 +88,13 @@ func (s *source) Live(ctx context.Context, sel Selection, revision int64, fn fun
 	}
 	type live struct { // not a Version: there may be millions
 		revision, created, lease int64
-		kept
+		valueRef
 	}
-	keys, values := make(map[string]live), s.newShelf()
+	keys, values := make(map[string]live), s.newValueStore()
 	defer func() { err = values.close(err) }()
 	err = s.records(ctx, sel, revision, func(r *eventlog.Record) error {
 		key := string(r.Key)
-		values.drop(keys[key].kept)
+		values.drop(keys[key].valueRef)
 		if r.Kind == eventlog.KindDelete {
 			delete(keys, key)
 			return nil
@@ -109,7 +109,7 @@ func (s *source) Live(ctx context.Context, sel Selection, revision int64, fn fun
 	for _, key := range slices.SortedFunc(maps.Keys(keys), sel.compare) {
 		l := keys[key]
 		v := Version{Key: []byte(key), Revision: l.revision, Created: l.created, Lease: l.lease}
-		if v.Value, err = values.get(l.kept); err != nil {
+		if v.Value, err = values.get(l.valueRef); err != nil {
 			return err
 		}
 		if err := fn(&v); err != nil {
@@ -119,7 +119,7 @@ func (s *source) Live(ctx context.Context, sel Selection, revision int64, fn fun
 	return nil
 }
 
-// checkRevision refuses a revision that is not there.
+// checkRevision rejects a revision that is compacted or in the future.
 func checkRevision(revision, newest, compacted int64) error {
 	switch {
 	case revision < compacted:
@@ -133,7 +133,7 @@ func checkRevision(revision, newest, compacted int64) error {
 // Versions implements Reader.
 func (s *source) Versions(ctx context.Context, sel Selection, fn func(*Version) error) (err error) {
 	newest, _ := s.Revisions()
-	values := s.newShelf()
+	values := s.newValueStore()
 	defer func() { err = values.close(err) }()
 	if sel.Before {
 		fn = values.withBefore(fn)
@@ -146,8 +146,8 @@ func (s *source) Versions(ctx context.Context, sel Selection, fn func(*Version) 
 
 // withBefore returns a function that calls fn with versions that have Before. It must get all
 // versions of a key, in order.
-func (s *shelf) withBefore(fn func(*Version) error) func(*Version) error {
-	last := make(map[string]kept)
+func (s *valueStore) withBefore(fn func(*Version) error) func(*Version) error {
+	last := make(map[string]valueRef)
 	return func(v *Version) (err error) {
 		key := string(v.Key)
 		if before, ok := last[key]; ok {

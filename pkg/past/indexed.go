@@ -14,27 +14,27 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
-// copied is a Reader of what others have had. It finds a key without reading the rest,
-// and may be used by many goroutines.
-type copied struct {
+// indexedReader is an indexed copy of other Readers. It finds a key without a scan, and is
+// safe for concurrent use.
+type indexedReader struct {
 	newest, compacted int64
 	keys              []string // in order
-	versions          map[string][]stored
-	values            *shelf
+	versions          map[string][]storedVersion
+	values            *valueStore
 	seed              maphash.Seed
 	gaps              []gap  // in order
 	marks             []mark // in order
 	parts             int    // number of calls of extend
 }
 
-// stored is a version without its key.
-type stored struct {
+// storedVersion is a version without its key.
+type storedVersion struct {
 	revision, created, lease int64
 	time                     int64  // in nanoseconds since 1970; 0 is not known
 	sum                      uint64 // of the value
 	deleted                  bool
 	part                     int // the last call of extend that found this version again
-	kept
+	valueRef
 }
 
 // gap is a range of revisions between two parts: later than after, up to until. Only the last
@@ -48,56 +48,56 @@ type mark struct {
 	exact    bool
 }
 
-// Copy reads all that r has and closes it. Values that are too much for memory are put
-// aside. What it returns answers at once, and may be used by many goroutines.
+// Copy reads all of r and closes it. Values that do not fit in memory spill to a temporary
+// file. The result is indexed and safe for concurrent use.
 func Copy(ctx context.Context, r Reader, aside snapshot.Aside) (Reader, error) {
-	c := newCopied(aside)
-	if err := errors.Join(c.begin(ctx, r), r.Close()); err != nil {
+	c := newIndexedReader(aside)
+	if err := errors.Join(c.load(ctx, r), r.Close()); err != nil {
 		return nil, c.values.close(err)
 	}
-	return c.done(), nil
+	return c.finish(), nil
 }
 
-func newCopied(aside snapshot.Aside) *copied {
-	return &copied{versions: make(map[string][]stored), values: &shelf{aside: aside, room: inMemory}, seed: maphash.MakeSeed()}
+func newIndexedReader(aside snapshot.Aside) *indexedReader {
+	return &indexedReader{versions: make(map[string][]storedVersion), values: &valueStore{tempDir: aside, budget: memoryBudget}, seed: maphash.MakeSeed()}
 }
 
-// begin takes in the first Reader.
-func (c *copied) begin(ctx context.Context, r Reader) error {
+// load copies the first Reader.
+func (c *indexedReader) load(ctx context.Context, r Reader) error {
 	c.newest, c.compacted = r.Revisions()
 	return r.Versions(ctx, In(Prefix("")), c.add)
 }
 
 // add appends a version to its key.
-func (c *copied) add(v *Version) error {
+func (c *indexedReader) add(v *Version) error {
 	s, err := c.store(v, maphash.Bytes(c.seed, v.Value))
 	c.versions[string(v.Key)] = append(c.versions[string(v.Key)], s)
 	return err
 }
 
-func (c *copied) store(v *Version, sum uint64) (s stored, err error) {
-	s = stored{revision: v.Revision, created: v.Created, lease: v.Lease, sum: sum, deleted: v.Deleted}
+func (c *indexedReader) store(v *Version, sum uint64) (s storedVersion, err error) {
+	s = storedVersion{revision: v.Revision, created: v.Created, lease: v.Lease, sum: sum, deleted: v.Deleted}
 	if !v.Time.IsZero() {
 		s.time = v.Time.UnixNano()
 	}
-	s.kept, err = c.values.put(v.Value)
+	s.valueRef, err = c.values.put(v.Value)
 	return s, err
 }
 
-// done is called when everything is there.
-func (c *copied) done() *copied {
+// finish builds the index once all versions are loaded.
+func (c *indexedReader) finish() *indexedReader {
 	c.keys = slices.Sorted(maps.Keys(c.versions))
 	return c
 }
 
 // Revisions implements Reader.
-func (c *copied) Revisions() (newest, compacted int64) { return c.newest, c.compacted }
+func (c *indexedReader) Revisions() (newest, compacted int64) { return c.newest, c.compacted }
 
 // Close implements Reader.
-func (c *copied) Close() error { return c.values.close(nil) }
+func (c *indexedReader) Close() error { return c.values.close(nil) }
 
 // each calls fn with the selected keys: range by range, and in order.
-func (c *copied) each(sel Selection, fn func(key string) error) error {
+func (c *indexedReader) each(sel Selection, fn func(key string) error) error {
 	for i, r := range sel.Ranges {
 		from, _ := slices.BinarySearch(c.keys, r.From)
 		for _, key := range c.keys[from:] {
@@ -116,7 +116,7 @@ func (c *copied) each(sel Selection, fn func(key string) error) error {
 }
 
 // read returns a version of a key with its value.
-func (c *copied) read(key string, s stored) (v Version, err error) {
+func (c *indexedReader) read(key string, s storedVersion) (v Version, err error) {
 	v = Version{Key: []byte(key), Revision: s.revision, Created: s.created, Lease: s.lease, Deleted: s.deleted}
 	if i := c.gapOf(s.revision); i >= 0 {
 		v.Unseen = c.gaps[i].after
@@ -127,25 +127,25 @@ func (c *copied) read(key string, s stored) (v Version, err error) {
 		v.After, v.Until = c.between(s.revision)
 	}
 	if !v.Deleted {
-		v.Value, err = c.value(s.kept)
+		v.Value, err = c.value(s.valueRef)
 	}
 	return v, err
 }
 
-// value returns a copy, since others read it, too.
-func (c *copied) value(k kept) ([]byte, error) {
+// value returns a copy, because the stored value is shared.
+func (c *indexedReader) value(k valueRef) ([]byte, error) {
 	value, err := c.values.get(k)
 	return bytes.Clone(value), err
 }
 
 // gapOf returns the gap that has a revision, or -1.
-func (c *copied) gapOf(revision int64) int {
+func (c *indexedReader) gapOf(revision int64) int {
 	return slices.IndexFunc(c.gaps, func(g gap) bool { return revision > g.after && revision <= g.until })
 }
 
 // between returns the earliest and the latest time at which a revision can have been written,
 // as far as the marks tell.
-func (c *copied) between(revision int64) (after, until time.Time) {
+func (c *indexedReader) between(revision int64) (after, until time.Time) {
 	for _, m := range c.marks {
 		if m.revision >= revision {
 			until = m.at
@@ -162,17 +162,17 @@ func (c *copied) between(revision int64) (after, until time.Time) {
 }
 
 // Live implements Reader.
-func (c *copied) Live(_ context.Context, sel Selection, revision int64, fn func(*Version) error) error {
+func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, fn func(*Version) error) error {
 	revision = cmp.Or(revision, c.newest)
 	if err := checkRevision(revision, c.newest, c.compacted); err != nil {
 		return err
 	}
-	if err := c.known(sel, revision); err != nil {
+	if err := c.checkGap(sel, revision); err != nil {
 		return err
 	}
 	return c.each(sel, func(key string) error {
 		versions := c.versions[key]
-		next := after(versions, revision)
+		next := firstAfter(versions, revision)
 		if next == 0 || versions[next-1].deleted {
 			return nil
 		}
@@ -184,18 +184,18 @@ func (c *copied) Live(_ context.Context, sel Selection, revision int64, fn func(
 	})
 }
 
-// after returns the index of the first version after a revision.
-func after(versions []stored, revision int64) int {
-	next := slices.IndexFunc(versions, func(s stored) bool { return s.revision > revision })
+// firstAfter returns the index of the first version after a revision.
+func firstAfter(versions []storedVersion, revision int64) int {
+	next := slices.IndexFunc(versions, func(s storedVersion) bool { return s.revision > revision })
 	if next < 0 {
 		return len(versions)
 	}
 	return next
 }
 
-// known refuses a revision in a gap if a selected key was written later in the same gap. The
+// checkGap refuses a revision in a gap if a selected key was written later in the same gap. The
 // key may have had unseen versions before that.
-func (c *copied) known(sel Selection, revision int64) error {
+func (c *indexedReader) checkGap(sel Selection, revision int64) error {
 	i := c.gapOf(revision)
 	if i < 0 {
 		return nil
@@ -203,7 +203,7 @@ func (c *copied) known(sel Selection, revision int64) error {
 	g := c.gaps[i]
 	return c.each(sel, func(key string) error {
 		versions := c.versions[key]
-		if next := after(versions, revision); next < len(versions) && versions[next].revision <= g.until {
+		if next := firstAfter(versions, revision); next < len(versions) && versions[next].revision <= g.until {
 			return fmt.Errorf("revision %d: %w: no backup has it; the nearest ones that are known are %d and %d", revision, ErrCompacted, g.after, g.until)
 		}
 		return nil
@@ -211,7 +211,7 @@ func (c *copied) known(sel Selection, revision int64) error {
 }
 
 // Versions implements Reader.
-func (c *copied) Versions(_ context.Context, sel Selection, fn func(*Version) error) error {
+func (c *indexedReader) Versions(_ context.Context, sel Selection, fn func(*Version) error) error {
 	type one struct {
 		key string
 		n   int // of its versions
@@ -232,7 +232,7 @@ func (c *copied) Versions(_ context.Context, sel Selection, fn func(*Version) er
 		versions := c.versions[o.key]
 		v, err := c.read(o.key, versions[o.n])
 		if err == nil && sel.Before && o.n > 0 && !versions[o.n-1].deleted {
-			v.Before, err = c.value(versions[o.n-1].kept)
+			v.Before, err = c.value(versions[o.n-1].valueRef)
 		}
 		if err != nil {
 			return err
