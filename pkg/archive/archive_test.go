@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // records is a log of puts: record 7 is of revision 7.

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 func put(key string, main, sub, create, version, lease int64) eventlog.Record {

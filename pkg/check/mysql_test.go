@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // mysqlDamages are the damages that need another statement in MySQL, where row 0 is the

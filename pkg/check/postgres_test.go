@@ -13,10 +13,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	_ "github.com/jackc/pgx/v5/stdlib" // for database/sql
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 func inSchema(url, schema string) string { return url + "&schema=" + schema }

@@ -63,24 +63,27 @@ const slowEnv = "KEELSON_POSTGRES"
 // next look at the row, and some slack. Then the full TTL of every lease starts again.
 const takeOver = 15*time.Second + 2*time.Second + 2*time.Second
 
-// twoInstances starts two instances on one database. It returns the first, which expires
-// leases, and a client of the second.
-func twoInstances(t *testing.T) (lessor *process, c *clientv3.Client, second *process) {
+// instance is a server and a client of it.
+type instance struct {
+	*process
+	client *clientv3.Client
+}
+
+// twoInstances starts two instances on one database. The first expires leases.
+func twoInstances(t *testing.T) (lessor, second instance) {
 	t.Helper()
 	if os.Getenv(slowEnv) != "all" {
 		t.Skipf("takes half a minute: set %s=all", slowEnv)
 	}
 	env := []string{"KEELSON_DATASTORE=" + pgtest.ForTest(t).URL("postgres")}
-	start := func(name string) (*process, string) {
+	start := func(name, line string) instance {
 		dir := shortDir(t)
 		url := "unix://" + dir + "/k.sock"
-		return startProcess(t, dir, env, "--name="+name, "--data-dir="+dir, "--listen-client-urls="+url), url
+		p := startProcess(t, dir, env, "--name="+name, "--data-dir="+dir, "--listen-client-urls="+url)
+		p.says(line)
+		return instance{p, connect(t, url)}
 	}
-	lessor, _ = start("a")
-	lessor.says("this instance expires leases")
-	second, url := start("b")
-	second.says(ready)
-	return lessor, connect(t, url), second
+	return start("a", "this instance expires leases"), start("b", ready)
 }
 
 // lease grants a lease of ttl seconds, and attaches it to key.
@@ -112,7 +115,8 @@ func waitGone(ctx context.Context, t *testing.T, c *clientv3.Client, key string)
 // TestLessorKilled kills the instance that expires leases. Another one must take over in
 // time. No lease may end early, and one that is kept alive must not end.
 func TestLessorKilled(t *testing.T) {
-	lessor, c, second := twoInstances(t)
+	lessor, second := twoInstances(t)
+	c := second.client
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const ttl = 5
@@ -153,14 +157,14 @@ func TestLessorKilled(t *testing.T) {
 // it continues, some leases look expired to it. It must not revoke them: they were
 // renewed, or the other instance has started their TTL again.
 func TestLessorPaused(t *testing.T) {
-	lessor, c, second := twoInstances(t)
+	lessor, second := twoInstances(t)
+	c := second.client
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const ttl = 10
 	for _, key := range []string{"x", "y", "z"} {
-		lease(ctx, t, c, key, ttl)
+		lease(ctx, t, lessor.client, key, ttl)
 	}
-	time.Sleep(time.Second)
 	lessor.signal(syscall.SIGSTOP)
 	second.says("this instance expires leases")
 	took := time.Now()

@@ -1,7 +1,6 @@
 package embed
 
 import (
-	"context"
 	"errors"
 	"net/http/httptest"
 	"os"
@@ -17,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -298,15 +298,10 @@ func TestBackupsOfCluster(t *testing.T) {
 		t.Error(err)
 	}
 	before, _ := backupsIn(t, place)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	for ctx.Err() == nil {
-		if found, _ := backupsIn(t, place); !slices.Contains(found, before[0]) && len(found) == 2 {
-			return
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	t.Error("nobody goes on")
+	testaid.Eventually(t, "another node continues the backups", func() bool {
+		found, _ := backupsIn(t, place)
+		return !slices.Contains(found, before[0]) && len(found) == 2
+	})
 }
 
 func TestBackupConfig(t *testing.T) {

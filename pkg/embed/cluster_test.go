@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -656,7 +657,9 @@ func TestClusterStopsWithoutMajority(t *testing.T) {
 		_, err := leader.client.Put(t.Context(), "k", "v")
 		outcome <- err
 	}()
-	time.Sleep(100 * time.Millisecond) // on its way, before the leader finds that it is alone
+	testaid.Eventually(t, "the write is in flight, or refused", func() bool {
+		return len(outcome) > 0 || nodeMetrics(t, leader)["etcd_server_proposals_pending"] > 0
+	})
 	if err := leader.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}

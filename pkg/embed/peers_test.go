@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -233,12 +234,13 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 	ctx := timeout(t)
 	retry := func(call func() error) {
 		t.Helper()
-		for err := call(); err != nil; err = call() {
-			if ctx.Err() != nil {
+		testaid.Eventually(t, "the call succeeds", func() bool {
+			err := call()
+			if err != nil && ctx.Err() != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(10 * time.Millisecond)
-		}
+			return err == nil
+		})
 	}
 	var roots []*clientv3.Client
 	for _, n := range nodes[:2] {

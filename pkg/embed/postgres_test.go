@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -345,6 +347,13 @@ func TestPostgresTrouble(t *testing.T) {
 	defer cancel()
 	stop := make(chan struct{})
 	acked := make([]map[string]bool, 2)
+	var counts [2]atomic.Int64
+	awaitWrites := func() {
+		for i := range counts {
+			want := counts[i].Load() + 20
+			testaid.Eventually(t, "writes are acknowledged", func() bool { return counts[i].Load() >= want })
+		}
+	}
 	var wg sync.WaitGroup
 	for i, client := range []*instance{a, b} {
 		acked[i] = make(map[string]bool)
@@ -361,12 +370,13 @@ func TestPostgresTrouble(t *testing.T) {
 				cancel()
 				if err == nil {
 					acked[i][key] = true
+					counts[i].Add(1)
 				}
 			}
 		})
 	}
 	for name, end := range map[string]func() error{"kill": db.Kill, "stop": db.Stop} {
-		time.Sleep(300 * time.Millisecond) // of writes
+		awaitWrites()
 		if err := end(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -379,7 +389,7 @@ func TestPostgresTrouble(t *testing.T) {
 		}
 		t.Logf("%s: writes go on %v after the start", name, time.Since(start))
 	}
-	time.Sleep(300 * time.Millisecond)
+	awaitWrites()
 	close(stop)
 	wg.Wait()
 	for _, client := range []*instance{a, b} {

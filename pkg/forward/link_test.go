@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestForwardTogether: requests that wait at the same time travel in one message, and
@@ -37,7 +39,7 @@ func TestForwardTogether(t *testing.T) {
 			}
 		})
 	}
-	waitFor(t, func() bool { return l.waiting() == n })
+	testaid.Eventually(t, "the requests wait", func() bool { return l.waiting() == n })
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { l.run(ctx) })
@@ -67,16 +69,6 @@ func (l *link) waiting() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.queue)
-}
-
-// waitFor polls until ok returns true: nothing signals it.
-func waitFor(t testing.TB, ok func() bool) {
-	t.Helper()
-	for ctx := short(t); !ok(); time.Sleep(time.Millisecond) {
-		if ctx.Err() != nil {
-			t.Fatal("the test waited in vain")
-		}
-	}
 }
 
 // TestForwardStatus: the leader's answers reach the client unchanged.
@@ -187,7 +179,7 @@ func TestForwardRefusedLog(t *testing.T) {
 	for outage := 1; outage <= 2; outage++ {
 		put := f.put(short(t), "a")
 		before := leader.refusals.Load()
-		waitFor(t, func() bool { return leader.refusals.Load() >= before+4 })
+		testaid.Eventually(t, "the leader refuses four more", func() bool { return leader.refusals.Load() >= before+4 })
 		if warnings, _ := logged(); warnings != outage {
 			t.Errorf("%d warnings in outage %d", warnings, outage)
 		}
@@ -203,7 +195,7 @@ func TestForwardRefusedLog(t *testing.T) {
 		leader.refuses.Store(true)
 		refusals := leader.refusals.Load()
 		s.end <- nil
-		waitFor(t, func() bool { return leader.refusals.Load() > refusals }) // no request is sent on this stream
+		testaid.Eventually(t, "the leader refuses again", func() bool { return leader.refusals.Load() > refusals }) // no request is sent on this stream
 	}
 }
 
@@ -245,7 +237,7 @@ func TestForwardCanceledBefore(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 2)
 	go func() { done <- l.call(ctx, Put, &pb.PutRequest{Key: []byte("a")}, new(pb.PutResponse)) }()
-	waitFor(t, func() bool { return l.waiting() == 1 })
+	testaid.Eventually(t, "a request waits", func() bool { return l.waiting() == 1 })
 	cancel()
 	if err := <-done; err != context.Canceled { //nolint:errorlint // as it is
 		t.Error(err)
@@ -253,7 +245,7 @@ func TestForwardCanceledBefore(t *testing.T) {
 	go func() {
 		done <- l.call(short(t), DeleteRange, &pb.DeleteRangeRequest{Key: []byte("b")}, new(pb.DeleteRangeResponse))
 	}()
-	waitFor(t, func() bool { return l.waiting() == 1 })
+	testaid.Eventually(t, "a request waits", func() bool { return l.waiting() == 1 })
 	ctx, cancel = context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { l.run(ctx) })

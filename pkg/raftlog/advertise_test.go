@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -21,7 +22,7 @@ func TestAdvertise(t *testing.T) {
 	}
 	second.peers.Remove(1)
 	reconnect()
-	await(t, "a message without an address", func() bool {
+	testaid.Eventually(t, "a message without an address", func() bool {
 		first.log.Campaign()
 		return second.peers.Traffic()[1].Received > 0
 	})

@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -60,7 +61,7 @@ func nodesOf(t *testing.T, net *network, dir string, size int) []*raftlog.Log {
 func elect(t testing.TB, n *raftlog.Log, nodes ...*raftlog.Log) {
 	t.Helper()
 	tries := 0
-	await(t, "the election of a node", func() bool {
+	testaid.Eventually(t, "the election of a node", func() bool {
 		known := true
 		for _, other := range nodes {
 			known = known && other.Status().Leader == n.Status().ID
@@ -79,14 +80,14 @@ func elect(t testing.TB, n *raftlog.Log, nodes ...*raftlog.Log) {
 // node that has less than they.
 func awaitAll(t testing.TB, n, leader *raftlog.Log) {
 	t.Helper()
-	await(t, "everything at a node", func() bool { return n.LastIndex() >= max(leader.LastIndex(), leader.Status().Committed) })
+	testaid.Eventually(t, "everything at a node", func() bool { return n.LastIndex() >= max(leader.LastIndex(), leader.Status().Committed) })
 }
 
 // leaderOf waits for a leader among nodes that all of them know.
 func leaderOf(t *testing.T, nodes ...*raftlog.Log) *raftlog.Log {
 	t.Helper()
 	var leader *raftlog.Log
-	await(t, "a leader that all know", func() bool {
+	testaid.Eventually(t, "a leader that all know", func() bool {
 		leader = nil
 		for _, n := range nodes {
 			if n.Status().Leads {
@@ -105,15 +106,6 @@ func leaderOf(t *testing.T, nodes ...*raftlog.Log) *raftlog.Log {
 
 // forever is longer than anything may take on a machine that is merely slow.
 const forever = 3 * time.Minute
-
-func await(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(forever); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v", what, forever)
-		}
-	}
-}
 
 // others returns nodes without n.
 func others(nodes []*raftlog.Log, n *raftlog.Log) []*raftlog.Log {
@@ -192,7 +184,7 @@ func TestCutOffLeader(t *testing.T) {
 	if err := <-outcome; !errors.Is(err, raftlog.ErrNotLeader) {
 		t.Errorf("Append that was lost: %v, want ErrNotLeader", err)
 	}
-	await(t, "the old leader's fence", func() bool {
+	testaid.Eventually(t, "the old leader's fence", func() bool {
 		at, err := old.Head(t.Context())
 		return err == nil && at == head.Position
 	})
@@ -446,7 +438,7 @@ func TestForceNewClusterKeepsTail(t *testing.T) {
 	defer cancel()
 	outcome, before := make(chan error, 1), leader.LastIndex()
 	go func() { outcome <- leader.Append(ctx, batchOn(head, "tail")) }()
-	await(t, "the entry is in the leader's log", func() bool { return leader.LastIndex() > before })
+	testaid.Eventually(t, "the entry is in the leader's log", func() bool { return leader.LastIndex() > before })
 	cancel()
 	if err := <-outcome; !errors.Is(err, eventlog.ErrUnknown) {
 		t.Fatalf("Append of a leader that is cut off: %v", err)

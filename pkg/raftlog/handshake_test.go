@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -80,10 +81,10 @@ func TestHandshakes(t *testing.T) {
 			}
 			server.reach(t, creds, logger)
 			if c.serverSays == "" {
-				await(t, "the node is let in", server.letIn.Load)
+				testaid.Eventually(t, "the node is let in", server.letIn.Load)
 				return
 			}
-			await(t, "both sides say why, and the node tries again", func() bool {
+			testaid.Eventually(t, "both sides say why, and the node tries again", func() bool {
 				return len(warnings(server.hook)) > 0 && len(warnings(hook)) > 0 && server.accepted.Load() > 5
 			})
 			for _, said := range []struct {
@@ -112,7 +113,7 @@ func TestNoCertificate(t *testing.T) {
 		server := serveTLS(t, files)
 		logger, _ := test.NewNullLogger()
 		server.reach(t, credentials.NewTLS(&tls.Config{RootCAs: ca.Pool(), MinVersion: tls.VersionTLS12, MaxVersion: version}), logger)
-		await(t, "the node tries again", func() bool { return server.accepted.Load() > 5 })
+		testaid.Eventually(t, "the node tries again", func() bool { return server.accepted.Load() > 5 })
 		if all := warnings(server.hook); len(all) != 1 || !strings.Contains(all[0], "the other side sent no certificate") || server.letIn.Load() {
 			t.Errorf("with %s: the server says %q; let in: %v", tls.VersionName(version), all, server.letIn.Load())
 		}

@@ -3,6 +3,7 @@ package raftlog_test
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -18,7 +19,7 @@ func TestKept(t *testing.T) {
 	leader := leaderOf(t, nodes...)
 	rest := others(nodes, leader)
 	head := fill(t, leader, eventlog.Head{}, 80) // 16 MB
-	await(t, "what all have is forgotten", func() bool {
+	testaid.Eventually(t, "what all have is forgotten", func() bool {
 		for _, n := range nodes {
 			if held := n.Held(); held < 4<<20 || held > 7<<20 {
 				return false

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -93,7 +94,7 @@ func (b *badNetwork) run(rnd *rand.Rand, d time.Duration) {
 	clear(b.cut)
 	b.fate = nil
 	b.mu.Unlock()
-	await(b.t, "some batches are acknowledged", func() bool { // few, if the machine has other things to do
+	testaid.Eventually(b.t, "some batches are acknowledged", func() bool { // few, if the machine has other things to do
 		b.know.Lock()
 		defer b.know.Unlock()
 		return len(b.acknowledged) >= 20
@@ -186,7 +187,7 @@ func (b *badNetwork) append(ctx context.Context, id uint64, head *eventlog.Head,
 func (b *badNetwork) settle() {
 	var head eventlog.Head
 	tries := 0
-	await(b.t, "a last batch", func() bool {
+	testaid.Eventually(b.t, "a last batch", func() bool {
 		tries++
 		return b.append(b.t.Context(), uint64(tries%b.size+1), &head, fmt.Sprint("last.", tries)) == nil
 	})
@@ -225,7 +226,7 @@ func (b *badNetwork) check() {
 	var first *raftlog.Log
 	for id := range b.size {
 		n := b.node(uint64(id + 1))
-		await(t, "a fence on each node", func() bool {
+		testaid.Eventually(t, "a fence on each node", func() bool {
 			short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			at, err := n.Head(short)

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -131,7 +132,7 @@ func TestPeers(t *testing.T) {
 	}
 	head = after(large)
 	up := 6 - leader.Status().ID - down
-	await(t, "the traffic is counted", func() bool {
+	testaid.Eventually(t, "the traffic is counted", func() bool {
 		sent, received := all[leader.Status().ID-1].peers.Traffic(), all[up-1].peers.Traffic()[leader.Status().ID]
 		if sent[down].Sent > 6<<20 {
 			t.Fatalf("the leader has sent %+v", sent)
@@ -180,7 +181,7 @@ func TestWrongCluster(t *testing.T) {
 	first, second := startRemote(t, dir, 7, 1), startRemote(t, dir, 8, 2)
 	defer first.stop(t)
 	defer second.stop(t)
-	await(t, "the refusal", func() bool {
+	testaid.Eventually(t, "the refusal", func() bool {
 		for _, e := range second.hook.AllEntries() {
 			if err, _ := e.Data["error"].(error); err != nil && strings.Contains(err.Error(), "belongs to cluster 7, not to 8") {
 				return true
@@ -221,7 +222,7 @@ func TestAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []int{0, 1} {
-		await(t, fmt.Sprint("a message at address ", want), func() bool {
+		testaid.Eventually(t, fmt.Sprint("a message at address ", want), func() bool {
 			peers.Send([]*raftpb.Message{{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2))}})
 			select {
 			case at := <-served:
@@ -257,7 +258,7 @@ func TestConnectionIsLogged(t *testing.T) {
 	var want []string
 	next := func(message string) {
 		want = append(want, message)
-		await(t, message, func() bool { return len(said()) >= len(want) })
+		testaid.Eventually(t, message, func() bool { return len(said()) >= len(want) })
 	}
 	for range 2 {
 		next("cannot connect to the node; trying again")
@@ -289,7 +290,7 @@ func TestLeaderEnds(t *testing.T) {
 
 	term := leader.Status().Term
 	logs[0].LeaderGone(leader.Status().ID)
-	await(t, "node 1 hears from the leader again", func() bool { return logs[0].Status().Leader == leader.Status().ID })
+	testaid.Eventually(t, "node 1 hears from the leader again", func() bool { return logs[0].Status().Leader == leader.Status().ID })
 	if head = appendTo(t, leader, head, "still"); leader.Status().Term != term {
 		t.Errorf("term %d after %d: a node that was wrong about the leader has disturbed it", leader.Status().Term, term)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -40,7 +41,7 @@ func forgotten(t *testing.T, leader *raftlog.Log, head eventlog.Head) eventlog.H
 		t.Fatalf("Checkpoint: %v", err)
 	}
 	head = appendTo(t, leader, head, "after marks")
-	await(t, "what is before the marks is forgotten", func() bool { return leader.Held() < 150*200<<10 })
+	testaid.Eventually(t, "what is before the marks is forgotten", func() bool { return leader.Held() < 150*200<<10 })
 	return head
 }
 
@@ -271,7 +272,7 @@ func TestMembers(t *testing.T) {
 		}
 		joined := replaced(t, net, dir, startNode(t, net, dir, id, nil), nil)
 		all = append(all, joined)
-		await(t, "the learner is ready", func() bool {
+		testaid.Eventually(t, "the learner is ready", func() bool {
 			err := first.PromoteMember(ctx, id)
 			if err != nil && !errors.Is(err, raftlog.ErrLearnerNotReady) && !errors.Is(err, raftlog.ErrUnhealthy) {
 				t.Fatalf("PromoteMember %d: %v", id, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -272,7 +273,7 @@ func TestPendingBound(t *testing.T) {
 	if most > 16 {
 		t.Errorf("%d batches of 600 kB were pending", most)
 	}
-	await(t, "all but the last ones are written", func() bool { _, pending := n.Newest(); return pending <= 2 })
+	testaid.Eventually(t, "all but the last ones are written", func() bool { _, pending := n.Newest(); return pending <= 2 })
 }
 
 // TestWritten: without being asked the database has everything soon.
@@ -288,6 +289,6 @@ func TestWritten(t *testing.T) {
 		if _, err := n.Head(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "the database has everything", func() bool { _, pending := n.Newest(); return pending == 0 })
+		testaid.Eventually(t, "the database has everything", func() bool { _, pending := n.Newest(); return pending == 0 })
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
 )
@@ -330,7 +331,7 @@ func TestClaimsLoseRight(t *testing.T) {
 				ended <- err
 			}()
 			go func() { _, err := elections.Campaign(caller, &v3electionpb.CampaignRequest{Name: name}); ended <- err }()
-			waitFor(t, func() bool { return m.server.data.Newest().Hub.Stats().Watchers == 3 })
+			testaid.Eventually(t, "three watchers exist", func() bool { return m.server.data.Newest().Hub.Stats().Watchers == 3 })
 			root := lose()
 			for range cap(ended) {
 				if err := <-ended; !isRefusal(err) {

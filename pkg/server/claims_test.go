@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc/codes"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -480,8 +481,8 @@ func TestSessionExpires(t *testing.T) {
 	if err := held.Lock(ctx); err != nil {
 		t.Fatal(err)
 	}
-	lost.Orphan()            // no keepalives from here on
-	waitFor(t, func() bool { // one keepalive may still be on its way
+	lost.Orphan() // no keepalives from here on, but one may still be in flight
+	testaid.Eventually(t, "the lease expires", func() bool {
 		clock.advance(61 * time.Second)
 		lease, err := m.client.TimeToLive(ctx, lost.Lease())
 		return err == nil && lease.TTL == -1

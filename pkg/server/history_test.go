@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestHistoryShares: a user who does not read its streams leaves slots for the others.
@@ -17,7 +19,7 @@ func TestHistoryShares(t *testing.T) {
 		must(versionsOfA(user, m))
 	}
 	h := &m.server.histories
-	waitFor(t, func() bool { return h.waiting.Load()+h.slots.Users()["u"] == maxHistories })
+	testaid.Eventually(t, "all streams are open", func() bool { return h.waiting.Load()+h.slots.Users()["u"] == maxHistories })
 	stream, err := versionsOfA(root, m)
 	must(nil, err)
 	must(nil, readAll(stream))

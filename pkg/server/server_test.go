@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 	"github.com/keelson-io/keelson/pkg/watch"
@@ -167,7 +167,7 @@ func startMember(t testing.TB, opt memberOptions) *member {
 			}
 		}
 	})
-	waitFor(t, func() bool { // the lessor runs
+	testaid.Eventually(t, "the lessor runs", func() bool {
 		_, err := m.lessor.Renew(ctx, -1)
 		return errors.Is(err, lease.ErrNotFound)
 	})
@@ -207,16 +207,6 @@ func short(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// waitFor polls until ok returns true: nothing signals it.
-func waitFor(t testing.TB, ok func() bool) {
-	t.Helper()
-	for ctx := short(t); !ok(); time.Sleep(time.Millisecond) {
-		if ctx.Err() != nil {
-			t.Fatal("it does not come to it")
-		}
-	}
 }
 
 // wantStatus checks the code and the exact text of err.

@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"pgregory.net/rapid"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // cacheValue returns a value from which its seq can be told.

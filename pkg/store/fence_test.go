@@ -9,8 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // heldApply opens a store, and returns a listener whose OnApply stops at the first

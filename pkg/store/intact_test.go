@@ -6,10 +6,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // TestHistoryOfHalfCompactedLog: a store gets a log in which another server has begun to delete

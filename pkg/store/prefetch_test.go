@@ -3,8 +3,8 @@ package store
 import (
 	"fmt"
 	"testing"
-	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
 
@@ -39,7 +39,7 @@ func TestReadAhead(t *testing.T) {
 	reads := make(chan struct{}, keys)
 	l.set(&l.values, func() error { reads <- struct{}{}; return nil })
 	f.get(key(3), 0)
-	await(t, "the values after that of a get", func() bool { return cached(f) == 1+prefetchKeys })
+	testaid.Eventually(t, "the values after that of a get", func() bool { return cached(f) == 1+prefetchKeys })
 	f.get(key(4), 0)
 	f.get(key(1+prefetchKeys), 0)
 	if n := len(reads); n != 2 {
@@ -111,7 +111,7 @@ func TestReadAheadRests(t *testing.T) {
 		f.get("a", 0)
 	}
 	cold()
-	await(t, "a rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
+	testaid.Eventually(t, "a rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
 	for range prefetchBackoff {
 		cold()
 	}
@@ -119,7 +119,7 @@ func TestReadAheadRests(t *testing.T) {
 		t.Errorf("%d gets are left out after as many as there should be", n)
 	}
 	cold()
-	await(t, "another rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
+	testaid.Eventually(t, "another rest", func() bool { return f.prefetchSkips.Load() == prefetchBackoff })
 }
 
 // TestReadAheadDamage: the values next to a damaged record are read ahead, and that
@@ -146,23 +146,14 @@ func TestReadAheadDamage(t *testing.T) {
 		}
 	}
 	f.get(key(0), 0)
-	await(t, "the values beside a record that is damaged", all(prefetchKeys+1))
+	testaid.Eventually(t, "the values beside a record that is damaged", all(prefetchKeys+1))
 	if n := l.failed.Load(); n != 2 {
 		t.Errorf("%d reads have failed, want the one of many and that of the record", n)
 	}
 	f.values.cache.drop(1)
 	f.get(key(0), 0)
-	await(t, "more values", all(keys))
+	testaid.Eventually(t, "more values", all(keys))
 	if n := l.failed.Load(); n != 2 {
 		t.Errorf("%d reads have failed, want no more than two", n)
-	}
-}
-
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within 30 s", what)
-		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
@@ -38,7 +39,7 @@ func stall(s *Store) (release func()) {
 func unhurried(t *testing.T, call func() error) error {
 	t.Helper()
 	var err error
-	await(t, "an answer in time", func() bool {
+	testaid.Eventually(t, "an answer in time", func() bool {
 		err = call()
 		return !errors.Is(err, ErrTimeout)
 	})
@@ -140,12 +141,12 @@ func TestUserTakesHalfOfQueue(t *testing.T) {
 			for range requests {
 				go func() { done <- greedy(f.as("u", "a", true)) }()
 			}
-			await(t, "the user's first request", func() bool { return f.queue.length() == 1 })
+			testaid.Eventually(t, "the user's first request", func() bool { return f.queue.length() == 1 })
 			go func() {
 				_, err := f.Put(f.as("root", "b", true), &pb.PutRequest{Key: []byte("b"), Value: make([]byte, 20<<10)})
 				done <- err
 			}()
-			await(t, "the other user's request", func() bool { return f.queue.length() == 2 })
+			testaid.Eventually(t, "the other user's request", func() bool { return f.queue.length() == 2 })
 			release()
 			for range requests + 1 {
 				if err := <-done; err != nil {

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
 
@@ -95,7 +96,7 @@ func TestStress(t *testing.T) {
 		}
 	})
 	time.Sleep(length)
-	await(t, "enough events", func() bool {
+	testaid.Eventually(t, "enough events", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.events) >= leastEvents || t.Failed()

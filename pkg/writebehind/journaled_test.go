@@ -9,10 +9,10 @@ import (
 
 	_ "modernc.org/sqlite" // the driver of the SQL shell
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/writebehind"
 )
 

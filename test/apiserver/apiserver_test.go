@@ -203,7 +203,7 @@ func customResources(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "ships")
 	c.kubectl(t, crd, "apply", "-f", "-")
 	c.kubectl(t, "", "wait", "--for=condition=Established", "--timeout=180s", "crd/ships.test.keelson.io")
-	eventually(t, "the new resource is served", func() bool {
+	harness.Eventually(t, "the new resource is served", func() bool {
 		_, err := c.tryKubectl(ship("argo", 1), "-n", ns, "apply", "-f", "-")
 		return err == nil
 	})
@@ -220,7 +220,7 @@ func customResources(t *testing.T, c *cluster) {
 	_, err = ships.Patch(t.Context(), "argo", types.MergePatchType, []byte(`{"status":{"afloat":true}}`), metav1.PatchOptions{}, "status")
 	check(t, err)
 	var ev watch.Event
-	eventually(t, "a watch is told of something", func() bool { // it ends when the apiserver updates the definition
+	harness.Eventually(t, "a watch is told of something", func() bool { // it ends when the apiserver updates the definition
 		w, err := ships.Watch(t.Context(), metav1.ListOptions{ResourceVersion: list.GetResourceVersion()})
 		check(t, err)
 		defer w.Stop()
@@ -440,7 +440,7 @@ func compaction(t *testing.T, c *cluster) {
 	check(t, err)
 	old := cm.ResourceVersion
 	i := 0
-	eventually(t, "an old resource version is gone", func() bool {
+	harness.Eventually(t, "an old resource version is gone", func() bool {
 		i++
 		cm.Data["key"] = fmt.Sprint(i)
 		cm, err = api.Update(t.Context(), cm, metav1.UpdateOptions{})

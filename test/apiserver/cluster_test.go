@@ -148,21 +148,6 @@ func (c *cluster) stored(t *testing.T, prefix string) []string {
 	return strings.Fields(string(out))
 }
 
-// eventually polls a condition that has no signal.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.After(patience)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !condition() {
-		select {
-		case <-deadline:
-			t.Fatalf("not within %v: %s", patience, what)
-		case <-tick.C:
-		}
-	}
-}
-
 func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

@@ -89,7 +89,7 @@ func killBackend(t *testing.T, c *cluster) {
 	progress := func(what string, n int64) {
 		t.Helper()
 		target := acked.count.Load() + n
-		eventually(t, what, func() bool { return acked.count.Load() >= target })
+		harness.Eventually(t, what, func() bool { return acked.count.Load() >= target })
 	}
 	for round := range 3 {
 		progress("writes before the kill", 100)

@@ -48,7 +48,7 @@ func TestObjects(t *testing.T) {
 	c.kubectl(t, definition, "apply", "-f", "-")
 	c.kubectl(t, "", "wait", "--for=condition=Established", "crd/ships.example.com")
 	c.kubectl(t, rest, "apply", "-f", "-")
-	eventually(t, "a custom resource can be created", func() bool {
+	harness.Eventually(t, "a custom resource can be created", func() bool {
 		_, err := c.tryKubectl(`{"apiVersion": "example.com/v1", "kind": "Ship", "metadata": {"name": "s"},
 			"spec": {"length": 12.50, "big": 123456789012, "huge": 1e30, "name": "<&>", "list": [], "none": null}}`, "apply", "-f", "-")
 		return err == nil

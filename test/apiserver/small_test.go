@@ -73,7 +73,7 @@ func TestSmallMachine(t *testing.T) {
 	c.startAPI()
 	everything("after a restart of the apiserver")
 	c.backend.Restart()
-	eventually(t, "the apiserver is ready", func() bool {
+	harness.Eventually(t, "the apiserver is ready", func() bool {
 		_, err := c.client.RESTClient().Get().AbsPath("/readyz").DoRaw(t.Context())
 		return err == nil
 	})

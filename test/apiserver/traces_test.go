@@ -93,7 +93,7 @@ func TestTraces(t *testing.T) {
 	_, err = k.client.CoreV1().ConfigMaps(ns).Create(t.Context(), configMap("a", ""), metav1.CreateOptions{})
 	check(t, err)
 	var ways []string
-	eventually(t, "a trace from kube-apiserver to the log", func() bool {
+	harness.Eventually(t, "a trace from kube-apiserver to the log", func() bool {
 		for _, way := range c.ways("append") {
 			if strings.Contains(way, "configmaps") && strings.HasSuffix(way, " > etcdserverpb.KV/Txn > etcdserverpb.KV/Txn > txn > append") {
 				ways = append(ways, way)

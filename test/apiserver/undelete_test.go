@@ -183,7 +183,7 @@ func (c *cluster) createShop(t *testing.T) {
 	c.kubectl(t, crd, "apply", "-f", "-")
 	c.kubectl(t, "", "wait", "--for=condition=Established", "--timeout=180s", "crd/ships.test.keelson.io")
 	c.kubectl(t, "", "create", "namespace", "shop")
-	eventually(t, "the new resource is served", func() bool {
+	harness.Eventually(t, "the new resource is served", func() bool {
 		_, err := c.tryKubectl(ship("argo", 1), "-n", "shop", "create", "-f", "-")
 		return err == nil
 	})
@@ -206,7 +206,7 @@ func TestUndeleteAfterCompaction(t *testing.T) {
 	c.deleteShop(t)
 	c.kubectl(t, "", "create", "namespace", "later")
 	later := c.kubectl(t, "", "get", "namespace", "later", "-o", "jsonpath={.metadata.resourceVersion}")
-	eventually(t, "the API server compacts the deletion", func() bool {
+	harness.Eventually(t, "the API server compacts the deletion", func() bool {
 		c.kubectl(t, "", "annotate", "--overwrite", "namespace", "later", "x="+time.Now().String()) // a revision to compact
 		out, _ := exec.Command(harness.Tool(t, "etcdctl"), "--endpoints="+c.backend.Endpoint, "get", "x", "--rev="+later).CombinedOutput()
 		return strings.Contains(string(out), "has been compacted")

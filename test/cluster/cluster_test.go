@@ -127,7 +127,7 @@ func (x *node) leads(ctx context.Context) bool {
 func (c *cluster) leader() *node {
 	c.t.Helper()
 	var found *node
-	faults.Eventually(c.t, "there is a leader", func() bool {
+	harness.Eventually(c.t, "there is a leader", func() bool {
 		for _, x := range c.nodes {
 			try, cancel := context.WithTimeout(c.t.Context(), time.Second)
 			_, err := x.client.Get(try, "leader")

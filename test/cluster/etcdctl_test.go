@@ -61,7 +61,7 @@ func TestEtcdctlMember(t *testing.T) {
 	x.Server = c.server(x, "--initial-cluster", c.urls(c.nodes...), "--initial-cluster-state", "existing")
 	x.Restart()
 	x.client = faults.NewClient(t, x.Endpoint)
-	faults.Eventually(t, x.name+" is promoted", func() bool {
+	harness.Eventually(t, x.name+" is promoted", func() bool {
 		out, err := etcdctl("promote", id)
 		if err != nil && !strings.Contains(out, "in sync with leader") && !strings.Contains(out, "started") {
 			t.Fatalf("promote: %v\n%s", err, out)

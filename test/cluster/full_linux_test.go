@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -102,7 +103,7 @@ func TestFullDisk(t *testing.T) {
 	began := time.Now()
 	c.churn(others[0])
 	c.serve("the disk of the leader is full", others...)
-	faults.Eventually(t, "a node with room leads", func() bool { return others[0].leads(t.Context()) || others[1].leads(t.Context()) })
+	harness.Eventually(t, "a node with room leads", func() bool { return others[0].leads(t.Context()) || others[1].leads(t.Context()) })
 	c.says(full, "NOSPACE")
 	t.Logf("a full disk of the leader: %v", time.Since(began).Round(time.Millisecond))
 	restarted := make(chan error, 1)
@@ -114,7 +115,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	c.serve("its disk has room again", c.nodes...)
 
-	faults.Eventually(t, "writes are refused", func() bool {
+	harness.Eventually(t, "writes are refused", func() bool {
 		for _, x := range c.nodes[:2] { // they free some space now and then
 			diskOf(x).fill(4 << 20)
 		}
@@ -145,7 +146,7 @@ func TestFullDisk(t *testing.T) {
 // quiet waits until no node has an alarm.
 func (c *cluster) quiet() {
 	c.t.Helper()
-	faults.Eventually(c.t, "no alarm is left", func() bool {
+	harness.Eventually(c.t, "no alarm is left", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(x *node) bool {
 			status, err := x.status(c.t.Context())
 			return err != nil || len(status.Errors) > 0
@@ -207,7 +208,7 @@ func (c *cluster) churn(through *node) {
 // says waits until the status of x has an error that contains text.
 func (c *cluster) says(x *node, text string) {
 	c.t.Helper()
-	faults.Eventually(c.t, x.name+" says "+text, func() bool {
+	harness.Eventually(c.t, x.name+" says "+text, func() bool {
 		status, err := x.status(c.t.Context())
 		return err == nil && strings.Contains(strings.Join(status.Errors, " "), text)
 	})

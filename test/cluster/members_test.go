@@ -151,7 +151,7 @@ func (c *cluster) learn(members []*node) (*node, <-chan error) {
 	x.proxy.Delay(15 * time.Millisecond) // of each piece of the snapshot
 	ready := make(chan error, 1)
 	go func() { ready <- x.TryRestart() }()
-	faults.Eventually(t, x.name+" receives a snapshot", func() bool { return strings.Contains(x.output(), "receiving a snapshot") })
+	harness.Eventually(t, x.name+" receives a snapshot", func() bool { return strings.Contains(x.output(), "receiving a snapshot") })
 	return x, ready
 }
 

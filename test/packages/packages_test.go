@@ -149,7 +149,7 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 	if pid := d.pid(t); pid == before {
 		t.Error("the old process still runs")
 	}
-	waitFor(t, "the schedule of backups", func() error { // an error about their directory is in the log before
+	retry(t, "the schedule of backups", func() error { // an error about their directory is in the log before
 		if !strings.Contains(d.output("journalctl", "--no-pager", "--output=cat", "--unit=keelson"), "backups are scheduled") {
 			return errors.New("it is not in the log")
 		}
@@ -244,7 +244,7 @@ func unpack(t *testing.T) *debian {
 func (d *debian) boot(t *testing.T) {
 	t.Helper()
 	d.start(t, "container=lxc", "/lib/systemd/systemd", "--system", "--unit=multi-user.target")
-	waitFor(t, "systemd's start", func() error {
+	retry(t, "systemd's start", func() error {
 		if state := d.output("systemctl", "is-system-running"); state != "running" {
 			return errors.New(state)
 		}
@@ -256,7 +256,7 @@ func (d *debian) bootOpenRC(t *testing.T) {
 	t.Helper()
 	command(t, d.root, "sh", "-c", "rm etc/runlevels/*/*") // services for clocks and the like
 	d.start(t, "openrc-init")
-	waitFor(t, "OpenRC's start", func() error {
+	retry(t, "OpenRC's start", func() error {
 		if level := d.output("rc-status", "--runlevel"); level != "default" {
 			return errors.New(level)
 		}
@@ -269,7 +269,7 @@ func (d *debian) start(t *testing.T, init ...string) {
 	t.Helper()
 	namespaces := []string{"--fork", "--kill-child", "--pid", "--mount", "--uts", "--net", "--ipc", "--cgroup"}
 	p := harness.StartProcess(t, filepath.Dir(d.root), "init", "unshare", append(append(namespaces, absolute(t, "boot.sh"), d.root), init...)...)
-	waitFor(t, "the first process", func() error {
+	retry(t, "the first process", func() error {
 		children, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID()) + "/task/" + strconv.Itoa(p.PID()) + "/children")
 		d.init = strings.TrimSpace(string(children))
 		if err == nil && d.init == "" {
@@ -329,7 +329,7 @@ func (d *debian) pid(t *testing.T) string {
 // waitOther waits until a different process runs than before.
 func (d *debian) waitOther(t *testing.T, before string) {
 	t.Helper()
-	waitFor(t, "keelson's new process", func() error {
+	retry(t, "keelson's new process", func() error {
 		if pid := d.output("pidof", "keelson"); pid == "" || pid == before {
 			return fmt.Errorf("process %q, after %s", pid, before)
 		}
@@ -362,7 +362,7 @@ func connect(t *testing.T, endpoint string) *clientv3.Client {
 
 func put(t *testing.T, c *clientv3.Client, key, value string) {
 	t.Helper()
-	waitFor(t, "a put", func() error {
+	retry(t, "a put", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		_, err := c.Put(ctx, key, value)
@@ -372,7 +372,7 @@ func put(t *testing.T, c *clientv3.Client, key, value string) {
 
 func wantValue(t *testing.T, c *clientv3.Client, key, value string) {
 	t.Helper()
-	waitFor(t, "a get", func() error {
+	retry(t, "a get", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		got, err := c.Get(ctx, key)
@@ -383,17 +383,16 @@ func wantValue(t *testing.T, c *clientv3.Client, key, value string) {
 	})
 }
 
-func waitFor(t *testing.T, what string, done func() error) {
+// retry calls f until it succeeds, and logs its last error if it never does.
+func retry(t *testing.T, what string, f func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		err := done()
-		if err == nil {
-			return
+	var err error
+	defer func() {
+		if err != nil {
+			t.Log(err)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+	}()
+	harness.Eventually(t, what, func() bool { err = f(); return err == nil })
 }
 
 func command(t *testing.T, dir, name string, args ...string) {

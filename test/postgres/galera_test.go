@@ -60,7 +60,7 @@ func (s *galeraPair) failOver() {
 			s.t.Fatal(err)
 		}
 	} else {
-		faults.Eventually(s.t, "the node that is left has no majority", func() bool {
+		harness.Eventually(s.t, "the node that is left has no majority", func() bool {
 			return slices.Equal(inMariaDB(s.t, s.nodes[1].MySQL, "SHOW STATUS LIKE 'wsrep_cluster_status'"), []string{"wsrep_cluster_status\tnon-Primary"})
 		})
 		inMariaDB(s.t, s.nodes[1].MySQL, "SET GLOBAL wsrep_provider_options = 'pc.bootstrap=true'")

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 	"github.com/keelson-io/keelson/test/internal/linearizable"
 )
@@ -29,7 +30,7 @@ const (
 func (c *cluster) lessor() *instance {
 	c.t.Helper()
 	var found *instance
-	faults.Eventually(c.t, "an instance expires leases", func() bool {
+	harness.Eventually(c.t, "an instance expires leases", func() bool {
 		for _, i := range c.instances {
 			log := string(i.Log())
 			if strings.LastIndex(log, `"this instance expires leases"`) > strings.LastIndex(log, `"this instance no longer expires leases"`) {

@@ -32,7 +32,7 @@ func startSemiSync(t *testing.T) *pair {
 	inMariaDB(t, s.primary, "SET GLOBAL rpl_semi_sync_master_enabled = ON") // before there is a replica, the primary would wait for it
 	host, port, _ := strings.Cut(s.primary.Address, ":")
 	inMariaDB(t, s.replica, "CHANGE MASTER TO MASTER_HOST = '"+host+"', MASTER_PORT = "+port+", MASTER_USER = 'keelson', MASTER_USE_GTID = slave_pos; START SLAVE")
-	faults.Eventually(t, "the replica is a semi-synchronous one", func() bool {
+	harness.Eventually(t, "the replica is a semi-synchronous one", func() bool {
 		return slices.Equal(inMariaDB(t, s.primary, "SHOW STATUS LIKE 'Rpl_semi_sync_master_clients'"), []string{"Rpl_semi_sync_master_clients\t1"})
 	})
 	p := &pair{cluster: &cluster{t: t, log: func() []faults.Event { return readMariaDB(t, s.serving) }}, replication: s}
@@ -69,7 +69,7 @@ func (s *semiSync) failOver() {
 		s.t.Fatal(err)
 	}
 	inMariaDB(s.t, s.replica, "STOP SLAVE IO_THREAD")
-	faults.Eventually(s.t, "the replica has applied what it has received", func() bool {
+	harness.Eventually(s.t, "the replica has applied what it has received", func() bool {
 		return strings.Contains(inMariaDB(s.t, s.replica, "SHOW SLAVE STATUS")[0], "has read all relay log")
 	})
 	inMariaDB(s.t, s.replica, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL read_only = OFF")

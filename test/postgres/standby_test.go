@@ -64,7 +64,7 @@ func startPair(t *testing.T) *pair {
 func (s *streaming) caughtUp() {
 	s.t.Helper()
 	position := query(s.t, s.primary, "SELECT pg_current_wal_flush_lsn()")[0]
-	faults.Eventually(s.t, "the standby catches up", func() bool {
+	harness.Eventually(s.t, "the standby catches up", func() bool {
 		return query(s.t, s.standby, "SELECT pg_last_wal_replay_lsn() >= '"+position+"'")[0] == "t"
 	})
 }
@@ -73,7 +73,7 @@ func (s *streaming) disconnect() {
 	s.t.Helper()
 	query(s.t, s.standby, "ALTER SYSTEM SET primary_conninfo = ''")
 	query(s.t, s.standby, "SELECT pg_reload_conf()")
-	faults.Eventually(s.t, "the standby does not receive any more", func() bool {
+	harness.Eventually(s.t, "the standby does not receive any more", func() bool {
 		return query(s.t, s.standby, "SELECT count(*) FROM pg_stat_wal_receiver")[0] == "0"
 	})
 }
@@ -233,7 +233,7 @@ func (f *failover) end() {
 func (f *failover) progress(n int64) {
 	f.t.Helper()
 	target := f.puts.Load() + n
-	faults.Eventually(f.t, "puts are answered", func() bool { return f.puts.Load() >= target })
+	harness.Eventually(f.t, "puts are answered", func() bool { return f.puts.Load() >= target })
 }
 
 // TestFailover: a standby with all the data takes over. No instance is restarted, nothing

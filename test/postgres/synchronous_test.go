@@ -3,7 +3,7 @@ package postgres
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/test/internal/faults"
+	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestSynchronousStandby: a failover to a synchronous standby loses nothing that a client
@@ -15,20 +15,20 @@ func TestSynchronousStandby(t *testing.T) {
 	db := f.replication.(*streaming)
 	query(t, db.primary, "ALTER SYSTEM SET synchronous_standby_names = '*'")
 	query(t, db.primary, "SELECT pg_reload_conf()")
-	faults.Eventually(t, "the standby is a synchronous one", func() bool {
+	harness.Eventually(t, "the standby is a synchronous one", func() bool {
 		return query(t, db.primary, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'")[0] == "1"
 	})
 	f.progress(200)
 	f.disconnect()
-	faults.Eventually(t, "the wait of an append has ended", func() bool {
+	harness.Eventually(t, "the wait of an append has ended", func() bool {
 		return len(query(t, db.primary, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%moved%'")) > 0
 	})
 	// An instance that wrongly regards the write as durable would show it now.
-	faults.Eventually(t, "the primary has a write that the standby lacks", func() bool {
+	harness.Eventually(t, "the primary has a write that the standby lacks", func() bool {
 		return len(readLog(t, db.primary)) > len(readLog(t, db.standby))
 	})
 	reads := f.reads.Load()
-	faults.Eventually(t, "reads were tried", func() bool { return f.reads.Load() > reads+failoverInstances })
+	harness.Eventually(t, "reads were tried", func() bool { return f.reads.Load() > reads+failoverInstances })
 	f.failOver()
 	f.lostNothing()
 }

@@ -14,21 +14,12 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
-
-// eventually waits until done returns true.
-func eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
 
 // replicated is a server with a synchronous standby. The standby answers only while
 // standby(true) is set.
@@ -74,9 +65,9 @@ func (s *replicated) standby(answers bool) {
 	}
 	s.query("ALTER SYSTEM SET synchronous_standby_names = '" + names + "'")
 	s.query("SELECT pg_reload_conf()::text")
-	eventually(s.t, "the setting is in force", func() bool { return s.query("SHOW synchronous_standby_names") == names })
+	testaid.Eventually(s.t, "the setting is in force", func() bool { return s.query("SHOW synchronous_standby_names") == names })
 	if !answers { // the checkpointer tells the other processes
-		eventually(s.t, "commits wait", func() bool {
+		testaid.Eventually(s.t, "commits wait", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 			defer cancel()
 			c, err := pgx.Connect(context.Background(), s.URL("postgres"))
@@ -93,7 +84,7 @@ func (s *replicated) standby(answers bool) {
 // waiting waits until an Append waits for the standby, and returns its process.
 func (s *replicated) waiting() (pid string) {
 	s.t.Helper()
-	eventually(s.t, "an Append waits for the standby", func() bool {
+	testaid.Eventually(s.t, "an Append waits for the standby", func() bool {
 		pid = s.query("SELECT pid::text FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%moved%'")
 		return pid != ""
 	})
@@ -215,7 +206,7 @@ func (s *replicated) testTakenBack(t *testing.T) {
 	pid := s.waiting()
 	late, stale := sharedtest.Put(head, "c"), make(chan error, 1)
 	go func() { stale <- other.Append(context.Background(), &late) }()
-	eventually(t, "the other Append waits for the lock", func() bool {
+	testaid.Eventually(t, "the other Append waits for the lock", func() bool {
 		return s.query("SELECT pid::text FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%moved%'") != ""
 	})
 	s.query("SELECT pg_cancel_backend(" + pid + ")::text")
@@ -237,7 +228,7 @@ func (s *replicated) testTakenBack(t *testing.T) {
 		}
 		read <- err
 	}()
-	eventually(t, "Tail waits for the standby", func() bool {
+	testaid.Eventually(t, "Tail waits for the standby", func() bool {
 		select {
 		case err := <-read:
 			t.Fatalf("Tail has not waited for the standby: %v", err)
@@ -393,7 +384,7 @@ func TestAnnounced(t *testing.T) {
 				t.Errorf("Follow: %v", err)
 			}
 		})
-		eventually(t, "it listens", func() bool { return l.Stats().Listening })
+		testaid.Eventually(t, "it listens", func() bool { return l.Stats().Listening })
 	}
 	hear("1")
 	sharedtest.AppendPut(t, log, &head, "b")
@@ -439,7 +430,7 @@ func TestNotifyRefused(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "3 batches without a notification are counted", func() bool { return log.Stats().Unnotified == 3 })
+	testaid.Eventually(t, "3 batches without a notification are counted", func() bool { return log.Stats().Unnotified == 3 })
 	said := func() map[string]int {
 		times := map[string]int{}
 		for _, entry := range hook.AllEntries() {
@@ -447,7 +438,7 @@ func TestNotifyRefused(t *testing.T) {
 		}
 		return times
 	}
-	eventually(t, "it is said that notifications are refused, and not delivered", func() bool { return len(said()) >= 2 })
+	testaid.Eventually(t, "it is said that notifications are refused, and not delivered", func() bool { return len(said()) >= 2 })
 	cancel()
 	if err := <-done; err != nil {
 		t.Errorf("Follow: %v", err)

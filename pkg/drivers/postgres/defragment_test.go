@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -32,7 +33,7 @@ func TestDefragmentNotOwner(t *testing.T) {
 		t.Fatalf("Defragment: %v", err)
 	}
 	execSQL(t, advice)
-	eventually(t, "the log is vacuumed", func() bool {
+	testaid.Eventually(t, "the log is vacuumed", func() bool {
 		return holds(t, "SELECT vacuum_count = 1 FROM pg_stat_user_tables WHERE schemaname = $1 AND relname = 'log'", schema(t.Name()))
 	})
 }
@@ -64,7 +65,7 @@ func TestDefragmentTimeouts(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- direct.Defragment(t.Context()) }()
-	eventually(t, "VACUUM waits for the lock", func() bool {
+	testaid.Eventually(t, "VACUUM waits for the lock", func() bool {
 		return len(done) > 0 || holds(t, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = 'hurried' AND wait_event_type = 'Lock'")
 	})
 	// This one starts later, so the first has outlasted the timeout when it fails.

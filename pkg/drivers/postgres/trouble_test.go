@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -100,7 +101,7 @@ func TestNotifyQueueFull(t *testing.T) {
 			break
 		}
 	}
-	eventually(t, "2 batches without a notification are counted", func() bool { return log.Stats().Unnotified == 2 })
+	testaid.Eventually(t, "2 batches without a notification are counted", func() bool { return log.Stats().Unnotified == 2 })
 	b := sharedtest.Put(head, "")
 	b.Records[0] = eventlog.Record{Seq: 3, Position: 3, Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: 2}}
 	if err := log.Append(ctx, &b); err != nil {

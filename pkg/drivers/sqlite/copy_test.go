@@ -15,8 +15,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // appendRandom appends a batch of n puts with values of size random bytes.

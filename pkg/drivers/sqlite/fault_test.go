@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite/internal/faultvfs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/space"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // quiet opens the log in dir with a logger that writes nothing.

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite/internal/faultvfs"
-	"github.com/keelson-io/keelson/pkg/internal/testaid"
 )
 
 // TestTakeJournal lets the disk fail, or cuts the power, at each operation of an Open that

@@ -106,18 +106,6 @@ func Retry(t testing.TB, what string, f func(context.Context) error) time.Durati
 	}
 }
 
-// Eventually polls a condition that has no signal.
-func Eventually(t testing.TB, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(Patience)
-	for !condition() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", Patience, what)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-
 // Serves waits until a server answers a write and a linearizable read after a fault, and
 // returns how long that took.
 func Serves(t testing.TB, s *harness.Server, c *clientv3.Client, name, after string) time.Duration {

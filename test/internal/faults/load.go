@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/linearizable"
 )
 
@@ -71,7 +72,7 @@ func (l *Load) Go(f func(context.Context)) { l.running.Go(func() { f(l.ctx) }) }
 func (l *Load) Flows(when string) {
 	l.t.Helper()
 	before := l.rec.Answered()
-	Eventually(l.t, "requests are answered "+when, func() bool { return l.rec.Answered() > before+200 })
+	harness.Eventually(l.t, "requests are answered "+when, func() bool { return l.rec.Answered() > before+200 })
 }
 
 // End ends the clients; watches go on.

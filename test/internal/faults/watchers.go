@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/test/harness"
 )
 
 // watcher notes the events of one watch of everything.
@@ -143,7 +145,7 @@ func (w *Watchers) Check(log []Event, revision int64) (events int) {
 	t := w.t
 	t.Helper()
 	for _, one := range w.all {
-		Eventually(t, "the watch on "+one.name+" sees the last revision", func() bool {
+		harness.Eventually(t, "the watch on "+one.name+" sees the last revision", func() bool {
 			at, ended := one.seen()
 			return at >= revision || ended != nil
 		})

@@ -1,5 +1,5 @@
-// Package testaid is what tests of several packages have in common: random
-// numbers that can be repeated, and logs that hide no failure.
+// Package testaid has the helpers that tests of several packages share: waiting for a
+// condition, repeatable random numbers, and quiet logs.
 package testaid
 
 import (
@@ -47,4 +47,17 @@ func NoLog() *logrus.Entry {
 	logger := logrus.New()
 	logger.SetOutput(io.Discard)
 	return logrus.NewEntry(logger)
+}
+
+// Eventually polls until condition holds, and fails the test if it does not within 3 minutes.
+// what describes the condition. Prefer a signal where there is one.
+func Eventually(t testing.TB, what string, condition func() bool) {
+	t.Helper()
+	deadline := time.Now().Add(3 * time.Minute)
+	for pause := time.Millisecond; !condition(); pause = min(pause+pause/4, 50*time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out: %s", what)
+		}
+		time.Sleep(pause)
+	}
 }
