@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -32,3 +33,6 @@ func (l *Log) Behind(patient bool) (int64, error) {
 
 // SetMaxPacket makes appends use statements of at most this size.
 func (l *Log) SetMaxPacket(bytes int) { l.maxPacket = bytes }
+
+// SetTimeout changes Options.Timeout of a log that is idle.
+func (l *Log) SetTimeout(timeout time.Duration) { l.core.Timeout = timeout }

@@ -142,4 +142,5 @@ func TestGalera(t *testing.T) {
 			}
 		}
 	}
+	checkSplitBrainLater(t, s.URL("d"), db)
 }

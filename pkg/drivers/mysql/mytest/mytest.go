@@ -152,7 +152,7 @@ func (s *Server) Start() error {
 		"--innodb-buffer-pool-size=64M", "--max-connections=500",
 	}
 	if !s.IsMariaDB() {
-		args = append(args, "--mysqlx=OFF")
+		args = append(args, "--loose-mysqlx=OFF")
 	}
 	if !slices.ContainsFunc(s.settings, func(setting string) bool { return strings.HasPrefix(setting, "port=") }) {
 		args = append(args, "--skip-networking")

@@ -1,0 +1,99 @@
+//go:build servers
+
+// These tests need servers that Debian does not package: see make test-servers.
+
+package sqllog_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+func programsIn(t *testing.T, variable string) string {
+	t.Helper()
+	if os.Getenv(variable) == "" {
+		t.Fatalf("set %s to the directory of the server's programs", variable)
+	}
+	return os.Getenv(variable)
+}
+
+func administer(t *testing.T, driver, dsn string) database {
+	t.Helper()
+	admin, err := sql.Open(driver, dsn)
+	must(t, err)
+	t.Cleanup(func() { _ = admin.Close() })
+	return database{admin: admin}
+}
+
+// TestOldServers: a server that is too old is refused before any table is created.
+func TestOldServers(t *testing.T) {
+	check := func(t *testing.T, d database, err error, want string) {
+		var tables int
+		must(t, d.admin.QueryRow("SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'keelson'").Scan(&tables))
+		if err == nil || !strings.Contains(err.Error(), "too old") || !strings.Contains(err.Error(), want) || tables > 0 {
+			t.Errorf("%d tables, %v", tables, err)
+		}
+	}
+	t.Run("postgres", func(t *testing.T) {
+		t.Setenv(pgtest.BinEnv, programsIn(t, "KEELSON_OLD_POSTGRES_BIN"))
+		s := pgtest.ForTest(t)
+		_, err := postgres.Open(t.Context(), postgres.Options{URL: s.URL("postgres"), Timeout: time.Minute})
+		check(t, administer(t, "pgx", s.URL("postgres")), err, "PostgreSQL 13")
+	})
+	t.Run("mysql", func(t *testing.T) {
+		t.Setenv(mytest.BinEnv, programsIn(t, "KEELSON_OLD_MYSQL_BIN"))
+		s := mytest.ForTest(t)
+		_, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("keelson"), Timeout: time.Minute})
+		check(t, administer(t, "mysql", s.DSN("")), err, "MySQL 8.0")
+	})
+}
+
+// TestGroupReplication: a primary that cannot reach its group answers no read.
+func TestGroupReplication(t *testing.T) {
+	programsIn(t, mytest.BinEnv)
+	seed := "127.0.0.1:" + servertest.FreePort(t)
+	join := func(id, address, bootstrap string) (*mytest.Server, database) {
+		s := mytest.ForTest(t, "server-id="+id, "bind-address=127.0.0.1", "port="+servertest.FreePort(t), "report-host=127.0.0.1",
+			"gtid-mode=ON", "enforce-gtid-consistency=ON", "plugin-load-add=group_replication.so", "group-replication-start-on-boot=OFF",
+			"group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa", "group-replication-recovery-get-public-key=ON",
+			"group-replication-local-address="+address, "group-replication-group-seeds="+seed, "group-replication-bootstrap-group="+bootstrap)
+		d := administer(t, "mysql", s.DSN(""))
+		d.exec(t, "RESET BINARY LOGS AND GTIDS", "START GROUP_REPLICATION USER = '"+mytest.User+"', PASSWORD = '"+mytest.Password+"'")
+		return s, d
+	}
+	primary, d := join("1", seed, "ON")
+	secondary, _ := join("2", "127.0.0.1:"+servertest.FreePort(t), "OFF")
+	retryUntil(t, func() error {
+		return d.admin.QueryRow("SELECT 1 FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE' HAVING COUNT(*) = 2").Scan(new(int))
+	})
+	log, err := mysql.Open(t.Context(), mysql.Options{URL: primary.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
+	must(t, err)
+	defer log.Close()
+	sharedtest.Load(t, log)
+	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
+
+	must(t, secondary.Process().Signal(syscall.SIGKILL))
+	retryUntil(t, func() error {
+		return d.admin.QueryRow("SELECT 1 FROM performance_schema.replication_group_members WHERE member_state = 'UNREACHABLE'").Scan(new(int))
+	})
+	if head, err := log.Head(context.Background()); !errors.Is(err, mysql.ErrUnavailable) {
+		t.Errorf("Head without a majority: %d, %v", head, err)
+	}
+	if _, err := mysql.Open(t.Context(), mysql.Options{URL: primary.URL("d"), Timeout: 10 * time.Second}); err == nil || !strings.Contains(err.Error(), "majority") {
+		t.Errorf("Open without a majority: %v", err)
+	}
+}
