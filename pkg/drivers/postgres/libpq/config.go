@@ -108,14 +108,9 @@ func (u *URL) settings() (settings, error) {
 		}
 		s["servicefile"] = file
 	}
-	if u.Params["servicefile"] != "" {
-		s["servicefile"] = u.Params["servicefile"]
-	}
-	for name, value := range u.Params {
-		if name != "servicefile" {
-			s[name] = value
-		}
-	}
+	file := cmp.Or(u.Params["servicefile"], s["servicefile"])
+	maps.Copy(s, u.Params)
+	s["servicefile"] = file
 	return s, s.check()
 }
 

@@ -3,9 +3,9 @@ package libpq
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -148,27 +148,14 @@ func (u *URL) setParams(query string) error {
 
 // decode decodes %XX.
 func decode(text string) (string, error) {
-	var b strings.Builder
-	for {
-		before, after, found := strings.Cut(text, "%")
-		b.WriteString(before)
-		if !found {
-			break
-		}
-		if len(after) < 2 {
-			return "", errPercent
-		}
-		c, err := strconv.ParseUint(after[:2], 16, 8)
-		if err != nil {
-			return "", errPercent
-		}
-		b.WriteByte(byte(c))
-		text = after[2:]
+	decoded, err := url.PathUnescape(text)
+	if err != nil {
+		return "", errPercent // err would quote the text
 	}
-	if strings.ContainsRune(b.String(), 0) {
+	if strings.ContainsRune(decoded, 0) {
 		return "", errors.New("it has a NUL byte")
 	}
-	return b.String(), nil
+	return decoded, nil
 }
 
 var errPercent = fmt.Errorf("it has a %% without two hexadecimal digits: %s", escapes)
