@@ -96,6 +96,12 @@ DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestIm
 test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, with the race detector
 	go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(DATABASE_TESTS)
 
+# Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
+# MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
+.PHONY: test-servers
+test-servers: ## test servers that Debian does not package: MySQL, Group Replication and versions that are too old
+	go test -tags servers -count=1 -timeout 20m ./internal/sqllog
+
 .PHONY: race
 race: ## run the other packages with the race detector
 	go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
