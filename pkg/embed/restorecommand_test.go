@@ -1,0 +1,22 @@
+package embed
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/datadir"
+)
+
+// TestRestoreCommandOfNodes: nodes log their commands at different times, but need the same bump.
+func TestRestoreCommandOfNodes(t *testing.T) {
+	s := &settings{place: datadir.Place(t.TempDir())}
+	s.Name, s.Cluster.InitialCluster = "a", "a=http://127.0.0.1:1,b=http://127.0.0.1:2"
+	for bump, want := range map[string]string{"": "the same number on every node", "42": "--bump-revision=42 "} {
+		script := `keelson() { echo "$@"; }; BUMP=` + bump + "; " + s.restoreCommand("backup.db")
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput()
+		if !strings.Contains(string(out), want) || bump == "" && err == nil {
+			t.Errorf("%s: %v: %s", script, err, out)
+		}
+	}
+}
