@@ -58,12 +58,16 @@ func TestMySQLPage(t *testing.T) {
 	m.Run(page.Take(t, mysqlRights, "etcdctl defrag"))
 
 	m.Setenv("MYSQL_PWD", "secret")
-	m.Run(page.Take(t, mysqlBackup, "mariadb-dump"))
+	dump := page.Take(t, mysqlBackup, "mariadb-dump")
+	m.Run(dump)
+	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.sql.*")))
+	m.Run(`tail -n 1 "$DUMP" | grep '^-- Dump completed'`)
 	m.Run("etcdctl put after 2")
+	m.Run(dump) // must leave the first one alone
 	m.Run(page.Take(t, mysqlBackup, "keelson snapshot save") + " saved.db --offline")
 	check(t, a.Stop())
 	check(t, b.Stop())
-	m.Run("mariadb --host=db.example.com --user=keelson keelson <keelson.sql")
+	m.Run(`mariadb --host=db.example.com --user=keelson keelson <"$DUMP"`)
 	a = m.Serve(one)
 	if out := m.Run("etcdctl get --prefix '' --keys-only"); strings.TrimSpace(out) != "before" {
 		t.Errorf("what was restored has %q", out)

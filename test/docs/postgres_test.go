@@ -72,8 +72,11 @@ func TestPostgresPage(t *testing.T) {
 	}
 
 	m.Setenv("URL", m.Here("postgres://keelson@db.example.com/keelson?sslmode=verify-full&sslrootcert=/etc/keelson/db-ca.crt"))
-	m.Run(page.Take(t, postgresBackup, "pg_dump"))
+	dump := page.Take(t, postgresBackup, "pg_dump")
+	m.Run(dump)
+	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.dump.*")))
 	m.Run("etcdctl put after 3")
+	m.Run(dump) // must leave the first one alone
 	restore := page.Take(t, postgresBackup, "pg_restore")
 	m.Run(restore)
 	m.Says(a, "the data is open again")
