@@ -166,29 +166,9 @@ func (w *wal) copy(s span, dir string) error {
 		err = w.apply(s, db)
 	}
 	if err == nil {
-		err = correctHeader(db)
+		err = sqlitefile.CorrectHeader(db)
 	}
 	return errors.Join(err, db.Close())
-}
-
-// correctHeader rewrites the fields of the file's header that are the same in every database
-// of keelson, if only one byte of them is wrong.
-func correctHeader(db *os.File) error {
-	var header [72]byte
-	if _, err := db.ReadAt(header[:], 0); errors.Is(err, io.EOF) {
-		return nil // the check reports it
-	} else if err != nil {
-		return err
-	}
-	want := header
-	copy(want[:], "SQLite format 3\x00")
-	want[18], want[19] = 2, 2 // WAL mode
-	copy(want[68:], "keel")   // application_id
-	if sqlitefile.Differ(header[:], want[:]) != 1 {
-		return nil
-	}
-	_, err := db.WriteAt(want[:], 0)
-	return err
 }
 
 // try checks the copy in dir.

@@ -63,7 +63,7 @@ func (w *wal) header(n int) (prev sqlitefile.Sum, err error) {
 		return prev, err
 	}
 	w.BigEndian, w.salts, prev = h[3]&1 != 0, [8]byte(h[16:]), sqlitefile.StoredSum(h[24:])
-	if binary.BigEndian.Uint32(h[:])&^1 == sqlitefile.WALMagic && w.Add(sqlitefile.Sum{}, h[:24]) == prev {
+	if w.ValidHeader(h[:]) {
 		return prev, nil
 	}
 	before := prev
@@ -216,7 +216,7 @@ func (w *wal) records(n int, fn func(eventlog.Record)) error {
 			if err != nil {
 				return err
 			}
-			leafRecords(content, func(r eventlog.Record) {
+			sqlitefile.SalvageRecords(content, func(r eventlog.Record) {
 				f.newest = max(f.newest, r.Seq)
 				fn(r)
 			})
@@ -234,44 +234,4 @@ func (w *wal) hides(n int, head int64) bool {
 		}
 	}
 	return false
-}
-
-// leafRecords calls fn with the records on a page, if it is a leaf of the table log:
-//
-//	page   13 … cells(2, at 3) … offset of each cell(2, from 8) …
-//	cell   size(varint) seq(varint) size of types(varint) type of each column(varint) … columns
-func leafRecords(page []byte, fn func(eventlog.Record)) {
-	if page[0] != 13 {
-		return
-	}
-	for i := range min(int(binary.BigEndian.Uint16(page[3:])), (pageSize-8)/2) {
-		cell := page[min(int(binary.BigEndian.Uint16(page[8+2*i:])), pageSize):]
-		var v [9]int64 // size, seq, size of types; the types of seq, revision, batch, header, key, value
-		for j := range v {
-			v[j], cell = varint(cell)
-		}
-		var columns [4][]byte // revision, batch, header, key
-		for j := range columns {
-			size := max(v[4+j]-12, 0) / 2 // of a blob
-			if t := v[4+j]; t >= 1 && t <= 6 {
-				size = [...]int64{1, 2, 3, 4, 6, 8}[t-1]
-			}
-			size = min(size, int64(len(cell)))
-			columns[j], cell = cell[:size], cell[size:]
-		}
-		row := eventlog.Row{Seq: v[1], Header: columns[2], Key: bytes.Clone(columns[3])}
-		if r, err := row.Loaded(); err == nil {
-			fn(r)
-		}
-	}
-}
-
-// varint reads a varint of SQLite's below 2^56.
-func varint(b []byte) (v int64, rest []byte) {
-	for i, c := range b[:min(len(b), 8)] {
-		if v = v<<7 | int64(c&0x7f); c < 0x80 {
-			return v, b[i+1:]
-		}
-	}
-	return 0, nil
 }

@@ -63,6 +63,9 @@ func entrySum(entry []byte, n int) uint32 {
 
 // EntryData returns the encoded batch of the intact entry that pages begins with, or nil.
 func EntryData(pages, salt []byte) []byte {
+	if len(pages) < EntryHeader {
+		return nil
+	}
 	n := int64(binary.BigEndian.Uint32(pages[16:]))
 	if !bytes.Equal(pages[:8], salt) || EntryHeader+n > int64(len(pages)) ||
 		binary.BigEndian.Uint32(pages[20:]) != entrySum(pages, int(n)) {

@@ -1,6 +1,3 @@
-// Package sqlitefile reads the files beside keelson.db without SQLite: the write-ahead log,
-// its index, and keelson's journal. The driver uses it to detect damage, and keelson repair
-// to recover from it.
 package sqlitefile
 
 import (
@@ -8,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/shellquote"
@@ -34,6 +32,16 @@ const (
 	Repairing = "keelson repair was interrupted. Run it again. The original files are in "
 )
 
+// The header of the database. It has no checksum.
+const (
+	Magic         = "SQLite format 3\x00"
+	ApplicationID = 0x6b65656c // "keel"
+
+	AtWriteVersion  = 18 // above 2, SQLite refuses to write the file
+	AtUserVersion   = 60
+	AtApplicationID = 68
+)
+
 // ErrMissing means that a file with acknowledged writes is gone. A server still starts,
 // because a copy of the database alone looks the same.
 var ErrMissing = errors.New("the file is missing")
@@ -57,6 +65,26 @@ func PageFormat(db io.ReaderAt) (size, reserved int, err error) {
 		size = 1 << 16
 	}
 	return size, int(header[20]), err
+}
+
+// CorrectHeader rewrites the fields of the file's header that are the same in every database
+// of keelson, if only one byte of them is wrong.
+func CorrectHeader(db *os.File) error {
+	var header [72]byte
+	if _, err := db.ReadAt(header[:], 0); errors.Is(err, io.EOF) {
+		return nil // the check reports it
+	} else if err != nil {
+		return err
+	}
+	want := header
+	copy(want[:], Magic)
+	want[AtWriteVersion], want[AtWriteVersion+1] = 2, 2 // WAL mode
+	binary.BigEndian.PutUint32(want[AtApplicationID:], ApplicationID)
+	if Differ(header[:], want[:]) != 1 {
+		return nil
+	}
+	_, err := db.WriteAt(want[:], 0)
+	return err
 }
 
 // Differ returns in how many bytes a and b differ. They have the same length.

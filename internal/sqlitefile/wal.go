@@ -10,15 +10,7 @@ import (
 	"os"
 )
 
-// The write-ahead log:
-//
-//	header   magic version pageSize checkpoint salts(8) checksum(8)
-//	frame    page commit salts(8) checksum(8) content(PageSize)
-//
-// commit is 0, except in the last frame of a transaction, where it is the number of pages of
-// the database. The checksum of a frame continues that of the frame before, and covers page,
-// commit and content. Its salts are those of the header. So frames from an earlier use of
-// the file, which may follow, are recognized.
+// The layout of the write-ahead log; see the package comment.
 const (
 	WALMagic    = 0x377f0682 // the lowest bit says that checksums use big-endian words
 	WALHeader   = 32
@@ -41,6 +33,11 @@ func (s Sum) Bytes() []byte {
 
 // Summer computes the checksums of a WAL.
 type Summer struct{ BigEndian bool }
+
+// ValidHeader reports whether the header of a WAL has the right magic and checksum.
+func (c Summer) ValidHeader(h []byte) bool {
+	return binary.BigEndian.Uint32(h)&^1 == WALMagic && c.Add(Sum{}, h[:24]) == StoredSum(h[24:])
+}
 
 // AddFrame continues the checksum s with a frame.
 func (c Summer) AddFrame(s Sum, frame []byte) Sum {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -35,8 +36,8 @@ const (
 	largeDisk  = 1 << 30
 	smallShare = 64 // the least share of each limit
 
-	frameSize = pageSize + 24
-	walHeader = 32
+	frameSize = sqlitefile.FrameSize
+	walHeader = sqlitefile.WALHeader
 
 	// The sizes are queried once per this many bytes. Queries after each batch would take
 	// a sixth of the CPU time of a small batch.
@@ -263,8 +264,8 @@ func (l *Log) checkpointPassive() error {
 // copyWAL runs a checkpoint. It returns whether the checkpoint was held up, the number of
 // frames in the WAL, and how many of them are copied. The caller holds checkpoints.mu.
 func (l *Log) copyWAL(pragma string) (res []int64, err error) {
-	l.pages.forget()
-	defer l.pages.forget()
+	l.pages.Invalidate()
+	defer l.pages.Invalidate()
 	err = l.whileFull(0, func() error {
 		res, err = l.checkpoints.janitor.ints(pragma)
 		return err

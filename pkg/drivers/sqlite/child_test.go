@@ -141,6 +141,9 @@ func TestKill(t *testing.T) {
 	t.Parallel()
 	ctx, rnd := context.Background(), testaid.NewRandom(t)
 	rounds, dir := 10, ""
+	if testing.Short() {
+		rounds = 2
+	}
 	if env := os.Getenv("KEELSON_CRASH_ROUNDS"); env != "" {
 		var err error
 		if rounds, err = strconv.Atoi(env); err != nil || rounds < 1 {

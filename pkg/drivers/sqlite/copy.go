@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -134,7 +135,7 @@ func (c *Copy) look() error {
 	if salts := [8]byte(header[16:]); salts != c.salts {
 		c.salts, c.frames = salts, 0
 	}
-	var frame [frameHeader]byte
+	var frame [sqlitefile.FrameHeader]byte
 	for ; c.frames < wal[1]; c.frames++ {
 		if _, err := c.wal.ReadAt(frame[:], walHeader+c.frames*frameSize); err != nil {
 			return err

@@ -189,13 +189,16 @@ func TestEraseSparesDamage(t *testing.T) {
 	succeeds(t, l.Compact(t.Context(), []int64{2}))
 	var page []byte
 	var err error
-	l.writerDo(t, func() { page, err = readPage(&pageFile{conn: l.writer.conn}, l.pages.root) })
+	l.writerDo(t, func() { page, err = readPages(l.writer.conn, []int64{l.pages.Root}, nil) })
 	succeeds(t, err)
-	clean := make([]byte, pageSize)
-	for bit := range (leafHeader + 2*4) * 8 {
+	for bit := range (8 + 2*4) * 8 {
 		flipped := bytes.Clone(page)
 		flipped[bit/8] ^= 1 << (bit % 8)
-		if _, err := copyUsed(l.pages.root, clean, flipped); err == nil && bytes.Count(clean, value) != 3 {
+		e := sqlitefile.Eraser{
+			File:  bytes.NewReader(append(make([]byte, pageSize), flipped...)),
+			Write: func(_ int64, clean []byte) error { copy(flipped, clean); return nil },
+		}
+		if err := e.Erase(2); err == nil && bytes.Count(flipped, value) != 3 {
 			t.Errorf("bit %d: a row was erased", bit)
 		}
 	}

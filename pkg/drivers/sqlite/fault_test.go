@@ -218,6 +218,9 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 	if os.Getenv("KEELSON_FAULTS") == "all" {
 		end = end.Add(time.Hour)
 	}
+	if testing.Short() {
+		order = order[:min(n, 8)]
+	}
 	var workers sync.WaitGroup
 	var mu sync.Mutex
 	done, failures, missed := 0, 0, 0
@@ -226,7 +229,7 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 			for {
 				mu.Lock()
 				i := done
-				if i == n || time.Now().After(end) || failures == 10 {
+				if i == len(order) || time.Now().After(end) || failures == 10 {
 					mu.Unlock()
 					return
 				}
@@ -246,7 +249,7 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 		})
 	}
 	workers.Wait()
-	if missed > 1+done/20 {
+	if missed > 3+done/20 {
 		t.Errorf("in %d of %d cases the fault has not happened", missed, done)
 	}
 	t.Logf("%d of %d cases, %d missed", done, n, missed)

@@ -15,6 +15,7 @@ import (
 // TestVerifyFree: verification finds damage in the list of free pages and in the pointer
 // maps.
 func TestVerifyFree(t *testing.T) {
+	const firstMap, pointerSize, mappedPages, freePointer, childPointer = 2, 5, pageSize / 5, 2, 5
 	dir := t.TempDir()
 	l := mustOpen(t, dir)
 	appendRandom(t, l, 1000, 1000)

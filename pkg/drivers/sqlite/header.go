@@ -13,13 +13,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// Offsets in the header of SQLite's file format. The header has no checksum.
-const (
-	atWriteVersion  = 18 // above 2, SQLite refuses to write the file
-	atUserVersion   = 60
-	atApplicationID = 68
-)
-
 // IsDatabase reports whether the file at path is a database of a Log, of any version. It
 // may be damaged.
 func IsDatabase(path string) bool {
@@ -37,8 +30,8 @@ func checkFile(path string) error {
 	defer f.Close()
 	var header [100]byte
 	n, err := io.ReadFull(f, header[:])
-	isSQLite := string(header[:len(magic)]) == magic && n >= len(magic)
-	id := binary.BigEndian.Uint32(header[atApplicationID:])
+	isSQLite := string(header[:len(sqlitefile.Magic)]) == sqlitefile.Magic && n >= len(sqlitefile.Magic)
+	id := binary.BigEndian.Uint32(header[sqlitefile.AtApplicationID:])
 	switch {
 	case n == 0 && errors.Is(err, io.EOF):
 		return fmt.Errorf("%w: the file is empty", eventlog.ErrCorrupt)
@@ -51,7 +44,7 @@ func checkFile(path string) error {
 	case !isSQLite && id != applicationID:
 		return fmt.Errorf("%w: it is not an SQLite file", ErrForeign)
 	case !isSQLite:
-		return fmt.Errorf("%w: it begins with %q", errHeader, header[:len(magic)])
+		return fmt.Errorf("%w: it begins with %q", errHeader, header[:len(sqlitefile.Magic)])
 	case n < len(header):
 		return fmt.Errorf("%w: the file ends after %d bytes", eventlog.ErrCorrupt, n)
 	case bits.OnesCount32(id^applicationID) == 1: // too close to be another program's id
@@ -59,11 +52,11 @@ func checkFile(path string) error {
 	case id != applicationID:
 		return fmt.Errorf("%w: its application_id is %#x, not %#x", ErrForeign, id, applicationID)
 	}
-	if version := int64(binary.BigEndian.Uint32(header[atUserVersion:]) % journaledVersion); version > int64(len(migrations)) {
+	if version := int64(binary.BigEndian.Uint32(header[sqlitefile.AtUserVersion:]) % journaledVersion); version > int64(len(migrations)) {
 		return newer(version, len(migrations))
 	}
-	if header[atWriteVersion] > 2 {
-		return fmt.Errorf("%w: its write version is %d, not 2", errHeader, header[atWriteVersion])
+	if header[sqlitefile.AtWriteVersion] > 2 {
+		return fmt.Errorf("%w: its write version is %d, not 2", errHeader, header[sqlitefile.AtWriteVersion])
 	}
 	return nil
 }

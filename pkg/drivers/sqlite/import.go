@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -15,6 +16,9 @@ import (
 // it, so that other data does not take them for its own. An import removes the file
 // before anything else.
 const NameFile = "snapshot-id"
+
+// importSyncBytes is how much of an import may wait for its fsync.
+const importSyncBytes = 64 << 20
 
 // ImportOptions are the options of NewImporter.
 type ImportOptions struct {
@@ -47,7 +51,8 @@ type Importer struct {
 	made    []string // the directories that did not exist, the innermost first
 	marked  bool     // the file begun was written in the place of the database
 	lock    *fileLock
-	tree    *treeWriter // writes the new file; nil after the end
+	conn    *conn      // writes the new file; nil after the end
+	file    *pacedFile // syncs it in the background
 	rows    int64
 	floor   int64
 	newest  eventlog.Record
@@ -122,10 +127,26 @@ func (im *Importer) begin() error {
 	if err := createPart(part); err != nil {
 		return errors.Join(err, removeDatabase(part))
 	}
-	if im.tree, err = openTreeWriter(part); err != nil {
+	file, err := os.OpenFile(part, os.O_RDWR, 0)
+	if err != nil {
 		return errors.Join(err, removeDatabase(part))
 	}
+	// An incomplete file is discarded, so it needs no journal.
+	if im.conn, err = openConn(part, "PRAGMA synchronous=OFF", "PRAGMA journal_mode=OFF", "BEGIN"); err != nil {
+		return errors.Join(err, file.Close(), removeDatabase(part))
+	}
+	im.file = &pacedFile{File: file, every: importSyncBytes}
 	return nil
+}
+
+// writeError converts an error of SQLite into one of the file system. It drops SQLite's code:
+// a caller that is reading another database would take it for damage to that one.
+func (im *Importer) writeError(err error) error {
+	cause := errors.New(err.Error())
+	if lacksSpace(classify(err), filepath.Dir(im.path)) {
+		cause = syscall.ENOSPC
+	}
+	return &fs.PathError{Op: "write", Path: im.path + partSuffix, Err: cause}
 }
 
 // exists reports whether there is a database, or remains of one.
@@ -165,7 +186,10 @@ func (im *Importer) insert(record *eventlog.Record, r *eventlog.Row) error {
 	}
 	im.newest.Seq, im.newest.Position = r.Seq, record.Position
 	im.rows++
-	return im.tree.add(r, record.Revision.Main)
+	if err := im.conn.exec(insertRecord, r.Seq, record.Revision.Main, r.Batch, r.Header, r.Key, r.Value); err != nil {
+		return fmt.Errorf("record %d: %w", r.Seq, im.writeError(err))
+	}
+	return im.file.wrote(len(r.Header) + len(r.Key) + len(r.Value))
 }
 
 // Finish makes the added records the database, if they are complete according to head.
@@ -190,28 +214,23 @@ func (im *Importer) Finish(head eventlog.Head) error {
 
 // complete makes the new file a complete and durable database.
 func (im *Importer) complete(head eventlog.Head) error {
-	if err := im.tree.finish(); err != nil {
-		return err
+	err := writeKept(im.conn, kept{im.floor, head.Seq - im.rows, head.Revision})
+	if err == nil {
+		err = im.conn.exec("COMMIT")
 	}
-	if err := im.closeTree(); err != nil {
-		return err
-	}
-	part := im.path + partSuffix
-	c, err := openConn(part, "PRAGMA synchronous=OFF")
-	if err != nil {
-		return err
-	}
-	err = writeKept(c, kept{im.floor, head.Seq - im.rows, head.Revision})
 	if err == nil && im.opt.ClusterID != 0 {
-		err = writeClusterID(c, im.opt.ClusterID)
+		err = writeClusterID(im.conn, im.opt.ClusterID)
 	}
 	if err == nil {
-		err = c.exec("PRAGMA wal_checkpoint(TRUNCATE)") // close would not report that this failed
+		err = im.conn.exec("PRAGMA journal_mode=WAL")
 	}
-	if err = errors.Join(err, c.close()); err != nil {
+	if err != nil {
+		return im.writeError(err)
+	}
+	if err := im.closePart(); err != nil {
 		return err
 	}
-	return durable.Sync(part)
+	return durable.Sync(im.path + partSuffix)
 }
 
 // install gives the new file the database's name. An old database is removed first, and
@@ -258,15 +277,15 @@ func (im *Importer) install() error {
 
 // Abort ends an import and removes what was added.
 func (im *Importer) Abort() error {
-	return errors.Join(im.closeTree(), removeDatabase(im.path+partSuffix), im.leave())
+	return errors.Join(im.closePart(), removeDatabase(im.path+partSuffix), im.leave())
 }
 
-func (im *Importer) closeTree() error {
-	if im.tree == nil {
+func (im *Importer) closePart() error {
+	if im.conn == nil {
 		return nil
 	}
-	err := im.tree.close()
-	im.tree = nil
+	err := errors.Join(im.conn.close(), im.file.Close())
+	im.conn = nil
 	return err
 }
 

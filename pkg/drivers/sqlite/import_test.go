@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/sirupsen/logrus"
@@ -198,7 +199,7 @@ func TestImportCutOff(t *testing.T) {
 func TestImportKilled(t *testing.T) {
 	dir := t.TempDir()
 	if err := importPuts(ImportOptions{Dir: dir}, 3, "v", func(im *Importer, _ eventlog.Head) error {
-		return errors.Join(im.closeTree(), im.lock.release())
+		return errors.Join(im.closePart(), im.lock.release())
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -276,55 +277,38 @@ func TestImportLeftovers(t *testing.T) {
 }
 
 // TestImportDiskFails: a disk error ends the import whenever it is noticed, and nothing
-// remains.
+// remains. The error must not look like damage to the database that a repair is reading.
 func TestImportDiskFails(t *testing.T) {
 	broken := errors.New("broken")
 	syncFails := func(im *Importer) {
-		im.tree.file.syncing = make(chan error, 1)
-		im.tree.file.syncing <- broken
+		im.file.syncing = make(chan error, 1)
+		im.file.syncing <- broken
 	}
-	writeFails := func(im *Importer) {
-		if err := im.tree.file.File.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	diskFull := func(im *Importer) { succeeds(t, im.conn.exec("PRAGMA max_page_count=1")) }
 	for name, c := range map[string]struct {
 		every  int
 		breaks func(*Importer)
-		adds   int64 // records that are added after that
 		want   error
 	}{
-		"write, noticed by a record":    {importedBytes, writeFails, 1 << 20 / 1000, fs.ErrClosed},
-		"write, noticed at the end":     {importedBytes, writeFails, 1, fs.ErrClosed},
-		"sync, noticed by a write":      {1, syncFails, 1 << 20 / 1000, broken},
-		"sync, noticed at the very end": {importedBytes, syncFails, 1, broken},
+		"full":                     {importSyncBytes, diskFull, syscall.ENOSPC},
+		"sync, noticed by a write": {1, syncFails, broken},
+		"sync, noticed at the end": {importSyncBytes, syncFails, broken},
 	} {
 		dir := filepath.Join(t.TempDir(), "new")
 		im, err := NewImporter(ImportOptions{Dir: dir})
-		if err != nil {
-			t.Fatal(err)
-		}
-		im.tree.file.every = c.every
+		succeeds(t, err)
+		im.file.every = c.every
 		c.breaks(im)
-		var added int64
-		for seq := int64(1); seq <= c.adds && err == nil; seq++ {
-			r := &eventlog.Record{
-				Seq: seq, Position: eventlog.Position(seq), Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: seq + 1},
-				Key: []byte("k"), Value: make([]byte, 1000), CreateRevision: 2, Version: seq,
-			}
-			if err = im.Add(r, nil); err == nil {
-				added++
-			}
-		}
-		if noticed := c.adds > 1; (err != nil) != noticed {
-			t.Errorf("%s: Add: %v", name, err)
-		}
+		err = im.Add(&eventlog.Record{
+			Seq: 1, Position: 1, Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: 2},
+			Key: []byte("k"), Value: make([]byte, 100_000), CreateRevision: 2, Version: 1,
+		}, nil)
 		if err == nil {
-			err = im.Finish(eventlog.Head{Position: eventlog.Position(added), Seq: added, Revision: added + 1})
+			err = im.Finish(eventlog.Head{Position: 1, Seq: 1, Revision: 2})
 		} else {
 			err = errors.Join(err, im.Abort())
 		}
-		if !errors.Is(err, c.want) {
+		if !errors.Is(err, c.want) || Damage(classify(err)) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {

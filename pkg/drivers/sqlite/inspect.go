@@ -63,7 +63,7 @@ func (in *Inspector) open() error {
 	// SQLite need not open or create a WAL without frames. With a read-only index it could
 	// not even read one: it would retry for ten seconds, and fail with "locking protocol".
 	mode := "ro&immutable=1"
-	if mayHaveFrames(in.path + "-wal") {
+	if sqlitefile.MayHaveFrames(in.path + "-wal") {
 		mode = "ro"
 		if in.made = absent(in.path + "-shm"); !in.made {
 			mode = "ro&readonly_shm=1" // the index is evidence of what the WAL has lost
@@ -76,7 +76,7 @@ func (in *Inspector) open() error {
 // CheckWAL returns an eventlog.ErrCorrupt if the WAL is damaged or missing: SQLite shows only
 // what is before the damage. Do not use it for a database under a Raft log, whose WAL may be
 // torn.
-func (in *Inspector) CheckWAL() error { return asDamage(checkWAL(in.path, in.index)) }
+func (in *Inspector) CheckWAL() error { return asDamage(sqlitefile.CheckWAL(in.path, in.index)) }
 
 // asDamage makes an ErrCorrupt of a missing file.
 func asDamage(err error) error {

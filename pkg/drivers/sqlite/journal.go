@@ -312,7 +312,3 @@ func readJournal(path string, version, after int64) (j sqlitefile.Journal, err e
 	}
 	return j, nil
 }
-
-// entryOf returns the data of the entry that pages begins with, or nil if it begins with
-// none.
-func entryOf(pages, salt []byte) []byte { return sqlitefile.EntryData(pages, salt) }

@@ -36,10 +36,10 @@ func (l *Log) load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	}
 	defer l.release()
 	// Open has emptied the WAL, unless another program was reading.
-	t, err := l.tree()
+	t, err := l.tree(nil)
 	read := l.loadRange
 	if t != nil {
-		t.noValues = true
+		t.SkipValues = true
 		read = l.treeRange(t, loadRow)
 	}
 	if err != nil {

@@ -3,12 +3,12 @@ package sqlite
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -31,7 +31,7 @@ func TestMapping(t *testing.T) {
 	if err := l.Append(t.Context(), &b); err != nil {
 		t.Fatal(err)
 	}
-	root := l.pages.root
+	root := l.pages.Root
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -40,15 +40,15 @@ func TestMapping(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	p := newPages(file)
-	p.root = root
+	p := sqlitefile.NewLookup(file)
+	p.Root = root
 	found := func() int {
 		f.order = f.order[:0]
 		for i := range f.seqs {
 			f.order = append(f.order, i)
 		}
 		clear(f.values)
-		p.take(&f)
+		f.order = p.Values(f.seqs, f.order, f.values, nil)
 		n := 0
 		for i, value := range f.values {
 			if value != nil {
@@ -68,7 +68,7 @@ func TestMapping(t *testing.T) {
 			t.Fatalf("%d of %d values are found", n, rows)
 		}
 	}
-	if p.mapping.used.Load() == 0 {
+	if !mapped(t, file) {
 		t.Error("nothing is mapped")
 	}
 	info, err := file.Stat()
@@ -81,52 +81,19 @@ func TestMapping(t *testing.T) {
 	if n := found(); n < rows/8 || n > rows*3/8 {
 		t.Errorf("%d of %d values are found in a quarter of the file", n, rows)
 	}
-	p.close()
+	p.Close()
 	if n := found(); n != 0 {
 		t.Errorf("%d values are found after close", n)
 	}
 }
 
-// TestMappedMemory: by the kernel's own count, reads all over a file map a third of it.
-// The file is written at once, like a copy, so the kernel may cache it in large pieces.
-func TestMappedMemory(t *testing.T) {
-	t.Parallel()
-	const size = 48 << 20
-	file, err := os.Create(filepath.Join(t.TempDir(), "mapped-memory"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	if _, err := file.Write(make([]byte, size)); err != nil {
-		t.Fatal(err)
-	}
-	m := newMapping(file)
-	defer m.close()
-	for _, page := range rand.Perm(size / pageSize) {
-		m.page(int64(page))
-	}
-	if got := resident(t, file); got == 0 || got > size/3 {
-		t.Errorf("%d of %d bytes are mapped", got, size)
-	}
-	m.began = m.began.Add(-2 * roundTime)
-	m.tick()
-	if got := resident(t, file); got != 0 {
-		t.Errorf("%d bytes are mapped after a round without use", got)
-	}
-}
-
-// resident returns how many bytes of a mapped file count as memory of this process.
-func resident(t *testing.T, file *os.File) int {
-	t.Helper()
+// mapped reports whether the kernel has mapped any page of the database in file.
+func mapped(t *testing.T, file *os.File) bool {
 	maps, err := os.ReadFile("/proc/self/smaps")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(maps), filepath.Base(file.Name()))
+	succeeds(t, err)
+	_, rest, _ := strings.Cut(string(maps), strings.TrimPrefix(file.Name(), os.TempDir())+"\n")
 	_, rest, _ = strings.Cut(rest, "Rss:")
 	var kib int
-	if _, err := fmt.Sscan(rest, &kib); err != nil {
-		t.Fatalf("the mapping is not in /proc/self/smaps: %v", err)
-	}
-	return kib << 10
+	_, err = fmt.Sscan(rest, &kib)
+	return err == nil && kib > 0
 }

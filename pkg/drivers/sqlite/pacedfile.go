@@ -16,12 +16,6 @@ type pacedFile struct {
 	syncing  chan error // result of the running sync; nil if there is none
 }
 
-// Write implements io.Writer.
-func (f *pacedFile) Write(b []byte) (int, error) {
-	n, err := f.File.Write(b)
-	return n, errors.Join(err, f.wrote(n))
-}
-
 // WriteAt implements io.WriterAt.
 func (f *pacedFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)

@@ -13,7 +13,7 @@ import (
 
 // valueOf returns the value of record seq. Some values need overflow pages.
 func valueOf(seq int64) []byte {
-	sizes := []int{0, 1, 30, 1000, localMax, 5000, 40_000}
+	sizes := []int{0, 1, 30, 1000, pageSize - 35, 5000, 40_000}
 	return bytes.Repeat([]byte{byte(seq), byte(seq >> 8)}, sizes[seq%int64(len(sizes))]/2)
 }
 
@@ -42,7 +42,7 @@ func TestPages(t *testing.T) {
 		for i := range seqs {
 			f.order = append(f.order, i)
 		}
-		l.pages.take(&f)
+		f.order = l.pages.Values(seqs, f.order, f.values, nil)
 		for i, seq := range seqs {
 			if !slices.Contains(f.order, i) && !bytes.Equal(f.values[i], valueOf(seq)) {
 				t.Errorf("record %d has %d bytes, want %d", seq, len(f.values[i]), len(valueOf(seq)))

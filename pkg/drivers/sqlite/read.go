@@ -169,7 +169,7 @@ func (l *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([]
 	}
 	slices.SortFunc(order, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
 	f := fetch{seqs: seqs, order: order, values: make([][]byte, len(seqs)), loan: loan}
-	l.pages.take(&f)
+	f.order = l.pages.Values(seqs, order, f.values, loan)
 	for len(f.order) > 0 {
 		err := l.read(ctx, func(c *conn) error {
 			for f.bytes = 0; len(f.order) > 0 && f.bytes < eventlog.ReadBytes; {

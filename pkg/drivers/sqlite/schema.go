@@ -7,23 +7,19 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
-	// applicationID is "keel". It is in the file's header, where file(1) finds it.
-	applicationID = 0x6b65656c
-
-	// pageSize is fixed when a file is made; see the package comment.
-	pageSize = 4096
-
-	magic = "SQLite format 3\x00"
+	applicationID = sqlitefile.ApplicationID
+	pageSize      = sqlitefile.PageSize
 )
 
 // migrations[i] brings a file from schema version i (PRAGMA user_version) to i+1. A
-// released migration never changes; new ones are added. tree.go also knows the columns of
-// log.
+// released migration never changes; new ones are added. Package sqlitefile also knows
+// the columns of log.
 var migrations = []func(*conn) error{
 	// The first record of a batch has the batch id with a checksum; the others have NULL.
 	// With a separate table of batches, each commit would write one more page. header is

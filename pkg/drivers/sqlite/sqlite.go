@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -98,7 +99,7 @@ type Log struct {
 	checkpoints checkpoints // checkpoint.go
 	wal         walState    // checkpoint.go
 	size        size        // checkpoint.go
-	pages       *pages      // pages.go
+	pages       *sqlitefile.Lookup
 }
 
 var _ eventlog.Log = (*Log)(nil)
@@ -210,7 +211,7 @@ func (l *Log) open(copied bool) error {
 	if l.probe, err = os.Open(l.path); err != nil {
 		return err
 	}
-	l.pages = newPages(l.probe)
+	l.pages = sqlitefile.NewLookup(l.probe)
 	if l.writer.conn, err = openConn(l.path,
 		"PRAGMA busy_timeout=5000", // another program, such as an SQL shell, may hold a lock
 		"PRAGMA journal_mode=WAL",
@@ -247,11 +248,20 @@ func (l *Log) open(copied bool) error {
 		l.readers.size++
 	}
 	if l.CheckPages() == nil {
-		if l.pages.root, err = l.writer.int(selectRoot); err != nil {
+		if l.pages.Root, err = l.writer.int(selectRoot); err != nil {
 			return err
 		}
 	}
 	return l.readState(copied)
+}
+
+// openWAL checks the WAL before SQLite opens the database.
+func (l *Log) openWAL(copied bool) error {
+	index, err := sqlitefile.ReadIndex(l.path)
+	if err == nil {
+		err = sqlitefile.CheckWAL(l.path, index)
+	}
+	return l.advise(err, copied)
 }
 
 // checkMode makes sure that the settings are active: SQLite may ignore them without an
@@ -344,7 +354,7 @@ func (l *Log) closeConns() error {
 		}
 	}
 	if l.pages != nil {
-		l.pages.close()
+		l.pages.Close()
 	}
 	l.journal.mu.Lock() // a Journal may be under way
 	defer l.journal.mu.Unlock()

@@ -2,17 +2,15 @@ package sqlite
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
 	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
-	"runtime"
-	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -28,7 +26,7 @@ func TestTree(t *testing.T) {
 	}
 	for pages := range 3 {
 		for size := 3960; size <= 4100; size++ {
-			appendRandom(t, l, 1, size+pages*overflowSize)
+			appendRandom(t, l, 1, size+pages*(pageSize-4))
 		}
 	}
 	appendRandom(t, l, 3000, 10) // enough leaves for two levels of inner pages
@@ -41,7 +39,7 @@ func TestTree(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := rowsOf(t, l)
-	tree, err := l.tree()
+	tree, err := l.tree(nil)
 	if err != nil || tree == nil {
 		t.Fatalf("%v, %v", tree, err)
 	}
@@ -49,7 +47,7 @@ func TestTree(t *testing.T) {
 	for _, width := range []int64{newest + 1, 97, 1000} {
 		var got []eventlog.Row
 		for from := int64(0); from <= newest; from += width {
-			err := tree.rows(from, from+width, func(s *Stored) error {
+			err := tree.Rows(from, from+width, func(s *sqlitefile.Row) error {
 				r := eventlog.Row{Seq: s.Seq}
 				for to, column := range map[*[]byte][]byte{&r.Header: s.Header, &r.Key: s.Key, &r.Batch: s.Batch, &r.Value: s.Value} {
 					if column != nil {
@@ -87,13 +85,13 @@ func TestTreeWithoutValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := &pagesRead{ReaderAt: l.probe}
-	tree, err := openTree(file, l.pages.root)
+	tree, err := sqlitefile.OpenTree(file, l.pages.Root, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tree.noValues = true
+	tree.SkipValues = true
 	n := 0
-	err = tree.rows(1, rows+1, func(s *Stored) error {
+	err = tree.Rows(1, rows+1, func(s *sqlitefile.Row) error {
 		r, err := loadRow(s)
 		if want := b.Records[n]; !bytes.Equal(r.Key, want.Key) || r.ValueBytes != len(want.Value) {
 			t.Errorf("record %d has a key of %d bytes and a value of %d", r.Seq, len(r.Key), r.ValueBytes)
@@ -117,74 +115,6 @@ type pagesRead struct {
 func (p *pagesRead) ReadAt(b []byte, at int64) (int, error) {
 	p.n++
 	return p.ReaderAt.ReadAt(b, at)
-}
-
-// TestLongRowDamage: a damaged row claims to be long, but its pages end early or form a
-// loop. It is refused. No memory is allocated, and nothing is read, for the missing
-// pages.
-func TestLongRowDamage(t *testing.T) {
-	const pages = 1000
-	for name, c := range map[string]struct {
-		next func(page int) int // the next page, as an overflow page names it; the first one is 3
-		size int
-		want string
-	}{
-		"itself":     {func(page int) int { return page }, maxPayload, "form a loop"},
-		"a circle":   {func(page int) int { return 3 + (page-2)%(pages-2) }, maxPayload, "form a loop"},
-		"in the end": {func(page int) int { return min(page+1, pages) }, maxPayload, "form a loop"},
-		"ends":       {func(page int) int { return (page + 1) % (pages + 1) }, maxPayload, "page 0 of the database"},
-		"too many":   {func(page int) int { return page + 1 }, pageSize, "more pages"},
-		"too long":   {func(page int) int { return page + 1 }, maxPayload + 1, "beyond its end"},
-		"negative":   {func(page int) int { return page + 1 }, -1, "beyond its end"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			content := make([]byte, pages*pageSize)
-			leaf := content[pageSize : 2*pageSize]
-			leaf[0], leaf[4] = leafKind, 1 // one cell
-			const at = 1000
-			binary.BigEndian.PutUint16(leaf[leafHeader:], at)
-			cell := append(sqliteVarint(int64(c.size)), 1)
-			copy(leaf[at:], cell)
-			if size := c.size; size > localMax {
-				local := localMin + (size-localMin)%overflowSize
-				if local > localMax {
-					local = localMin
-				}
-				binary.BigEndian.PutUint32(leaf[at+len(cell)+local:], 3)
-			}
-			for page := 3; page <= pages; page++ {
-				binary.BigEndian.PutUint32(content[(page-1)*pageSize:], uint32(c.next(page)))
-			}
-			file := &pagesRead{ReaderAt: bytes.NewReader(content)}
-			tree, err := openTree(file, 2)
-			if err != nil {
-				t.Fatal(err)
-			}
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			err = tree.rows(0, 10, func(*Stored) error { return errors.New("it was taken for a row") })
-			runtime.ReadMemStats(&after)
-			if !errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, want %q", err, c.want)
-			}
-			if took := after.TotalAlloc - before.TotalAlloc; file.n > 3*pages || took > 20*pages*pageSize {
-				t.Errorf("%d reads and %d bytes of memory for %d pages", file.n, took, pages)
-			}
-		})
-	}
-}
-
-// sqliteVarint encodes v in nine bytes, which varint can decode.
-func sqliteVarint(v int64) []byte {
-	u := uint64(v)
-	b := make([]byte, 9)
-	b[8] = byte(u)
-	u >>= 8
-	for i := 7; i >= 0; i-- {
-		b[i] = byte(u&0x7f) | 0x80
-		u >>= 7
-	}
-	return b
 }
 
 // TestOtherPages: a file with pages that another program has rebuilt is read by SQLite.
@@ -236,7 +166,8 @@ func TestVerifyDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	random, refused := mathrand.New(mathrand.NewPCG(1, 2)), 0
-	for i := range 400 {
+	flips := sample(400, 40)
+	for i := range flips {
 		at, bit := random.IntN(len(whole)), byte(1)<<random.IntN(8)
 		if i%2 == 0 { // bytes that describe the content of the page
 			at = at/pageSize*pageSize + at%12
@@ -263,7 +194,7 @@ func TestVerifyDamage(t *testing.T) {
 			}
 		}
 	}
-	if refused < 100 {
-		t.Errorf("only %d of 400 were refused", refused)
+	if refused < flips/4 {
+		t.Errorf("only %d of %d were refused", refused, flips)
 	}
 }

@@ -27,11 +27,8 @@ const selectRoot = "SELECT rootpage FROM sqlite_schema WHERE name = 'log'"
 
 // tree returns table log as it is in the file. It returns nil if the WAL has newer pages,
 // or if only SQLite can read the file. The caller must hold the token while it uses the
-// tree.
-func (l *Log) tree() (*tree, error) { return l.markedTree(nil) }
-
-// markedTree is tree that notes the tree's pages in used.
-func (l *Log) markedTree(used *pageMarks) (*tree, error) {
+// tree. used may be nil.
+func (l *Log) tree(used *sqlitefile.PageSet) (*sqlitefile.Tree, error) {
 	if err := l.CheckPages(); errors.Is(err, ErrForeign) {
 		return nil, nil
 	} else if err != nil {
@@ -45,18 +42,18 @@ func (l *Log) markedTree(used *pageMarks) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return openMarked(l.probe, root, used)
+	return sqlitefile.OpenTree(l.probe, root, used)
 }
 
 // treeRange returns a rangeReader that converts the rows of t with row.
-func (l *Log) treeRange(t *tree, row func(*Stored) (eventlog.Record, error)) rangeReader {
+func (l *Log) treeRange(t *sqlitefile.Tree, row func(*sqlitefile.Row) (eventlog.Record, error)) rangeReader {
 	return func(ctx context.Context, from, to int64) ([]*eventlog.Record, error) {
 		if err := errors.Join(l.check(), ctx.Err()); err != nil {
 			return nil, err
 		}
 		var records []*eventlog.Record
 		var some []eventlog.Record // allocated together
-		err := t.rows(from, to, func(s *Stored) error {
+		err := t.Rows(from, to, func(s *sqlitefile.Row) error {
 			r, err := row(s)
 			if err != nil {
 				return err
@@ -76,7 +73,7 @@ func (l *Log) treeRange(t *tree, row func(*Stored) (eventlog.Record, error)) ran
 }
 
 // loadRow returns the record without its value, which it does not verify.
-func loadRow(s *Stored) (eventlog.Record, error) {
+func loadRow(s *sqlitefile.Row) (eventlog.Record, error) {
 	r, err := s.Loaded()
 	r.Key = bytes.Clone(r.Key)
 	return r, err
@@ -92,8 +89,8 @@ func (l *Log) verify(ctx context.Context) (eventlog.Head, error) {
 	if err != nil {
 		return eventlog.Head{}, err
 	}
-	used := newPageMarks(pages)
-	t, err := l.markedTree(used)
+	used := sqlitefile.NewPageSet(pages)
+	t, err := l.tree(used)
 	if err == nil && t == nil {
 		err = errors.New("another program reads the database, or has changed its pages")
 	}
@@ -104,11 +101,11 @@ func (l *Log) verify(ctx context.Context) (eventlog.Head, error) {
 	if err != nil {
 		return eventlog.Head{}, err
 	}
-	return ld.Newest, verifyFree(l.probe, used)
+	return ld.Newest, sqlitefile.VerifyFreelist(l.probe, used)
 }
 
 // verifyRow verifies each column, and returns the record without key and value.
-func verifyRow(s *Stored) (eventlog.Record, error) {
+func verifyRow(s *sqlitefile.Row) (eventlog.Record, error) {
 	r, err := s.Record()
 	r.Key, r.Value = nil, nil
 	if err == nil && s.Revision != r.Revision.Main {

@@ -18,6 +18,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
+const frameHeader, sectorSize = sqlitefile.FrameHeader, sqlitefile.SectorSize
+
+func allZeros(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
+
+// sample returns all, or short under -short.
+func sample(all, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return all
+}
+
 // image has what a crash leaves: the database, its WAL, and the number of acknowledged
 // batches.
 type image struct {
@@ -61,14 +73,14 @@ func openImage(dir string) (int64, error) {
 	return int64(head.Position), err
 }
 
-// readers returns the state of a walReader before each frame, and the offsets after the
+// readers returns the state of a WALScanner before each frame, and the offsets after the
 // commit frames that SQLite sees.
-func readers(wal []byte) (before []walReader, ends []int) {
-	w := walReader{salts: [8]byte(wal[16:]), prev: sqlitefile.StoredSum(wal[24:])}
+func readers(wal []byte) (before []sqlitefile.WALScanner, ends []int) {
+	w := sqlitefile.NewWALScanner(wal)
 	for at := walHeader; at+frameSize <= len(wal); at += frameSize {
 		before = append(before, w)
-		w.next(wal[at:at+frameSize], int64(at))
-		if w.broken == 0 && binary.BigEndian.Uint32(wal[at+4:]) != 0 {
+		w.Next(wal[at:at+frameSize], int64(at))
+		if w.Broken == 0 && binary.BigEndian.Uint32(wal[at+4:]) != 0 {
 			ends = append(ends, at+frameSize)
 		}
 	}
@@ -77,7 +89,7 @@ func readers(wal []byte) (before []walReader, ends []int) {
 
 func damageOf(t testing.TB, wal []byte) (string, int64) {
 	t.Helper()
-	what, offset, err := walDamage(bytes.NewReader(wal), sqlitefile.Index{})
+	what, offset, err := sqlitefile.WALDamage(bytes.NewReader(wal), sqlitefile.Index{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +223,7 @@ func TestWALFlips(t *testing.T) {
 			}
 			tried, unseen := 0, 0
 			wal := bytes.Clone(im.wal)
-			for at := range wal {
+			for at := 0; at < len(wal); at += sample(1, 37) {
 				for bit := range 8 {
 					if at < begin && (at+bit)%(8*sparse) != 0 || at >= begin && (at+bit)%(3*sparse) != 0 {
 						continue // enough others are left
@@ -229,9 +241,9 @@ func TestWALFlips(t *testing.T) {
 					} else {
 						w := before[(at-walHeader)/frameSize]
 						for from := at - (at-walHeader)%frameSize; from+frameSize <= len(wal) && !damaged; from += frameSize {
-							damaged = w.next(wal[from:from+frameSize], int64(from))
+							damaged = w.Next(wal[from:from+frameSize], int64(from))
 						}
-						offset = w.broken
+						offset = w.Broken
 					}
 					switch {
 					case at >= end: // frames from an earlier use, which do not count
@@ -390,21 +402,21 @@ func TestWALTorn(t *testing.T) {
 				if what, _ := damageOf(t, wal); what != "" {
 					t.Fatalf("%s (the last transaction is at %d to %d)", what, begin, end)
 				}
-				if seen++; seen%500 == 0 {
+				if seen++; seen%sample(500, 25) == 0 {
 					n, err := torn.before.open(t, wal)
 					if err != nil || n < torn.before.batches || n > torn.after.batches {
 						t.Fatalf("%d batches of %d, %v", n, torn.after.batches, err)
 					}
 				}
 			}
-			for sector := first; sector <= last; sector++ {
+			for sector := first; sector <= last; sector += sample(1, 7) {
 				for image := 1; image < len(images); image++ {
 					set(sector, image) // this sector is lost
 					check()
 					set(sector, 0)
 				}
 			}
-			for range 600 / sparse {
+			for range sample(600/sparse, 20) {
 				lost := r.Float64()
 				for sector := first; sector <= last; sector++ {
 					set(sector, 0)
@@ -414,7 +426,7 @@ func TestWALTorn(t *testing.T) {
 				}
 				check()
 			}
-			for size := len(after); size >= begin; size -= sparse * (1 + r.IntN(200)) {
+			for size := len(after); size >= begin; size -= sample(sparse, 16) * (1 + r.IntN(200)) {
 				wal = after[:size]
 				check()
 			}
@@ -614,7 +626,7 @@ func BenchmarkCheckWAL(b *testing.B) {
 	}
 	b.SetBytes(int64(len(wal)))
 	for b.Loop() {
-		if err := checkWAL(path, sqlitefile.Index{}); err != nil {
+		if err := sqlitefile.CheckWAL(path, sqlitefile.Index{}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,6 +1,7 @@
-package sqlite
+package sqlitefile
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -13,30 +14,17 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// A table is a tree of pages. If nothing changes them, they can be read without SQLite.
-// For a whole table this takes a fraction of the time. The file format of SQLite, with
-// big-endian numbers:
-//
-//	inner     5 firstFree(2) cells(2) start(2) fragments(1) last child(4) offset of each cell(2) …
-//	leaf     13 firstFree(2) cells(2) start(2) fragments(1) offset of each cell(2) …
-//	  of inner   child(4) key(varint): the child has keys up to that, the last child those above all
-//	  of a leaf  size of payload(varint) key(varint) payload [first overflow page(4)]
-//	overflow     next(4) payload
-//	payload      size of header(varint) type of each column(varint) … columns …
-//
-// If a payload has more than localMax bytes, only its beginning is on the leaf. It is
-// chosen so that all overflow pages are full. If that beginning would be larger than
-// localMax, it has localMin bytes.
+// The layout of a table b-tree; see the package comment.
 const (
 	innerKind, leafKind     = 5, 13
 	innerHeader, leafHeader = 12, 8
 
-	localMax     = pageSize - 35
-	localMin     = (pageSize-12)*32/255 - 23
-	overflowSize = pageSize - 4
+	localMax     = PageSize - 35
+	localMin     = (PageSize-12)*32/255 - 23
+	overflowSize = PageSize - 4
 
 	maxDepth   = 20
-	maxPayload = 1 << 31
+	maxPayload = math.MaxInt32
 	largeRow   = 64 << 10 // for a larger row, memory is allocated as it is read
 
 	// windowPages are read at once if all leaves are wanted and are consecutive in the
@@ -44,27 +32,25 @@ const (
 	windowPages = 64
 )
 
-// tree is a table whose pages do not change.
-type tree struct {
+// Tree reads table log from a file that does not change meanwhile.
+type Tree struct {
 	file    io.ReaderAt
-	used    *pageMarks // notes all its pages as they are read; nil if nobody needs that
-	leaves  []leaf     // in order
-	readers sync.Pool  // of *leafReader
+	used    *PageSet  // records the pages that are read; may be nil
+	leaves  []leaf    // in order
+	readers sync.Pool // of *leafReader
 
-	noValues bool // rows need not have their whole values
+	SkipValues bool // do not read overflow pages that hold only a value
 }
 
 // leaf is a page. Its rows have keys up to max, and above the max of the leaf before.
 type leaf struct{ page, max int64 }
 
-// openTree finds the leaves of the table with this root.
-func openTree(file io.ReaderAt, root int64) (*tree, error) { return openMarked(file, root, nil) }
-
-// openMarked is openTree that notes the tree's pages in used.
-func openMarked(file io.ReaderAt, root int64, used *pageMarks) (*tree, error) {
-	t := &tree{file: file, used: used}
+// OpenTree finds the leaves of the table at root. If used is not nil, it records every page
+// of the table that is read.
+func OpenTree(file io.ReaderAt, root int64, used *PageSet) (*Tree, error) {
+	t := &Tree{file: file, used: used}
 	t.readers.New = func() any { return &leafReader{file: file, window: windowPages, used: used} }
-	depth, err := t.depth(root)
+	depth, err := treeDepth(file, root)
 	if err == nil {
 		err = t.descend(root, math.MaxInt64, depth)
 	}
@@ -75,10 +61,10 @@ func damaged(page int64, what string) error {
 	return fmt.Errorf("%w: page %d of the database %s", eventlog.ErrCorrupt, page, what)
 }
 
-// depth returns how far the leaves are below the root. All have the same depth.
-func (t *tree) depth(page int64) (int, error) {
+// treeDepth returns the number of levels between a page and its leaves.
+func treeDepth(file io.ReaderAt, page int64) (int, error) {
 	for depth := range maxDepth {
-		content, err := readPage(t.file, page)
+		content, err := readPage(file, page)
 		if err != nil {
 			return 0, err
 		}
@@ -96,7 +82,7 @@ func (t *tree) depth(page int64) (int, error) {
 
 // descend adds the leaves that are depth levels below a page. The keys of the page are at
 // most highest.
-func (t *tree) descend(page, highest int64, depth int) error {
+func (t *Tree) descend(page, highest int64, depth int) error {
 	if err := t.used.mark(page); err != nil {
 		return err
 	}
@@ -139,10 +125,7 @@ func innerCells(page int64, content []byte) ([]leaf, error) {
 	children := make([]leaf, 0, len(cells)/2+1)
 	for ; len(cells) > 0; cells = cells[2:] {
 		at := int(binary.BigEndian.Uint16(cells))
-		if at+4 > pageSize {
-			return nil, damaged(page, "has a cell beyond its end")
-		}
-		key, n := varint(content[at+4:])
+		key, n := varint(content[min(at+4, PageSize):])
 		if n == 0 {
 			return nil, damaged(page, "has a cell beyond its end")
 		}
@@ -154,14 +137,14 @@ func innerCells(page int64, content []byte) ([]leaf, error) {
 // cellOffsets returns the part of a page with the offsets of its cells.
 func cellOffsets(page int64, content []byte, header int) ([]byte, error) {
 	n := int(binary.BigEndian.Uint16(content[3:]))
-	if header+2*n > pageSize {
+	if header+2*n > PageSize {
 		return nil, damaged(page, "has too many cells")
 	}
 	return content[header : header+2*n], nil
 }
 
 func readPage(file io.ReaderAt, page int64) ([]byte, error) {
-	content := make([]byte, pageSize)
+	content := make([]byte, PageSize)
 	return content, fillPage(file, page, content)
 }
 
@@ -169,7 +152,7 @@ func fillPage(file io.ReaderAt, page int64, content []byte) error {
 	if page < 2 { // page 1 never belongs to this table, and page 0 does not exist
 		return damaged(page, "is not part of the table")
 	}
-	if _, err := file.ReadAt(content, (page-1)*pageSize); err != nil {
+	if _, err := file.ReadAt(content, (page-1)*PageSize); err != nil {
 		return atPage(page, err)
 	}
 	return nil
@@ -183,12 +166,12 @@ func atPage(page int64, err error) error {
 	return err
 }
 
-// rows calls fn with the rows whose keys are in [from, to), in order. It keeps nothing of
-// them.
-func (t *tree) rows(from, to int64, fn func(*Stored) error) error {
+// Rows calls fn with the rows whose keys are in [from, to), in order. A row is valid only
+// during the call.
+func (t *Tree) Rows(from, to int64, fn func(*Row) error) error {
 	r, _ := t.readers.Get().(*leafReader)
 	defer t.readers.Put(r)
-	r.noValues = t.noValues
+	r.skipValues = t.SkipValues
 	first, _ := slices.BinarySearchFunc(t.leaves, from, func(l leaf, key int64) int { return cmp.Compare(l.max, key) })
 	above := int64(math.MinInt64)
 	if first > 0 {
@@ -208,43 +191,32 @@ func (t *tree) rows(from, to int64, fn func(*Stored) error) error {
 
 // leafReader reads leaves for one goroutine.
 type leafReader struct {
-	file    io.ReaderAt
-	mapping *mapping // pages are looked for here first; may be nil
-	window  int64    // how many pages are read at once
-	used    *pageMarks
-	first   int64  // number of the first page in buf
-	buf     []byte // some pages
-	next    int64  // the page after the last one that was read
-	payload []byte // of a row with overflow pages
-	chained []byte // an overflow page
-	header  []byte // a copy of row's header, where a page may change
-	row     Stored
+	file        io.ReaderAt
+	mapping     *mapping // pages are looked for here first; may be nil
+	window      int64    // how many pages are read at once
+	used        *PageSet
+	first       int64  // number of the first page in buf
+	buf         []byte // some pages
+	next        int64  // the page after the last one that was read
+	payload     []byte // of a row with overflow pages
+	chained     []byte // the overflow page that was read last
+	chainedPage int64  // its number
+	header      []byte // a copy of row's header, where a page may change
+	row         Row
 
-	noValues bool // see tree
+	skipValues bool // see Tree
 }
 
 // rows calls fn with the rows of l whose keys are in [from, to). The keys of the leaf
 // before are at most above.
-func (r *leafReader) rows(l leaf, above, from, to int64, fn func(*Stored) error) error {
-	content, err := r.read(l.page)
-	if err != nil {
-		return err
-	}
-	if content[0] != leafKind {
-		return damaged(l.page, "is not part of the table")
-	}
-	cells, err := cellOffsets(l.page, content, leafHeader)
+func (r *leafReader) rows(l leaf, above, from, to int64, fn func(*Row) error) error {
+	content, cells, err := r.readLeaf(l.page)
 	if err != nil {
 		return err
 	}
 	for ; len(cells) > 0; cells = cells[2:] {
-		at := int(binary.BigEndian.Uint16(cells))
-		if at >= pageSize {
-			return damaged(l.page, "has a cell beyond its end")
-		}
-		size, n := varint(content[at:])
-		key, m := varint(content[at+n:])
-		if n == 0 || m == 0 || size < 0 || size > maxPayload {
+		key, size, payload := leafCell(content, int(binary.BigEndian.Uint16(cells)))
+		if payload == nil {
 			return damaged(l.page, "has a cell beyond its end")
 		}
 		if key <= above || key > l.max {
@@ -254,7 +226,7 @@ func (r *leafReader) rows(l leaf, above, from, to int64, fn func(*Stored) error)
 		if key < from || key >= to {
 			continue
 		}
-		if err := r.decode(l.page, key, content[at+n+m:], int(size)); err != nil {
+		if err := r.decode(l.page, key, payload, size); err != nil {
 			return err
 		}
 		if err := fn(&r.row); err != nil {
@@ -264,10 +236,34 @@ func (r *leafReader) rows(l leaf, above, from, to int64, fn func(*Stored) error)
 	return nil
 }
 
+// readLeaf returns a leaf and its cell offsets, which are valid until the next call.
+func (r *leafReader) readLeaf(page int64) (content, cells []byte, err error) {
+	if content, err = r.read(page); err != nil {
+		return nil, nil, err
+	}
+	if content[0] != leafKind {
+		return nil, nil, damaged(page, "is not part of the table")
+	}
+	cells, err = cellOffsets(page, content, leafHeader)
+	return content, cells, err
+}
+
+// leafCell parses the cell at an offset of a leaf. payload extends to the end of the page,
+// and is nil if the cell is invalid.
+func leafCell(content []byte, at int) (key int64, size int, payload []byte) {
+	rest := content[min(at, PageSize):]
+	length, n := varint(rest)
+	key, m := varint(rest[n:])
+	if n == 0 || m == 0 || length < 0 || length > maxPayload {
+		return 0, 0, nil
+	}
+	return key, int(length), rest[n+m:]
+}
+
 // decode sets r.row from a payload of size bytes, whose beginning is in cell.
 func (r *leafReader) decode(page, key int64, cell []byte, size int) error {
-	r.row = Stored{Row: eventlog.Row{Seq: key}}
-	if local := localSize(size); r.noValues && local <= len(cell) && r.row.decode(cell[:local], size-local) {
+	r.row = Row{Row: eventlog.Row{Seq: key}}
+	if local := localSize(size); r.skipValues && local <= len(cell) && r.row.decode(cell[:local], size-local) {
 		return nil // the overflow pages have only the rest of the value
 	}
 	payload, err := r.whole(page, cell, size)
@@ -298,33 +294,29 @@ func (r *leafReader) read(page int64) ([]byte, error) {
 		pages = r.window
 	}
 	r.next = page + 1
-	if page < r.first || page >= r.first+int64(len(r.buf)/pageSize) {
+	if page < r.first || page >= r.first+int64(len(r.buf)/PageSize) {
 		if page < 2 {
 			return nil, damaged(page, "is not part of the table")
 		}
-		r.buf = slices.Grow(r.buf[:0], int(pages)*pageSize)[:pages*pageSize]
-		n, err := r.file.ReadAt(r.buf, (page-1)*pageSize)
-		if r.first, r.buf = page, r.buf[:n-n%pageSize]; n < pageSize {
+		r.buf = slices.Grow(r.buf[:0], int(pages)*PageSize)[:pages*PageSize]
+		n, err := r.file.ReadAt(r.buf, (page-1)*PageSize)
+		if r.first, r.buf = page, r.buf[:n-n%PageSize]; n < PageSize {
 			return nil, atPage(page, err)
 		}
 	}
-	at := (page - r.first) * pageSize
-	return r.buf[at : at+pageSize], nil
+	at := (page - r.first) * PageSize
+	return r.buf[at : at+PageSize], nil
 }
 
-// whole returns a payload of size bytes, whose beginning is in cell.
+// whole returns a payload of size bytes that begins in cell.
 func (r *leafReader) whole(page int64, cell []byte, size int) ([]byte, error) {
-	local := localSize(size)
-	if local < size {
-		if local+4 > len(cell) {
-			return nil, damaged(page, "has a cell beyond its end")
-		}
+	switch local := localSize(size); {
+	case local == size && local <= len(cell):
+		return cell[:local], nil
+	case local < size && local+4 <= len(cell):
 		return r.overflow(page, cell[:local], int64(binary.BigEndian.Uint32(cell[local:])), size)
 	}
-	if local > len(cell) {
-		return nil, damaged(page, "has a cell beyond its end")
-	}
-	return cell[:local], nil
+	return nil, damaged(page, "has a cell beyond its end")
 }
 
 // overflow returns a payload of size bytes, which continues on page next. A damaged row
@@ -366,14 +358,21 @@ func (r *leafReader) chain(page int64, size int) ([]byte, error) {
 		}
 	}
 	if r.chained == nil {
-		r.chained = make([]byte, pageSize)
+		r.chained = make([]byte, PageSize)
 	}
+	r.chainedPage = page
 	return r.chained, fillPage(r.file, page, r.chained)
+}
+
+// Row is a row of table log.
+type Row struct {
+	eventlog.Row
+	Revision int64
 }
 
 // decode sets s from the payload of its row, which has the columns of table log. The
 // last cut bytes of the value are missing in payload, and then in s.
-func (s *Stored) decode(payload []byte, cut int) bool {
+func (s *Row) decode(payload []byte, cut int) bool {
 	size, n := varint(payload)
 	if n == 0 || size < int64(n) || size > int64(len(payload)) {
 		return false
@@ -440,4 +439,32 @@ func varint(b []byte) (v int64, n int) {
 		}
 	}
 	return 0, 0
+}
+
+// SalvageRecords calls fn with each record on a page whose header and key have a valid
+// checksum. The page may be damaged, or no leaf at all, so sizes are not cross-checked.
+func SalvageRecords(content []byte, fn func(eventlog.Record)) {
+	if content[0] != leafKind {
+		return
+	}
+	for i := range min(int(binary.BigEndian.Uint16(content[3:])), (PageSize-leafHeader)/2) {
+		seq, _, rest := leafCell(content, int(binary.BigEndian.Uint16(content[leafHeader+2*i:])))
+		var types [7]int64 // the size of the header, then the type of each column
+		for j := range types {
+			v, n := varint(rest)
+			types[j], rest = v, rest[n:]
+		}
+		var columns [4][]byte // revision, batch, header, key
+		for j, kind := range types[2:6] {
+			if kind >= 12 {
+				kind &^= 1 // a flipped bit turns a blob into a text of the same size
+			}
+			size := min(max(columnWidth(kind), 0), int64(len(rest)))
+			columns[j], rest = rest[:size], rest[size:]
+		}
+		row := eventlog.Row{Seq: seq, Header: columns[2], Key: bytes.Clone(columns[3])}
+		if r, err := row.Loaded(); err == nil {
+			fn(r)
+		}
+	}
 }

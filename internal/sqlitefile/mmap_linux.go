@@ -1,4 +1,4 @@
-package sqlite
+package sqlitefile
 
 import (
 	"os"
@@ -9,25 +9,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mapping provides pages of a file without a system call for each one, which would take
-// most of the time for a row.
+// mapping serves pages from memory, since a system call per page would dominate a lookup.
 //
-//	window   is mapped after some of its pages were read. A system call maps it,
-//	         because Go can then run other goroutines. Without that call, a
-//	         goroutine that uses a page which is not in memory would block a
-//	         thread and its processor until the disk answers.
-//	round    after a round without use, the window's memory is released.
+// A window is mapped once enough of its pages were read, and released after a round without
+// use. It is populated by a system call, during which Go runs other goroutines; a page fault
+// would block a processor until the disk responds.
 //
-// Mapped pages count as memory of this process, although the system may take them back.
-// So the windows cover at most a third of the file, and a quarter of the memory limit of
-// Go's collector. If the system took pages back all the time, their users would have to
-// read them from the disk.
+// Mapped pages count toward the process's memory, so the windows cover at most a third of
+// the file and a quarter of Go's memory limit.
 type mapping struct {
 	file  *os.File
 	began time.Time
 	round atomic.Uint32 // how many roundTimes have passed, plus firstRound
 	used  atomic.Int64  // mapped windows
-	most  atomic.Int64  // the limit of used
+	limit atomic.Int64  // the limit of used
 	parts [maxParts]atomic.Pointer[mappedPart]
 }
 
@@ -37,14 +32,13 @@ const (
 	partSize = 1 << 30
 	maxParts = 64
 
-	// mappedWindow is the size of the largest piece in which a kernel with pages of 4 KiB
-	// caches a file. It maps such a piece whole, so smaller windows would take more memory
-	// than they count.
+	// mappedWindow is the largest page cache folio on a kernel with 4 KiB pages. Folios are
+	// mapped whole, so smaller windows would undercount memory.
 	mappedWindow = 2 << 20
 
 	// firstRound is also the number of pages of a window that are read from the file
 	// before the window is mapped: a quarter of them, since the rest may be on the disk.
-	firstRound = mappedWindow / pageSize / 4
+	firstRound = mappedWindow / PageSize / 4
 	roundTime  = time.Minute
 )
 
@@ -70,11 +64,11 @@ func (m *mapping) tick() {
 		return
 	}
 	if info, err := m.file.Stat(); err == nil {
-		m.most.Store(min(info.Size()/3, debug.SetMemoryLimit(-1)/4) / mappedWindow)
+		m.limit.Store(min(info.Size()/3, debug.SetMemoryLimit(-1)/4) / mappedWindow)
 	}
 	for i := range m.parts {
 		if part := m.parts[i].Load(); part != nil {
-			m.used.Add(-part.giveBack(round))
+			m.used.Add(-part.release(round))
 		}
 	}
 }
@@ -83,10 +77,10 @@ func (m *mapping) tick() {
 // The content changes with the file. Using it panics if the file has become shorter or
 // the disk fails: see leafReader.value.
 func (m *mapping) page(page int64) []byte {
-	if m == nil || page < 2 || page > maxParts*(partSize/pageSize) {
+	if m == nil || page < 2 || page > maxParts*(partSize/PageSize) {
 		return nil
 	}
-	at := (page - 1) * pageSize
+	at := (page - 1) * PageSize
 	part := m.parts[at/partSize].Load()
 	if part == nil {
 		part = m.open(at / partSize)
@@ -95,7 +89,7 @@ func (m *mapping) page(page int64) []byte {
 	if part.data == nil || !m.ready(part, at/mappedWindow) {
 		return nil
 	}
-	return part.data[at : at+pageSize : at+pageSize]
+	return part.data[at : at+PageSize : at+PageSize]
 }
 
 // open reserves the addresses of a part.
@@ -126,7 +120,7 @@ func (m *mapping) ready(part *mappedPart, i int64) bool {
 	case last < firstRound-1:
 		window.CompareAndSwap(last, last+1)
 		return false
-	case m.used.Load() >= m.most.Load():
+	case m.used.Load() >= m.limit.Load():
 		return false
 	}
 	// This fails at the end of the file, on a disk error, and on kernels before 5.14.
@@ -142,9 +136,9 @@ func (m *mapping) ready(part *mappedPart, i int64) bool {
 
 func (p *mappedPart) window(i int64) []byte { return p.data[i*mappedWindow:][:mappedWindow] }
 
-// giveBack releases windows that were used neither in this round nor in the last. It
+// release releases windows that were used neither in this round nor in the last. It
 // returns their number.
-func (p *mappedPart) giveBack(round uint32) (n int64) {
+func (p *mappedPart) release(round uint32) (n int64) {
 	for i := range p.windows {
 		last := p.windows[i].Load()
 		if last >= firstRound && last+1 < round && p.windows[i].CompareAndSwap(last, 0) {
@@ -161,7 +155,7 @@ func (p *mappedPart) close() {
 	}
 }
 
-// close ends the mapping. Nobody may be reading.
+// close unmaps the file. There must be no readers.
 func (m *mapping) close() {
 	for i := range m.parts {
 		if part := m.parts[i].Swap(new(mappedPart)); part != nil {

@@ -1,4 +1,4 @@
-package sqlite
+package sqlitefile
 
 import (
 	"encoding/binary"
@@ -6,31 +6,29 @@ import (
 	"sync/atomic"
 )
 
-// Free pages are in a list, and also in the pointer maps (import_tree.go) of a database
-// that has them:
-//
-//	page 1   … first trunk(4, at 32) pages in the list(4, at 36) … is vacuumed(4, at 52) …
-//	trunk    next(4) n(4) n × page(4)
-//
-// If a page were both in use and in the list, it would be overwritten some day.
+// The layout of the freelist and the pointer maps; see the package comment.
 const (
+	firstMap    = 2
+	pointerSize = 5
+	mappedPages = PageSize / pointerSize
 	freePointer = 2 // marks a free page in a pointer map
-	trunkPages  = pageSize/4 - 2
+	trunkPages  = PageSize/4 - 2
 )
 
-// pageMarks notes pages, each at most once. Several goroutines may use it. A nil
-// pageMarks notes nothing.
-type pageMarks struct {
+// PageSet records pages, and detects those that are used twice. It is safe for concurrent
+// use. A nil PageSet records nothing.
+type PageSet struct {
 	pages int64
 	bits  []atomic.Uint64
 }
 
-func newPageMarks(pages int64) *pageMarks {
-	return &pageMarks{pages: pages, bits: make([]atomic.Uint64, pages/64+1)}
+// NewPageSet returns an empty set for a file of so many pages.
+func NewPageSet(pages int64) *PageSet {
+	return &PageSet{pages: pages, bits: make([]atomic.Uint64, pages/64+1)}
 }
 
-// mark notes a page.
-func (m *pageMarks) mark(page int64) error {
+// mark records a page.
+func (m *PageSet) mark(page int64) error {
 	switch {
 	case m == nil:
 		return nil
@@ -43,11 +41,11 @@ func (m *pageMarks) mark(page int64) error {
 	return nil
 }
 
-func (m *pageMarks) has(page int64) bool { return m.bits[page/64].Load()>>(page%64)&1 != 0 }
+func (m *PageSet) has(page int64) bool { return m.bits[page/64].Load()>>(page%64)&1 != 0 }
 
-// verifyFree makes sure that no used page is free, and that the list and the pointer maps
+// VerifyFreelist checks that no used page is free, and that the list and the pointer maps
 // agree on the free pages. It adds the free pages to used.
-func verifyFree(file io.ReaderAt, used *pageMarks) error {
+func VerifyFreelist(file io.ReaderAt, used *PageSet) error {
 	var header [100]byte
 	if _, err := file.ReadAt(header[:], 0); err != nil {
 		return atPage(1, err)
@@ -58,7 +56,7 @@ func verifyFree(file io.ReaderAt, used *pageMarks) error {
 			return err
 		}
 	}
-	listed := newPageMarks(used.pages)
+	listed := NewPageSet(used.pages)
 	n, err := markFree(file, int64(binary.BigEndian.Uint32(header[32:])), used, listed)
 	if err != nil {
 		return err
@@ -76,7 +74,7 @@ func verifyFree(file io.ReaderAt, used *pageMarks) error {
 
 // markFree marks the pages of the list that begins on page trunk, in each of marks. It
 // returns how many there are.
-func markFree(file io.ReaderAt, trunk int64, marks ...*pageMarks) (total int64, err error) {
+func markFree(file io.ReaderAt, trunk int64, marks ...*PageSet) (total int64, err error) {
 	mark := func(page int64) error {
 		total++
 		for _, m := range marks {
@@ -110,7 +108,7 @@ func markFree(file io.ReaderAt, trunk int64, marks ...*pageMarks) (total int64, 
 
 // verifyMap makes sure that the pointer map on a page marks exactly the listed pages as
 // free.
-func verifyMap(file io.ReaderAt, page int64, listed *pageMarks) error {
+func verifyMap(file io.ReaderAt, page int64, listed *PageSet) error {
 	content, err := readPage(file, page)
 	if err != nil {
 		return err

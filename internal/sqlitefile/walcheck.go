@@ -1,4 +1,4 @@
-package sqlite
+package sqlitefile
 
 import (
 	"bufio"
@@ -11,14 +11,13 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // SQLite takes the first frame of the WAL with a wrong checksum for the end of the log.
 // After a power cut this is right. But if a bit has changed on the disk, the acknowledged
-// batches behind it would be lost silently. checkWAL tells the two cases apart, before
-// SQLite opens the file. Package sqlitefile describes the format.
+// batches behind it would be lost silently. CheckWAL tells the two cases apart, before
+// SQLite opens the file.
 //
 // What a power cut can do: every commit is synced before the next transaction writes, and
 // the header before the first frame. So only the last transaction can be torn. It may
@@ -45,21 +44,17 @@ import (
 //
 // Other damage to these two transactions remains unknown if the index is lost or, after a
 // power cut, out of date.
-const (
-	frameHeader = sqlitefile.FrameHeader
-	sectorSize  = sqlitefile.SectorSize
 
-	// spillFrames is a lower bound for the frames of a transaction that has spilled: about
-	// half of writerCache.
-	spillFrames = 256
-)
+// spillFrames is a lower bound for the frames of a transaction that has spilled: about half
+// of the writer's page cache.
+const spillFrames = 256
 
-// checkWAL returns an ErrCorrupt if the WAL of the database at path is damaged, or a
-// sqlitefile.ErrMissing. Nobody else may write to it meanwhile.
-func checkWAL(path string, index sqlitefile.Index) error {
+// CheckWAL returns an ErrCorrupt if the WAL of the database at path is damaged, or a
+// ErrMissing. Nobody else may write to it meanwhile.
+func CheckWAL(path string, index Index) error {
 	var lost error
 	if index.LostWAL(path) {
-		lost = fmt.Errorf("%s-wal: %w or empty, and the database lacks %d of its frames", path, sqlitefile.ErrMissing, index.Committed-index.Copied)
+		lost = fmt.Errorf("%s-wal: %w or empty, and the database lacks %d of its frames", path, ErrMissing, index.Committed-index.Copied)
 	}
 	f, err := os.Open(path + "-wal")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -72,27 +67,27 @@ func checkWAL(path string, index sqlitefile.Index) error {
 	if foreignPages(path, f) {
 		return nil // left to SQLite
 	}
-	what, _, err := walDamage(f, index)
+	what, _, err := WALDamage(f, index)
 	if err != nil || what == "" {
 		return cmp.Or(err, lost)
 	}
 	return fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, f.Name(), what)
 }
 
-// mayHaveFrames reports whether SQLite would look for frames in the WAL at path: something
+// MayHaveFrames reports whether SQLite would look for frames in the WAL at path: something
 // follows the header, whose magic and page size are valid.
-func mayHaveFrames(path string) bool {
+func MayHaveFrames(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist) // SQLite reports other errors
 	}
 	defer f.Close()
-	var start [walHeader + 1]byte
+	var start [WALHeader + 1]byte
 	if _, err := f.ReadAt(start[:], 0); err != nil {
 		return !errors.Is(err, io.EOF)
 	}
 	magic, size := binary.BigEndian.Uint32(start[:]), binary.BigEndian.Uint32(start[8:])
-	return magic&^1 == sqlitefile.WALMagic && size >= 512 && size <= 1<<16 && size&(size-1) == 0
+	return magic&^1 == WALMagic && size >= 512 && size <= 1<<16 && size&(size-1) == 0
 }
 
 // foreignPages reports whether the database at path and its WAL agree on a page size that
@@ -101,7 +96,7 @@ func foreignPages(path string, wal io.ReaderAt) bool {
 	var header [12]byte
 	_, err := wal.ReadAt(header[:], 0)
 	walSize := int(binary.BigEndian.Uint32(header[8:]))
-	if err != nil || walSize == pageSize {
+	if err != nil || walSize == PageSize {
 		return false
 	}
 	db, err := os.Open(path)
@@ -109,53 +104,42 @@ func foreignPages(path string, wal io.ReaderAt) bool {
 		return false
 	}
 	defer db.Close()
-	size, _, err := sqlitefile.PageFormat(db)
+	size, _, err := PageFormat(db)
 	return err == nil && size == walSize
 }
 
-// openWAL is checkWAL for Open.
-func (l *Log) openWAL(copied bool) error {
-	index, err := sqlitefile.ReadIndex(l.path)
-	if err == nil {
-		err = checkWAL(l.path, index)
-	}
-	return l.advise(err, copied)
-}
-
-// walDamage says what is damaged in a WAL, and where. what is empty if nothing is.
-func walDamage(file io.Reader, index sqlitefile.Index) (what string, offset int64, err error) {
-	r := bufio.NewReaderSize(file, 64*frameSize)
-	var header [walHeader]byte
+// WALDamage reports what is damaged in a WAL, and where. what is empty if nothing is.
+func WALDamage(file io.Reader, index Index) (what string, offset int64, err error) {
+	r := bufio.NewReaderSize(file, 64*FrameSize)
+	var header [WALHeader]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return "", 0, atEnd(err)
 	}
-	w := walReader{salts: [8]byte(header[16:])}
-	committed := walHeader + index.Frames(w.salts)*frameSize
-	if _, err := r.Peek(frameSize); err != nil && committed == walHeader {
+	w := NewWALScanner(header[:])
+	committed := WALHeader + index.Frames(w.salts)*FrameSize
+	if _, err := r.Peek(FrameSize); err != nil && committed == WALHeader {
 		return "", 0, atEnd(err) // without a frame nothing can be lost
 	}
-	w.BigEndian = binary.BigEndian.Uint32(header[:])&1 != 0
-	w.prev = w.Add(sqlitefile.Sum{}, header[:24])
-	if binary.BigEndian.Uint32(header[:])&^1 != sqlitefile.WALMagic || w.prev != sqlitefile.StoredSum(header[24:]) {
+	if !w.ValidHeader(header[:]) {
 		empty, err := onlyZeros(io.MultiReader(bytes.NewReader(header[:]), r))
 		if err != nil || empty {
 			return "", 0, err
 		}
 		return "the header is damaged", 0, nil
 	}
-	if size := binary.BigEndian.Uint32(header[8:]); size != pageSize {
+	if size := binary.BigEndian.Uint32(header[8:]); size != PageSize {
 		return fmt.Sprintf("it belongs to a database with pages of %d bytes", size), 0, nil
 	}
-	frame := make([]byte, frameSize)
-	for offset = walHeader; ; offset += frameSize {
+	frame := make([]byte, FrameSize)
+	for offset = WALHeader; ; offset += FrameSize {
 		if _, err := io.ReadFull(r, frame); err != nil {
 			if atEnd(err) == nil && offset < committed {
-				return fmt.Sprintf("it ends after %d of %d committed frames", offset/frameSize, committed/frameSize), offset, nil
+				return fmt.Sprintf("it ends after %d of %d committed frames", offset/FrameSize, committed/FrameSize), offset, nil
 			}
 			return "", 0, atEnd(err)
 		}
-		if w.next(frame, offset) || w.broken != 0 && w.broken < committed {
-			return fmt.Sprintf("frame %d, at offset %d, is damaged", (w.broken-walHeader)/frameSize+1, w.broken), w.broken, nil
+		if w.Next(frame, offset) || w.Broken != 0 && w.Broken < committed {
+			return fmt.Sprintf("frame %d, at offset %d, is damaged", (w.Broken-WALHeader)/FrameSize+1, w.Broken), w.Broken, nil
 		}
 	}
 }
@@ -169,7 +153,7 @@ func atEnd(err error) error {
 }
 
 func onlyZeros(r io.Reader) (bool, error) {
-	buf := make([]byte, pageSize)
+	buf := make([]byte, PageSize)
 	for {
 		n, err := r.Read(buf)
 		if !allZeros(buf[:n]) {
@@ -183,31 +167,36 @@ func onlyZeros(r io.Reader) (bool, error) {
 
 func allZeros(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
-// walReader reads the frames of a WAL in order.
-type walReader struct {
-	sqlitefile.Summer
+// WALScanner reads the frames of a WAL in order.
+type WALScanner struct {
+	Summer
 	salts   [8]byte
-	prev    sqlitefile.Sum // the checksum in the frame before
-	frames  int            // since the last valid commit
-	broken  int64          // offset of the first frame with a wrong checksum; 0: none yet
-	sum     sqlitefile.Sum // the checksum that this frame should have
-	suspect bool           // one byte of this frame is wrong
-	commit  bool           // after broken: the frame before ends a transaction
+	prev    Sum   // the checksum in the frame before
+	frames  int   // since the last valid commit
+	Broken  int64 // offset of the first frame with a wrong checksum; 0: none yet
+	sum     Sum   // the checksum that this frame should have
+	suspect bool  // one byte of this frame is wrong
+	commit  bool  // after Broken: the frame before ends a transaction
 }
 
-// next reads the frame at offset. It reports whether the frame at w.broken is now known
+// NewWALScanner returns a scanner for the frames that follow header.
+func NewWALScanner(header []byte) WALScanner {
+	return WALScanner{Summer: Summer{BigEndian: header[3]&1 != 0}, salts: [8]byte(header[16:]), prev: StoredSum(header[24:])}
+}
+
+// Next reads the frame at offset. It reports whether the frame at w.Broken is now known
 // to be damaged.
-func (w *walReader) next(frame []byte, offset int64) (damaged bool) {
-	stored := sqlitefile.StoredSum(frame[16:])
+func (w *WALScanner) Next(frame []byte, offset int64) (damaged bool) {
+	stored := StoredSum(frame[16:])
 	ours := [8]byte(frame[8:]) == w.salts
 	commits := binary.BigEndian.Uint32(frame[4:]) != 0
 	chained, ends := false, false // ends: the transaction of the broken frame commits here
 	w.frames++
 	switch {
-	case w.broken == 0:
+	case w.Broken == 0:
 		sum := w.AddFrame(w.prev, frame)
 		if chained = ours && sum == stored; !chained {
-			w.broken, w.sum = offset, sum
+			w.Broken, w.sum = offset, sum
 			w.suspect, ends = w.oneByte(frame, offset)
 			ends = ends || commits
 		} else if commits {
@@ -215,20 +204,20 @@ func (w *walReader) next(frame []byte, offset int64) (damaged bool) {
 		}
 	case ours:
 		chained = w.AddFrame(w.prev, frame) == stored
-		onlySum := offset == w.broken+frameSize && sqlitefile.Differ(w.prev.Bytes(), w.sum.Bytes()) == 1 && w.AddFrame(w.sum, frame) == stored
+		onlySum := offset == w.Broken+FrameSize && Differ(w.prev.Bytes(), w.sum.Bytes()) == 1 && w.AddFrame(w.sum, frame) == stored
 		damaged = (chained || onlySum) && w.commit
 		w.suspect = w.suspect || onlySum
 		ends = (chained || onlySum) && commits
 	}
 	// A frame header that is within one sector is whole, even if the frame's content is
 	// not.
-	trusted := chained || offset%sectorSize <= sectorSize-frameHeader
-	w.commit = w.broken != 0 && trusted && commits
+	trusted := chained || offset%SectorSize <= SectorSize-FrameHeader
+	w.commit = w.Broken != 0 && trusted && commits
 	w.prev = stored
 	return damaged || w.suspect && ends && w.frames < spillFrames
 }
 
-// oneByte reports whether the frame at w.broken would have a correct checksum if one byte
+// oneByte reports whether the frame at w.Broken would have a correct checksum if one byte
 // were different, and a power cut cannot explain that byte. inCommit says that the byte is
 // in the field commit.
 //
@@ -243,20 +232,20 @@ func (w *walReader) next(frame []byte, offset int64) (damaged bool) {
 //
 // A lost sector of zeros is more likely. So neither that, nor a byte that it could
 // explain, counts as damage.
-func (w *walReader) oneByte(frame []byte, offset int64) (found, inCommit bool) {
-	stored := sqlitefile.StoredSum(frame[16:])
+func (w *WALScanner) oneByte(frame []byte, offset int64) (found, inCommit bool) {
+	stored := StoredSum(frame[16:])
 	if stored == w.sum {
-		return sqlitefile.Differ(frame[8:16], w.salts[:]) == 1, false
+		return Differ(frame[8:16], w.salts[:]) == 1, false
 	}
 	if [8]byte(frame[8:]) != w.salts {
 		return false, false
 	}
 	fixes := w.Fixes(frame, w.sum)
 	for _, fix := range fixes {
-		sector := (offset+int64(fix.At))/sectorSize*sectorSize - offset
-		if allZeros(frame[max(sector, 0):min(sector+sectorSize, frameSize)]) {
+		sector := (offset+int64(fix.At))/SectorSize*SectorSize - offset
+		if allZeros(frame[max(sector, 0):min(sector+SectorSize, FrameSize)]) {
 			return false, false
 		}
 	}
-	return len(fixes) > 0 || sqlitefile.Differ(stored.Bytes(), w.sum.Bytes()) == 1, len(fixes) == 1 && fixes[0].At == 4
+	return len(fixes) > 0 || Differ(stored.Bytes(), w.sum.Bytes()) == 1, len(fixes) == 1 && fixes[0].At == 4
 }

@@ -1,4 +1,4 @@
-package sqlite
+package sqlitefile
 
 import (
 	"encoding/binary"
@@ -10,73 +10,72 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// pages finds records in the database file without SQLite, which takes several times as
-// long per record. Meanwhile checkpoints may write to the file, and some records are only
-// in the WAL. That does no harm: a row never changes, and its checksums cover its seq. So
-// a row with correct checksums is the record. If a record is not found or looks damaged,
-// SQLite decides.
-type pages struct {
+// Lookup reads single values from a database that is in use. Its methods may be called
+// concurrently.
+type Lookup struct {
 	file    *os.File
 	mapping *mapping
-	root    int64        // root page of table log, set by open; 0 if only SQLite can read the file
+	Root    int64        // of table log; 0 disables lookups. Set it before the first use
 	readers sync.Pool    // of *leafReader
 	open    sync.RWMutex // readers hold it shared; close holds it alone
 
-	mu    sync.Mutex
-	depth int              // how far the leaves are below the root; -1 if unknown
-	inner map[int64][]leaf // the children of inner pages
-	round int              // increases with each checkpoint
+	mu         sync.Mutex
+	depth      int              // how far the leaves are below the root; -1 if unknown
+	inner      map[int64][]leaf // the children of inner pages
+	generation int              // increases with each checkpoint
 }
 
-// innerPages is how many inner pages are cached. Each has the places of about 500 others,
-// in 8 KiB.
+// innerPages is how many inner pages are cached. Each locates about 500 pages in
+// 8 KiB.
 const innerPages = 1024
 
-func newPages(file *os.File) *pages {
+// NewLookup returns a Lookup that finds nothing until Root is set.
+func NewLookup(file *os.File) *Lookup {
 	m := newMapping(file)
-	return &pages{file: file, mapping: m, depth: -1, readers: sync.Pool{New: func() any { return &leafReader{file: file, mapping: m, window: 1} }}}
+	return &Lookup{file: file, mapping: m, depth: -1, readers: sync.Pool{New: func() any { return &leafReader{file: file, mapping: m, window: 1} }}}
 }
 
-// close waits for readers. Afterwards nothing is found any more.
-func (p *pages) close() {
+// Close waits for readers. Later lookups find nothing.
+func (p *Lookup) Close() {
 	p.open.Lock()
 	defer p.open.Unlock()
-	p.root = 0
+	p.Root = 0
 	p.mapping.close()
 }
 
-// forget is called before and after a checkpoint, which may change the tree.
-func (p *pages) forget() {
+// Invalidate drops the cached inner pages. Call it before and after each checkpoint.
+func (p *Lookup) Invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.depth, p.inner = -1, nil
-	p.round++
+	p.generation++
 }
 
-// take finds as many values of f as it can. The others stay in f.order.
-func (p *pages) take(f *fetch) {
+// Values sets values[i] to the value of record seqs[i], for each i in order, which is sorted
+// by seq. It returns the indexes that it did not find, reusing order.
+func (p *Lookup) Values(seqs []int64, order []int, values [][]byte, loan *eventlog.Loan) []int {
 	p.open.RLock()
 	defer p.open.RUnlock()
-	if p.root == 0 {
-		return
+	if p.Root == 0 {
+		return order
 	}
 	p.mapping.tick()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see leafReader.value
 	r, _ := p.readers.Get().(*leafReader)
 	defer p.readers.Put(r)
 	r.buf = r.buf[:0] // a checkpoint may have written since it was read
-	left := f.order[:0]
+	left := order[:0]
 	at := branch{max: math.MinInt64}
-	for _, i := range f.order {
-		seq := f.seqs[i]
+	for _, i := range order {
+		seq := seqs[i]
 		if seq > at.max {
 			at = p.branchOf(seq)
 		}
-		if page := at.leafOf(seq); page == 0 || !r.value(page, seq, f.loan, &f.values[i]) {
+		if page := at.leafOf(seq); page == 0 || !r.value(page, seq, loan, &values[i]) {
 			left = append(left, i)
 		}
 	}
-	f.order = left
+	return left
 }
 
 // branch has the leaves of one inner page. Their keys are at most max.
@@ -109,14 +108,14 @@ func (b *branch) leafOf(seq int64) (page int64) {
 }
 
 // branchOf returns the branch that could have seq.
-func (p *pages) branchOf(seq int64) branch {
-	depth, round := p.shape()
+func (p *Lookup) branchOf(seq int64) branch {
+	depth, generation := p.shape()
 	if depth < 0 {
 		return branch{max: seq}
 	}
-	at := branch{leaves: []leaf{{page: p.root}}, max: math.MaxInt64}
+	at := branch{leaves: []leaf{{page: p.Root}}, max: math.MaxInt64}
 	for range depth {
-		leaves := p.children(at.leafOf(seq), round)
+		leaves := p.children(at.leafOf(seq), generation)
 		if len(leaves) == 0 {
 			return branch{max: seq}
 		}
@@ -128,23 +127,22 @@ func (p *pages) branchOf(seq int64) branch {
 	return at
 }
 
-// shape returns how far the leaves are below the root, and the round for which this is
+// shape returns how far the leaves are below the root, and the generation for which this is
 // true. The depth is negative if it is unknown.
-func (p *pages) shape() (depth, round int) {
+func (p *Lookup) shape() (depth, generation int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.depth < 0 {
-		t := tree{file: p.file}
 		var err error
-		if p.depth, err = t.depth(p.root); err != nil {
+		if p.depth, err = treeDepth(p.file, p.Root); err != nil {
 			p.depth = -1
 		}
 	}
-	return p.depth, p.round
+	return p.depth, p.generation
 }
 
 // children returns the children of an inner page, or none if it cannot be read.
-func (p *pages) children(page int64, round int) []leaf {
+func (p *Lookup) children(page int64, generation int) []leaf {
 	p.mu.Lock()
 	known := p.inner[page]
 	p.mu.Unlock()
@@ -161,7 +159,7 @@ func (p *pages) children(page int64, round int) []leaf {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.round == round {
+	if p.generation == generation {
 		if p.inner == nil || len(p.inner) >= innerPages {
 			p.inner = make(map[int64][]leaf)
 		}
@@ -178,31 +176,19 @@ func (r *leafReader) value(page, seq int64, loan *eventlog.Loan, value *[]byte) 
 			if _, fault := r.(interface{ Addr() uintptr }); !fault {
 				panic(r)
 			}
-			found = false // the file has become shorter, or the disk does not answer
+			found = false // the file has become shorter, or the disk has failed
 		}
 	}()
-	content, err := r.read(page)
-	if err != nil || content[0] != leafKind {
-		return false
-	}
-	cells, err := cellOffsets(page, content, leafHeader)
-	if err != nil {
-		return false
-	}
-	for ; len(cells) > 0; cells = cells[2:] {
-		at := int(binary.BigEndian.Uint16(cells))
-		if at >= pageSize {
-			return false
-		}
-		size, n := varint(content[at:])
-		key, m := varint(content[at+n:])
-		if n == 0 || m == 0 || size < 0 || size > maxPayload {
+	content, cells, err := r.readLeaf(page)
+	for ; err == nil && len(cells) > 0; cells = cells[2:] {
+		key, size, payload := leafCell(content, int(binary.BigEndian.Uint16(cells)))
+		if payload == nil {
 			return false
 		}
 		if key != seq {
 			continue
 		}
-		if r.decode(page, key, content[at+n+m:], int(size)) != nil {
+		if r.decode(page, key, payload, size) != nil {
 			return false
 		}
 		r.header = append(r.header[:0], r.row.Header...)
