@@ -28,6 +28,12 @@
 // first raises the guard (settle). That waits for a statement that holds the lock; one that
 // arrives later finds another guard and does nothing. Other instances adopt the new guard.
 //
+// # Several hosts
+//
+// Before each new connection, a Selector compares the heads of all hosts in the URL with each
+// other and with what the log has seen. A writable host that is behind or has diverged is not
+// used. Commits count as lost only if no reachable host has them.
+//
 // # Lost commits
 //
 // A failover loses acknowledged commits if the replica was behind. Every read compares its

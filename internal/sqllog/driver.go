@@ -13,6 +13,7 @@ import (
 // Config is what a driver supplies.
 type Config struct {
 	Pool    Pool
+	Hosts   *Selector // the one that Pool's connections use
 	Errors  Errors
 	Commits Commits
 	SQL     SQL
@@ -103,6 +104,8 @@ type Class struct {
 	Outdated     bool // the other pooled connections probably fail in the same way
 	Unauthorized bool // the server rejected a password or certificate
 	Damage       bool // the database cannot read its stored data
+	NoTables     bool // keelson's tables do not exist
+	Busy         bool // the server runs, but has no free connection
 	NotDone      bool // the statement has no effect and never will
 }
 

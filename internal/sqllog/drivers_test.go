@@ -270,3 +270,23 @@ func TestRefused(t *testing.T) {
 		}
 	})
 }
+
+// TestFirstStarts: instances that start together on an empty database all start.
+func TestFirstStarts(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d database) {
+		var starts sync.WaitGroup
+		for range 3 {
+			starts.Go(func() {
+				log, err := d.open(d.url(d.name), sharedtest.Quiet())
+				if err == nil {
+					err = log.Close()
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		starts.Wait()
+		sharedtest.AppendPut(t, d.load(t, d.url(d.name), sharedtest.Quiet()), &eventlog.Head{}, "a")
+	})
+}

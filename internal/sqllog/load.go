@@ -54,8 +54,12 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 }
 
 // Counters reads the head and what compaction has deleted.
-func (l *Log) Counters(ctx context.Context, q Querier) (c sharedlog.Counters, err error) {
-	err = q.QueryRow(ctx, l.SQL.Counters).Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)
+func (l *Log) Counters(ctx context.Context, q Querier) (sharedlog.Counters, error) {
+	return scanCounters(q.QueryRow(ctx, l.SQL.Counters))
+}
+
+func scanCounters(row Row) (c sharedlog.Counters, err error) {
+	err = row.Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)
 	return c, err
 }
 

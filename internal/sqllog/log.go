@@ -88,6 +88,7 @@ func New(cfg Config) *Log {
 		reportNow:  make(chan struct{}, 1),
 	}
 	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
+	l.attach(cfg.Hosts)
 	return l
 }
 
@@ -110,6 +111,9 @@ func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.
 		retry := class.Transient || class.Unauthorized && l.Seen().Epoch != 0
 		if retry && class.Outdated {
 			l.Pool.Reset()
+		}
+		if retry || errors.Is(err, l.ErrUnavailable) || errors.Is(err, eventlog.ErrUnknown) {
+			l.recheckHosts()
 		}
 		return retry
 	})

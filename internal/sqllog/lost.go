@@ -23,6 +23,9 @@ func (l *Log) failIfLost(cause error) error {
 	}
 	err := fmt.Errorf("%w: %w", l.ErrLost, cause)
 	if l.Check() == nil {
+		if err := l.confirmLoss(cause); err != nil {
+			return err
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), l.Timeout)
 		defer cancel()
 		seen := l.Seen()
@@ -69,8 +72,10 @@ func (l *Log) lockHead(ctx context.Context, q Querier) (h Head, err error) {
 	return h, err
 }
 
-// Resume makes Load compare the database with what previous has seen.
+// Resume makes the choice of a host, and Load, compare the database with what previous has
+// seen. It must precede the first connection.
 func (l *Log) Resume(previous *Log) {
+	l.Hosts.inherit(previous.Hosts)
 	l.previous = previous.previous // in case previous was never loaded
 	if seen := previous.Seen(); seen.Epoch != 0 {
 		l.previous = &seen

@@ -6,10 +6,8 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,20 +19,15 @@ import (
 )
 
 const (
-	connectTimeout = 5 * time.Second // for all hosts
+	connectTimeout = 5 * time.Second // for each host
 
 	// idleTime is shorter than the time after which servers and proxies close idle
 	// connections.
 	idleTime = 4 * time.Minute
 
 	// nodeTime is the lifetime of a connection to a Galera Cluster. Instances that have
-	// moved to another node thus return to the first one. With a replicated server they
-	// must not return without need: it may have been replaced.
+	// moved to another node thus return to the first one.
 	nodeTime = time.Minute
-
-	// avoidTime is how long a host that has failed is tried last. It may not answer at
-	// all.
-	avoidTime = 30 * time.Second
 )
 
 // connector makes the connections of a log. It is a driver.Connector.
@@ -52,8 +45,15 @@ type connector struct {
 	monitor sqllog.SettingsMonitor
 	opened  atomic.Bool // the server has passed the checks of Open
 
-	mu     sync.Mutex
-	failed map[string]time.Time // mu; when a connection to each host failed last
+	selector sqllog.Selector
+}
+
+func newConnector(set *settings, logger *logrus.Entry, replicas bool) *connector {
+	c := &connector{set: set, logger: logger, replicas: replicas}
+	c.selector = sqllog.Selector{
+		Prober: c, Errors: classifier{}, Counters: selectCounters, Lineage: selectLineage, Timeout: connectTimeout, Replicas: replicas,
+	}
+	return c
 }
 
 // open returns a pool. It makes no connection yet.
@@ -63,28 +63,6 @@ func (c *connector) open(conns, idle int) *sql.DB {
 	db.SetMaxIdleConns(idle)
 	db.SetConnMaxIdleTime(idleTime)
 	return db
-}
-
-// hosts returns the hosts of the URL in the order in which they are tried.
-func (c *connector) hosts() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	var last []string
-	hosts := slices.DeleteFunc(slices.Clone(c.set.hosts), func(host string) bool {
-		avoid := time.Since(c.failed[host]) < avoidTime
-		if avoid {
-			last = append(last, host)
-		}
-		return avoid
-	})
-	return append(hosts, last...)
-}
-
-// fail notes that a connection to a host has failed.
-func (c *connector) fail(host string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.failed[host] = time.Now()
 }
 
 // Driver implements driver.Connector.
@@ -112,35 +90,37 @@ func (c *connector) config() (*mysql.Config, error) {
 	return cfg, nil
 }
 
-// Connect implements driver.Connector. It connects to the first host that answers and
-// accepts writes.
-func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
+// configFor returns the configuration of a connection to a host or the socket.
+func (c *connector) configFor(host string) (*mysql.Config, error) {
 	cfg, err := c.latest.Read(c.config, c.logger)
 	if err != nil {
 		return nil, err
 	}
-	if c.set.socket != "" {
-		cfg = cfg.Clone()
-		cfg.Net, cfg.Addr, cfg.TLS = "unix", c.set.socket, nil
-		return c.connect(ctx, cfg, connectTimeout)
+	cfg = cfg.Clone()
+	if cfg.Net, cfg.Addr = "tcp", host; c.set.socket != "" {
+		cfg.Net, cfg.TLS = "unix", nil
 	}
-	var errs error
-	for _, host := range c.hosts() {
-		one := cfg.Clone()
-		one.Net, one.Addr = "tcp", host
-		// There must be time for every host: the first may be dead and not answer.
-		conn, err := c.connect(ctx, one, connectTimeout/time.Duration(len(c.set.hosts)))
-		if err == nil {
-			return conn, nil
-		}
-		c.fail(host)
-		errs = errors.Join(errs, err)
-	}
-	return nil, errs
+	return cfg, nil
 }
 
-func (c *connector) connect(ctx context.Context, cfg *mysql.Config, timeout time.Duration) (driver.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (c *connector) selectHost(ctx context.Context) (string, error) {
+	if c.set.socket != "" {
+		return c.selector.Select(ctx, []string{c.set.socket})
+	}
+	return c.selector.Select(ctx, c.set.hosts)
+}
+
+// Connect implements driver.Connector. It connects to the host with the newest data.
+func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
+	host, err := c.selectHost(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := c.configFor(host)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := dial(ctx, cfg)
 	if c.create && isCode(err, codeNoDatabase) {
@@ -155,6 +135,7 @@ func (c *connector) connect(ctx context.Context, cfg *mysql.Config, timeout time
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+	prepared.host = host
 	return prepared, nil
 }
 

@@ -54,6 +54,9 @@ const (
 	codeAccessDenied   = 1045
 	codeNoDatabase     = 1049
 	codeTableDenied    = 1142
+	codeNoneSelected   = 1046 // the session has no database
+	codeTooManyOfUser  = 1203
+	codeUserLimit      = 1226
 	codeNoTable        = 1146
 	codeOverflow       = 1690 // how compareHead says that the head is not at the base
 	codeLockTimeout    = 1205
@@ -86,8 +89,8 @@ var transientCodes = map[uint16]bool{
 	1021:         true, 1114: true, // no space
 	1053: true, 1077: true, 1079: true, // the server stops
 	1158: true, 1159: true, 1160: true, 1161: true, // the network
-	1180: true,             // a commit that failed
-	1203: true, 1226: true, // the user has too many connections
+	1180:              true, // a commit that failed
+	codeTooManyOfUser: true, codeUserLimit: true,
 	1317: true, 1927: true, 1969: true, 3024: true, // interrupted by an administrator or a limit
 	1412: true, 1615: true, // the table was rebuilt
 	3032: true, 3100: true, 3168: true, // offline, or not in its group yet
@@ -107,7 +110,9 @@ func (classifier) Class(err error) sqllog.Class {
 	e := serverError(err)
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err), Outdated: isOutdated(err), Unauthorized: isCode(err, codeAccessDenied),
-		Damage: e != nil && damageCodes[e.Number],
+		Damage:   e != nil && damageCodes[e.Number],
+		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoneSelected),
+		Busy:     isCode(err, codeTooMany) || isCode(err, codeTooManyOfUser) || isCode(err, codeUserLimit),
 	}
 }
 

@@ -38,7 +38,7 @@ func openSnapshot(ctx context.Context, url string) (conn, error) {
 		return conn{}, err
 	}
 	l := newLog(set, Options{})
-	l.connector.replicas, l.connector.create = true, false
+	l.connector.replicas, l.connector.selector.Replicas, l.connector.create = true, true, false
 	current := 0
 	c, err := l.beginSnapshot(ctx)
 	if err == nil {

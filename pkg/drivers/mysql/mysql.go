@@ -56,18 +56,25 @@ var _ eventlog.Log = (*Log)(nil)
 // Open connects to the database and creates it if it does not exist. It also makes or
 // migrates the tables. The errors are ErrURL, ErrNewer, ErrNotDurable, ErrUnsuited,
 // ErrUnavailable, or the database's.
-func Open(ctx context.Context, opt Options) (*Log, error) {
+func Open(ctx context.Context, opt Options) (*Log, error) { return open(ctx, opt, nil) }
+
+func open(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 	set, err := parseURL(opt.URL)
 	if err != nil {
 		return nil, err
 	}
 	l := newLog(set, opt)
+	if previous != nil {
+		l.core.Resume(previous.core)
+	}
+	// A silent host may use up a call's timeout. Errors recur below.
+	_, _ = l.connector.selectHost(ctx)
 	err = l.try(ctx, l.checkServer)
 	if err == nil {
-		err = l.try(ctx, l.migrate)
+		err = l.migrate(ctx)
 	}
 	if err != nil {
-		pool{l}.Close()
+		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", set, err)
 	}
 	return l, nil
@@ -75,10 +82,11 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger())).WithField("database", set.database)
-	c := &connector{set: set, logger: logger, create: true, failed: make(map[string]time.Time)}
+	c := newConnector(set, logger, false)
+	c.create = true
 	l := &Log{opt: opt, set: set, connector: c, pool: c.open(set.conns, set.conns), unpooled: c.open(0, -1), logger: logger}
 	l.core = sqllog.New(sqllog.Config{
-		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
+		Pool: pool{l}, Hosts: &c.selector, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: pruneReaders,
@@ -96,9 +104,5 @@ func newLog(set *settings, opt Options) *Log {
 // Reopen opens the log again after Close, whatever its failure was. If clients have seen
 // more than the database now has, the Load of the new log makes them list again.
 func (l *Log) Reopen(ctx context.Context) (*Log, error) {
-	next, err := Open(ctx, l.opt)
-	if err == nil {
-		next.core.Resume(l.core)
-	}
-	return next, err
+	return open(ctx, l.opt, l)
 }

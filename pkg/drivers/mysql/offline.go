@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/sirupsen/logrus"
 
@@ -24,10 +23,13 @@ func (p Place) History() archive.Blobs {
 	if err != nil {
 		return nil // Open says why
 	}
+	primary, anyHost := newConnector(set, nil, false), newConnector(set, nil, true)
 	return history{&sharedlog.History{
 		Open: func(standby bool) (*sql.DB, error) {
-			c := &connector{set: set, replicas: standby, failed: make(map[string]time.Time)}
-			return c.open(1, 1), nil
+			if standby {
+				return anyHost.open(1, 1), nil
+			}
+			return primary.open(1, 1), nil
 		},
 		SQL: historySQL,
 	}}

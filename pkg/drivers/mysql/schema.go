@@ -13,7 +13,7 @@ import (
 // changes; new ones are added.
 //
 // MySQL commits after every statement that changes a table. So each statement must do no
-// harm if it runs again, in this instance or at the same time in another.
+// harm if it runs again.
 var migrations = [][]string{
 	{
 		// Row 0 is the head, so that one INSERT can append records and change it. In row
@@ -72,16 +72,22 @@ const (
 // updateLive replaces the view of earlier releases, which takes a record of a user or role
 // for a deletion of the key with the same bytes. keelson never reads the view, so this is no
 // new version of the tables, and the server works without it.
-func (l *Log) updateLive(ctx context.Context, c *sql.Conn) {
+func (l *Log) updateLive(ctx context.Context) {
 	var old int
-	err := c.QueryRowContext(ctx, selectOldLive).Scan(&old)
+	find := func(ctx context.Context, c *sql.Conn) error { return c.QueryRowContext(ctx, selectOldLive).Scan(&old) }
+	err := l.try(ctx, find)
 	if err == nil && old > 0 {
-		err = l.withOf(ctx, l.unpooled, func(c *sql.Conn) error {
-			// A reader of the view must not hold up the start.
-			if _, err := c.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil {
+		err = l.withSchemaLock(ctx, func(lock *schemaLock) error {
+			if err := lock.run(ctx, find); err != nil || old == 0 {
 				return err
 			}
-			_, err := c.ExecContext(ctx, createLive)
+			ctx, cancel := context.WithTimeout(ctx, l.core.Timeout)
+			defer cancel()
+			// A reader of the view must not hold up the start.
+			c, err := l.begin(ctx, "SET SESSION lock_wait_timeout = 1", createLive)
+			if err == nil {
+				c.close()
+			}
 			return err
 		})
 	}
@@ -91,41 +97,58 @@ func (l *Log) updateLive(ctx context.Context, c *sql.Conn) {
 	}
 }
 
-// migrate brings the tables to the newest version.
-func (l *Log) migrate(ctx context.Context, c *sql.Conn) error {
-	from, err := version(ctx, c)
+// migrate brings the tables to the newest version. If they have it, it needs no right to
+// create anything.
+func (l *Log) migrate(ctx context.Context) error {
+	var from int
+	read := func(ctx context.Context, c *sql.Conn) (err error) {
+		from, err = version(ctx, c)
+		return err
+	}
+	err := l.try(ctx, read)
+	if err == nil && from < len(migrations) {
+		err = l.withSchemaLock(ctx, func(lock *schemaLock) error {
+			if err := lock.run(ctx, read); err != nil || from == len(migrations) {
+				return err
+			}
+			return l.migrateFrom(ctx, lock, from)
+		})
+	}
 	if err != nil {
 		return err
 	}
-	if from == len(migrations) {
-		l.updateLive(ctx, c)
-		l.createHistory(ctx, c)
-		return nil // needs no right to create anything
-	}
+	l.updateLive(ctx)
+	return l.try(ctx, l.tryHistory)
+}
+
+func (l *Log) migrateFrom(ctx context.Context, lock *schemaLock, from int) error {
 	for i, steps := range migrations[from:] {
 		for _, step := range steps {
-			if _, err := c.ExecContext(ctx, step); err != nil {
+			if err := lock.exec(ctx, step); err != nil {
 				return fmt.Errorf("migrate the tables from version %d: %w", from+i, err)
 			}
 		}
 	}
-	if _, err := c.ExecContext(ctx, insertName, newName()); err != nil {
+	if err := lock.exec(ctx, insertName, newName()); err != nil {
 		return err
 	}
 	if from == 0 {
-		if _, err := c.ExecContext(ctx, addClusterID); err != nil {
+		if err := lock.exec(ctx, addClusterID); err != nil {
 			return err
 		}
 	}
-	if _, err := c.ExecContext(ctx, createLive); err != nil {
+	if err := lock.exec(ctx, createLive); err != nil {
 		l.logger.WithError(err).Info("cannot create the view keelson_live, which shows the keys to people")
 	}
-	l.createHistory(ctx, c)
-	if _, err := c.ExecContext(ctx, createVersion); err != nil {
+	if err := lock.run(ctx, l.tryHistory); err != nil {
 		return err
 	}
-	_, err = c.ExecContext(ctx, insertVersion, len(migrations))
-	return err
+	return lock.exec(ctx, insertVersion, len(migrations))
+}
+
+func (l *Log) tryHistory(ctx context.Context, c *sql.Conn) error {
+	l.createHistory(ctx, c)
+	return nil
 }
 
 // version returns the version of the tables; 0 if there are none.

@@ -17,9 +17,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// TestHosts: keelson uses the first host that accepts writes, also after a failover.
+// TestHosts: keelson uses a host that accepts writes. It gives up newer data only when no
+// host has it.
 func TestHosts(t *testing.T) {
 	servers, ports := [2]*sql.DB{}, [2]string{}
+	var last *mytest.Server
 	for i := range servers {
 		ports[i] = servertest.FreePort(t)
 		s := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+ports[i], "skip-name-resolve")
@@ -28,7 +30,7 @@ func TestHosts(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = db.Close() })
-		servers[i] = db
+		servers[i], last = db, s
 	}
 	set := func(i int, readOnly string) {
 		t.Helper()
@@ -59,6 +61,12 @@ func TestHosts(t *testing.T) {
 	}
 	defer empty.Close()
 	set(1, "ON")
+	if _, err := suite.Open(at, 3*time.Second, sharedtest.Quiet()); !errors.Is(err, mysql.ErrUnavailable) {
+		t.Errorf("Open while a read-only host has newer data: %v", err)
+	}
+	if err := last.Kill(); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := log.Head(context.Background()); !errors.Is(err, mysql.ErrLost) {
 		t.Errorf("Head after a failover that has lost everything: %v", err)
 	}

@@ -136,6 +136,7 @@ type driverConn interface {
 type preparedConn struct {
 	driverConn
 	connector *connector
+	host      string
 	check     sqllog.SettingsCheck
 
 	galera    bool
@@ -225,7 +226,7 @@ func (p *preparedConn) ResetSession(ctx context.Context) error {
 	if err := p.driverConn.ResetSession(ctx); err != nil {
 		return err
 	}
-	if p.connector.monitor.Check(ctx, &p.check, p.connector.logger) != nil {
+	if p.host != p.connector.selector.Current() || p.connector.monitor.Check(ctx, &p.check, p.connector.logger) != nil {
 		return driver.ErrBadConn
 	}
 	return nil

@@ -84,7 +84,12 @@ func (p pool) RequestReports() {
 	}
 }
 
-func (p pool) Reset() { p.l.pool.Reset() }
+func (p pool) Reset() {
+	if p.l.pool != nil { // else there is no connection yet
+		p.l.pool.Reset()
+	}
+}
+
 func (p pool) Close() { p.l.pool.Close() }
 
 // conn implements sqllog.Conn.

@@ -54,6 +54,9 @@ const (
 	codeCompletionUnknown    = "40003"
 	codeDeadlock             = "40P01"
 	codeLockNotAvailable     = "55P03"
+	codeNoTable              = "42P01"
+	codeNoSchema             = "3F000"
+	codeTooManyConnections   = "53300"
 	codeQueryCanceled        = "57014"
 	codeLimitExceeded        = "54000" // among others: the queue of notifications is full
 	codeStatementName        = "26000" // a pooler has lost a prepared statement
@@ -74,8 +77,9 @@ func (classifier) Class(err error) sqllog.Class {
 	e := serverError(err)
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
-		Outdated:     e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
-		Damage:       e != nil && strings.HasPrefix(e.Code, classDamage),
+		Outdated: e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
+		Damage:   e != nil && strings.HasPrefix(e.Code, classDamage),
+		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: isCode(err, codeTooManyConnections),
 		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),
 	}
 }

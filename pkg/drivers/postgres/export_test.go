@@ -14,15 +14,6 @@ func (l *Log) DelayAppend(b *eventlog.Batch) (func() (bool, error), error) {
 	return l.core.DelayAppend(b)
 }
 
-// ConnectTimeout returns how long a connection may wait for each host of a URL.
-func ConnectTimeout(url string) (time.Duration, error) {
-	s, err := parseURL(url)
-	if err != nil {
-		return 0, err
-	}
-	return s.pool.ConnConfig.ConnectTimeout, nil
-}
-
 // Report tells the other instances how far this one has read.
 func (l *Log) Report() error { return l.core.Report(context.Background(), false) }
 

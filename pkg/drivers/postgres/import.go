@@ -65,7 +65,7 @@ type importer = sqllog.Importer
 // is none. Appends of others wait until the import ends. The errors are ErrExists,
 // ErrInUse, and those of Open.
 func NewImporter(ctx context.Context, opt ImportOptions) (*Importer, error) {
-	l, err := connect(ctx, Options{URL: opt.URL, Logger: opt.Logger})
+	l, err := connect(ctx, Options{URL: opt.URL, Logger: opt.Logger}, nil)
 	if err != nil {
 		return nil, err
 	}

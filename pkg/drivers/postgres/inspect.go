@@ -37,7 +37,7 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 	if err != nil {
 		return nil, err
 	}
-	set.pool.ConnConfig.ValidateConnect = nil // a standby is good enough
+	set.allowStandby()
 	l := newLog(set, Options{})
 	c, err := set.connect(ctx)
 	if err != nil {

@@ -26,15 +26,21 @@ func (p Place) History() archive.Blobs {
 	if err != nil {
 		return nil // Open says why
 	}
+	anyHost, err := parseURL(string(p))
+	if err != nil {
+		return nil
+	}
+	anyHost.allowStandby()
 	in := func(sql string) string { return inSchema(sql, set.schema) }
 	return &sharedlog.History{
 		Open: func(standby bool) (*sql.DB, error) {
+			set := set
+			if standby {
+				set = anyHost
+			}
 			config := set.pool.ConnConfig.Copy()
 			if config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
 				config.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec // as connect has it
-			}
-			if standby {
-				config.ValidateConnect = nil
 			}
 			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
 		},

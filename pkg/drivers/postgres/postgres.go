@@ -64,32 +64,39 @@ var _ eventlog.Log = (*Log)(nil)
 
 // Open connects to the database, and makes or migrates the schema. The errors are ErrURL,
 // ErrNewer, ErrNotDurable, ErrUnavailable, or the database's.
-func Open(ctx context.Context, opt Options) (*Log, error) {
-	l, err := connect(ctx, opt)
+func Open(ctx context.Context, opt Options) (*Log, error) { return open(ctx, opt, nil) }
+
+func open(ctx context.Context, opt Options, previous *Log) (*Log, error) {
+	l, err := connect(ctx, opt, previous)
 	if err != nil {
 		return nil, err
 	}
 	if err := l.tryCommit(ctx, l.migrate); err != nil {
-		l.pool.Close()
+		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", l.set, err)
 	}
 	return l, nil
 }
 
 // connect opens the log without checking the schema.
-func connect(ctx context.Context, opt Options) (*Log, error) {
+func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 	set, err := parseURL(opt.URL)
 	if err != nil {
 		return nil, err
 	}
 	l := newLog(set, opt)
 	set.logger = l.logger
+	if previous != nil {
+		l.core.Resume(previous.core)
+	}
+	// A silent host may use more than a call's timeout. Errors recur below.
+	_ = set.beforeConnect(ctx, set.pool.ConnConfig.Copy())
 	noteSessions(set.pool)
 	if l.pool, err = pgxpool.NewWithConfig(ctx, set.pool); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
 	if err := l.try(ctx, l.checkServer); err != nil {
-		l.pool.Close()
+		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", set, err)
 	}
 	return l, nil
@@ -101,7 +108,7 @@ func newLog(set *settings, opt Options) *Log {
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
 	l := &Log{opt: opt, set: set, logger: logger, moreDurable: make(chan struct{})}
 	l.core = sqllog.New(sqllog.Config{
-		Pool: pool{l}, Errors: classifier{}, Commits: commits{l},
+		Pool: pool{l}, Hosts: &set.selector, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
@@ -119,11 +126,7 @@ func newLog(set *settings, opt Options) *Log {
 // Reopen opens the log again after Close, whatever its failure was. If clients have seen
 // more than the database now has, the Load of the new log makes them list again.
 func (l *Log) Reopen(ctx context.Context) (*Log, error) {
-	next, err := Open(ctx, l.opt)
-	if err == nil {
-		next.core.Resume(l.core)
-	}
-	return next, err
+	return open(ctx, l.opt, l)
 }
 
 // checkServer refuses a database that may lose acknowledged commits. CockroachDB has

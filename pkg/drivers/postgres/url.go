@@ -24,7 +24,7 @@ const (
 	defaultConns = 8
 	minConns     = sqllog.MinConns
 
-	connectTimeout = 5 * time.Second // for all hosts
+	connectTimeout = 5 * time.Second // for each host
 	pingTimeout    = sqllog.PingTimeout
 )
 
@@ -42,7 +42,8 @@ type settings struct {
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
 	latest sharedlog.Latest[pgx.ConnConfig]
 
-	monitor sqllog.SettingsMonitor
+	monitor  sqllog.SettingsMonitor
+	selector sqllog.Selector
 }
 
 // String names the database without any secret.
@@ -90,13 +91,9 @@ func parseURL(raw string) (*settings, error) {
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
 	if c.ConnectTimeout == 0 {
-		// There must be time for every host: the first may be dead and not answer.
-		hosts := map[string]bool{c.Host: true}
-		for _, f := range c.Fallbacks {
-			hosts[f.Host] = true
-		}
-		c.ConnectTimeout = connectTimeout / time.Duration(len(hosts))
+		c.ConnectTimeout = connectTimeout
 	}
+	s.selector = sqllog.Selector{Prober: s, Errors: classifier{}, Counters: selectCounters, Lineage: selectLineage, Timeout: c.ConnectTimeout}
 	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforeConnect, s.afterConnect, s.prepareConn
 	return s, nil
 }
@@ -124,9 +121,16 @@ func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
 	return c, nil
 }
 
-// beforeConnect prepares c, a copy of the pool's configuration, for a new connection. It
-// reads passwords, certificates and services again: they may have been renewed.
-func (s *settings) beforeConnect(_ context.Context, c *pgx.ConnConfig) error {
+// beforeConnect prepares c, a copy of the pool's configuration, for a new connection.
+func (s *settings) beforeConnect(ctx context.Context, c *pgx.ConnConfig) error {
+	if err := s.reload(c); err != nil {
+		return err
+	}
+	return s.selectHost(ctx, c)
+}
+
+// reload reads passwords, certificates and services again: they may have been renewed.
+func (s *settings) reload(c *pgx.ConnConfig) error {
 	fresh, err := s.latest.Read(s.url.Config, s.logger)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrURL, err)

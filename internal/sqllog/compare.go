@@ -1,0 +1,231 @@
+package sqllog
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// comparison is one round of a Selector.
+type comparison struct {
+	*Selector
+	current string         // the host in use, if any
+	seen    sharedlog.Past // by the log, before the round
+	guard   int64
+}
+
+// hostState is what a round knows about a host.
+type hostState struct {
+	*Probe   // nil if the connection failed
+	host     string
+	err      error
+	head     sharedlog.Counters // zero without tables
+	complete bool               // it has everything in comparison.seen
+}
+
+func (h *hostState) String() string {
+	return fmt.Sprintf("%s (revision %d)", h.host, h.head.Revision)
+}
+
+func (c *comparison) probe(ctx context.Context, h *hostState) (err error) {
+	if h.Probe, err = c.Prober.Probe(ctx, h.host); err != nil {
+		return err
+	}
+	if err := c.readHead(ctx, h); err != nil || c.seen.Epoch == 0 || h.head.Epoch != c.seen.Epoch {
+		return err
+	}
+	for _, p := range slices.Compact([]sharedlog.Place{c.seen.Seen, c.seen.Given}) {
+		if h.complete, err = c.hasBatch(ctx, h, int64(p.Position), p.HeadID()); !h.complete {
+			break
+		}
+	}
+	return err
+}
+
+func (c *comparison) readHead(ctx context.Context, h *hostState) (err error) {
+	h.head, err = scanCounters(h.QueryRow(ctx, c.Counters))
+	if errors.Is(err, sql.ErrNoRows) || err != nil && c.Errors.Class(err).NoTables {
+		return nil
+	}
+	return err
+}
+
+// hasBatch reports whether h's log passes through a batch. A compacted one counts as present.
+func (c *comparison) hasBatch(ctx context.Context, h *hostState, position int64, id []byte) (bool, error) {
+	if position >= h.head.Position {
+		return position == h.head.Position && bytes.Equal(id, h.head.Batch), nil
+	}
+	var l Lineage
+	err := h.QueryRow(ctx, c.Lineage, position).Scan(&l.Epoch, &l.Batch)
+	return err == nil && (len(l.Batch) == 0 || bytes.HasPrefix(l.Batch, id)), err
+}
+
+// contains reports whether h has all data of the others. It reads h's head again, because
+// with concurrent writes a host that was read earlier only seems to be behind.
+func (c *comparison) contains(ctx context.Context, h *hostState, others ...*hostState) (bool, error) {
+	if err := c.readHead(ctx, h); err != nil {
+		return false, err
+	}
+	for _, o := range others {
+		if o == h || o.head.Epoch < h.head.Epoch {
+			continue
+		}
+		if o.head.Epoch > h.head.Epoch || o.head.Guard > h.head.Guard {
+			return false, nil
+		}
+		if ok, err := c.hasBatch(ctx, h, o.head.Position, o.head.Batch); !ok {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// trusts reports whether using h loses nothing that this process knows of.
+func (c *comparison) trusts(h *hostState) bool {
+	return h.complete || c.seen.Epoch == 0 && h.host == c.current
+}
+
+// choose returns the host to use. Its errors are transient.
+func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostState, error) {
+	var primaries, replicas []*hostState
+	var failures, busy error
+	for _, h := range states {
+		switch {
+		case h.err != nil:
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.err))
+			if c.Errors.Class(h.err).Busy {
+				busy = fmt.Errorf("cannot tell whether %s has the newest data: %w", h.host, h.err)
+			}
+		case h.Unwritable != nil:
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.Unwritable))
+			replicas = append(replicas, h)
+		default:
+			primaries = append(primaries, h)
+		}
+	}
+	if len(primaries) == 0 && c.Replicas {
+		primaries, replicas = replicas, nil
+	}
+	if len(primaries) == 0 {
+		return nil, failures
+	}
+	best, err := c.newest(ctx, primaries)
+	if err != nil || c.trusts(best) {
+		return best, err
+	}
+	// This is a start, or writes are about to be declared lost. Make sure that no host has them.
+	for _, r := range replicas {
+		switch ahead, err := c.isAhead(ctx, r, best); {
+		case err != nil:
+			return nil, err
+		case ahead && c.Replicas:
+			best = r
+		case ahead:
+			return nil, fmt.Errorf("database host %v is behind %v, which keelson cannot write to (%s): make %s the primary, or stop it to give up its newer writes",
+				best, r, r.Unwritable.Error(), r.host)
+		}
+	}
+	return best, busy
+}
+
+// delayFailback refuses, for a while, to give up writes by returning to an old primary.
+func (c *comparison) delayFailback(best *hostState) error {
+	if best.host != c.current && c.former[best.host] && !best.complete && best.head.Epoch <= c.seen.Epoch {
+		if c.waiting.IsZero() {
+			c.waiting = time.Now()
+		}
+		if time.Since(c.waiting) < failbackDelay {
+			return fmt.Errorf("database host %v lacks acknowledged writes; waiting for %s", best, c.current)
+		}
+	}
+	c.waiting = time.Time{}
+	c.former[c.current] = true
+	delete(c.former, best.host)
+	return nil
+}
+
+// isAhead reports whether replica continues the log of primary, or has writes that this log
+// has seen and primary lacks.
+func (c *comparison) isAhead(ctx context.Context, replica, primary *hostState) (bool, error) {
+	switch r, p := replica.head, primary.head; {
+	case r.Epoch < p.Epoch:
+		return false, nil
+	case replica.complete:
+		return true, nil
+	case r.Epoch == p.Epoch && r.Position <= p.Position:
+		return false, nil
+	}
+	if caughtUp, err := c.contains(ctx, primary, replica); caughtUp || err != nil {
+		return false, err
+	}
+	return c.contains(ctx, replica, primary)
+}
+
+// newest returns the host whose data supersedes that of the others.
+func (c *comparison) newest(ctx context.Context, hosts []*hostState) (*hostState, error) {
+	// A new epoch replaces the old one by decision: a restore, or a loss that clients were told of.
+	epoch := slices.MaxFunc(hosts, func(a, b *hostState) int { return cmp.Compare(a.head.Epoch, b.head.Epoch) }).head.Epoch
+	hosts = slices.DeleteFunc(hosts, func(h *hostState) bool { return h.head.Epoch < epoch })
+	if slices.ContainsFunc(hosts, func(h *hostState) bool { return h.complete }) {
+		hosts = slices.DeleteFunc(hosts, func(h *hostState) bool { return !h.complete })
+	}
+	if len(hosts) == 1 {
+		return hosts[0], nil
+	}
+	slices.SortStableFunc(hosts, func(a, b *hostState) int { return cmp.Compare(c.rank(b), c.rank(a)) })
+	for _, h := range hosts {
+		if ok, err := c.contains(ctx, h, hosts...); ok || err != nil {
+			return h, err
+		}
+	}
+	// The hosts have diverged. The guard is highest where instances have failed over to.
+	var names []string
+	for _, h := range hosts {
+		if !slices.ContainsFunc(hosts, func(o *hostState) bool {
+			return o != h && (o.head.Guard >= h.head.Guard || o.head.Position > h.head.Position)
+		}) {
+			return h, nil
+		}
+		names = append(names, h.String())
+	}
+	if i := slices.IndexFunc(hosts, func(h *hostState) bool { return h.host == c.current && c.trusts(h) }); i >= 0 {
+		return hosts[i], nil
+	}
+	return nil, fmt.Errorf("database hosts %s accept writes and their data has diverged: stop every host except the real primary", strings.Join(names, " and "))
+}
+
+// rank orders hosts with equal data. In a multi-primary cluster the URL's order decides, so
+// that all instances use one node. Otherwise the current host stays.
+func (c *comparison) rank(h *hostState) int {
+	if h.Peers == 0 && h.host == c.current {
+		return 1
+	}
+	return 2 * h.Peers
+}
+
+// warnOfStale logs each writable host that lacks data of best, once.
+func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []*hostState) {
+	ctx, cancel := context.WithTimeout(ctx, slowWait)
+	defer cancel()
+	for _, h := range states {
+		if c.logger == nil || h == best || h.err != nil || h.Unwritable != nil || h.Peers < 0 {
+			continue
+		}
+		ok, err := c.contains(ctx, h, best)
+		if err != nil {
+			continue
+		}
+		if !ok && !c.warned[h.host] {
+			c.logger.Warnf("not using database host %v: it accepts writes, but is behind %v or has diverged; stop it", h, best)
+		}
+		c.warned[h.host], c.former[h.host] = !ok, !ok
+	}
+}

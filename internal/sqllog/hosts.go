@@ -1,0 +1,325 @@
+package sqllog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+const (
+	// Once a host is known to have all data, the others get slowWait to answer, and those
+	// that were silent for a whole timeout get silentWait.
+	slowWait   = time.Second
+	silentWait = 250 * time.Millisecond
+
+	// failbackDelay is how long a log waits for its host before it returns to a former host
+	// that lacks writes. It covers a restart.
+	failbackDelay = 15 * time.Second
+
+	// recheckInterval limits how often failing calls make a log compare the hosts.
+	recheckInterval = 2 * time.Second
+)
+
+// Prober connects to one host of a URL.
+type Prober interface {
+	// Probe opens a short-lived connection, also to a replica or a host without tables.
+	Probe(ctx context.Context, host string) (*Probe, error)
+}
+
+// Probe is a connection for reading a host's head.
+type Probe struct {
+	Querier
+	Close func()
+
+	// Unwritable says why the log cannot write here; nil if it can.
+	Unwritable error
+
+	// Peers is the size of the host's multi-primary cluster, 0 without one, and negative
+	// while the host is not in sync with it. Of hosts with equal data, the highest wins.
+	Peers int
+}
+
+// Selector decides which host of a URL new connections use. An old primary that comes back,
+// or a Galera node that runs alone, accepts writes although another host has newer data. So
+// each decision probes all hosts at once and compares their heads (compare.go).
+type Selector struct {
+	Prober            Prober
+	Errors            Errors
+	Counters, Lineage string        // as in SQL
+	Timeout           time.Duration // for each host
+	Replicas          bool          // the caller only reads, so a replica is acceptable
+
+	// Set by New.
+	logger  *logrus.Entry
+	known   func() (seen sharedlog.Past, guard int64)
+	changed func()
+
+	mu        sync.Mutex
+	running   chan struct{} // mu; closed when the round in progress ends; nil if there is none
+	hosts     []string      // mu; of the last round
+	last      selection     // mu; of the last round that succeeded
+	rechecked time.Time     // mu
+
+	// These belong to the round in progress.
+	silence map[string]time.Duration // how long each host has been awaited since its last answer
+	warned  map[string]bool          // hosts that were logged as stale
+	former  map[string]bool          // hosts that were left, or found stale
+	waiting time.Time                // since when failbackDelay runs; zero if it does not
+}
+
+// selection is the result of a round.
+type selection struct {
+	host     string
+	complete bool // the host has everything that the log has seen
+	began    time.Time
+}
+
+// Select returns the host for a new connection. A single host is not probed.
+func (s *Selector) Select(ctx context.Context, hosts []string) (string, error) {
+	if len(hosts) == 1 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.hosts, s.last = hosts, selection{host: hosts[0]}
+		return hosts[0], nil
+	}
+	chosen, err := s.join(ctx, hosts)
+	return chosen.host, err
+}
+
+// Current returns the host that was selected last.
+func (s *Selector) Current() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last.host
+}
+
+// several returns the hosts if there is a choice.
+func (s *Selector) several() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.hosts) < 2 {
+		return nil
+	}
+	return s.hosts
+}
+
+// join returns the result of a round that begins after the call. Callers share rounds.
+func (s *Selector) join(ctx context.Context, hosts []string) (selection, error) {
+	called := time.Now()
+	s.mu.Lock()
+	for s.running != nil && !s.last.began.After(called) {
+		running := s.running
+		s.mu.Unlock()
+		select {
+		case <-running:
+		case <-ctx.Done():
+			return selection{}, ctx.Err()
+		}
+		s.mu.Lock()
+	}
+	last := s.last
+	if last.began.After(called) {
+		s.mu.Unlock()
+		return last, nil
+	}
+	s.hosts, s.running = hosts, make(chan struct{})
+	s.mu.Unlock()
+
+	next, err := s.round(ctx, hosts, last.host)
+
+	s.mu.Lock()
+	if err == nil {
+		s.last = next
+	}
+	close(s.running)
+	s.running = nil
+	s.mu.Unlock()
+	if err == nil && last.host != "" && next.host != last.host && s.changed != nil {
+		s.logger.Infof("switching from database host %s to %s", last.host, next.host)
+		s.changed()
+	}
+	return next, err
+}
+
+func (s *Selector) round(ctx context.Context, hosts []string, current string) (selection, error) {
+	began := time.Now()
+	c := comparison{Selector: s, current: current}
+	if s.known != nil {
+		c.seen, c.guard = s.known()
+	}
+	if s.silence == nil {
+		s.silence, s.warned, s.former = make(map[string]time.Duration), make(map[string]bool), make(map[string]bool)
+	}
+	states := c.probeAll(ctx, hosts)
+	defer func() {
+		for _, h := range states {
+			if h.Probe != nil {
+				h.Close()
+			}
+		}
+	}()
+	if err := ctx.Err(); err != nil { // the missing answers prove nothing
+		return selection{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	best, err := c.choose(ctx, states)
+	if err == nil {
+		err = c.delayFailback(best)
+	}
+	if err != nil {
+		return selection{}, err
+	}
+	c.warnOfStale(ctx, best, states)
+	return selection{host: best.host, complete: best.complete, began: began}, nil
+}
+
+// probeAll returns the state of each host. It stops waiting when the hosts that have not
+// answered have had their time.
+func (c *comparison) probeAll(ctx context.Context, hosts []string) []*hostState {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	began := time.Now()
+	states, answers := make([]*hostState, len(hosts)), make(chan *hostState)
+	pending := make(map[*hostState]bool)
+	for i, host := range hosts {
+		h := &hostState{host: host}
+		states[i], pending[h] = h, true
+		go func() {
+			h.err = c.probe(ctx, h)
+			answers <- h
+		}()
+	}
+	var writable, trusted bool
+	for len(pending) > 0 {
+		var enough <-chan time.Time
+		if writable && ctx.Err() == nil {
+			enough = time.After(c.patience(pending, trusted) - time.Since(began))
+		}
+		select {
+		case <-enough:
+			cancel()
+		case h := <-answers:
+			delete(pending, h)
+			if h.err != nil && (ctx.Err() != nil || errors.Is(h.err, context.DeadlineExceeded)) {
+				c.silence[h.host] += time.Since(began)
+				continue
+			}
+			delete(c.silence, h.host)
+			if h.err == nil && h.Unwritable == nil {
+				writable, trusted = true, trusted || c.trusts(h) && h.head.Guard >= c.guard
+			}
+		}
+	}
+	return states
+}
+
+// patience returns how long a round waits for the pending hosts. Unless a trusted host has
+// answered, one of them may be the only one with the newest data, so each gets its whole
+// timeout. Earlier rounds count towards that, since a call may have less time.
+func (c *comparison) patience(pending map[*hostState]bool, trusted bool) time.Duration {
+	var left time.Duration
+	for h := range pending {
+		left = max(left, c.Timeout-c.silence[h.host])
+	}
+	if trusted {
+		return min(max(left, silentWait), slowWait)
+	}
+	return max(left, slowWait)
+}
+
+// attach makes s select for l.
+func (l *Log) attach(s *Selector) {
+	s.logger = l.Logger
+	s.known = func() (sharedlog.Past, int64) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.seen.Epoch == 0 {
+			return *cmp.Or(l.previous, &sharedlog.Past{}), 0
+		}
+		return l.seen, l.guard
+	}
+	s.changed = func() {
+		l.Pool.Reset()
+		if l.Seen().Epoch != 0 {
+			l.background(l.markHost)
+		}
+	}
+}
+
+// inherit continues with the choice of a closed log's Selector.
+func (s *Selector) inherit(previous *Selector) {
+	previous.mu.Lock()
+	defer previous.mu.Unlock()
+	s.last.host = previous.last.host
+	if previous.running == nil {
+		s.silence, s.warned, s.former = maps.Clone(previous.silence), maps.Clone(previous.warned), maps.Clone(previous.former)
+	}
+}
+
+// markHost raises the guard after a switch. The old host is then behind even if nothing is
+// appended, so no instance returns to it.
+func (l *Log) markHost(ctx context.Context) {
+	err := l.try(ctx, func(ctx context.Context, c Conn) error {
+		_, err := c.RaiseGuard(ctx)
+		return err
+	})
+	if err == nil { // else the next append marks the host
+		_, _ = l.queryHead(ctx) // adopts the guard; Append does if this fails
+	}
+}
+
+// recheckHosts compares the hosts in the background, after a call has failed. A blocked
+// server keeps its connections, so no new connection would do that.
+func (l *Log) recheckHosts() {
+	s := l.Hosts
+	s.mu.Lock()
+	hosts := s.hosts
+	due := len(hosts) > 1 && s.running == nil && time.Since(s.rechecked) > recheckInterval
+	if due {
+		s.rechecked = time.Now()
+	}
+	s.mu.Unlock()
+	if due {
+		l.background(func(ctx context.Context) { _, _ = s.join(ctx, hosts) }) // calls report the errors
+	}
+}
+
+// background runs fn in a goroutine, which Close cancels and waits for.
+func (l *Log) background(fn func(context.Context)) {
+	l.Spawn(func() {
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		running.Go(func() {
+			defer cancel()
+			fn(ctx)
+		})
+		select {
+		case <-l.Done():
+		case <-ctx.Done():
+		}
+	})
+}
+
+// confirmLoss returns nil if no host has the data that one connection lacks.
+func (l *Log) confirmLoss(cause error) error {
+	hosts := l.Hosts.several()
+	if hosts == nil {
+		return nil
+	}
+	chosen, err := l.Hosts.join(context.Background(), hosts)
+	if err == nil && !chosen.complete {
+		return nil
+	}
+	l.Pool.Reset()
+	return l.Errors.Unavailable(cmp.Or(err, cause))
+}

@@ -1,0 +1,189 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// These tests cover orders and delays that real servers cannot produce reliably.
+// test/postgres has the same rules on real servers.
+
+const testTimeout = 10 * time.Second
+
+var (
+	errBusy    = errors.New("too many connections")
+	errRefused = errors.New("connection refused")
+)
+
+// fakeHost has one batch for each letter of log, with that letter as its id.
+type fakeHost struct {
+	Querier
+	log          string
+	epoch, guard int64 // minus 1
+	peers        int
+	readOnly     bool
+	delay        time.Duration
+	err          error
+	next         string // log after the first read
+}
+
+func batchAt(log string, position int) sharedlog.Place {
+	return sharedlog.Place{Position: eventlog.Position(position), ID: eventlog.BatchID{log[position-1]}}
+}
+
+type scanFunc func(dest []any)
+
+func (f scanFunc) Scan(dest ...any) error { f(dest); return nil }
+
+func (h *fakeHost) QueryRow(_ context.Context, _ string, args ...any) Row {
+	return scanFunc(func(dest []any) {
+		if len(args) > 0 {
+			p := batchAt(h.log, int(args[0].(int64)))
+			*dest[1].(*[]byte) = p.HeadID()
+			return
+		}
+		p := batchAt(h.log, len(h.log))
+		*dest[0].(*int64), *dest[3].(*[]byte), *dest[4].(*int64), *dest[5].(*int64) = int64(p.Position), p.HeadID(), h.epoch+1, h.guard+1
+		if h.next != "" {
+			h.log = h.next
+		}
+	})
+}
+
+type fakeHosts map[string]*fakeHost
+
+func (f fakeHosts) Probe(ctx context.Context, host string) (*Probe, error) {
+	h := f[host]
+	select {
+	case <-time.After(h.delay):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if h.err != nil {
+		return nil, h.err
+	}
+	p := &Probe{Querier: h, Close: func() {}, Peers: h.peers}
+	if h.readOnly {
+		p.Unwritable = errors.New("read-only")
+	}
+	return p, nil
+}
+
+type fakeErrors struct{ Errors }
+
+func (fakeErrors) Class(err error) Class { return Class{Busy: errors.Is(err, errBusy)} }
+
+// selector returns a Selector whose log has seen the batches in seen on the host current.
+func (f fakeHosts) selector(seen, current string) *Selector {
+	s := &Selector{Prober: f, Errors: fakeErrors{}, Timeout: testTimeout, last: selection{host: current}}
+	if seen != "" {
+		p := batchAt(seen, len(seen))
+		s.known = func() (sharedlog.Past, int64) { return sharedlog.Past{Seen: p, Given: p, Epoch: 1}, 1 }
+	}
+	return s
+}
+
+// pick returns the selected host, or the error's text.
+func (f fakeHosts) pick(ctx context.Context, s *Selector) string {
+	host, err := s.Select(ctx, slices.Sorted(maps.Keys(f)))
+	if err != nil {
+		return err.Error()
+	}
+	return host
+}
+
+func TestSelect(t *testing.T) {
+	const silent = time.Hour
+	for name, tt := range map[string]struct {
+		a, b          fakeHost
+		seen, current string
+		replicas      bool
+		want          string // the host, or part of the error
+	}{
+		"equal at the start":            {a: fakeHost{log: "xy"}, b: fakeHost{log: "xy"}, want: "a"},
+		"equal stays":                   {a: fakeHost{log: "xy"}, b: fakeHost{log: "xy"}, seen: "xy", current: "b", want: "b"},
+		"behind at the start":           {a: fakeHost{log: "x"}, b: fakeHost{log: "xy"}, want: "b"},
+		"behind another instance":       {a: fakeHost{log: "x"}, b: fakeHost{log: "xy"}, seen: "x", current: "a", want: "b"},
+		"newest is slow at the start":   {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", delay: testTimeout / 2}, want: "b"},
+		"newest is slow":                {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", delay: testTimeout / 2}, seen: "xy", current: "b", want: "b"},
+		"newest is full":                {a: fakeHost{log: "x"}, b: fakeHost{err: errBusy}, seen: "xy", current: "b", want: "cannot tell"},
+		"newest is read-only":           {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, seen: "xy", current: "b", want: "is behind"},
+		"newest is read-only, start":    {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, want: "is behind"},
+		"newest is read-only, reader":   {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, replicas: true, want: "b"},
+		"newest is gone":                {a: fakeHost{log: "x"}, b: fakeHost{err: errRefused}, seen: "xy", current: "b", want: "a"},
+		"replica has an unseen batch":   {a: fakeHost{log: "xy", readOnly: true}, b: fakeHost{log: "x"}, seen: "x", current: "a", want: "b"},
+		"replica has diverged":          {a: fakeHost{log: "xyy", readOnly: true}, b: fakeHost{log: "xz"}, want: "b"},
+		"marked by a failover":          {a: fakeHost{log: "x"}, b: fakeHost{log: "x", guard: 1}, want: "b"},
+		"unacknowledged batch":          {a: fakeHost{log: "xy"}, b: fakeHost{log: "x", guard: 1}, seen: "x", current: "b", want: "b"},
+		"diverged from what was seen":   {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz"}, seen: "xz", want: "b"},
+		"diverged by a failover":        {a: fakeHost{log: "xy"}, b: fakeHost{log: "xz", guard: 1}, want: "b"},
+		"diverged at the start":         {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz"}, want: "has diverged"},
+		"new epoch":                     {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1}, seen: "xy", current: "a", want: "b"},
+		"first is silent":               {a: fakeHost{delay: silent}, b: fakeHost{log: "x"}, want: "b"},
+		"no primary":                    {a: fakeHost{err: errRefused}, b: fakeHost{log: "x", readOnly: true}, want: "b: read-only"},
+		"cluster under load":            {a: fakeHost{log: "x", next: "xyz", peers: 2}, b: fakeHost{log: "xy", peers: 2}, want: "a"},
+		"cluster returns to first node": {a: fakeHost{log: "x", peers: 2}, b: fakeHost{log: "x", peers: 2}, seen: "x", current: "b", want: "a"},
+		"donor":                         {a: fakeHost{log: "x", peers: -1}, b: fakeHost{log: "x", peers: 2}, seen: "x", current: "a", want: "b"},
+		"node alone":                    {a: fakeHost{log: "x", peers: 1}, b: fakeHost{log: "x", peers: 2}, want: "b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				hosts := fakeHosts{"a": &tt.a, "b": &tt.b}
+				s := hosts.selector(tt.seen, tt.current)
+				s.Replicas = tt.replicas
+				if got := hosts.pick(t.Context(), s); got != tt.want && (len(tt.want) == 1 || !strings.Contains(got, tt.want)) {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// TestSilentHost: calls that are shorter than a host's timeout get past a silent host together.
+func TestSilentHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := fakeHosts{"a": {delay: time.Hour}, "b": {log: "x"}}
+		s := hosts.selector("xy", "a")
+		for _, want := range []string{context.DeadlineExceeded.Error(), context.DeadlineExceeded.Error(), "b", "b"} {
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout*2/5)
+			got := hosts.pick(ctx, s)
+			cancel()
+			if got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	})
+}
+
+// TestRestartOfNewPrimary: the log does not return to the old primary as soon as the new one
+// is unreachable, but does so if that lasts.
+func TestRestartOfNewPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := fakeHosts{"a": {log: "x", err: errRefused}, "b": {log: "xy"}}
+		s := hosts.selector("xy", "a")
+		for range 2 {
+			hosts["b"].err = nil
+			if got := hosts.pick(t.Context(), s); got != "b" {
+				t.Fatalf("got %q, want the new primary", got)
+			}
+			time.Sleep(time.Hour)
+			hosts["a"].err, hosts["b"].err = nil, errRefused
+			if got := hosts.pick(t.Context(), s); !strings.Contains(got, "waiting for b") {
+				t.Fatalf("got %q during the restart", got)
+			}
+		}
+		time.Sleep(failbackDelay)
+		if got := hosts.pick(t.Context(), s); got != "a" {
+			t.Errorf("got %q, want the only host that is left", got)
+		}
+	})
+}

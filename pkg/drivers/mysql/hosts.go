@@ -1,0 +1,89 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"strconv"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+)
+
+const (
+	showNodeState = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_local_state', 'wsrep_cluster_size')"
+	stateSynced   = "4"
+)
+
+// Probe implements sqllog.Prober.
+func (c *connector) Probe(ctx context.Context, host string) (*sqllog.Probe, error) {
+	p := &sqllog.Probe{}
+	db := sql.OpenDB(probeConnector{c, host, p})
+	my, err := db.Conn(ctx)
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	q := conn{my: my}
+	p.Querier, p.Close = q, func() { q.close(); _ = db.Close() }
+	if err := describeHost(ctx, q, p); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// describeHost fills in p.Unwritable and p.Peers.
+func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
+	var writes bool
+	if err := c.QueryRow(ctx, "SELECT "+writable).Scan(&writes); err != nil {
+		return err
+	}
+	if !writes {
+		p.Unwritable = errReadOnly
+	}
+	if _, galera, err := serverOf(c.my); err != nil || !galera {
+		return err
+	}
+	var name, value string
+	status := make(map[string]string)
+	err := c.Each(ctx, showNodeState, nil, []any{&name, &value}, func() error {
+		status[name] = value
+		return nil
+	})
+	if p.Peers, _ = strconv.Atoi(status["wsrep_cluster_size"]); status["wsrep_local_state"] != stateSynced {
+		p.Peers = -1 // a donor may block for as long as its transfer or backup takes
+	}
+	return err
+}
+
+// probeConnector makes the connection of a probe.
+type probeConnector struct {
+	*connector
+	host  string
+	probe *sqllog.Probe
+}
+
+// Connect also reaches a server that the log must not write to, since its data still counts.
+func (c probeConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	cfg, err := c.configFor(c.host)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := dial(ctx, cfg)
+	if isCode(err, codeNoDatabase) {
+		cfg.DBName = ""
+		conn, err = dial(ctx, cfg)
+	}
+	if err != nil {
+		return nil, c.set.explainLogin(err)
+	}
+	prepared, err := c.prepare(ctx, conn)
+	if err == nil {
+		return prepared, nil
+	}
+	c.probe.Unwritable = err
+	if prepared, failed := newConnector(c.set, nil, true).prepare(ctx, conn); failed == nil {
+		return prepared, nil
+	}
+	return nil, errors.Join(err, conn.Close())
+}

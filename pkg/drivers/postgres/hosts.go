@@ -1,0 +1,81 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+)
+
+// selectHost restricts c to the host with the newest data.
+func (s *settings) selectHost(ctx context.Context, c *pgx.ConnConfig) error {
+	var hosts []string
+	for _, target := range targets(c) {
+		if host := hostName(target); !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
+	}
+	host, err := s.selector.Select(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	return restrict(c, host)
+}
+
+// targets returns the connection attempts of c. A host may have two: with TLS and without.
+func targets(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
+	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
+}
+
+func hostName(target *pgconn.FallbackConfig) string {
+	_, address := pgconn.NetworkAddress(target.Host, target.Port)
+	return address
+}
+
+func restrict(c *pgx.ConnConfig, host string) error {
+	left := slices.DeleteFunc(targets(c), func(target *pgconn.FallbackConfig) bool { return hostName(target) != host })
+	if len(left) == 0 {
+		return fmt.Errorf("the service file no longer names %s", host)
+	}
+	c.Host, c.Port, c.TLSConfig, c.Fallbacks = left[0].Host, left[0].Port, left[0].TLSConfig, left[1:]
+	return nil
+}
+
+// allowStandby is for callers that only read.
+func (s *settings) allowStandby() {
+	s.pool.ConnConfig.ValidateConnect, s.selector.Replicas = nil, true
+}
+
+// Probe implements sqllog.Prober.
+func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error) {
+	config := s.pool.ConnConfig.Copy()
+	config.ValidateConnect, config.DefaultQueryExecMode = nil, pgx.QueryExecModeExec // works behind any pooler
+	if err := s.reload(config); err != nil {
+		return nil, err
+	}
+	if err := restrict(config, host); err != nil {
+		return nil, err
+	}
+	c, err := pgx.ConnectConfig(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	var readOnly string
+	if err = libpq.Prepare(ctx, c); err == nil {
+		err = c.QueryRow(ctx, "SHOW transaction_read_only").Scan(&readOnly)
+	}
+	if err != nil {
+		disconnect(c)
+		return nil, err
+	}
+	p := &sqllog.Probe{Querier: conn{c, &Log{set: s}}, Close: func() { disconnect(c) }}
+	if readOnly != "off" {
+		p.Unwritable = errReadOnly
+	}
+	return p, nil
+}
