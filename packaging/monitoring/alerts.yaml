@@ -91,6 +91,14 @@ groups:
           summary: "Requests to {{ $labels.instance }} wait for a connection to the database"
           runbook: "Check that the database is not slow. Then allow keelson more connections, with pool_max_conns in the URL of --datastore."
 
+      - alert: KeelsonBackgroundJobFails
+        expr: keelson_background_failing > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The background job {{ $labels.task }} of keelson on {{ $labels.instance }} keeps failing"
+          runbook: "Look for `a background job keeps failing` in the log, and fix the cause that it names, such as a missing database privilege. The job recovers without a restart. See docs/monitoring.md."
+
       - alert: KeelsonReopened
         expr: increase(keelson_reopens_total[1h]) > 0
         labels: {severity: warning}

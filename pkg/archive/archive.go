@@ -25,6 +25,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/jobs"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -260,11 +262,18 @@ func (a *Archive) Run(ctx context.Context) {
 func (a *Archive) tidy(ctx context.Context) {
 	a.mu.Lock()
 	defer a.unlock()
-	if a.flush(ctx) != nil {
-		return // it was logged when the segment was queued
+	if len(a.unsaved) > 0 {
+		err := a.flush(ctx)
+		jobs.Report(ctx, jobs.History, err)
+		if err != nil {
+			return // it was logged when the segment was queued
+		}
 	}
 	c, err := a.look(ctx)
 	if err != nil {
+		if a.active {
+			jobs.Report(ctx, jobs.HistoryCleanup, err)
+		}
 		return // the next Save says why
 	}
 	// A gap must be on disk before the revision has caught up with the history of other data.
@@ -302,7 +311,9 @@ func (a *Archive) expire(ctx context.Context, c contents) {
 }
 
 func (a *Archive) drop(ctx context.Context, segments []segment, notes []note) {
-	if err := remove(ctx, a.blobs, segments, notes); err != nil && ctx.Err() == nil {
+	err := remove(ctx, a.blobs, segments, notes)
+	jobs.Report(ctx, jobs.HistoryCleanup, err)
+	if err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -97,6 +98,9 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 		return nil
 	case err == nil, !a.opt.Shared && a.opened == nil: // the only writer knows the last segment
 		err = a.save(ctx, log, freed, c)
+	}
+	if err != nil || len(a.unsaved) == 0 {
+		jobs.Report(ctx, jobs.History, err)
 	}
 	if err != nil && ctx.Err() != nil {
 		return err

@@ -20,6 +20,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -345,6 +346,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			}
 			err = b.backup(ctx)
 		}
+		jobs.Report(ctx, jobs.Backup, err)
 		if err == nil {
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -42,7 +43,9 @@ func (n *Node) compareOften(ctx context.Context) {
 		if !n.newest().Status().Leads {
 			continue
 		}
-		if err := n.Compare(ctx); err != nil && ctx.Err() == nil {
+		err := n.Compare(ctx)
+		jobs.Report(ctx, jobs.CorruptCheck, err)
+		if err != nil && ctx.Err() == nil {
 			n.log.WithError(err).Warn("comparing the data of the nodes failed; trying again at the next interval")
 		}
 	}

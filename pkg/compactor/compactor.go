@@ -18,6 +18,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/internal/units"
 )
 
@@ -184,7 +185,9 @@ func (c *compactor) wait(ctx context.Context, d time.Duration) bool {
 func (c *compactor) compact(ctx context.Context, revision int64) bool {
 	start := c.clock.Now()
 	log := c.log.WithField("revision", revision)
-	if err := c.target.Compact(ctx, revision); err != nil {
+	err := c.target.Compact(ctx, revision)
+	jobs.Report(ctx, jobs.AutoCompaction, err)
+	if err != nil {
 		if ctx.Err() == nil {
 			log.WithError(err).Warn("auto compaction failed; trying again")
 		}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -38,6 +39,7 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
+	jobs        *jobs.Monitor
 	commits     *commitMetrics
 	compactions *compactionMetrics
 	responses   *server.ResponseBudget
@@ -73,7 +75,7 @@ const (
 // openBackend opens the data, which is locked from then on if it is in a directory.
 func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	b := &backend{
-		set: set, log: set.Logger, memberID: deriveID("member", set.Name),
+		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
 	var err error
@@ -159,7 +161,7 @@ func (b *backend) generation(ctx context.Context) (*generation, error) {
 // served, and failed after a failure that only a new process can cure.
 func (b *backend) run(ready func(bool), failed func(error)) {
 	keeping, endKeeping := context.WithCancel(context.Background())
-	workers, endWorkers := context.WithCancel(context.Background())
+	workers, endWorkers := context.WithCancel(b.jobs.Context(context.Background()))
 	b.endKeeping, b.endWorkers = endKeeping, endWorkers
 	b.newest().run()
 	b.keeping.Go(func() error {

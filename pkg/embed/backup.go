@@ -132,11 +132,11 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 }
 
 // start begins.
-func (b *backups) start() {
+func (b *backups) start(ctx context.Context) {
 	if b == nil {
 		return
 	}
-	ctx, end := context.WithCancel(context.Background())
+	ctx, end := context.WithCancel(ctx)
 	b.stop = end
 	go func() {
 		defer close(b.done)

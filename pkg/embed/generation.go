@@ -51,7 +51,7 @@ func (g *generation) load(ctx context.Context) error {
 	b := g.backend
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
-	s, err := store.Open(ctx, g.data, store.Options{
+	s, err := store.Open(b.jobs.Context(ctx), g.data, store.Options{
 		Logger:         b.log,
 		CacheBytes:     b.set.CacheBytes,
 		CacheGrown:     b.set.memory.Grown,
@@ -142,9 +142,10 @@ func (g *generation) fail(err error) {
 
 // run starts the goroutines.
 func (g *generation) run() {
-	storeCtx, endStore := context.WithCancel(context.Background())
-	hubCtx, endHub := context.WithCancel(context.Background())
-	workers, endWorkers := context.WithCancel(context.Background())
+	background := g.backend.jobs.Context(context.Background())
+	storeCtx, endStore := context.WithCancel(background)
+	hubCtx, endHub := context.WithCancel(background)
+	workers, endWorkers := context.WithCancel(background)
 	g.endStore, g.endHub, g.endWorkers = endStore, endHub, endWorkers
 	g.storeDone.Go(func() error {
 		err := g.store.Run(storeCtx, store.Listener{OnApply: g.applied, WantsPrev: g.hub.WantsPrev})

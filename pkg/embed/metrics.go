@@ -41,6 +41,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 			}, func() float64 { return float64(max(0, b.history.Stats().Oldest.Unix())) }),
 		)
 	}
+	registry.MustRegister(b.jobs.Collectors()...)
 	registry.MustRegister(fileDescriptors()...)
 	registry.MustRegister(b.data.Metrics()...)
 	return registry

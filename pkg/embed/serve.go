@@ -41,6 +41,7 @@ func (s *Server) build() error {
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Leader:               s.backend.leader,
+		CheckJobs:            s.backend.jobs.Check,
 		ClientClusterID:      s.clusterID.Load,
 		MemberID:             s.backend.memberID,
 		Name:                 set.Name,
@@ -138,7 +139,7 @@ func (s *Server) serve() {
 	s.serving.Go(s.watchCertificates)
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
-	s.backups.start()
+	s.backups.start(s.backend.jobs.Context(context.Background()))
 }
 
 // shutdown stops everything from the clients to the disk.

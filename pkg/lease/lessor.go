@@ -27,6 +27,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/share"
 )
 
@@ -330,6 +331,7 @@ func (l *Lessor) Stats() Stats {
 // full, and those that pass their deadline are revoked. A revoke that fails
 // is tried again. It returns nil, after the revokes in flight have returned.
 func (l *Lessor) Run(ctx context.Context) error {
+	defer jobs.Report(ctx, jobs.LeaseExpiry, nil) // the next primary takes over
 	expired, ok := l.inheritExpired(ctx)
 	if !ok {
 		return nil
@@ -442,6 +444,7 @@ func (l *Lessor) revokeAll(ctx context.Context, expired []*entry) {
 	for _, e := range expired {
 		wg.Go(func() {
 			err := l.revoke(ctx, e.id)
+			jobs.Report(ctx, jobs.LeaseExpiry, err)
 			l.recordRevoke(ctx, e, err)
 		})
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/jobs"
 )
 
 // Shared lets several lessors of the same leases work together. Its methods are safe
@@ -50,6 +52,7 @@ func (l *Lessor) inheritExpired(ctx context.Context) (expired []int64, ok bool) 
 		if expired, err = l.expiredBefore(ctx); err == nil {
 			break
 		}
+		jobs.Report(ctx, jobs.LeaseExpiry, err)
 		if ctx.Err() == nil {
 			l.log.WithError(err).Warnf("cannot learn which leases have expired; trying again in %v", l.retry)
 		}
@@ -57,6 +60,7 @@ func (l *Lessor) inheritExpired(ctx context.Context) (expired []int64, ok bool) 
 			return nil, false
 		}
 	}
+	jobs.Report(ctx, jobs.LeaseExpiry, nil)
 	return expired, true
 }
 
@@ -89,7 +93,9 @@ func (l *Lessor) checkpointLoop(ctx context.Context) {
 		}
 		// After an error other lessors show these leases with a little more time than
 		// they have.
-		if err := l.shared.NoteLeases(ctx, left); err != nil && ctx.Err() == nil {
+		err := l.shared.NoteLeases(ctx, left)
+		jobs.Report(ctx, jobs.LeaseDeadlines, err)
+		if err != nil && ctx.Err() == nil {
 			l.log.WithError(err).Warnf("cannot tell other instances the time that %d leases have left", len(left))
 		}
 	}
@@ -118,6 +124,7 @@ func (l *Lessor) confirmExpired(ctx context.Context, expired []*entry) []*entry 
 	}
 	left, err := l.shared.ExpireLeases(ctx, ids)
 	if err != nil {
+		jobs.Report(ctx, jobs.LeaseExpiry, err)
 		if ctx.Err() == nil {
 			l.log.WithError(err).Warnf("%d leases have expired but could not be revoked; trying again in %v", len(ids), l.retry)
 		}

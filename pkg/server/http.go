@@ -34,6 +34,7 @@ func (s *Server) routes(metrics http.Handler) http.Handler {
 		{"serializable_read", s.checkSerializable},
 	})
 	s.handleChecks(mux, "readyz", []check{
+		{jobsCheck, func(context.Context) error { return s.checkJobs(true) }},
 		{"data_corruption", s.checkCorruption},
 		{"linearizable_read", s.checkLinearizable},
 		{"non_learner", s.checkLearner},
@@ -43,6 +44,16 @@ func (s *Server) routes(metrics http.Handler) http.Handler {
 	handleGet(mux, "/debug/vars", s.serveDebugVars)
 	mux.Handle("/metrics", metrics)
 	return mux
+}
+
+// jobsCheck is the only check that etcd lacks. Reports list it only when it fails.
+const jobsCheck = "background_jobs"
+
+func (s *Server) checkJobs(essentialOnly bool) error {
+	if s.cfg.CheckJobs == nil {
+		return nil
+	}
+	return s.cfg.CheckJobs(essentialOnly)
 }
 
 // checkLearner fails on a learner, which may be far behind.
@@ -75,7 +86,7 @@ type healthBody struct {
 }
 
 // serveHealth is the older health check. It fails if an alarm is raised that the
-// request does not exclude, if there is no leader, or if a read fails.
+// request does not exclude, if there is no leader, or if a read or a background job fails.
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	reason := s.unhealthyReason(r)
 	if reason == "" {
@@ -105,13 +116,18 @@ func (s *Server) unhealthyReason(r *http.Request) string {
 		return "ALARM UNKNOWN"
 	}
 	read := s.checkLinearizable
-	if r.URL.Query().Get("serializable") == "true" {
+	serializable := r.URL.Query().Get("serializable") == "true"
+	if serializable {
 		read = s.checkSerializable
 	} else if _, ok := s.cfg.Leader(); !ok {
 		return "RAFT NO LEADER"
 	}
 	if err := read(r.Context()); err != nil {
 		return fmt.Sprintf("RANGE ERROR:%s", err)
+	}
+	// Liveness probes use the serializable check, and a restart would not help.
+	if err := s.checkJobs(false); err != nil && !serializable && !slices.Contains(excluded, jobsCheck) {
+		return fmt.Sprintf("BACKGROUND JOB ERROR:%s", err)
 	}
 	return ""
 }
@@ -178,7 +194,7 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 		if err != nil {
 			failed = true
 			fmt.Fprintf(&report, "[-]%s failed: %v\n", c.name, err)
-		} else {
+		} else if c.name != jobsCheck {
 			fmt.Fprintf(&report, "[+]%s ok\n", c.name)
 		}
 	}

@@ -75,6 +75,10 @@ type Config struct {
 	// ClientClusterID, if set, returns the ID for response headers instead of ClusterID.
 	ClientClusterID func() uint64
 
+	// CheckJobs, if set, returns an error while background jobs keep failing. /readyz asks
+	// only about those that are essential to clients.
+	CheckJobs func(essentialOnly bool) error
+
 	// Version is the etcd version that clients see, by which they choose features:
 	// version.Etcd.
 	Version string

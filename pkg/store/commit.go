@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -400,6 +401,7 @@ func (s *Store) swapState(st state) (told chan struct{}) {
 // follow catches up if another instance has written.
 func (s *Store) follow(ctx context.Context) error {
 	err := s.catchUp(ctx)
+	jobs.Report(ctx, jobs.Follow, err)
 	if err == nil || isFinal(err) {
 		return err
 	}

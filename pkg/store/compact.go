@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -226,6 +227,7 @@ func (d *deleter) delete(ctx context.Context, seqs []int64) error {
 	defer d.save(ctx)()
 	for said := false; len(seqs) > 0 && ctx.Err() == nil; said = true {
 		err := d.log.Compact(ctx, seqs)
+		jobs.Report(ctx, jobs.Compaction, err)
 		switch {
 		case err == nil:
 			return nil

@@ -124,6 +124,19 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonReopened", alertstate="firing", severity="warning", instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
 
+  - name: a background job fails briefly, and another until it is fixed
+    interval: 1m
+    input_series:
+      - {series: 'keelson_background_failing{instance="a", task="poll"}', values: '0x3 1 0x30'}
+      - {series: 'keelson_background_failing{instance="a", task="lease_claim"}', values: '0x9 1x10 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonBackgroundJobFails", alertstate="firing", severity="critical", instance="a", task="lease_claim"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m}
+
   - name: backups of two clusters, of which one server knows a newer one, and one that has none (an infinite age)
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -32,6 +33,7 @@ func (p *Poll) Run(ctx context.Context, notify func(eventlog.Position)) error {
 			return nil
 		}
 		newest, err := p.Head(ctx)
+		jobs.Report(ctx, jobs.Poll, err)
 		switch {
 		case err == nil:
 			head = newest

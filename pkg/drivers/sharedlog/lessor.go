@@ -8,6 +8,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/internal/jobs"
 )
 
 // One instance at a time expires leases. A row of the database has its name and the time
@@ -60,9 +62,15 @@ func (l *Lead) Run(ctx context.Context, run func(context.Context) error) error {
 }
 
 func (l *Lead) claim(ctx context.Context, first bool) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, ClaimInterval)
+	bounded, cancel := context.WithTimeout(ctx, ClaimInterval)
 	defer cancel()
-	return l.Claim(ctx, first)
+	held, err := l.Claim(bounded, first)
+	if _, ok := l.Status.Answers(); ok {
+		jobs.Report(ctx, jobs.LeaseClaim, err)
+	} else { // Poll reports the outage, which must not delay readiness once it is over
+		jobs.Report(ctx, jobs.LeaseClaim, nil)
+	}
+	return held, err
 }
 
 // lead calls run while this instance holds the row, which it has claimed at since.
