@@ -75,15 +75,15 @@ func (l *Log) AppendAll(ctx context.Context, batches ...*eventlog.Batch) error {
 	if err := l.head.check(batches); err != nil {
 		return err
 	}
-	return l.whileFull(addedBytes(batches), func() error { return l.appendAll(batches) })
+	return l.retryOnFull(addedBytes(batches), func() error { return l.appendAll(batches) })
 }
 
-// whileFull runs write, and repeats it while it finds no space and the reserve still has
+// retryOnFull runs write, and repeats it while it finds no space and the reserve still has
 // some. bytes is about how much it writes. The reserve is not used for a write that is
 // larger than the reserve.
-func (l *Log) whileFull(bytes int64, write func() error) error {
+func (l *Log) retryOnFull(bytes int64, write func() error) error {
 	for {
-		err := l.blame(write())
+		err := l.diagnose(write())
 		if !isFull(err) {
 			return err
 		}
@@ -99,7 +99,7 @@ func (l *Log) appendAll(batches []*eventlog.Batch) error {
 	if err := l.begin(); err != nil {
 		return l.fail(err)
 	}
-	doomed, compacts := l.compaction.doomed, false
+	pending, compacts := l.compaction.pending, false
 	var err error
 	for _, batch := range batches {
 		if err == nil {
@@ -107,15 +107,15 @@ func (l *Log) appendAll(batches []*eventlog.Batch) error {
 		}
 	}
 	if err == nil {
-		compacts, err = l.takeAlong()
+		compacts, err = l.piggyback()
 	}
 	if err != nil {
-		l.compaction.doomed = doomed
+		l.compaction.pending = pending
 		return l.rollback(err)
 	}
 	l.writer.countDue = l.size.uncounted.Add(addedBytes(batches)) >= countEvery || compacts
 	if err := l.commit(); isFull(err) {
-		l.compaction.doomed = doomed
+		l.compaction.pending = pending
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
@@ -197,13 +197,13 @@ func (l *Log) commit() error {
 		commit = func() error { return hook(once) }
 	}
 	if err := commit(); err != nil {
-		if err := l.blame(err); isFull(err) {
+		if err := l.diagnose(err); isFull(err) {
 			l.size.uncounted.Store(countEvery) // the result of countPages is out of date
 			return l.rollback(err)
 		}
 		return l.fail(fmt.Errorf("%w: commit: %w", eventlog.ErrFailed, err))
 	}
-	l.compaction.left.Store(int64(len(l.compaction.doomed)))
+	l.compaction.left.Store(int64(len(l.compaction.pending)))
 	for _, c := range l.writer.copies {
 		c.note()
 	}

@@ -64,8 +64,8 @@ type checkpoints struct {
 	wanted    chan struct{} // buffered; asks for a checkpoint beside the writer
 	notBefore time.Time     // after another program has held one up, batches ask for none before this time; belongs to the holder of writer's token
 
-	mu      sync.Mutex // held during a checkpoint
-	janitor *conn      // mu; makes them
+	mu           sync.Mutex // held during a checkpoint
+	checkpointer *conn      // mu; makes them
 
 	// Only the holder of mu writes these.
 	done    atomic.Int64 // completed checkpoints
@@ -162,7 +162,7 @@ func (l *Log) afterCommit() {
 	}
 	wal, err := l.writer.ints("PRAGMA wal_checkpoint(NOOP)") // busy, frames, copied
 	if err != nil {
-		l.mishap(err, checkpointFailed)
+		l.backgroundError(err, checkpointFailed)
 		return
 	}
 	used := wal[1]*frameSize + walHeader
@@ -173,7 +173,7 @@ func (l *Log) afterCommit() {
 	case now.Before(l.checkpoints.notBefore):
 	case used >= l.wal.limit:
 		if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
-			l.mishap(err, checkpointFailed)
+			l.backgroundError(err, checkpointFailed)
 		}
 	case l.wal.due():
 		select {
@@ -188,8 +188,8 @@ func (l *Log) checkpointLoop() {
 	defer l.stopped.Done()
 	idle := time.NewTicker(idleAfter / 2)
 	defer idle.Stop()
-	place := time.NewTicker(placeEvery)
-	defer place.Stop()
+	fileCheck := time.NewTicker(fileCheckInterval)
+	defer fileCheck.Stop()
 	for {
 		var err error
 		select {
@@ -197,26 +197,26 @@ func (l *Log) checkpointLoop() {
 			return
 		case <-l.checkpoints.wanted:
 			if l.wal.due() { // no other checkpoint has run since this one was asked for
-				err = l.checkpointBeside()
+				err = l.checkpointInBackground()
 			}
 		case <-idle.C:
 			err = l.checkpointIdle()
-		case <-place.C:
+		case <-fileCheck.C:
 			if l.failed.Load() == nil {
-				err = l.checkPlace()
+				err = l.checkFiles()
 			}
 		}
 		if err != nil && !errors.Is(err, eventlog.ErrClosed) {
-			l.mishap(err, checkpointFailed)
+			l.backgroundError(err, checkpointFailed)
 		}
 	}
 }
 
 const checkpointFailed = "a checkpoint failed; it will be retried"
 
-// checkpointBeside copies most of the WAL while the writer goes on. If the WAL is long
+// checkpointInBackground copies most of the WAL while the writer goes on. If the WAL is long
 // enough, the next batch then starts at its beginning.
-func (l *Log) checkpointBeside() error {
+func (l *Log) checkpointInBackground() error {
 	if l.wal.frames.Load()*frameSize >= l.wal.restart {
 		return l.restartWAL()
 	}
@@ -266,8 +266,8 @@ func (l *Log) checkpointPassive() error {
 func (l *Log) copyWAL(pragma string) (res []int64, err error) {
 	l.pages.Invalidate()
 	defer l.pages.Invalidate()
-	err = l.whileFull(0, func() error {
-		res, err = l.checkpoints.janitor.ints(pragma)
+	err = l.retryOnFull(0, func() error {
+		res, err = l.checkpoints.checkpointer.ints(pragma)
 		return err
 	})
 	return res, err

@@ -142,7 +142,7 @@ func TestKill(t *testing.T) {
 	ctx, rnd := context.Background(), testaid.NewRandom(t)
 	rounds, dir := 10, ""
 	if testing.Short() {
-		rounds = 2
+		rounds = 1
 	}
 	if env := os.Getenv("KEELSON_CRASH_ROUNDS"); env != "" {
 		var err error

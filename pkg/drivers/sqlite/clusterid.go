@@ -25,7 +25,7 @@ func (l *Log) ClusterID(ctx context.Context, initial uint64) (uint64, error) {
 	defer l.release()
 	id, slot, err := l.readClusterID()
 	if err != nil || id != 0 || !slot || initial == 0 {
-		return id, l.blame(err)
+		return id, l.diagnose(err)
 	}
 	return initial, l.setClusterID(initial)
 }
@@ -41,7 +41,7 @@ func (l *Log) SetClusterID(ctx context.Context, id uint64) error {
 
 // setClusterID is SetClusterID for the holder of the token.
 func (l *Log) setClusterID(id uint64) error {
-	return l.whileFull(0, func() error {
+	return l.retryOnFull(0, func() error {
 		return l.transact(func(func() bool) error { return writeClusterID(l.writer.conn, id) })
 	})
 }

@@ -18,25 +18,23 @@ const (
 	chunkTime = 20 * time.Microsecond
 	chunkRows = 64
 
-	// While batches come, Compact makes no transactions of its own: an Append would wait
-	// for their fsync. Instead each batch also deletes some records. This takes up to
-	// half of the time of the batch itself (alongShare). alongCost of that is for pages
-	// that every deletion changes.
+	// Under write load, compaction piggybacks on the transactions of appends, which would
+	// otherwise wait for its fsyncs. It may add 1/piggybackShare to a batch's time, of which
+	// piggybackCost is fixed overhead.
 	//
-	// After a pause of quietTime, Compact goes on in its own transactions. They delete
-	// for about as long as a batch takes, so that a batch which comes meanwhile waits
-	// only a little. If no batch came for idleTime, they take maxPace.
-	alongShare = 2
-	alongCost  = 50 * time.Microsecond
-	quietTime  = 10 * time.Millisecond
-	idleTime   = time.Second
-	minPace    = 100 * time.Microsecond
-	maxPace    = 3 * time.Millisecond
+	// After quietTime without a batch, it uses its own transactions, each about as long as
+	// a batch so that a new batch waits only briefly. After idleTime they take maxPace.
+	piggybackShare = 2
+	piggybackCost  = 50 * time.Microsecond
+	quietTime      = 10 * time.Millisecond
+	idleTime       = time.Second
+	minPace        = 100 * time.Microsecond
+	maxPace        = 3 * time.Millisecond
 
 	// This many pages may stay free for future writes. Compact returns the rest. With a
 	// smaller share, pages would be moved although the space is soon needed again.
-	freeShare  = 0.25
-	freeNumber = 4 << 20 / pageSize
+	freeShare    = 0.25
+	minFreePages = 4 << 20 / pageSize
 
 	// vacuumStep moves 4 pages.
 	vacuumStep = "PRAGMA incremental_vacuum(4)"
@@ -51,14 +49,14 @@ type compaction struct {
 	waiting atomic.Int32  // how many wait for one
 	freed   chan struct{} // buffered; tells vacuumLoop to check
 
-	left  atomic.Int64 // length of doomed after the last commit
-	along atomic.Int64 // how many batches have done some of the work
+	left        atomic.Int64 // length of pending after the last commit
+	piggybacked atomic.Int64 // how many batches have done some of the work
 
 	// These belong to the holder of writer's token.
-	doomed []int64 // records that Compact must still delete, in order
-	spare  *spare  // how many pages may stay free; nil if none are to be returned
-	chunk  int     // how many records are deleted at once
-	pace   pace
+	pending   []int64    // records that Compact must still delete, in order
+	freeLimit *freeLimit // how many pages may stay free; nil if none are to be returned
+	chunk     int        // how many records are deleted at once
+	pace      pace
 }
 
 func newCompaction() compaction {
@@ -76,11 +74,11 @@ type pace struct {
 // Compact implements eventlog.Log. Free pages are returned to the file system after
 // Compact has returned.
 func (l *Log) Compact(ctx context.Context, seqs []int64) error {
-	err := l.alone(ctx, func() error {
-		if err := l.doom(ctx, seqs); err != nil {
+	err := l.exclusive(ctx, func() error {
+		if err := l.scheduleDeletes(ctx, seqs); err != nil {
 			return err
 		}
-		return l.workOff(ctx, func() bool { return l.compaction.left.Load() > 0 }, l.deleteDoomed)
+		return l.drain(ctx, func() bool { return l.compaction.left.Load() > 0 }, l.deletePending)
 	})
 	select {
 	case l.compaction.freed <- struct{}{}:
@@ -100,18 +98,18 @@ func (l *Log) vacuumLoop() {
 		case <-l.done:
 			return
 		}
-		err := l.alone(ctx, func() error {
-			return l.vacuum(ctx, spare{freeShare, freeNumber}, func() bool { return l.compaction.waiting.Load() == 0 })
+		err := l.exclusive(ctx, func() error {
+			return l.vacuum(ctx, freeLimit{freeShare, minFreePages}, func() bool { return l.compaction.waiting.Load() == 0 })
 		})
 		if err != nil && !errors.Is(err, eventlog.ErrClosed) {
-			l.mishap(err, "cannot return free pages to the file system; the next compaction will retry")
+			l.backgroundError(err, "cannot return free pages to the file system; the next compaction will retry")
 		}
 	}
 }
 
-// alone runs fn while no other Compact or Defragment runs. Afterwards batches have no
+// exclusive runs fn while no other Compact or Defragment runs. Afterwards batches have no
 // work left to do for it.
-func (l *Log) alone(ctx context.Context, fn func() error) error {
+func (l *Log) exclusive(ctx context.Context, fn func() error) error {
 	if err := l.enter(ctx); err != nil {
 		return err
 	}
@@ -139,15 +137,15 @@ func (l *Log) enter(ctx context.Context) error {
 
 func (l *Log) leave() {
 	if l.acquire(context.Background()) == nil { // else the log is closed or has failed, and nobody writes
-		l.compaction.doomed, l.compaction.spare = nil, nil
+		l.compaction.pending, l.compaction.freeLimit = nil, nil
 		l.release()
 	}
 	l.scans.held.Store(0)
 	<-l.compaction.one
 }
 
-// doom notes which records to delete.
-func (l *Log) doom(ctx context.Context, seqs []int64) error {
+// scheduleDeletes sets the records to delete.
+func (l *Log) scheduleDeletes(ctx context.Context, seqs []int64) error {
 	seqs = slices.Clone(seqs)
 	slices.Sort(seqs)
 	if err := l.acquire(ctx); err != nil {
@@ -158,21 +156,21 @@ func (l *Log) doom(ctx context.Context, seqs []int64) error {
 	if n < len(seqs) && seqs[n] <= l.head.seq {
 		return fmt.Errorf("compact: record %d is not below the newest compaction mark, record %d", seqs[n], l.head.mark)
 	}
-	l.compaction.doomed = seqs[:n] // the others do not exist
+	l.compaction.pending = seqs[:n] // the others do not exist
 	l.compaction.left.Store(int64(n))
 	return nil
 }
 
-// workOff runs work in its own transactions until none is left. It waits while batches do
-// the work, or while Scans hold it up.
-func (l *Log) workOff(ctx context.Context, left func() bool, work func(more func() bool) error) error {
+// drain runs work in separate transactions until none is left. It pauses while appends do the
+// work, or while a Scan is open.
+func (l *Log) drain(ctx context.Context, left func() bool, work func(more func() bool) error) error {
 	for left() {
-		along := l.compaction.along.Load()
+		piggybacked := l.compaction.piggybacked.Load()
 		if err := l.step(ctx, work); err != nil {
 			return err
 		}
-		for held := l.scans.open.Load() > 0; left() && (held || along != l.compaction.along.Load()); held = l.scans.open.Load() > 0 {
-			along = l.compaction.along.Load()
+		for held := l.scans.open.Load() > 0; left() && (held || piggybacked != l.compaction.piggybacked.Load()); held = l.scans.open.Load() > 0 {
+			piggybacked = l.compaction.piggybacked.Load()
 			start := time.Now()
 			if err := l.pause(ctx); err != nil {
 				return err
@@ -199,25 +197,25 @@ func (l *Log) pause(ctx context.Context) error {
 	}
 }
 
-// takeAlong does some of Compact's work in the transaction of a batch. It reports whether
+// piggyback does some of Compact's work in the transaction of a batch. It reports whether
 // there was any.
-func (l *Log) takeAlong() (some bool, err error) {
+func (l *Log) piggyback() (some bool, err error) {
 	if l.scans.open.Load() > 0 {
 		return false, nil
 	}
-	c, work := &l.compaction, l.deleteDoomed
-	if len(c.doomed) == 0 {
-		if c.spare == nil {
+	c, work := &l.compaction, l.deletePending
+	if len(c.pending) == 0 {
+		if c.freeLimit == nil {
 			return false, nil
 		}
-		work = func(more func() bool) error { return l.movePages(*c.spare, more) }
+		work = func(more func() bool) error { return l.movePages(*c.freeLimit, more) }
 	}
-	c.along.Add(1)
+	c.piggybacked.Add(1)
 	start := time.Now()
-	err = work(func() bool { return time.Since(start) < c.pace.batch/alongShare-alongCost })
+	err = work(func() bool { return time.Since(start) < c.pace.batch/piggybackShare-piggybackCost })
 	c.pace.worked = time.Since(start)
 	if errors.Is(err, errStuck) {
-		c.spare, err = nil, nil // vacuum will find the same error
+		c.freeLimit, err = nil, nil // vacuum will find the same error
 	}
 	return true, err
 }
@@ -235,17 +233,17 @@ func (p *pace) note(start time.Time) {
 	}
 }
 
-// deleteDoomed deletes doomed records in the current transaction, from the first one on,
+// deletePending deletes pending records in the current transaction, from the first one on,
 // until more returns false.
-func (l *Log) deleteDoomed(more func() bool) error {
+func (l *Log) deletePending(more func() bool) error {
 	c := &l.compaction
 	var floor, deleted int64
-	for first := true; len(c.doomed) > 0 && (first || more()); first = false {
+	for first := true; len(c.pending) > 0 && (first || more()); first = false {
 		start := time.Now()
-		n := run(c.doomed[:min(len(c.doomed), c.chunk)])
-		changes, err := l.writer.execChanges("DELETE FROM log WHERE seq BETWEEN ? AND ?", c.doomed[0], c.doomed[n-1])
+		n := run(c.pending[:min(len(c.pending), c.chunk)])
+		changes, err := l.writer.execChanges("DELETE FROM log WHERE seq BETWEEN ? AND ?", c.pending[0], c.pending[n-1])
 		if err != nil {
-			return fmt.Errorf("delete records %d to %d: %w", c.doomed[0], c.doomed[n-1], err)
+			return fmt.Errorf("delete records %d to %d: %w", c.pending[0], c.pending[n-1], err)
 		}
 		switch took := time.Since(start); {
 		case took > 2*chunkTime:
@@ -254,10 +252,10 @@ func (l *Log) deleteDoomed(more func() bool) error {
 			c.chunk = min(2*n, chunkRows)
 		}
 		if changes > 0 {
-			floor = c.doomed[n-1]
+			floor = c.pending[n-1]
 			deleted += changes
 		}
-		c.doomed = c.doomed[n:]
+		c.pending = c.pending[n:]
 	}
 	if deleted == 0 {
 		return nil
@@ -289,7 +287,7 @@ func (l *Log) step(ctx context.Context, fn func(more func() bool) error) error {
 	if l.scans.open.Load() > 0 {
 		return nil
 	}
-	return l.whileFull(0, func() error { return l.transact(fn) })
+	return l.retryOnFull(0, func() error { return l.transact(fn) })
 }
 
 // transact is step for the holder of the token.
@@ -301,46 +299,46 @@ func (l *Log) transact(fn func(more func() bool) error) error {
 	if err := l.begin(); err != nil {
 		return l.fail(err)
 	}
-	doomed := l.compaction.doomed
+	pending := l.compaction.pending
 	if err := fn(func() bool { return l.writer.waiting.Load() == 0 && time.Since(start) < limit }); err != nil {
-		l.compaction.doomed = doomed
+		l.compaction.pending = pending
 		return l.rollback(err)
 	}
 	if err := l.commit(); err != nil {
-		l.compaction.doomed = doomed
+		l.compaction.pending = pending
 		return err
 	}
 	l.afterCommit()
 	return nil
 }
 
-// spare is how many pages may stay free: this share of all pages, or this number if that
-// is more.
-type spare struct {
+// freeLimit is how many pages may stay free: a share of all pages or a fixed number,
+// whichever is larger.
+type freeLimit struct {
 	share  float64
 	number int64
 }
 
 // exceeded reports whether too many pages are free.
-func (s spare) exceeded(free, pages int64) bool {
+func (s freeLimit) exceeded(free, pages int64) bool {
 	return free > max(s.number, int64(s.share*float64(pages)))
 }
 
 // vacuum moves pages from the end of the file into free ones until s allows the rest, or
-// goOn returns false.
-func (l *Log) vacuum(ctx context.Context, s spare, goOn func() bool) error {
+// keepGoing returns false.
+func (l *Log) vacuum(ctx context.Context, s freeLimit, keepGoing func() bool) error {
 	if err := l.acquire(ctx); err != nil {
 		return err
 	}
-	l.compaction.spare = &s
+	l.compaction.freeLimit = &s
 	l.release()
-	return l.workOff(ctx, func() bool { return s.exceeded(l.size.free.Load(), l.size.pages.Load()) && goOn() },
+	return l.drain(ctx, func() bool { return s.exceeded(l.size.free.Load(), l.size.pages.Load()) && keepGoing() },
 		func(more func() bool) error { return l.movePages(s, more) })
 }
 
 // movePages moves pages in the current transaction, until s allows the remaining free
 // pages, or more returns false.
-func (l *Log) movePages(s spare, more func() bool) error {
+func (l *Log) movePages(s freeLimit, more func() bool) error {
 	pages := l.size.pages.Load()
 	free, err := l.writer.int("PRAGMA freelist_count")
 	for first := true; err == nil && s.exceeded(free, pages) && (first || more()); first = false {
@@ -358,8 +356,8 @@ func (l *Log) movePages(s spare, more func() bool) error {
 // Defragment implements eventlog.Log. It removes all free pages, in small transactions,
 // truncates the database and the WAL, and erases the remains of deleted records (erase.go).
 func (l *Log) Defragment(ctx context.Context) error {
-	return l.alone(ctx, func() error {
-		if err := l.vacuum(ctx, spare{0, 0}, func() bool { return true }); err != nil {
+	return l.exclusive(ctx, func() error {
+		if err := l.vacuum(ctx, freeLimit{0, 0}, func() bool { return true }); err != nil {
 			return err
 		}
 		// Space comes first: erasing needs some, and may be interrupted.

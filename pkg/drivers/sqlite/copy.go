@@ -274,14 +274,14 @@ func (c *Copy) Rest(ctx context.Context, fn func(first int64, content []byte) er
 			err = fmt.Errorf("%w: a page of %d to %d is missing", eventlog.ErrCorrupt, pages[0], pages[len(pages)-1])
 		}
 		if err != nil {
-			return 0, c.log.blame(err)
+			return 0, c.log.diagnose(err)
 		}
 		if _, err := aside.Write(content); err != nil {
 			return 0, err
 		}
 	}
 	if err := c.thaw(); err != nil {
-		return 0, c.log.blame(err)
+		return 0, c.log.diagnose(err)
 	}
 	if _, err := aside.Seek(0, io.SeekStart); err != nil {
 		return 0, err

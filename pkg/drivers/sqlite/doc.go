@@ -13,7 +13,7 @@
 //	Journal ─────────────────────────────────────────▶ the journal, concurrently with the writer
 //	Tail, Values, Scan ──────────────────────────────▶ readers  short transactions
 //	Values ──────────────────────────────────────────▶ the file, for checkpointed records
-//	checkpointLoop ──────────────────────────────────▶ janitor  PRAGMA wal_checkpoint
+//	checkpointLoop ──────────────────────────────────▶ checkpointer, a separate connection
 //	Load ────────────────────────────────────────────▶ the file, if the WAL is empty
 //	Copy ────────────────────────────────────────────▶ the file, concurrently with all of them: copy.go
 //	Importer ────────────────────────────────────────▶ a new database

@@ -35,13 +35,13 @@ const (
 	// of batches cannot stall the work.
 	eraseLeaves = 32
 
-	// readerPatience is how long Defragment waits for a reader in another process.
-	readerPatience = 3 * time.Second
+	// readerTimeout is how long Defragment waits for a reader in another process.
+	readerTimeout = 3 * time.Second
 )
 
 var errReader = errors.New("another process is reading the SQLite database, so deleted values remain in its files: end that process's transaction and defragment again")
 
-// erase removes the remains of deleted records from all files. The caller is in alone.
+// erase removes the remains of deleted records from all files. The caller is in exclusive.
 func (l *Log) erase(ctx context.Context) error {
 	if err := l.CheckPages(); errors.Is(err, ErrForeign) {
 		l.logger.WithError(err).Warn("cannot erase deleted values from the pages of this database")
@@ -62,7 +62,7 @@ func (l *Log) emptyWAL(ctx context.Context) error {
 		if empty, err := l.truncateWAL(ctx); empty || err != nil {
 			return err
 		}
-		if time.Since(start) > readerPatience {
+		if time.Since(start) > readerTimeout {
 			return errReader
 		}
 		select {
@@ -96,13 +96,13 @@ func (l *Log) erasePages(ctx context.Context) error {
 	if err := l.acquire(ctx); err != nil {
 		return err
 	}
-	l.compaction.spare = nil // batches move no more pages
+	l.compaction.freeLimit = nil // batches move no more pages
 	l.release()
 	file := pageFile{l.writer.conn}
 	eraser := &sqlitefile.Eraser{File: file, Write: file.write}
 	var leaves []int64
-	err := l.workOff(ctx, func() bool { return leaves == nil }, func(func() bool) error {
-		err := l.movePages(spare{}, func() bool { return true }) // an append may have freed an inner page
+	err := l.drain(ctx, func() bool { return leaves == nil }, func(func() bool) error {
+		err := l.movePages(freeLimit{}, func() bool { return true }) // an append may have freed an inner page
 		if err == nil {
 			err = l.eraseSmallTables(eraser)
 		}
@@ -115,7 +115,7 @@ func (l *Log) erasePages(ctx context.Context) error {
 		return err
 	}
 	done, next := 0, 0 // a transaction that finds no space is repeated from done
-	return l.workOff(ctx, func() bool { done = next; return done < len(leaves) }, func(more func() bool) error {
+	return l.drain(ctx, func() bool { done = next; return done < len(leaves) }, func(more func() bool) error {
 		for next = done; next < len(leaves) && (next < done+eraseLeaves || more()); next++ {
 			if err := eraser.Erase(leaves[next]); err != nil {
 				return err
@@ -175,7 +175,7 @@ func (l *Log) eraseJournal() error {
 		return err
 	}
 	clean := make([]byte, len(content))
-	for _, e := range j.noted {
+	for _, e := range j.pending {
 		if e.position > l.head.position.Load() {
 			at := min(e.page*pageSize, int64(len(content)))
 			data := sqlitefile.EntryData(content[at:], binary.BigEndian.AppendUint64(nil, j.salt))

@@ -47,18 +47,18 @@ func churn(t *testing.T, l *Log, rounds, n int) map[int64][]byte {
 	random, kept := rand.New(rand.NewPCG(1, 2)), map[int64][]byte{}
 	for range rounds {
 		var values [][]byte
-		var doomed []int64
+		var pending []int64
 		for i := range int64(n) {
 			size := 1 + random.IntN([]int{10, 60, 300, 800, 3000}[random.IntN(5)])
 			if random.IntN(3) > 0 {
-				values, doomed = append(values, bytes.Repeat([]byte(secret), size)), append(doomed, l.head.seq+1+i)
+				values, pending = append(values, bytes.Repeat([]byte(secret), size)), append(pending, l.head.seq+1+i)
 			} else {
 				values = append(values, bytes.Repeat([]byte("public"), size))
 				kept[l.head.seq+1+i] = values[i]
 			}
 		}
 		succeeds(t, l.Append(t.Context(), nextBatch(l, values...)))
-		succeeds(t, l.Compact(t.Context(), doomed))
+		succeeds(t, l.Compact(t.Context(), pending))
 	}
 	return kept
 }

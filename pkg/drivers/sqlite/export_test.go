@@ -23,7 +23,7 @@ func (l *Log) FailAppend(persisted bool) {
 func (l *Log) RestartWAL() error { return l.fail(l.restartWAL()) }
 
 // Doom notes records to delete, which the next batches then do.
-func (l *Log) Doom(seqs []int64) error { return l.doom(context.Background(), seqs) }
+func (l *Log) Doom(seqs []int64) error { return l.scheduleDeletes(context.Background(), seqs) }
 
 // Pace makes a compaction independent of the clock: it deletes everything in one
 // transaction or, with slowly, one run of records in each.
@@ -57,3 +57,6 @@ func (l *Log) ShrinkCache() error {
 	defer l.release()
 	return l.writer.exec("PRAGMA cache_size=10")
 }
+
+// Sample is sample.
+var Sample = sample

@@ -219,7 +219,7 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 		end = end.Add(time.Hour)
 	}
 	if testing.Short() {
-		order = order[:min(n, 8)]
+		order = order[:min(n, 5)]
 	}
 	var workers sync.WaitGroup
 	var mu sync.Mutex

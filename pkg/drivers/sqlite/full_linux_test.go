@@ -62,7 +62,7 @@ func TestFullDisk(t *testing.T) {
 			if err := os.Remove(l.path); err != nil {
 				t.Fatal(err)
 			}
-			err = l.checkPlace()
+			err = l.checkFiles()
 		}
 		if err = l.fail(err); !errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrFull) == gone || errors.Is(l.Err(), eventlog.ErrFull) == gone {
 			t.Errorf("files are gone: %t; got %v, and then %v", gone, err, l.Err())

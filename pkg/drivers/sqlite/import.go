@@ -51,8 +51,8 @@ type Importer struct {
 	made    []string // the directories that did not exist, the innermost first
 	marked  bool     // the file begun was written in the place of the database
 	lock    *fileLock
-	conn    *conn      // writes the new file; nil after the end
-	file    *pacedFile // syncs it in the background
+	conn    *conn        // writes the new file; nil after the end
+	file    *syncingFile // syncs it in the background
 	rows    int64
 	floor   int64
 	newest  eventlog.Record
@@ -135,7 +135,7 @@ func (im *Importer) begin() error {
 	if im.conn, err = openConn(part, "PRAGMA synchronous=OFF", "PRAGMA journal_mode=OFF", "BEGIN"); err != nil {
 		return errors.Join(err, file.Close(), removeDatabase(part))
 	}
-	im.file = &pacedFile{File: file, every: importSyncBytes}
+	im.file = &syncingFile{File: file, every: importSyncBytes}
 	return nil
 }
 

@@ -100,6 +100,9 @@ func TestAppendAll(t *testing.T) {
 
 // TestWALBounded writes as fast as possible beside readers that never pause.
 func TestWALBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs more than 64 MiB of writes to reach the bound")
+	}
 	l := mustOpen(t, t.TempDir())
 	defer l.Close()
 	appendPuts(t, l, 30, 100_000)
@@ -324,14 +327,14 @@ func TestVacuum(t *testing.T) {
 	if err := l.Compact(context.Background(), seqs); err != nil {
 		t.Fatalf("Compact: %v", err)
 	}
-	for l.Stats().FreePages > freeNumber {
+	for l.Stats().FreePages > minFreePages {
 		select {
 		case <-committed:
 		case <-time.After(time.Minute):
 			t.Fatalf("free pages are not given back: %+v", l.Stats())
 		}
 	}
-	if s := l.Stats(); s.FreePages > freeNumber || s.FreePages < freeNumber/2 || s.Pages*pageSize > full/4 {
+	if s := l.Stats(); s.FreePages > minFreePages || s.FreePages < minFreePages/2 || s.Pages*pageSize > full/4 {
 		t.Fatalf("%d of %d pages are free", s.FreePages, s.Pages)
 	}
 	if err := l.Defragment(context.Background()); err != nil {
@@ -356,11 +359,11 @@ func TestDefragmentBesideCompact(t *testing.T) {
 	}
 	remove := func(n int) error {
 		return l.step(ctx, func(func() bool) error {
-			goal := len(l.compaction.doomed) - n
-			return l.deleteDoomed(func() bool { return len(l.compaction.doomed) > goal })
+			goal := len(l.compaction.pending) - n
+			return l.deletePending(func() bool { return len(l.compaction.pending) > goal })
 		})
 	}
-	l.writerDo(t, func() { l.compaction.doomed = seqs })
+	l.writerDo(t, func() { l.compaction.pending = seqs })
 	if err := remove(puts / 2); err != nil {
 		t.Fatal(err)
 	}
@@ -379,7 +382,7 @@ func TestDefragmentBesideCompact(t *testing.T) {
 		ours = !ours
 		return commit()
 	}
-	err := l.vacuum(ctx, spare{0, 0}, func() bool { return true })
+	err := l.vacuum(ctx, freeLimit{0, 0}, func() bool { return true })
 	others.Wait()
 	l.writer.onCommit = nil
 	if err != nil {
@@ -405,7 +408,7 @@ func TestTakenAlong(t *testing.T) {
 		}
 		l.writerDo(t, func() { l.head.mark = 200 })
 	}
-	if err := l.doom(context.Background(), append(seqs, 777)); err != nil {
+	if err := l.scheduleDeletes(context.Background(), append(seqs, 777)); err != nil {
 		t.Fatal(err)
 	}
 	left := int64(199)
@@ -420,7 +423,7 @@ func TestTakenAlong(t *testing.T) {
 		rows(200 + i + 1 - (199 - left))
 	}
 	// A run ends at records that are kept, however much time there is.
-	l.writerDo(t, func() { l.compaction.pace.batch, l.compaction.doomed = time.Hour, []int64{40, 41, 50, 60, 61, 62} })
+	l.writerDo(t, func() { l.compaction.pace.batch, l.compaction.pending = time.Hour, []int64{40, 41, 50, 60, 61, 62} })
 	appendPuts(t, l, 1, 10)
 	rows(203 - 32 - 6)
 	l.writerDo(t, func() {
@@ -445,13 +448,13 @@ func TestTakenAlong(t *testing.T) {
 	if err := l.Compact(ctx, seqs); !errors.Is(err, context.Canceled) {
 		t.Fatalf("Compact: %v", err)
 	}
-	err := l.alone(context.Background(), func() error { // vacuumLoop would leave pages for batches to move
+	err := l.exclusive(context.Background(), func() error { // vacuumLoop would leave pages for batches to move
 		l.writer.onCommit = nil
 		appendPuts(t, l, 1, 10)
 		return nil
 	})
-	if left, along := l.compaction.left.Load(), l.compaction.along.Load(); err != nil || left != 0 || along != 3 {
-		t.Fatalf("%d are left, and %d batches took some along, %v", left, along, err)
+	if left, piggybacked := l.compaction.left.Load(), l.compaction.piggybacked.Load(); err != nil || left != 0 || piggybacked != 3 {
+		t.Fatalf("%d are left, and %d batches took some along, %v", left, piggybacked, err)
 	}
 	if err := l.Compact(context.Background(), seqs); err != nil {
 		t.Fatal(err)
@@ -470,10 +473,10 @@ func TestPagesTakenAlong(t *testing.T) {
 	l.writerDo(t, func() {
 		l.head.mark = puts // as if the newest put were a mark
 		for seq := int64(1); seq < puts; seq++ {
-			l.compaction.doomed = append(l.compaction.doomed, seq)
+			l.compaction.pending = append(l.compaction.pending, seq)
 		}
 	})
-	if err := l.step(ctx, func(func() bool) error { return l.deleteDoomed(func() bool { return true }) }); err != nil {
+	if err := l.step(ctx, func(func() bool) error { return l.deletePending(func() bool { return true }) }); err != nil {
 		t.Fatal(err)
 	}
 
@@ -481,7 +484,7 @@ func TestPagesTakenAlong(t *testing.T) {
 	begin := sync.OnceFunc(func() { go func() { others <- l.Compact(ctx, nil) }() })
 	for _, reserve := range []int64{900, 0} {
 		before := l.Stats()
-		l.writerDo(t, func() { l.compaction.pace.batch, l.compaction.spare = 0, &spare{0, reserve} })
+		l.writerDo(t, func() { l.compaction.pace.batch, l.compaction.freeLimit = 0, &freeLimit{0, reserve} })
 		appendPuts(t, l, 1, 10)
 		if after := l.Stats(); after.Pages != before.Pages-4 || after.FreePages < before.FreePages-5 || after.FreePages >= before.FreePages {
 			t.Fatalf("a batch made %+v of %+v", after, before)
@@ -490,7 +493,7 @@ func TestPagesTakenAlong(t *testing.T) {
 	l.writer.waiting.Add(1) // each step ends at its first check of the time
 	defer l.writer.waiting.Add(-1)
 	l.writerDo(t, func() {
-		l.compaction.spare = nil
+		l.compaction.freeLimit = nil
 		l.writer.onCommit = func(commit func() error) error {
 			begin()
 			for l.compaction.waiting.Load() == 0 && len(others) == 0 {
@@ -500,8 +503,8 @@ func TestPagesTakenAlong(t *testing.T) {
 		}
 	})
 	free := l.Stats().FreePages
-	if err := l.alone(ctx, func() error {
-		return l.vacuum(ctx, spare{0, 0}, func() bool { return l.compaction.waiting.Load() == 0 })
+	if err := l.exclusive(ctx, func() error {
+		return l.vacuum(ctx, freeLimit{0, 0}, func() bool { return l.compaction.waiting.Load() == 0 })
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -782,14 +785,14 @@ func TestFilesGone(t *testing.T) {
 				l := mustOpen(t, filepath.Join(t.TempDir(), "data"))
 				appendPuts(t, l, 1, 10)
 				journalPut(t, l, 2, true)
-				if err := l.checkPlace(); err != nil {
+				if err := l.checkFiles(); err != nil {
 					t.Fatal(err)
 				}
 				if err := tt.harm(l.path); err != nil {
 					t.Fatal(err)
 				}
 				if noticed {
-					l.mishap(l.checkPlace(), checkpointFailed)
+					l.backgroundError(l.checkFiles(), checkpointFailed)
 					<-l.Failed()
 					if err := l.Err(); !errors.Is(err, eventlog.ErrFailed) || !strings.Contains(err.Error(), tt.want) {
 						t.Errorf("got %v", err)
@@ -815,7 +818,7 @@ func TestBlame(t *testing.T) {
 	l := mustOpen(t, filepath.Join(t.TempDir(), "data"))
 	defer l.Close()
 	damage := fmt.Errorf("%w: damaged", eventlog.ErrCorrupt)
-	if err := l.blame(damage); !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, eventlog.ErrFailed) {
+	if err := l.diagnose(damage); !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, eventlog.ErrFailed) {
 		t.Errorf("with a disk that answers: %v", err)
 	}
 	database := l.probe
@@ -823,7 +826,7 @@ func TestBlame(t *testing.T) {
 	if l.probe, err = os.Open(filepath.Dir(l.path)); err != nil { // reading a directory fails
 		t.Fatal(err)
 	}
-	err = errors.Join(l.blame(damage), l.probe.Close())
+	err = errors.Join(l.diagnose(damage), l.probe.Close())
 	l.probe = database
 	if !errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) {
 		t.Errorf("with one that does not: %v", err)

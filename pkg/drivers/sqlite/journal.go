@@ -53,25 +53,25 @@ const (
 	// transactions would save nothing more.
 	journalPages = 512
 
-	// journalMost is the size of the largest batch that goes to the journal. Larger ones
+	// maxJournalBatch is the size of the largest batch that goes to the journal. Larger ones
 	// gain little, and would be written twice.
-	journalMost = 32 << 10
+	maxJournalBatch = 32 << 10
 )
 
 // journal is the file of the newest batches. A caller that needs writer's token as well
 // takes it first.
 type journal struct {
-	mu    sync.Mutex
-	file  *os.File // mu; nil before the first use
-	salt  uint64   // mu; that in the header; 0: not in use, and the database has everything
-	pages int64    // mu
-	next  int64    // mu; the page for the next entry
-	noted []noted  // mu; the entries whose batches the database may lack, in order
-	none  bool     // mu; the file cannot be written
+	mu      sync.Mutex
+	file    *os.File   // mu; nil before the first use
+	salt    uint64     // mu; that in the header; 0: not in use, and the database has everything
+	pages   int64      // mu
+	next    int64      // mu; the page for the next entry
+	pending []entryRef // mu; the entries whose batches the database may lack, in order
+	none    bool       // mu; the file cannot be written
 }
 
-// noted is an entry of the journal.
-type noted struct{ position, page int64 }
+// entryRef is an entry of the journal.
+type entryRef struct{ position, page int64 }
 
 // Journal makes batch durable outside of the database, and returns its encoding. The
 // caller soon appends the batch to the database. All earlier batches must be in the
@@ -80,7 +80,7 @@ type noted struct{ position, page int64 }
 // nothing was done.
 func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error) {
 	size := addedBytes([]*eventlog.Batch{batch})
-	if size > journalMost+pageSize || l.space.Full() {
+	if size > maxJournalBatch+pageSize || l.space.Full() {
 		return nil, nil
 	}
 	entry := eventlog.AppendBatch(make([]byte, entryHeader, wholePages(size)), batch)
@@ -113,7 +113,7 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", eventlog.ErrUnknown, l.fail(fmt.Errorf("%w: %w", eventlog.ErrFailed, err)))
 	}
-	j.noted = append(j.noted, noted{int64(batch.Position()), page})
+	j.pending = append(j.pending, entryRef{int64(batch.Position()), page})
 	j.next = page + int64(len(entry))/pageSize
 	l.writer.noteCommit(time.Now())
 	return data, nil
@@ -129,13 +129,13 @@ func wholePages(n int64) int64 { return (n + pageSize - 1) / pageSize * pageSize
 //	1 … oldest ▒▒▒▒▒▒ next … pages    free from next to the end, or from 1 to oldest
 //	1 ▒▒▒ next … oldest ▒▒▒▒▒ pages    free from next to oldest
 func (j *journal) room(n, stored int64) int64 {
-	for len(j.noted) > 0 && j.noted[0].position <= stored {
-		j.noted = j.noted[1:]
+	for len(j.pending) > 0 && j.pending[0].position <= stored {
+		j.pending = j.pending[1:]
 	}
 	end := j.pages // where the free pages from next on end
-	if len(j.noted) == 0 {
+	if len(j.pending) == 0 {
 		j.next = 1
-	} else if oldest := j.noted[0].page; oldest >= j.next {
+	} else if oldest := j.pending[0].page; oldest >= j.next {
 		end = oldest
 	} else if j.next+n > j.pages {
 		j.next, end = 1, oldest
@@ -172,7 +172,7 @@ func (l *Log) beginJournal() error {
 	var err error
 	if j.file == nil {
 		if err = j.open(l.path + journalSuffix); err == nil {
-			err = l.notePlace(journalSuffix)
+			err = l.trackFiles(journalSuffix)
 		}
 	}
 	var random [8]byte
@@ -192,10 +192,10 @@ func (l *Log) beginJournal() error {
 		l.logger.WithError(err).Warn("the journal cannot be written: each write takes longer without it")
 		return nil
 	}
-	if err := l.whileFull(0, func() error { return l.setJournaled(true) }); err != nil {
+	if err := l.retryOnFull(0, func() error { return l.setJournaled(true) }); err != nil {
 		return err
 	}
-	j.salt, j.noted = salt, nil
+	j.salt, j.pending = salt, nil
 	return nil
 }
 
@@ -225,7 +225,7 @@ func (l *Log) endJournal() error {
 	j := &l.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.salt == 0 || len(j.noted) > 0 && j.noted[len(j.noted)-1].position > l.head.position.Load() {
+	if j.salt == 0 || len(j.pending) > 0 && j.pending[len(j.pending)-1].position > l.head.position.Load() {
 		return nil
 	}
 	if err := l.setJournaled(false); err != nil {

@@ -208,7 +208,7 @@ func TestRoom(t *testing.T) {
 					}
 					needed[p] = position
 				}
-				j.noted, j.next = append(j.noted, noted{position, page}), page+n
+				j.pending, j.next = append(j.pending, entryRef{position, page}), page+n
 			}
 			if random.IntN(3) == 0 {
 				stored += random.Int64N(position - stored + 1)

@@ -43,11 +43,11 @@ func (l *Log) load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		read = l.treeRange(t, loadRow)
 	}
 	if err != nil {
-		return eventlog.Head{}, l.blame(err)
+		return eventlog.Head{}, l.diagnose(err)
 	}
 	ld, err := l.loadAll(ctx, read, fn)
 	if err != nil {
-		return eventlog.Head{}, l.blame(err)
+		return eventlog.Head{}, l.diagnose(err)
 	}
 	l.head.mark, l.head.revision = ld.Mark, ld.Newest.Revision
 	return ld.Newest, nil

@@ -28,7 +28,7 @@ func lockFile(path string) (*fileLock, error) {
 	if err != nil {
 		return nil, err
 	}
-	return sign(f, path)
+	return writeOwner(f, path)
 }
 
 // lockExisting is lockFile for a caller that changes nothing else. It also accepts a lock
@@ -47,11 +47,11 @@ func lockExisting(path string) (*fileLock, error) {
 	case err != nil:
 		return nil, err
 	}
-	return sign(f, path)
+	return writeOwner(f, path)
 }
 
-// sign writes the holder's name into a locked file.
-func sign(f *os.File, path string) (*fileLock, error) {
+// writeOwner writes the holder's name into a locked file.
+func writeOwner(f *os.File, path string) (*fileLock, error) {
 	host, _ := os.Hostname() // only for people
 	holder := fmt.Sprintf("pid %d\nhost %s\nsince %s\n", os.Getpid(), host, time.Now().UTC().Format(time.RFC3339))
 	if err := errors.Join(f.Truncate(0), writeAt(f, holder)); err != nil {

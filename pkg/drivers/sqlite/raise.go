@@ -10,7 +10,7 @@ func (l *Log) RaiseRevision(ctx context.Context, revision int64) error {
 		return err
 	}
 	defer l.release()
-	return l.whileFull(0, func() error {
+	return l.retryOnFull(0, func() error {
 		return l.transact(func(func() bool) error {
 			k, err := readKept(l.writer.conn)
 			if err != nil {

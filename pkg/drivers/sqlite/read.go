@@ -28,8 +28,8 @@ const recordsGroup = 16
 
 var selectRecords = "SELECT seq, header, key, value FROM log WHERE seq IN (?" + strings.Repeat(",?", recordsGroup-1) + ") ORDER BY seq"
 
-// errEnough ends a query early.
-var errEnough = errors.New("enough")
+// errLimitReached ends a query early.
+var errLimitReached = errors.New("enough")
 
 // readPool has the connections that read. A caller that takes one puts it back. A caller
 // that holds all of them knows that nobody reads.
@@ -74,7 +74,7 @@ func (l *Log) read(ctx context.Context, fn func(*conn) error) error {
 	}
 	// A damaged record affects only its reader: other records may still be read. A disk
 	// that does not answer affects everybody.
-	if err = l.blame(err); errors.Is(err, eventlog.ErrFailed) {
+	if err = l.diagnose(err); errors.Is(err, eventlog.ErrFailed) {
 		l.stop(err)
 	}
 	return err
@@ -106,11 +106,11 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 			w := rowOf(row)
 			more, err := b.Add(&w)
 			if err == nil && !more {
-				err = errEnough
+				err = errLimitReached
 			}
 			return err
 		}, selectFrom, first)
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errLimitReached) {
 			return err
 		}
 		if len(b.Batches) == 0 {
@@ -245,7 +245,7 @@ func (f *fetch) next(c *conn) error {
 			return err
 		}
 		if f.seqs[f.order[0]] != r.Seq {
-			return errEnough // that record is missing
+			return errLimitReached // that record is missing
 		}
 		f.bytes += len(r.Value)
 		f.values[f.order[0]] = r.Value
@@ -254,7 +254,7 @@ func (f *fetch) next(c *conn) error {
 		}
 		return nil
 	}, sql, f.args[:n]...)
-	if errors.Is(err, errEnough) || err == nil && len(f.order) > end {
+	if errors.Is(err, errLimitReached) || err == nil && len(f.order) > end {
 		err = missing(c, f.seqs[f.order[0]])
 	}
 	return err

@@ -126,7 +126,7 @@ func (l *Log) updateLive() error {
 	if err != nil || old == 0 {
 		return err
 	}
-	err = l.blame(inTransaction(l.writer.conn, replaceLive))
+	err = l.diagnose(inTransaction(l.writer.conn, replaceLive))
 	if err == nil || errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) {
 		return err
 	}

@@ -84,8 +84,8 @@ const (
 // Lock order: compaction.one, writer.token, journal.mu or checkpoints.mu, scans.mu,
 // connections of readers.
 type Log struct {
-	place  // place.go
-	ending // ending.go
+	fileSet   // files.go
+	lifecycle // lifecycle.go
 
 	sync   Synchronous
 	logger *logrus.Entry
@@ -131,8 +131,8 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 	}
 	path := filepath.Join(dir, FileName)
 	l := &Log{
-		place:       place{path: path, space: opt.Space, files: make(map[string]fs.FileInfo)},
-		ending:      ending{ended: make(chan struct{}), done: make(chan struct{})},
+		fileSet:     fileSet{path: path, space: opt.Space, files: make(map[string]fs.FileInfo)},
+		lifecycle:   lifecycle{ended: make(chan struct{}), done: make(chan struct{})},
 		sync:        opt.Synchronous,
 		logger:      opt.Logger.WithField("database", path),
 		writer:      writer{token: make(chan struct{}, 1)},
@@ -151,7 +151,7 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 		err = l.open(opt.Copied)
 	}
 	if err == nil {
-		err = l.notePlace("", "-wal", ".lock")
+		err = l.trackFiles("", "-wal", ".lock")
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", path, classify(err)), l.closeConns(), l.lock.release())
@@ -231,7 +231,7 @@ func (l *Log) open(copied bool) error {
 	if err := l.updateLive(); err != nil {
 		return err
 	}
-	if l.checkpoints.janitor, err = openConn(l.path,
+	if l.checkpoints.checkpointer, err = openConn(l.path,
 		"PRAGMA busy_timeout=0", "PRAGMA wal_autocheckpoint=0", "PRAGMA synchronous=FULL",
 	); err != nil {
 		return err
@@ -328,7 +328,7 @@ func (l *Log) Close() error {
 	var err error
 	if l.failed.Load() == nil {
 		_ = l.endJournal() // the next Open does it if the database is locked or the disk full
-		err = errors.Join(l.checkPlace(), l.Err())
+		err = errors.Join(l.checkFiles(), l.Err())
 	}
 	return errors.Join(err, l.closeConns(), l.lock.release())
 }
@@ -337,7 +337,7 @@ func (l *Log) Close() error {
 // closes the last one. This is the writer. If the log has failed, the WAL may be wrong,
 // so the last one is then a reader, which cannot do this.
 func (l *Log) closeConns() error {
-	conns := []*conn{l.writer.conn, l.checkpoints.janitor}
+	conns := []*conn{l.writer.conn, l.checkpoints.checkpointer}
 	for range l.readers.size {
 		conns = append(conns, <-l.readers.idle)
 	}

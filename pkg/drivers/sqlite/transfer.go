@@ -22,7 +22,7 @@ const receivedBytes = 8 << 20
 // goroutine.
 type Receiver struct {
 	dir  string
-	file *pacedFile
+	file *syncingFile
 }
 
 // NewReceiver begins a database in dir, which must exist and belong to the caller. The
@@ -32,7 +32,7 @@ func NewReceiver(dir string) (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Receiver{dir: dir, file: &pacedFile{File: f, every: receivedBytes}}, nil
+	return &Receiver{dir: dir, file: &syncingFile{File: f, every: receivedBytes}}, nil
 }
 
 // Write writes pages, and replaces those that were written before. first is the number of

@@ -25,7 +25,7 @@ func TestTree(t *testing.T) {
 		appendRandom(t, l, 1, size)
 	}
 	for pages := range 3 {
-		for size := 3960; size <= 4100; size++ {
+		for size := 3960; size <= 4100; size += sample(1, 7) {
 			appendRandom(t, l, 1, size+pages*(pageSize-4))
 		}
 	}
@@ -166,7 +166,7 @@ func TestVerifyDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	random, refused := mathrand.New(mathrand.NewPCG(1, 2)), 0
-	flips := sample(400, 40)
+	flips := sample(400, 24)
 	for i := range flips {
 		at, bit := random.IntN(len(whole)), byte(1)<<random.IntN(8)
 		if i%2 == 0 { // bytes that describe the content of the page

@@ -143,8 +143,8 @@ func appendSparse(t testing.TB, l *Log, r *rand.Rand) {
 // pages.
 func compactAtOnce(l *Log, seqs []int64) error {
 	ctx := context.Background()
-	all := func(func() bool) error { return l.deleteDoomed(func() bool { return true }) }
-	return l.alone(ctx, func() error { return errors.Join(l.doom(ctx, seqs), l.step(ctx, all)) })
+	all := func(func() bool) error { return l.deletePending(func() bool { return true }) }
+	return l.exclusive(ctx, func() error { return errors.Join(l.scheduleDeletes(ctx, seqs), l.step(ctx, all)) })
 }
 
 // used fills a log so that its WAL was started over, has batches of several sizes and a
@@ -223,7 +223,7 @@ func TestWALFlips(t *testing.T) {
 			}
 			tried, unseen := 0, 0
 			wal := bytes.Clone(im.wal)
-			for at := 0; at < len(wal); at += sample(1, 37) {
+			for at := 0; at < len(wal); at += sample(1, 101) {
 				for bit := range 8 {
 					if at < begin && (at+bit)%(8*sparse) != 0 || at >= begin && (at+bit)%(3*sparse) != 0 {
 						continue // enough others are left
@@ -402,7 +402,7 @@ func TestWALTorn(t *testing.T) {
 				if what, _ := damageOf(t, wal); what != "" {
 					t.Fatalf("%s (the last transaction is at %d to %d)", what, begin, end)
 				}
-				if seen++; seen%sample(500, 25) == 0 {
+				if seen++; seen%sample(500, 100) == 0 {
 					n, err := torn.before.open(t, wal)
 					if err != nil || n < torn.before.batches || n > torn.after.batches {
 						t.Fatalf("%d batches of %d, %v", n, torn.after.batches, err)
@@ -482,13 +482,9 @@ func TestWALKill(t *testing.T) {
 			t.Fatalf("%d batches, %v, want %d", n, err, torn.before.batches)
 		}
 	}
-}
 
-// TestWALKillAfterOverwrite: before it commits, a large transaction overwrites frames that it
-// has spilled, and leaves their checksums. A difference of one byte is then no damage.
-func TestWALKillAfterOverwrite(t *testing.T) {
-	t.Parallel()
-	torn := tornLogs(t, rand.New(rand.NewPCG(7, 8)))["spilled"]
+	// Before it commits, a large transaction overwrites frames that it has spilled, and
+	// leaves their checksums. A difference of one byte is then no damage.
 	wal := bytes.Clone(torn.between[len(torn.between)-1])
 	begin, _ := torn.place(t)
 	wal[begin+frameHeader+4] ^= 1

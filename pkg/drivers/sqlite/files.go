@@ -16,13 +16,12 @@ import (
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
-// placeEvery is how often the files are checked. If a file was removed or replaced, this
-// process still uses the old one, which no later process can open. So everything is lost
-// that is written before this is noticed.
-const placeEvery = 2 * time.Second
+// fileCheckInterval is how often the files are checked for removal or replacement. Until
+// that is detected, writes go to an unlinked file and are lost.
+const fileCheckInterval = 2 * time.Second
 
-// place has the paths and files of the log. Only files changes after Open.
-type place struct {
+// fileSet holds the log's paths and open files. Only the field files changes after Open.
+type fileSet struct {
 	path  string
 	lock  *fileLock
 	space *space.Watch
@@ -30,7 +29,7 @@ type place struct {
 	mu    sync.Mutex
 	files map[string]fs.FileInfo // mu; by path
 
-	// probe is the database file, for tryDisk. It stays open: closing any descriptor of
+	// probe is the database file, for probeDisk. It stays open: closing any descriptor of
 	// this file would release all of SQLite's locks on it (POSIX).
 	probe *os.File
 }
@@ -46,8 +45,8 @@ func checkWritable(path string) error {
 	return nil
 }
 
-// notePlace notes that this Log uses the files with these suffixes.
-func (p *place) notePlace(suffixes ...string) error {
+// trackFiles records the identity of the files with these suffixes.
+func (p *fileSet) trackFiles(suffixes ...string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, suffix := range suffixes {
@@ -60,9 +59,9 @@ func (p *place) notePlace(suffixes ...string) error {
 	return nil
 }
 
-// checkPlace returns an ErrFailed if a file at its path is not the one that this Log
+// checkFiles returns an ErrFailed if a file at its path is not the one that this Log
 // uses.
-func (p *place) checkPlace() error {
+func (p *fileSet) checkFiles() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for path, opened := range p.files {
@@ -79,23 +78,23 @@ func (p *place) checkPlace() error {
 	return nil
 }
 
-// blame classifies err, and also checks the disk: SQLite reports a page that cannot be
+// diagnose classifies err, and also checks the disk: SQLite reports a page that cannot be
 // read as a malformed one.
-func (p *place) blame(err error) error {
+func (p *fileSet) diagnose(err error) error {
 	if isWriteError(err) && !errors.Is(err, eventlog.ErrFailed) && !isFull(err) && space.Exhausted(filepath.Dir(p.path)) {
 		return full(err) // a quota, for which SQLite has no error code
 	}
 	if err = classify(err); !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, eventlog.ErrFailed) {
 		return err
 	}
-	if diskErr := tryDisk(p.probe); diskErr != nil {
+	if diskErr := probeDisk(p.probe); diskErr != nil {
 		return fmt.Errorf("%w: the disk does not answer: %w (after %s)", eventlog.ErrFailed, diskErr, err.Error()) // not ErrCorrupt
 	}
 	return err
 }
 
-// tryDisk reads and syncs a file, and returns the errors.
-func tryDisk(f *os.File) error {
+// probeDisk reads and syncs a file, and returns the errors.
+func probeDisk(f *os.File) error {
 	_, readErr := f.ReadAt(make([]byte, pageSize), 0)
 	if errors.Is(readErr, io.EOF) {
 		readErr = nil

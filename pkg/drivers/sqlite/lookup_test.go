@@ -23,7 +23,8 @@ func TestPages(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, t.TempDir())
 	defer l.Close()
-	const batches, each = 60, 50
+	const each = 50
+	batches := int64(sample(60, 12))
 	appendOne := func(position int64) {
 		b := eventlog.Batch{ID: eventlog.NewBatchID(), Base: eventlog.Position(position)}
 		for i := range int64(each) {
@@ -51,10 +52,10 @@ func TestPages(t *testing.T) {
 		return len(seqs) - len(f.order)
 	}
 	var all []int64
-	for position := range int64(batches / 2) {
+	for position := range batches / 2 {
 		appendOne(position)
 	}
-	for seq := range int64(batches / 2 * each) {
+	for seq := range batches / 2 * each {
 		all = append(all, seq+1)
 	}
 	if err := l.Checkpoint(t.Context()); err != nil {
@@ -87,7 +88,7 @@ func TestPages(t *testing.T) {
 			}
 		})
 	}
-	for position := int64(batches/2 + 1); position < batches; position++ {
+	for position := batches/2 + 1; position < batches; position++ {
 		appendOne(position)
 		l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
 		var gone []int64

@@ -5,11 +5,10 @@ import (
 	"os"
 )
 
-// pacedFile is a large file that is written in one go. It is synced in the background
-// meanwhile. A single sync at the end would take additional time, and would hold up the
-// fsyncs of others. It is used by one goroutine. It is durable only after a Sync that
-// follows the last Write.
-type pacedFile struct {
+// syncingFile syncs a large file in the background while it is written, since one big fsync
+// at the end would stall other writers on the disk. It is used by one goroutine, and still
+// needs a final Sync.
+type syncingFile struct {
 	*os.File
 	every    int // the most bytes that may wait for a sync
 	unsynced int
@@ -17,13 +16,13 @@ type pacedFile struct {
 }
 
 // WriteAt implements io.WriterAt.
-func (f *pacedFile) WriteAt(b []byte, at int64) (int, error) {
+func (f *syncingFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)
 	return n, errors.Join(err, f.wrote(n))
 }
 
 // wrote notes that n bytes were written.
-func (f *pacedFile) wrote(n int) error {
+func (f *syncingFile) wrote(n int) error {
 	if f.unsynced += n; f.unsynced < f.every {
 		return nil
 	}
@@ -35,14 +34,14 @@ func (f *pacedFile) wrote(n int) error {
 }
 
 // sync starts a sync of everything that was written.
-func (f *pacedFile) sync() {
+func (f *syncingFile) sync() {
 	f.unsynced = 0
 	f.syncing = make(chan error, 1)
 	go func() { f.syncing <- f.Sync() }()
 }
 
 // synced waits for the running sync, if there is one.
-func (f *pacedFile) synced() error {
+func (f *syncingFile) synced() error {
 	if f.syncing == nil {
 		return nil
 	}
@@ -52,4 +51,4 @@ func (f *pacedFile) synced() error {
 }
 
 // Close implements io.Closer.
-func (f *pacedFile) Close() error { return errors.Join(f.synced(), f.File.Close()) }
+func (f *syncingFile) Close() error { return errors.Join(f.synced(), f.File.Close()) }

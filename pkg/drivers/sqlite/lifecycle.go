@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
-// ending says whether the log accepts calls, and why not.
-type ending struct {
+// lifecycle tracks whether the log is open, closed or failed.
+type lifecycle struct {
 	closed  atomic.Bool
 	done    chan struct{}  // closed by Close
 	stopped sync.WaitGroup // the goroutines that end after done is closed
@@ -22,7 +22,7 @@ type ending struct {
 }
 
 // check returns the reason if the log accepts no more calls, or nil.
-func (e *ending) check() error {
+func (e *lifecycle) check() error {
 	if e.closed.Load() {
 		return eventlog.ErrClosed
 	}
@@ -32,7 +32,7 @@ func (e *ending) check() error {
 // fail classifies err and returns it. It ends the log if err leaves its durability or its
 // content in doubt. The error is also an ErrFull if Err is.
 func (l *Log) fail(err error) error {
-	err = l.blame(err)
+	err = l.diagnose(err)
 	if errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) {
 		l.stop(err)
 	}
@@ -63,10 +63,10 @@ func (l *Log) stop(err error) {
 
 // Failed is closed when the log has failed; Err then returns the reason. This includes
 // failed checkpoints, for which no caller waits.
-func (e *ending) Failed() <-chan struct{} { return e.ended }
+func (e *lifecycle) Failed() <-chan struct{} { return e.ended }
 
 // Err returns an ErrFailed with the reason if the log has failed, or nil.
-func (e *ending) Err() error {
+func (e *lifecycle) Err() error {
 	if e.failed.Load() == nil {
 		return nil
 	}
@@ -74,9 +74,9 @@ func (e *ending) Err() error {
 	return *e.failed.Load()
 }
 
-// mishap handles an error that no caller waits for: it ends the log or is logged. A full
-// disk is not logged, since the watch has reported it.
-func (l *Log) mishap(err error, message string) {
+// backgroundError handles an error that has no caller to return to. A fatal one stops the log,
+// and any other is logged, except a full disk, which the space monitor has already reported.
+func (l *Log) backgroundError(err error, message string) {
 	err = l.fail(err)
 	if errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) || isFull(err) && l.space.Full() {
 		return
