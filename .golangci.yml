@@ -61,7 +61,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/datastore
         layer-services:
           files: [*source, "!$test", *commands, *assembly, *nodes,
-            &services "!${base-path}/pkg/{server,gateway,forward,object,past,web}/**"]
+            &services "!${base-path}/{pkg/server,pkg/gateway,pkg/forward,pkg/object,pkg/past,pkg/web,internal/kube}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/server
             - pkg: github.com/keelson-io/keelson/pkg/gateway
@@ -69,6 +69,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/object
             - pkg: github.com/keelson-io/keelson/pkg/past
             - pkg: github.com/keelson-io/keelson/pkg/web
+            - pkg: github.com/keelson-io/keelson/internal/kube
         layer-transport:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services,
             &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]

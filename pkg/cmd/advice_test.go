@@ -26,7 +26,7 @@ func TestVolumeAdvice(t *testing.T) {
 		{"bound-delete", "Delete", `"namespace":"shop","name":CLAIM,"uid":"bound-delete"`, true, true, ""},
 		{"taken", "Retain", `"namespace":"bank","name":CLAIM,"uid":"other"`, false, false, "belongs to claim bank/taken now"},
 		{"reserved", "Retain", `"namespace":"shop","name":CLAIM`, false, true, ""},
-		{"deleted", "Delete", `"namespace":"shop","name":CLAIM,"uid":"old"`, false, false, ""},
+		{"deleted", "Delete", `"namespace":"shop","name":CLAIM,"uid":"old"`, false, false, "gets a new, empty volume"},
 	} {
 		name, claim := fmt.Sprintf("%q", tt.name), "/registry/persistentvolumeclaims/shop/"+tt.name
 		s.object("/registry/persistentvolumes/"+tt.name, "v1", "PersistentVolume", "",
@@ -65,9 +65,9 @@ func TestDefinitionAdvice(t *testing.T) {
 	s.remove(ship)
 	s.remove(crd)
 	line := "undelete crd/ships.test.io --from=" + s.endpoint
-	_, flag, _ := strings.Cut(prints(t, exitOK, line, "kind: Ship"), "run the command again with")
+	prints(t, exitOK, line, "kind: Ship", "run the command again")
 	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
-	prints(t, exitOK, line+flag, "name: argo")
+	prints(t, exitOK, line, "name: argo", "objects printed: 1")
 }
 
 // TestSoundObjectsAreNoFindings: what keelson cannot decode may be fine for kube-apiserver.

@@ -69,7 +69,7 @@ Commands:
   keelson ls                      list all objects of a namespace, or keys
   keelson log                     print what was changed, when, and by which program
   keelson diff                    compare objects at two revisions or times, or in two places
-  keelson undelete TYPE/NAME      print what was deleted, as manifests for kubectl create
+  keelson undelete TYPE/NAME      restore what was deleted, or print it as manifests
   keelson top                     show what fills the store, and which programs write how much
   keelson web                     show all of this as a page in a browser
   keelson version                 print the version

@@ -328,7 +328,11 @@ metadata:
   name: argo
   namespace: shop
 keelson: objects printed: 4
+keelson: left out: 1 ConfigMap (deleted before their namespace or definition)
+  configmap/purpose -n shop
 keelson: left out: 1 Pod (recreated by controllers)
+  pod/p -n shop
+keelson: to restore them anyway, add --include with any of: earlier,controlled
 `
 	}
 	check := func(from string) {

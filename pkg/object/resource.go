@@ -2,6 +2,7 @@ package object
 
 import (
 	_ "embed"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -49,6 +50,9 @@ func CustomResource(crd Object) (r Resource, ok bool) {
 	return r, r.Group != "" && r.Name != ""
 }
 
+// versionName tells a version from the first label of a longer group.
+var versionName = regexp.MustCompile(`^v\d+((alpha|beta)\d+)?$`)
+
 // FindResource resolves a name as kubectl does: "deploy", "deployments.apps",
 // "deployments.v1.apps" or "Deployment". Built-in resources take precedence over custom ones.
 func FindResource(name string, custom ...Resource) (Resource, bool) {
@@ -62,7 +66,7 @@ func FindResource(name string, custom ...Resource) (Resource, bool) {
 		if !grouped || group == r.Group {
 			return r, true
 		}
-		if _, group, versioned := strings.Cut(group, "."); versioned && group == r.Group {
+		if version, group, versioned := strings.Cut(group, "."); versioned && group == r.Group && versionName.MatchString(version) {
 			return r, true
 		}
 	}

@@ -116,7 +116,7 @@ func (o *objectReader) findOrDefault(ctx context.Context, args []string) (target
 	match := t.match
 	t.match = func(key []byte) bool {
 		r, _, _, ok := object.ParseKey(strings.TrimPrefix(string(key), o.prefix))
-		return ok && !slices.Contains(noisyResources, r.Name) && (match == nil || match(key))
+		return ok && !noisy(r) && (match == nil || match(key))
 	}
 	return targets{t}, nil
 }

@@ -126,7 +126,7 @@ func (o *objectReader) writtenAt(v *past.Version) (at time.Time, lease bool) {
 		return v.Time, false
 	}
 	e := o.parseKey(v)
-	lease = e.resource.Name == "leases"
+	lease = e.resource.Name == "leases" && e.resource.Group == "coordination.k8s.io"
 	if !lease && v.Created != v.Revision {
 		return at, lease
 	}

@@ -2,12 +2,16 @@ package inspect
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -15,13 +19,13 @@ import (
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 const undeleteHelp = `Undelete prints deleted objects as manifests, in an order that kubectl create can apply.
-It never writes to the store, so that admission control and quotas apply as usual.
+With --apply, it creates them through the API server instead. That also restores owner
+references and the status of custom resources, skips what exists, and can be repeated.
+Undelete never writes to the store, so admission control and quotas apply as usual.
 
 A namespace comes with everything it had when its deletion began, and a custom resource
 definition with all its resources. From a running server, or a database that servers use,
@@ -30,23 +34,39 @@ backup's end, or deleted ones if none of these exist. With several --from, or a 
 of backups, it looks in all of them. --revision and --at print a past version of any
 object; keelson log lists the revisions.
 
-The manifests lack what the API server sets itself. Undelete leaves out objects that
-controllers recreate, events, leases, and finished jobs and pods, and counts them on
-stderr.`
+The manifests lack what the API server sets itself. Undelete lists the objects that it
+leaves out on stderr, and --include restores them anyway.`
 
 const undeleteExamples = `  # A namespace that was deleted a moment ago, and from a backup
+  keelson undelete ns/shop --apply --dry-run
+  keelson undelete ns/shop --apply
+  keelson undelete ns/shop --apply --from=backup.db
+
+  # The same with kubectl
   keelson undelete ns/shop --show-secrets | kubectl create -f -
-  keelson undelete ns/shop --show-secrets --from=backup.db | kubectl create -f -
-  keelson undelete ns/shop --show-secrets --from=/backup | kubectl create -f -
 
   # One object, and as it was before a bad change
   keelson undelete deploy/web -n shop | kubectl create -f -
   keelson undelete deploy/web -n shop --at=10m | kubectl replace -f -`
 
+// Reasons to leave an object out, besides those of package manifest.
+const (
+	deletedEarlier = "deleted before their namespace or definition"
+	existsAgain    = "exist again"
+)
+
+// includeNames maps each reason to the value of --include that overrides it.
+var includeNames = map[string]string{
+	deletedEarlier: "earlier", manifest.Ended: "finished", manifest.Superseded: "history",
+	manifest.Controlled: "controlled", manifest.Momentary: "short-lived",
+}
+
+const includeChoices = "earlier, finished, history, controlled, short-lived or all"
+
 func newUndelete(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "undelete TYPE[/NAME]…",
-		Short:   "Print what was deleted, as manifests for kubectl create",
+		Short:   "Restore what was deleted, or print it as manifests for kubectl create",
 		Long:    undeleteHelp,
 		Example: undeleteExamples,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -58,338 +78,286 @@ func newUndelete(environ []string) *cobra.Command {
 	}
 	flags := addObjectFlags(cmd)
 	moment := addRevisionFlags(cmd)
-	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		all, err := flags.open(ctx, cmd, environ, true)
+	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
+	apply := addApplyFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		for _, name := range *include {
+			if name != "all" && !slices.Contains(slices.Collect(maps.Values(includeNames)), name) {
+				return config.Usagef("--include=%s: use %s", name, includeChoices)
+			}
+		}
+		client, err := apply.open(cmd, environ)
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, all.Close()) }()
-		if flags.raw {
-			return config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
+		u := &undeleter{byKey: make(map[string]*candidate), definitions: make(map[string]object.Object), skipped: make(map[string]map[string][]string)}
+		u.Include = func(reason string) bool {
+			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all")
 		}
-		revision, err := moment.resolve(ctx, cmd, all)
-		if err != nil {
+		flags.showSecrets = flags.showSecrets || client != nil // they go to the API server, and are not printed
+		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+			if u.objectReader, err = flags.open(ctx, cmd, environ, true); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, u.Close()) }()
+			if flags.raw {
+				return config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
+			}
+			revision, err := moment.resolve(ctx, cmd, u.objectReader)
+			if err != nil {
+				return err
+			}
+			if err := u.collect(ctx, args, revision); err != nil || client != nil {
+				return err
+			}
+			return u.print(ctx, cmd)
+		})(cmd, args)
+		if err != nil || client == nil {
 			return err
 		}
-		u := &undeleter{objectReader: all, out: bufio.NewWriter(cmd.OutOrStdout()), skipped: make(map[string]map[string]int)}
-		u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, owner) }
-		err = u.print(ctx, args, revision)
-		if err = errors.Join(err, u.out.Flush()); err != nil {
-			return err
-		}
-		return u.report(cmd)
-	})
+		return u.apply(cmd, client, apply.dryRun)
+	}
 	return cmd
 }
 
-// undeleter prints manifests, and counts the objects that it leaves out.
+// undeleter finds deleted objects, makes their manifests, and lists what it leaves out.
 type undeleter struct {
 	*objectReader
 	manifest.Maker
-	out *bufio.Writer
 
-	printed, secrets int
-	skipped          map[string]map[string]int // by reason and kind
-	unreadable       []string
-	current          *entry // the object whose manifest is being made
-	revision         int64  // at which a namespace or definition is being printed; else 0
-	notes            []string
-	lost             int // number of deleted objects whose versions are compacted
+	candidates   []*candidate
+	byKey        map[string]*candidate
+	definitions  map[string]object.Object // by key
+	current      *entry                   // the object whose manifest is being made
+	skipExisting bool                     // false with --apply, which may have to complete an existing object
+
+	skipped    map[string]map[string][]string // names, by reason and kind
+	unreadable []string
+	notes      []string
+	lost       int // number of deleted objects whose versions are compacted
 }
 
-func (u *undeleter) print(ctx context.Context, args []string, revision int64) error {
-	what, err := u.find(ctx, args)
-	if err != nil {
-		return err
+func (u *undeleter) notef(format string, args ...any) {
+	u.notes = append(u.notes, fmt.Sprintf(format, args...))
+}
+
+// fullTitle returns the name of an object with its namespace, as arguments for kubectl.
+func fullTitle(e *entry) string {
+	if e.namespace == "" {
+		return escape(e.title())
 	}
+	return escape(e.title() + " -n " + e.namespace)
+}
+
+// prepare decodes a candidate into u.current and returns its manifest, which has no Fields if
+// the object is left out or unreadable.
+func (u *undeleter) prepare(c *candidate) object.Object {
+	e := u.decodeEntry(&c.Version)
+	u.current = e
+	if e.err == nil && len(e.object.Unknown) > 0 && (e.resource.Kind == "" || slices.Contains(e.object.Unknown, "2")) {
+		// Field 2 is the spec. The rest would be an empty shell of the object.
+		e.err = fmt.Errorf("keelson cannot decode the kind %s of %s", escape(e.object.Kind()), escape(e.object.APIVersion()))
+	}
+	earlier := c.earlier && !u.Include(deletedEarlier)
+	switch {
+	case e.err != nil && earlier:
+		u.skip(deletedEarlier, e)
+		e.err = nil
+		return object.Object{}
+	case e.err != nil:
+		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", escape(e.title()), e.err))
+		return object.Object{}
+	case !u.labels.matches(e.object), e.resource.Name == "" && e.object.Name() == "": // the API server's own records have no name
+		return object.Object{}
+	}
+	unknown, notes := e.object.DropUnknown(), len(u.notes)
+	if len(unknown) > 0 {
+		u.notef("%s is printed without fields that Kubernetes %s does not have: %s", escape(e.title()), object.Kubernetes(), strings.Join(unknown, ", "))
+	}
+	u.Definition = func(object.Object) object.Object { return u.definitions[u.definitionKey(e.resource)] }
+	u.Warn = func(text string) { u.notef("%s %s", fullTitle(e), escape(text)) }
+	made, left := u.Make(e.object)
+	switch {
+	case left != "" && c.earlier: // routine turnover, such as the pods of a rollout
+	case left != "":
+		u.skip(left, e)
+	case earlier:
+		u.skip(deletedEarlier, e)
+	case c.exists && u.skipExisting:
+		u.skip(existsAgain, e)
+	default:
+		return made
+	}
+	u.notes = u.notes[:notes] // they are about a manifest that is not used
+	return object.Object{}
+}
+
+func (u *undeleter) skip(reason string, e *entry) {
+	if u.skipped[reason] == nil {
+		u.skipped[reason] = make(map[string][]string)
+	}
+	kind := cmp.Or(e.object.Kind(), e.resource.Kind, e.resource.Name)
+	u.skipped[reason][kind] = append(u.skipped[reason][kind], fullTitle(e))
+}
+
+// print prints the manifests, and on stderr what they lack.
+func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 	volumes, err := u.readVolumes(ctx)
 	if err != nil {
 		return err
 	}
+	u.skipExisting = true
+	u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, owner) }
 	u.Retained = func(volume string) bool {
 		keeps, note := volumes.keepsVolume(volume, u.current)
 		if note != "" {
-			u.notes = append(u.notes, note)
+			u.notef("%s", note)
 		}
 		return keeps
 	}
-	// A namespace or a definition is always a single target.
-	var others targets
-	for _, t := range what {
-		within := u.contents(t)
-		if within == nil {
-			others = append(others, t)
+	out := bufio.NewWriter(cmd.OutOrStdout())
+	var sum printed
+	for _, c := range u.candidates {
+		made := u.prepare(c)
+		if made.Fields == nil {
 			continue
 		}
-		if err := u.printWithContents(ctx, t, *within, revision); err != nil {
-			return err
+		if manifest.BuiltinKind(made) == "PersistentVolume" {
+			volumes.restoring(u.current)
 		}
-	}
-	if len(others) == 0 {
-		return nil
-	}
-	u.revision = 0
-	slices.SortStableFunc(others, func(a, b target) int { return manifest.Compare(u.resourceOf(a), u.resourceOf(b)) })
-	return u.printOthers(ctx, others, revision)
-}
-
-func (u *undeleter) resourceOf(t target) object.Resource {
-	for _, r := range slices.Concat(object.Resources(), u.custom) {
-		if strings.HasPrefix(t.From, u.prefix+r.Prefix+"/") {
-			return r
-		}
-	}
-	return object.Resource{}
-}
-
-// contents selects a namespace or a custom resource definition with everything it contains;
-// nil if t is another object.
-func (u *undeleter) contents(t target) *past.Selection {
-	if !t.single() {
-		return nil
-	}
-	r, _, name, _ := object.ParseKey(strings.TrimPrefix(strings.TrimSuffix(t.End, "\x00"), u.prefix))
-	switch r.Name {
-	case "namespaces":
-		return u.namespaceContents(t, name)
-	case "customresourcedefinitions":
-		plural, group, _ := strings.Cut(name, ".")
-		s := past.In(t.Range, past.Prefix(u.prefix+group+"/"+plural+"/"))
-		return &s
-	}
-	return nil
-}
-
-func (u *undeleter) namespaceContents(t target, name string) *past.Selection {
-	known := object.Resources()
-	slices.SortStableFunc(known, manifest.Compare)
-	s := past.In(t.Range)
-	for _, r := range known {
-		if r.Namespaced {
-			s.Ranges = append(s.Ranges, past.Prefix(u.prefix+r.Prefix+"/"+name+"/"))
-		}
-	}
-	s.Ranges = append(s.Ranges, past.Prefix(u.prefix)) // custom resources
-	s.Match = func(key []byte) bool {
-		_, namespace, _, ok := object.ParseKey(strings.TrimPrefix(string(key), u.prefix))
-		return t.Has(key) || ok && namespace == name
-	}
-	return &s
-}
-
-// printWithContents prints a namespace or a definition with everything in it.
-func (u *undeleter) printWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
-	newest, compacted := u.Revisions()
-	if revision == 0 {
-		began, there, err := u.deletionBegan(ctx, t)
-		switch {
-		case err != nil:
-			return err
-		case !there:
-			return u.notFound(t)
-		case began == 0 && u.live:
-			return u.notDeleted(t)
-		case began == 0:
-			revision = newest
-		case began <= compacted:
-			revision = compacted
-			u.notes = append(u.notes, fmt.Sprintf("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and a backup may have them", t.label, compacted))
-		default:
-			revision = began - 1
-		}
-	}
-	u.revision = revision
-	return u.Live(ctx, within, revision, u.add)
-}
-
-// deletionBegan returns the revision at which the deletion of an object began, or 0 if
-// the object exists. there is false if no version of it is stored.
-func (u *undeleter) deletionBegan(ctx context.Context, t target) (began int64, there bool, err error) {
-	err = u.Versions(ctx, past.In(t.Range), func(v *past.Version) error {
-		there = there || !v.Deleted
-		switch {
-		case !v.Deleted && !u.deleting(v):
-			began = 0
-		case began != 0:
-		case v.Unseen != 0:
-			began = v.Unseen + 1 // or later; the objects in between are unknown
-		default:
-			began = v.Revision
-		}
-		return nil
-	})
-	return began, there, err
-}
-
-func (u *undeleter) deleting(v *past.Version) bool {
-	return !change.DeletionBegan(u.decodeEntry(v).object.Fields).IsZero()
-}
-
-func (u *undeleter) notFound(t target) error {
-	newest, compacted := u.Revisions()
-	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; a backup may have it (--from)", t.label, compacted, newest, u.location)
-}
-
-func (u *undeleter) notDeleted(t target) error {
-	return fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.label)
-}
-
-// printOthers prints objects other than namespaces and definitions.
-func (u *undeleter) printOthers(ctx context.Context, what targets, revision int64) error {
-	selection := what.selection()
-	found := make(map[string]bool)
-	add := func(v *past.Version) error {
-		found[string(v.Key)] = true
-		return u.add(v)
-	}
-	var err error
-	if revision != 0 || !u.live {
-		err = u.Live(ctx, selection, revision, add)
-	}
-	if err == nil && revision == 0 && len(found) > 0 {
-		err = u.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), target.single))
-	}
-	if gone := what.without(found); err == nil && revision == 0 && len(gone) > 0 {
-		// During its deletion, a pod looks as if it had finished by itself.
-		whole := make(map[string]bool)
-		keep := func(v *past.Version) bool {
-			deleting := u.deleting(v)
-			whole[string(v.Key)] = whole[string(v.Key)] || !deleting
-			return !deleting || !whole[string(v.Key)]
-		}
-		u.lost, err = past.Deleted(ctx, u, gone.selection(), keep, add)
-		if _, oldest := u.Revisions(); oldest > 1 && slices.ContainsFunc(gone, func(t target) bool { return !t.single() }) {
-			u.notes = append(u.notes, u.historyStart()+", so objects deleted earlier are missing; a backup may have them (--from)")
-		}
-	}
-	for _, t := range what {
+		text, err := printableYAML(made)
 		if err != nil {
+			return fmt.Errorf("%s: %w", escape(u.current.key), err)
+		}
+		if u.count(&sum, made); sum.objects > 1 {
+			text = append([]byte("---\n"), text...)
+		}
+		if _, err := out.Write(text); err != nil {
 			return err
 		}
-		if !t.single() || found[strings.TrimSuffix(t.End, "\x00")] {
-			continue
-		}
-		there := false
-		err = u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error { there = true; return nil })
-		if err == nil && there && revision == 0 {
-			err = u.notDeleted(t)
-		} else if err == nil {
-			err = u.notFound(t)
-		}
 	}
-	return err
+	if err := errors.Join(out.Flush(), u.checkFound(sum.objects)); err != nil {
+		return err
+	}
+	cli.Notef(cmd, "objects printed: %d", sum.objects)
+	u.listSkipped(cmd)
+	u.warnPrinted(cmd, sum)
+	u.warn(cmd)
+	if sum.objects == 0 && u.skipped[existsAgain] != nil {
+		return errors.Join(errors.New("the deleted objects exist again; for a past version use --revision or --at (keelson log lists them)"), u.unreadableError())
+	}
+	return u.unreadableError()
 }
 
-// noteDeleted tells how many objects were deleted before the end of a backup that has others of
-// their types, which were printed.
-func (u *undeleter) noteDeleted(ctx context.Context, types targets) error {
-	if len(types) == 0 {
-		return nil
-	}
-	gone := make(map[string]bool)
-	err := u.Versions(ctx, types.selection(), func(v *past.Version) error {
-		if key := string(v.Key); v.Deleted && !slices.Contains(noisyResources, u.parseKey(v).resource.Name) {
-			gone[key] = true
-		} else {
-			delete(gone, key)
-		}
-		return nil
-	})
-	if len(gone) > 0 {
-		u.notes = append(u.notes, fmt.Sprintf("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.location))
-	}
-	return err
-}
+// printed counts the manifests, and those that kubectl cannot restore completely.
+type printed struct{ objects, secrets, definitions, ownerless, statusless int }
 
-// add prints the manifest of an object.
-func (u *undeleter) add(v *past.Version) error {
-	e := u.decodeEntry(v)
-	if e.object.Fields == nil {
-		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", escape(e.title()), e.err))
-		return nil
+func (u *undeleter) count(sum *printed, made object.Object) {
+	sum.objects++
+	stored := u.current.object.Fields
+	if len(nested.List(made.Fields, "metadata", "ownerReferences")) < len(nested.List(stored, "metadata", "ownerReferences")) {
+		sum.ownerless++
 	}
-	if !u.labels.matches(e.object) {
-		return nil
-	}
-	if unknown := e.object.DropUnknown(); len(unknown) > 0 {
-		u.notes = append(u.notes, fmt.Sprintf("%s is printed without fields that Kubernetes %s does not have: %s", escape(e.title()), object.Kubernetes(), strings.Join(unknown, ", ")))
-	}
-	u.current = e
-	made, left := u.Make(e.object)
-	if left != "" {
-		if u.skipped[left] == nil {
-			u.skipped[left] = make(map[string]int)
+	switch manifest.BuiltinKind(made) {
+	case "":
+		if len(nested.Map(stored, "status")) > 0 && made.Fields["status"] == nil {
+			sum.statusless++
 		}
-		u.skipped[left][e.object.Kind()]++
-		return nil
-	}
-	switch made.Kind() {
 	case "Secret":
-		u.secrets++
+		sum.secrets++
 	case "CustomResourceDefinition":
-		if u.revision != 0 { // its resources follow; once it exists again, it no longer counts as deleted
-			u.notes = append(u.notes, fmt.Sprintf("an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again with --revision=%d", u.revision))
+		if _, used := u.definitions[u.current.key]; used {
+			sum.definitions++
 		}
 	case "ServiceAccount":
 		if made.Name() == "default" {
-			u.notes = append(u.notes, fmt.Sprintf("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use kubectl apply", escape(e.namespace)))
+			u.notef("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use --apply", escape(u.current.namespace))
 		}
 	}
-	text, err := made.YAML()
-	if err != nil {
-		return fmt.Errorf("%s: %w", escape(e.key), err)
-	}
-	if u.printed++; u.printed > 1 {
-		text = append([]byte("---\n"), text...)
-	}
-	_, err = u.out.Write(text)
-	return err
 }
 
-// ownerExists reports whether an owner still exists, and is the same object. Only a server is
-// asked: a backup does not know it, and a database would be read as a whole each time.
-func (u *undeleter) ownerExists(ctx context.Context, owner manifest.Owner) bool {
-	if u.location.Kind != cli.KindServer {
-		return false
+func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
+	if sum.secrets > 0 && !u.flags.showSecrets {
+		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", sum.secrets)
 	}
-	group, _, grouped := strings.Cut(owner.APIVersion, "/")
-	name := owner.Kind
-	if grouped {
-		name += "." + group
+	if sum.ownerless > 0 {
+		cli.Warnf(cmd, "%d objects are printed without references to deleted owners; to restore these links, use --apply instead of kubectl", sum.ownerless)
 	}
-	r, err := u.resource(ctx, name)
-	if err != nil {
-		return false
+	if sum.statusless > 0 {
+		cli.Warnf(cmd, "%d custom resources are printed without their status; to restore it, use --apply instead of kubectl", sum.statusless)
 	}
-	key := u.prefix + r.Prefix + "/" + owner.Name
-	if r.Namespaced {
-		key = u.prefix + r.Prefix + "/" + u.current.namespace + "/" + owner.Name
+	if sum.definitions > 0 {
+		cli.Warnf(cmd, "an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again")
 	}
-	there := false
-	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {
-		there = nested.Map(u.decodeEntry(v).object.Fields, "metadata")["uid"] == owner.UID
+}
+
+// printableYAML returns a manifest in which characters that change the direction of text are
+// escaped. The YAML library escapes only control characters, so each gets one as a stand-in.
+func printableYAML(o object.Object) ([]byte, error) {
+	text, err := o.YAML()
+	if err != nil || !bytes.ContainsFunc(text, func(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }) {
+		return text, err
+	}
+	mark := rand.Text()
+	var replace func(value any) any
+	replace = func(value any) any {
+		switch value := value.(type) {
+		case string:
+			var b strings.Builder
+			for _, r := range value {
+				if unicode.Is(unicode.Bidi_Control, r) {
+					fmt.Fprintf(&b, "\x01%s%04x", mark, r)
+				} else {
+					b.WriteRune(r)
+				}
+			}
+			return b.String()
+		case []any:
+			for i := range value {
+				value[i] = replace(value[i])
+			}
+		case map[string]any:
+			replaced := make(map[string]any, len(value))
+			for name, v := range value {
+				replaced[fmt.Sprint(replace(name))] = replace(v)
+			}
+			return replaced
+		}
+		return value
+	}
+	text, err = object.Object{Fields: nested.Map(replace(o.Fields))}.YAML()
+	return bytes.ReplaceAll(text, []byte(`\x01`+mark), []byte(`\u`)), err
+}
+
+// checkFound fails if the arguments have selected nothing at all.
+func (u *undeleter) checkFound(objects int) error {
+	if objects > 0 || len(u.skipped) > 0 || u.lost > 0 || len(u.unreadable) > 0 {
 		return nil
-	})
-	return err == nil && there
+	}
+	newest, compacted := u.Revisions()
+	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; a backup may have them (--from)", compacted, newest, u.location)
 }
 
-// report prints on stderr what the manifests lack, and what to do about it.
-func (u *undeleter) report(cmd *cobra.Command) error {
-	if u.printed == 0 && len(u.skipped) == 0 && u.lost == 0 && len(u.unreadable) == 0 {
-		newest, compacted := u.Revisions()
-		return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; a backup may have them (--from)", compacted, newest, u.location)
-	}
-	cli.Notef(cmd, "objects printed: %d", u.printed)
+// listSkipped names the objects that are left out.
+func (u *undeleter) listSkipped(cmd *cobra.Command) {
+	var overrides []string
 	for _, reason := range slices.Sorted(maps.Keys(u.skipped)) {
-		var kinds []string
+		var counts, names []string
 		for _, kind := range slices.Sorted(maps.Keys(u.skipped[reason])) {
-			kinds = append(kinds, fmt.Sprintf("%d %s", u.skipped[reason][kind], escape(kind)))
+			counts = append(counts, fmt.Sprintf("%d %s", len(u.skipped[reason][kind]), escape(kind)))
+			names = append(names, u.skipped[reason][kind]...)
 		}
-		cli.Notef(cmd, "left out: %s (%s)", strings.Join(kinds, ", "), reason)
+		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), reason, strings.Join(names, "\n  "))
+		if name := includeNames[reason]; name != "" {
+			overrides = append(overrides, name)
+		}
 	}
-	if u.secrets > 0 && !u.flags.showSecrets {
-		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", u.secrets)
+	if len(overrides) > 0 {
+		cli.Notef(cmd, "to restore them anyway, add --include with any of: %s", strings.Join(overrides, ","))
 	}
+}
+
+func (u *undeleter) warn(cmd *cobra.Command) {
 	if u.lost > 0 {
 		cli.Warnf(cmd, "%d more objects were deleted, but their versions are compacted; a backup may have them", u.lost)
 	}
@@ -397,8 +365,11 @@ func (u *undeleter) report(cmd *cobra.Command) error {
 	for _, note := range u.notes {
 		cli.Warnf(cmd, "%s", note)
 	}
-	if len(u.unreadable) > 0 {
-		return fmt.Errorf("%d objects cannot be read; for encrypted ones, use --encryption-provider-config:\n%s", len(u.unreadable), strings.Join(u.unreadable, "\n"))
+}
+
+func (u *undeleter) unreadableError() error {
+	if len(u.unreadable) == 0 {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("%d objects cannot be read; for encrypted ones, use --encryption-provider-config:\n%s", len(u.unreadable), strings.Join(u.unreadable, "\n"))
 }

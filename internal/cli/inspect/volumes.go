@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -58,10 +59,18 @@ func (o *objectReader) readVolumes(ctx context.Context) (*volumes, error) {
 	return v, err
 }
 
+// restoring records a volume whose manifest is printed. It comes back reserved for its claim.
+func (v *volumes) restoring(e *entry) {
+	if _, exists := v.byName[e.name]; !exists {
+		ref := nested.Map(e.object.Fields, "spec", "claimRef")
+		v.byName[e.name] = volume{namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name")}
+	}
+}
+
 // keepsVolume reports whether the manifest of a claim keeps naming its volume, and what the user
 // has to know about it.
 func (v *volumes) keepsVolume(name string, claim *entry) (keeps bool, note string) {
-	one := v.byName[name]
+	one, exists := v.byName[name]
 	switch {
 	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
 		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.name))
@@ -69,20 +78,11 @@ func (v *volumes) keepsVolume(name string, claim *entry) (keeps bool, note strin
 		return false, fmt.Sprintf("volume %s belongs to claim %s now, so claim %s gets a new, empty volume", escape(name), escape(one.namespace+"/"+one.claim), escape(claim.name))
 	case one.uid != "" && v.liveClaims[one.uid]:
 		return true, ""
-	case !one.retained || one.uid == "": // without a UID, it is free or already reserved
-		return one.retained, ""
+	case exists && one.uid == "": // free, or already reserved
+		return true, ""
+	case !one.retained:
+		return false, fmt.Sprintf("volume %s is gone or not retained, so claim %s gets a new, empty volume", escape(name), escape(claim.name))
 	}
 	return true, fmt.Sprintf("volume %s still has the data of claim %s; to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
-		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(one.reservation()))
-}
-
-// reservation returns a JSON patch that makes the volume forget the deleted claim's identity
-// but not its name, so that no other claim can bind it. The data that undelete has read may
-// be old, so the API server must refuse the patch unless that claim has released the volume.
-func (v volume) reservation() string {
-	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":"Released"},{"op":"test","path":"/spec/claimRef/uid","value":%q},{"op":"remove","path":"/spec/claimRef/uid"}`, v.uid)
-	if v.hasVersion {
-		patch += `,{"op":"remove","path":"/spec/claimRef/resourceVersion"}`
-	}
-	return patch + "]"
+		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(restore.Reservation(one.uid, one.hasVersion)))
 }

@@ -198,7 +198,7 @@ func (o *objectReader) webWrite(e *entry) web.Write {
 	w.Item = web.Item{Key: e.key, Resource: e.group().resource, Namespace: e.namespace, Name: e.name}
 	if e.resource.Name != "" {
 		w.Kind = strings.TrimSuffix(e.title(), "/"+e.name)
-		w.Quiet = slices.Contains(noisyResources, e.resource.Name)
+		w.Quiet = noisy(e.resource)
 	} else {
 		w.Name = e.key
 		w.Quiet = strings.HasPrefix(e.key, o.prefix) || strings.HasPrefix(e.key, "compact_rev_key") // kube-apiserver's own keys

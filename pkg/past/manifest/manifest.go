@@ -1,9 +1,9 @@
 // Package manifest turns stored objects into manifests that an API server accepts.
 //
-// Invariant: only objects that controllers recreate, and finished or short-lived ones, are
-// left out. Manifests keep every field that a person or a program has set. They lack what
-// the API server chose: identities, times, status, and addresses and ports that nobody asked
-// for.
+// Invariant: only objects that a known controller recreates, rollout history, and finished or
+// short-lived objects are left out. Manifests keep every field that a person or a program has
+// set. They lack what the control plane chose: identities, times, status, nodes, and addresses
+// and ports that nobody asked for.
 package manifest
 
 import (
@@ -21,12 +21,14 @@ const (
 	Controlled = "recreated by controllers"
 	Momentary  = "short-lived"
 	Ended      = "finished"
+	Superseded = "rollout history"
 )
 
 // Owner is an object that another one belongs to.
 type Owner struct{ APIVersion, Kind, Name, UID string }
 
 // Maker creates manifests. It must see services before their endpoints, as Compare ensures.
+// Each of its functions may be nil.
 type Maker struct {
 	// Retained reports whether a persistent volume still has its data when its claim
 	// is deleted.
@@ -36,37 +38,31 @@ type Maker struct {
 	// delete an object whose owner does not.
 	Lives func(Owner) bool
 
+	// Include reports whether objects are wanted although they have a reason to be left out.
+	Include func(reason string) bool
+
+	// Definition returns the CustomResourceDefinition of a custom resource; without Fields if
+	// it is unknown.
+	Definition func(custom object.Object) object.Object
+
+	// Warn is told why the API server may refuse the manifest that is being made.
+	Warn func(text string)
+
 	selecting map[string]bool // services whose endpoints are made by a controller
 }
 
 // Make returns the manifest of an object, or why it is left out. o stays as it is.
 func (m *Maker) Make(o object.Object) (made object.Object, left string) {
-	if left := m.skipReason(o); left != "" {
+	if left := m.skipReason(o); left != "" && (m.Include == nil || !m.Include(left)) {
 		return object.Object{}, left
 	}
 	fields, _ := clone(o.Fields).(map[string]any)
 	metadata := nested.Map(fields, "metadata")
 	m.cleanMetadata(metadata)
-	delete(fields, "status")
-	spec := nested.Map(fields, "spec")
-	switch o.Kind() {
-	case "Namespace":
-		delete(fields, "spec") // has only a finalizer, which each namespace gets
-	case "Service":
-		cleanService(o, spec)
-	case "Pod":
-		cleanPod(spec)
-	case "Job":
-		cleanJob(spec, metadata)
-	case "PersistentVolumeClaim":
-		m.cleanClaim(spec, metadata)
-	case "PersistentVolume":
-		remove(nested.Map(spec, "claimRef"), "uid", "resourceVersion")
-	case "Secret":
-		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that gets another identity
-			delete(fields, "data")
-			remove(nested.Map(metadata, "annotations"), "kubernetes.io/service-account.uid")
-		}
+	if kind := BuiltinKind(o); kind == "" {
+		m.cleanCustom(o, fields)
+	} else {
+		m.cleanBuiltin(o, kind, fields)
 	}
 	for _, name := range []string{"annotations", "labels"} {
 		if len(nested.Map(metadata, name)) == 0 {
@@ -76,48 +72,36 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	return object.Object{Fields: fields}, ""
 }
 
-// skipReason returns why an object is left out, or "".
-func (m *Maker) skipReason(o object.Object) string {
-	metadata, spec := nested.Map(o.Fields, "metadata"), nested.Map(o.Fields, "spec")
-	labels, annotations := nested.Map(metadata, "labels"), nested.Map(metadata, "annotations")
-	switch o.Kind() {
+func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any) {
+	delete(fields, "status")
+	m.upgrade(fields)
+	metadata, spec := nested.Map(fields, "metadata"), nested.Map(fields, "spec")
+	remove(nested.Map(metadata, "annotations"), "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
+	switch kind {
+	case "Namespace":
+		filter(spec, "finalizers", func(item any) bool { return item != "kubernetes" }) // each namespace gets it
+		if len(spec) == 0 {
+			delete(fields, "spec")
+		}
 	case "Service":
-		if len(nested.Map(spec, "selector")) > 0 {
-			if m.selecting == nil {
-				m.selecting = make(map[string]bool)
-			}
-			m.selecting[o.Namespace()+"/"+o.Name()] = true
-		}
-	case "Event", "Lease":
-		return Momentary
-	case "ConfigMap":
-		if o.Name() == "kube-root-ca.crt" {
-			return Controlled
-		}
-	case "ServiceAccount":
-		if o.Name() == "default" && !Customized(o) {
-			return Controlled
-		}
-	case "Endpoints":
-		if m.selecting[o.Namespace()+"/"+o.Name()] || labels["endpoints.kubernetes.io/managed-by"] == "endpoint-controller" {
-			return Controlled
-		}
-	case "EndpointSlice":
-		if by, _ := labels["endpointslice.kubernetes.io/managed-by"].(string); strings.HasSuffix(by, ".k8s.io") {
-			return Controlled
-		}
+		cleanService(o, spec)
 	case "Pod":
-		if annotations["kubernetes.io/config.mirror"] != nil {
-			return Controlled
+		cleanPod(o, spec)
+		filter(metadata, "finalizers", func(item any) bool { return item != "batch.kubernetes.io/job-tracking" })
+	case "Job":
+		cleanJob(spec, metadata)
+	case "PersistentVolumeClaim":
+		m.cleanClaim(spec, metadata)
+	case "PersistentVolume":
+		remove(nested.Map(spec, "claimRef"), "uid", "resourceVersion")
+	case "Secret":
+		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that gets another identity
+			if remove(nested.Map(fields, "data"), "token", "ca.crt", "namespace"); len(nested.Map(fields, "data")) == 0 {
+				delete(fields, "data")
+			}
+			remove(nested.Map(metadata, "annotations"), "kubernetes.io/service-account.uid")
 		}
 	}
-	if controlled(o) {
-		return Controlled
-	}
-	if finished(o) {
-		return Ended
-	}
-	return ""
 }
 
 // Customized reports whether a ServiceAccount differs from a new one. Every new namespace
@@ -128,46 +112,10 @@ func Customized(o object.Object) bool {
 		o.Fields["imagePullSecrets"] != nil || o.Fields["automountServiceAccountToken"] != nil
 }
 
-// controlled reports whether a controller recreates the object once its owner exists.
-// Built-in controllers do, but claims would lose their data. Other controllers are trusted
-// only with workloads, because their objects may hold irreplaceable data such as passwords.
-func controlled(o object.Object) bool {
-	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
-		if !nested.Get[bool](owner, "controller") || o.Kind() == "PersistentVolumeClaim" {
-			continue
-		}
-		group, _, grouped := strings.Cut(nested.String(owner, "apiVersion"), "/")
-		if !grouped {
-			group = ""
-		}
-		r, known := object.FindResource(nested.String(owner, "kind"))
-		if known && r.Group == group || slices.Contains([]string{"Pod", "ReplicaSet", "Job", "ControllerRevision"}, o.Kind()) {
-			return true
-		}
-	}
-	return false
-}
-
-// finished reports whether the object is a completed Job or Pod, which would run again.
-func finished(o object.Object) bool {
-	status := nested.Map(o.Fields, "status")
-	switch o.Kind() {
-	case "Pod":
-		return status["phase"] == "Succeeded" || status["phase"] == "Failed"
-	case "Job":
-		return slices.ContainsFunc(nested.List(status, "conditions"), func(item any) bool {
-			c, _ := item.(map[string]any)
-			return c["status"] == "True" && (c["type"] == "Complete" || c["type"] == "Failed")
-		})
-	}
-	return false
-}
-
-// cleanMetadata removes what the API server sets, and what controllers note for themselves.
+// cleanMetadata removes what the API server sets.
 func (m *Maker) cleanMetadata(metadata map[string]any) {
 	remove(metadata, "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "managedFields",
 		"deletionTimestamp", "deletionGracePeriodSeconds")
-	remove(nested.Map(metadata, "annotations"), "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
 	filter(metadata, "finalizers", func(item any) bool { // these are how it was deleted
 		return item != "foregroundDeletion" && item != "orphan"
 	})
@@ -209,13 +157,46 @@ func isManaged(o object.Object, path ...string) bool {
 	})
 }
 
-// cleanPod removes the node assignment and the token volume, which are generated again.
-func cleanPod(spec map[string]any) {
-	remove(spec, "nodeName", "ephemeralContainers")
+// cleanPod removes what the scheduler and admission have added. They add it again, and
+// admission refuses values that differ from its own.
+func cleanPod(o object.Object, spec map[string]any) {
+	remove(spec, "ephemeralContainers", "priority", "preemptionPolicy", "overhead")
+	if !isManaged(o, "f:spec", "f:nodeName") { // a scheduler's binding has no manager
+		delete(spec, "nodeName")
+	}
+	terms := nested.List(spec, "topologySpreadConstraints")
+	for _, name := range []string{"podAffinity", "podAntiAffinity"} {
+		affinity := nested.Map(spec, "affinity", name)
+		terms = slices.Concat(terms, nested.List(affinity, "requiredDuringSchedulingIgnoredDuringExecution"))
+		for _, weighted := range nested.List(affinity, "preferredDuringSchedulingIgnoredDuringExecution") {
+			terms = append(terms, nested.Map(weighted, "podAffinityTerm"))
+		}
+	}
+	for _, term := range terms {
+		unmerge(term, "matchLabelKeys", "In")
+		unmerge(term, "mismatchLabelKeys", "NotIn")
+	}
 	keep := func(item any) bool { return !strings.HasPrefix(nested.String(item, "name"), "kube-api-access-") }
 	filter(spec, "volumes", keep)
 	for _, container := range slices.Concat(nested.List(spec, "containers"), nested.List(spec, "initContainers")) {
 		filter(nested.Map(container), "volumeMounts", keep)
+	}
+}
+
+// unmerge removes the expressions that the API server has appended to a term's selector for a
+// list of label keys. It refuses a new pod that has a key in both places.
+func unmerge(term any, list, operator string) {
+	selector := nested.Map(term, "labelSelector")
+	for _, key := range nested.List(term, list) {
+		expressions := nested.List(selector, "matchExpressions")
+		for i, e := range slices.Backward(expressions) {
+			if nested.String(e, "key") == key && nested.String(e, "operator") == operator && len(nested.List(e, "values")) == 1 {
+				if selector["matchExpressions"] = slices.Delete(expressions, i, i+1); len(expressions) == 1 {
+					delete(selector, "matchExpressions")
+				}
+				break
+			}
+		}
 	}
 }
 

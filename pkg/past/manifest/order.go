@@ -7,14 +7,15 @@ import (
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
-// applyOrder is that in which resources are made: each after what it needs. All others, custom
-// ones among them, come where the empty name is; what may refuse others is the last.
+// applyOrder lists built-in resources, each after what it needs. All others, including custom
+// ones, take the place of the empty name. Resources that may refuse other objects come last.
 var applyOrder = []string{
 	"namespaces", "customresourcedefinitions",
 	"serviceaccounts", "clusterroles", "clusterrolebindings", "roles", "rolebindings",
 	"networkpolicies", "limitranges",
 	"secrets", "configmaps",
-	"priorityclasses", "runtimeclasses", "storageclasses", "persistentvolumes", "persistentvolumeclaims",
+	"priorityclasses", "runtimeclasses", "storageclasses", "volumeattributesclasses", "persistentvolumes", "persistentvolumeclaims",
+	"resourceclaimtemplates", "resourceclaims",
 	"services", "endpoints", "endpointslices",
 	"poddisruptionbudgets", "daemonsets", "statefulsets", "deployments", "replicasets", "replicationcontrollers", "cronjobs", "jobs", "pods",
 	"horizontalpodautoscalers", "ingresses", "",
@@ -24,7 +25,7 @@ var applyOrder = []string{
 }
 
 func rank(r object.Resource) int {
-	if i := slices.Index(applyOrder, r.Name); i >= 0 {
+	if i := slices.Index(applyOrder, r.Name); i >= 0 && builtin(r.Group, func(known object.Resource) bool { return known.Name == r.Name }) {
 		return i
 	}
 	return slices.Index(applyOrder, "")

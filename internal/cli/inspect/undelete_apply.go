@@ -1,0 +1,110 @@
+package inspect
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+type applyFlags struct {
+	apply, dryRun bool
+	options       kube.Options
+}
+
+func addApplyFlags(cmd *cobra.Command) *applyFlags {
+	a, f := &applyFlags{}, cmd.Flags()
+	f.BoolVar(&a.apply, "apply", false, "create the objects through the Kubernetes API server instead of printing them")
+	f.BoolVar(&a.dryRun, "dry-run", false, "with --apply, report what would happen and change nothing")
+	f.StringVar(&a.options.Kubeconfig, "kubeconfig", "", "with --apply, the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
+	f.StringVar(&a.options.Context, "context", "", "with --apply, the `name` of the kubeconfig's context (default its current context)")
+	return a
+}
+
+// open returns a client of the API server, or nil without --apply.
+func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*kube.Client, error) {
+	for _, name := range []string{"dry-run", "kubeconfig", "context"} {
+		switch flag := cmd.Flags().Lookup(name); {
+		case !flag.Changed:
+		case !a.apply:
+			return nil, config.Usagef("--%s needs --apply", name)
+		case flag.Value.String() == "": // an unset shell variable must not select the default cluster
+			return nil, config.Usagef("--%s is empty", name)
+		}
+	}
+	if !a.apply {
+		return nil, nil
+	}
+	a.options.Environ, a.options.Stderr = environ, cmd.ErrOrStderr()
+	if in, ok := cmd.InOrStdin().(*os.File); ok && cli.IsTerminal(in) {
+		a.options.Terminal = in
+	}
+	client, err := kube.Open(a.options)
+	if err != nil {
+		return nil, config.Usagef("%s", err)
+	}
+	return client, nil
+}
+
+// apply creates the candidates through the API server, and reports each on stdout.
+func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) error {
+	defer client.Close()
+	objects := u.objectsToRestore()
+	if err := u.checkFound(len(objects)); err != nil {
+		return err
+	}
+	u.listSkipped(cmd)
+	u.warn(cmd)
+	action := "writing to"
+	if dryRun {
+		action = "dry run against"
+	}
+	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(client.Server), escape(client.Context))
+	ctx, stop := cli.Interruptible(cmd)
+	defer stop()
+	sum, err := restore.Run(ctx, client, objects, dryRun, func(title, outcome string) {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", title, escape(outcome))
+	})
+	created := "created"
+	if dryRun {
+		created = "would be created"
+	}
+	cli.Notef(cmd, "%d objects: %d %s, %d exist, %d failed", len(objects), sum.Created, created, sum.Existing, sum.Failed)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		err = errors.New("interrupted; run the command again to continue")
+	case err != nil:
+		err = fmt.Errorf("%s; fix this and run the command again to continue", escape(err.Error()))
+	case sum.Failed > 0:
+		err = fmt.Errorf("%d objects failed; fix the causes and run the command again", sum.Failed)
+	}
+	return errors.Join(err, u.unreadableError())
+}
+
+func (u *undeleter) objectsToRestore() (objects []*restore.Object) {
+	u.Retained = func(string) bool { return true } // the API server is asked later
+	for _, c := range u.candidates {
+		made, e := u.prepare(c), u.current
+		o := &restore.Object{Title: fullTitle(e), Manifest: made.Fields, UID: c.uid, Owners: nested.List(e.object.Fields, "metadata", "ownerReferences")}
+		switch {
+		case e.err != nil && (e.resource.Kind == "Secret" || e.resource.Kind == "PersistentVolumeClaim"): // others must wait for these
+			o.Err, o.Manifest = e.err, map[string]any{
+				"apiVersion": "v1", "kind": e.resource.Kind, "metadata": map[string]any{"namespace": e.namespace, "name": e.name},
+			}
+		case made.Fields == nil:
+			continue
+		case manifest.BuiltinKind(made) == "" && e.object.Fields["status"] != nil:
+			o.Manifest["status"] = e.object.Fields["status"]
+		}
+		objects = append(objects, o)
+	}
+	return objects
+}

@@ -1,0 +1,433 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// earlierWindow is how long before a namespace or definition an object may have been deleted
+// to count as part of the same removal, if the times are known.
+const earlierWindow = time.Hour
+
+// candidate is a version that undelete may restore. It stays encoded, to save memory.
+type candidate struct {
+	past.Version
+	resource object.Resource
+	earlier  bool // it was deleted before its namespace or definition
+	exists   bool // it was deleted, and exists again
+
+	uid, owner string // owner is the UID of its first owner
+}
+
+// collect finds the versions that the arguments select, in the order in which they apply.
+func (u *undeleter) collect(ctx context.Context, args []string, revision int64) error {
+	what, err := u.find(ctx, args)
+	if err != nil {
+		return err
+	}
+	if len(args) == 1 && slices.Contains(strings.Split(args[0], ","), allKinds) {
+		what = append(what, u.besidesAll(revision)...)
+	}
+	var others targets
+	for _, t := range what {
+		if within := u.contents(t); within == nil {
+			others = append(others, t)
+		} else if err := u.collectWithContents(ctx, t, *within, revision); err != nil {
+			return err
+		}
+	}
+	if len(others) > 0 {
+		if err := u.collectOthers(ctx, others, revision); err != nil {
+			return err
+		}
+	}
+	// Dependents precede their owners, whose controllers would otherwise create new ones.
+	owners := make(map[string]string)
+	for _, c := range u.candidates {
+		owners[c.uid] = c.owner
+	}
+	depth := func(c *candidate) (n int) {
+		for uid := c.owner; uid != "" && n < 10; uid = owners[uid] { // references can form a cycle
+			n++
+		}
+		return n
+	}
+	slices.SortStableFunc(u.candidates, func(a, b *candidate) int {
+		return cmp.Or(manifest.Compare(a.resource, b.resource), cmp.Compare(depth(b), depth(a)))
+	})
+	return u.readDefinitions(ctx)
+}
+
+// add keeps a version, unless its key has one already.
+func (u *undeleter) add(v *past.Version) *candidate {
+	if c := u.byKey[string(v.Key)]; c != nil {
+		return c
+	}
+	e := u.peek(v)
+	c := &candidate{Version: *v, resource: e.resource, uid: nested.String(e.object.Fields, "metadata", "uid")}
+	c.Key, c.Value, c.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), nil
+	if owners := nested.List(e.object.Fields, "metadata", "ownerReferences"); len(owners) > 0 {
+		c.owner = nested.String(owners[0], "uid")
+	}
+	u.byKey[e.key], u.candidates = c, append(u.candidates, c)
+	return c
+}
+
+// peek decodes a version that is not being printed, so its unknown fields are not reported.
+func (u *undeleter) peek(v *past.Version) *entry {
+	e := u.parseKey(v)
+	e.object, e.err = u.decodeUnmasked(e.key, v.Value, v.Revision)
+	return e
+}
+
+// besidesAll returns what "all" needs in addition: OpenShift's objects, and a deleted namespace.
+func (u *undeleter) besidesAll(revision int64) targets {
+	if u.flags.allNamespaces {
+		return u.openShift("")
+	}
+	more := u.openShift(u.flags.namespace)
+	if u.live && revision == 0 {
+		key := u.prefix + "namespaces/" + u.flags.namespace
+		more = append(more, target{Range: past.Prefix(u.prefix), match: func(k []byte) bool { return string(k) == key }})
+	}
+	return more
+}
+
+// openShift selects the objects that OpenShift's own API server stores under a second prefix,
+// in one namespace or in all.
+func (u *undeleter) openShift(namespace string) targets {
+	root, ok := strings.CutSuffix(u.prefix, "kubernetes.io/")
+	if !ok {
+		return nil
+	}
+	t := target{Range: past.Prefix(root + "openshift.io/")}
+	if r, ok := u.Reader.(*restrictedReader); ok && !slices.ContainsFunc(r.readable, func(part past.Range) bool { return part.Has([]byte(t.From)) }) {
+		return nil
+	}
+	if namespace != "" {
+		t.match = func(key []byte) bool {
+			parts := strings.Split(strings.TrimPrefix(string(key), t.From), "/")
+			return len(parts) >= 3 && parts[len(parts)-2] == namespace
+		}
+	}
+	return targets{t}
+}
+
+// contents selects a namespace or a custom resource definition with everything it contains;
+// nil if t is another object.
+func (u *undeleter) contents(t target) *past.Selection {
+	if !t.single() {
+		return nil
+	}
+	e := u.parseKey(&past.Version{Key: []byte(t.From)})
+	all := targets{t}
+	switch e.resource.Group + "/" + e.resource.Name {
+	case "/namespaces":
+		all = append(all, target{Range: past.Prefix(u.prefix), match: func(key []byte) bool {
+			return u.parseKey(&past.Version{Key: key}).namespace == e.name
+		}})
+		all = append(all, u.openShift(e.name)...)
+	case "apiextensions.k8s.io/customresourcedefinitions":
+		plural, group, _ := strings.Cut(e.name, ".")
+		all = append(all, target{Range: past.Prefix(u.prefix + group + "/" + plural + "/")})
+	default:
+		return nil
+	}
+	s := all.selection()
+	return &s
+}
+
+// deletion is the last deletion of a key.
+type deletion struct {
+	revision int64 // 0: there was none
+	time     time.Time
+	created  int64 // the revision at which the deleted object was created
+	exists   bool  // the key was created again
+}
+
+// collectWithContents finds a namespace or a definition with everything in it.
+func (u *undeleter) collectWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
+	add := func(v *past.Version) error { u.add(v).earlier = false; return nil }
+	if revision != 0 {
+		return u.Live(ctx, within, revision, add)
+	}
+	newest, compacted := u.Revisions()
+	began, stored, err := u.deletionBegan(ctx, t)
+	switch {
+	case err != nil:
+		return err
+	case !stored:
+		return u.notFound(t)
+	case began.exists && !u.live:
+		return u.Live(ctx, within, newest, add)
+	case began.revision == 0 && compacted > 1:
+		return fmt.Errorf("%w; a deletion before revision %d is compacted, and a backup may have the objects (--from)", u.notDeleted(t), compacted)
+	case began.revision == 0:
+		return u.notDeleted(t)
+	case began.revision <= compacted:
+		u.notef("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and a backup may have them", t.label, compacted)
+	}
+	revision = max(began.revision-1, compacted)
+	if err := u.Live(ctx, within, revision, add); err != nil {
+		return err
+	}
+	if err := u.collectEarlier(ctx, within, revision, began); err != nil {
+		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
+	}
+	if !began.exists {
+		return ctx.Err()
+	}
+	u.notef("%s exists again; using revision %d, from before its last deletion", t.label, revision)
+	return u.Live(ctx, within, 0, func(v *past.Version) error {
+		if c := u.byKey[string(v.Key)]; c != nil {
+			c.exists = true
+		}
+		return nil
+	})
+}
+
+// collectEarlier finds the objects that were deleted shortly before their namespace or
+// definition, as tools do that uninstall an application.
+func (u *undeleter) collectEarlier(ctx context.Context, within past.Selection, revision int64, container deletion) error {
+	if _, compacted := u.Revisions(); revision <= compacted {
+		return nil
+	}
+	_, err := u.collectDeleted(ctx, within, revision, func(d deletion) bool {
+		recent := d.time.IsZero() || container.time.IsZero() || container.time.Sub(d.time) < earlierWindow
+		return !d.exists && d.revision > container.created && recent
+	}, func(c *candidate, _ deletion) { c.earlier = true })
+	return err
+}
+
+// deletionBegan returns where the last deletion of an object began. stored is false if the
+// history has no version of it.
+func (u *undeleter) deletionBegan(ctx context.Context, t target) (began deletion, stored bool, err error) {
+	var created int64
+	err = u.Versions(ctx, past.In(t.Range), func(v *past.Version) error {
+		if !v.Deleted {
+			stored, created = true, v.Created
+		}
+		switch {
+		case !v.Deleted && !u.deleting(v):
+			began.exists = true
+		case began.revision != 0 && !began.exists:
+		case v.Unseen != 0: // it began there or later; the objects in between are unknown
+			began = deletion{revision: v.Unseen + 1, created: created}
+		default:
+			began = deletion{revision: v.Revision, time: v.Time, created: created}
+		}
+		return nil
+	})
+	return began, stored, err
+}
+
+func (u *undeleter) deleting(v *past.Version) bool {
+	return !change.DeletionBegan(u.peek(v).object.Fields).IsZero()
+}
+
+// collectDeleted adds the version that preceded each key's last deletion up to a revision, if
+// that deletion is wanted, and calls added. lost counts the keys whose version is compacted.
+func (u *undeleter) collectDeleted(ctx context.Context, s past.Selection, until int64, wanted func(deletion) bool, added func(*candidate, deletion)) (lost int, err error) {
+	last := make(map[string]deletion)
+	err = u.Versions(ctx, s, func(v *past.Version) error {
+		if d, deleted := last[string(v.Key)]; v.Revision <= until && v.Deleted {
+			last[string(v.Key)] = deletion{revision: v.Revision, time: v.Time}
+		} else if v.Revision <= until && deleted {
+			d.exists = true
+			last[string(v.Key)] = d
+		}
+		return nil
+	})
+	for key, d := range last {
+		if !wanted(d) || u.byKey[key] != nil {
+			delete(last, key)
+		}
+	}
+	if err != nil || len(last) == 0 {
+		return 0, err
+	}
+	// During its deletion, a pod looks as if it had finished by itself, so earlier versions win.
+	found := make(map[string]*past.Version)
+	s.Match = func(key []byte) bool { return last[string(key)].revision != 0 }
+	err = u.Versions(ctx, s, func(v *past.Version) error {
+		if key := string(v.Key); !v.Deleted && v.Revision < last[key].revision && (found[key] == nil || found[key].Created != v.Created || !u.deleting(v)) {
+			kept := *v
+			kept.Key, kept.Value = []byte(key), bytes.Clone(v.Value)
+			found[key] = &kept
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(last)) {
+		if v := found[key]; v != nil {
+			added(u.add(v), last[key])
+		} else if !last[key].exists {
+			lost++
+		}
+	}
+	return lost, nil
+}
+
+func (u *undeleter) notFound(t target) error {
+	newest, compacted := u.Revisions()
+	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; a backup may have it (--from)", t.label, compacted, newest, u.location)
+}
+
+func (u *undeleter) notDeleted(t target) error {
+	return fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.label)
+}
+
+// collectOthers finds objects other than namespaces and definitions.
+func (u *undeleter) collectOthers(ctx context.Context, what targets, revision int64) (err error) {
+	for _, c := range u.candidates { // the user has asked for it, besides its namespace
+		c.earlier = c.earlier && !what.match(c.Key)
+	}
+	found := make(map[string]bool)
+	if revision != 0 || !u.live {
+		err = u.Live(ctx, what.selection(), revision, func(v *past.Version) error {
+			found[string(u.add(v).Key)] = true
+			return nil
+		})
+	}
+	if err == nil && revision == 0 && len(found) > 0 {
+		err = u.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), target.single))
+	}
+	if gone := what.without(found); err == nil && revision == 0 && len(gone) > 0 {
+		newest, oldest := u.Revisions()
+		u.lost, err = u.collectDeleted(ctx, gone.selection(), newest, func(deletion) bool { return true }, func(c *candidate, d deletion) { c.exists = d.exists })
+		if oldest > 1 && slices.ContainsFunc(gone, func(t target) bool { return !t.single() }) {
+			u.notef("%s, so objects deleted earlier are missing; a backup may have them (--from)", u.historyStart())
+		}
+	}
+	for _, t := range what {
+		if err != nil {
+			return err
+		}
+		if !t.single() || u.byKey[t.From] != nil {
+			continue
+		}
+		exists := false
+		err = u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error { exists = true; return nil })
+		if err == nil && exists && revision == 0 {
+			err = u.notDeleted(t)
+		} else if err == nil {
+			err = u.notFound(t)
+		}
+	}
+	return err
+}
+
+// noteDeleted tells how many objects were deleted before the end of a backup that has others of
+// their types, which were printed.
+func (u *undeleter) noteDeleted(ctx context.Context, types targets) error {
+	if len(types) == 0 {
+		return nil
+	}
+	gone := make(map[string]bool)
+	err := u.Versions(ctx, types.selection(), func(v *past.Version) error {
+		if key := string(v.Key); v.Deleted && !noisy(u.parseKey(v).resource) {
+			gone[key] = true
+		} else {
+			delete(gone, key)
+		}
+		return nil
+	})
+	if len(gone) > 0 {
+		u.notef("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.location)
+	}
+	return err
+}
+
+// noisy reports whether a resource is one of the noisy built-in ones, not a custom namesake.
+func noisy(r object.Resource) bool {
+	return slices.Contains(noisyResources, r.Name) && (r.Group == "" || r.Group == "coordination.k8s.io")
+}
+
+// definitionKey returns the key of the definition that a custom resource would have.
+func (u *undeleter) definitionKey(r object.Resource) string {
+	return u.prefix + "apiextensions.k8s.io/customresourcedefinitions/" + r.Name + "." + r.Group
+}
+
+// readDefinitions reads the definitions that the custom resources will be created under: those
+// that are restored with them, or else the newest ones.
+func (u *undeleter) readDefinitions(ctx context.Context) error {
+	needed := make(map[string]bool)
+	for _, c := range u.candidates {
+		key := u.definitionKey(c.resource)
+		if _, done := u.definitions[key]; done || c.resource.Name == "" || c.resource.Kind != "" {
+			continue
+		}
+		if own := u.byKey[key]; own != nil && !own.exists {
+			u.definitions[key] = u.peek(&own.Version).object
+		} else {
+			needed[key] = true
+		}
+	}
+	if len(needed) == 0 {
+		return nil
+	}
+	s := past.In(past.Prefix(u.prefix + "apiextensions.k8s.io/customresourcedefinitions/"))
+	s.Match = func(key []byte) bool { return needed[string(key)] }
+	gone := make(map[string]bool)
+	err := u.Versions(ctx, s, func(v *past.Version) error {
+		if gone[string(v.Key)] = v.Deleted; !v.Deleted {
+			u.definitions[string(v.Key)] = u.peek(v).object
+		}
+		return nil
+	})
+	for _, key := range slices.Sorted(maps.Keys(gone)) {
+		if name := escape(path.Base(key)); gone[key] {
+			u.notef("the definition %s was deleted as well; to restore it, run keelson undelete crd/%s", name, name)
+		}
+	}
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil // without a definition, a manifest keeps its version and status
+	}
+	return err
+}
+
+// ownerExists reports whether an owner still exists, and is the same object. Only a server is
+// asked: a backup does not know it, and a database would be read as a whole each time.
+func (u *undeleter) ownerExists(ctx context.Context, owner manifest.Owner) bool {
+	if u.location.Kind != cli.KindServer {
+		return false
+	}
+	name := owner.Kind
+	if group, _, grouped := strings.Cut(owner.APIVersion, "/"); grouped {
+		name += "." + group
+	}
+	r, err := u.resource(ctx, name)
+	if err != nil {
+		return false
+	}
+	key := u.prefix + r.Prefix + "/" + owner.Name
+	if r.Namespaced {
+		key = u.prefix + r.Prefix + "/" + u.current.namespace + "/" + owner.Name
+	}
+	exists := false
+	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {
+		// The garbage collector would also delete the dependents of an owner that is being deleted.
+		exists = nested.String(u.peek(v).object.Fields, "metadata", "uid") == owner.UID && !u.deleting(v)
+		return nil
+	})
+	return err == nil && exists
+}

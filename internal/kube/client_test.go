@@ -1,0 +1,150 @@
+package kube
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func write(t *testing.T, file, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(file, []byte(text), 0o700); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// serve starts a server that answers with the client's identity. dir gets its certificate and
+// key, which clients can present as well.
+func serve(t *testing.T, dir string) (url, cert, key string) {
+	t.Helper()
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		who := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+		if len(r.TLS.PeerCertificates) > 0 {
+			who = "certificate"
+		}
+		if who == "expired" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		fmt.Fprintf(w, `{"who":"user:%s"}`, who)
+	}))
+	s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	der, err := x509.MarshalPKCS8PrivateKey(s.TLS.Certificates[0].PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
+	key = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	write(t, dir+"/cert", cert)
+	write(t, dir+"/key", key)
+	return s.URL, cert, key
+}
+
+func config(cluster, user string) string {
+	return "current-context: x\ncontexts: [{name: x, context: {cluster: c, user: u}}]\n" +
+		"clusters: [{name: c, cluster: {" + cluster + "}}]\nusers: [{name: u, user: {" + user + "}}]\n"
+}
+
+// who returns the identity that the server sees, or the error.
+func who(t *testing.T, o Options) string {
+	t.Helper()
+	c, err := Open(o)
+	if err != nil {
+		return err.Error()
+	}
+	defer c.Close()
+	answer, err := c.Do(t.Context(), http.MethodGet, "/", nil)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(answer["who"])
+}
+
+func TestCredentials(t *testing.T) {
+	dir := t.TempDir()
+	url, cert, key := serve(t, dir)
+	data := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+	pair, _ := json.Marshal(map[string]any{"status": credentials{Cert: cert, Key: key}})
+	write(t, dir+"/pair", string(pair))
+	write(t, dir+"/token", "from-file\n")
+	write(t, dir+"/plugin", `#!/bin/sh
+case "$KUBERNETES_EXEC_INFO" in *'"server":"https'*) echo '{"status":{"token":"'$1-$WORD'"}}';; esac`)
+	server := "server: '" + url + "', "
+	trusted, exec := server+"certificate-authority: cert", "exec: {apiVersion: client.authentication.k8s.io/v1, "
+	for _, tt := range []struct{ cluster, user, want string }{
+		{trusted, "token: inline", "user:inline"},
+		{trusted, "tokenFile: token", "user:from-file"},
+		{trusted, "client-certificate: cert, client-key: key", "user:certificate"},
+		{server + "certificate-authority-data: " + data(cert), "client-certificate-data: " + data(cert) + ", client-key-data: " + data(key), "user:certificate"},
+		{trusted, exec + "command: ./plugin, args: [a], env: [{name: WORD, value: b}], provideClusterInfo: true}", "user:a-b"},
+		{trusted, exec + "command: cat, args: ['" + dir + "/pair']}", "user:certificate"},
+		{trusted, exec + "command: ./plugin}", "printed no ExecCredential"},
+		{trusted, exec + "command: ./plugin, interactiveMode: Always}", "needs a terminal"},
+		{trusted, exec + "command: no-such-plugin, installHint: install it}", "install it"},
+		{trusted, "client-certificate: cert", "the client certificate of user"},
+		{trusted, "auth-provider: {name: oidc}", "sets auth-provider, which keelson does not support"},
+		{trusted, "token: a, as: somebody", "sets as,"},
+		{trusted + ", insecure-skip-tls-verify: true", "token: a", "sets insecure-skip-tls-verify"},
+		{trusted + ", insecure-skip-tls-verify: false, extensions: [{name: a}]", "token: a", "user:a"},
+		{server, "token: a", "x509"},
+		{"", "token: a", "must be a URL"},
+		{trusted, "token: [", "not a valid kubeconfig"},
+	} {
+		write(t, dir+"/config", config(tt.cluster, tt.user))
+		if got := who(t, Options{Kubeconfig: dir + "/config"}); !strings.Contains(got, tt.want) {
+			t.Errorf("%s: got %q, want %q", tt.user, got, tt.want)
+		}
+	}
+}
+
+func TestFilePrecedence(t *testing.T) {
+	dir := t.TempDir()
+	url, _, _ := serve(t, dir)
+	for _, name := range []string{"a", "b", ".kube/config"} {
+		write(t, dir+"/"+name, config("server: '"+url+"', certificate-authority: '"+dir+"/cert'", "token: "+name))
+	}
+	write(t, dir+"/more", "contexts: [{name: y, context: {cluster: c, user: v}}]\nusers: [{name: v, user: {token: more}}]")
+	environ := []string{"HOME=" + dir, "KUBECONFIG=" + dir + "/missing:" + dir + "/more:" + dir + "/a:" + dir + "/b"}
+	for want, o := range map[string]Options{
+		"user:.kube/config": {Environ: environ[:1]},
+		"user:a":            {Environ: environ},
+		"user:b":            {Environ: environ, Kubeconfig: dir + "/b"},
+		"user:more":         {Environ: environ, Context: "y"},
+		`no context "z"`:    {Environ: environ, Context: "z"},
+		"no kubeconfig at":  {Environ: environ, Kubeconfig: dir + "/missing"},
+	} {
+		if got := who(t, o); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestRejectedTokenIsReloaded(t *testing.T) {
+	dir := t.TempDir()
+	url, _, _ := serve(t, dir)
+	write(t, dir+"/config", config("server: '"+url+"', certificate-authority: cert", "tokenFile: token"))
+	c, err := Open(Options{Kubeconfig: dir + "/config"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for i, want := range []int{http.StatusUnauthorized, 0} {
+		write(t, dir+"/token", []string{"expired", "fresh"}[i])
+		if _, err := c.Do(t.Context(), http.MethodGet, "/", nil); Code(err) != want || want == 0 && err != nil {
+			t.Errorf("request %d: %v", i, err)
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package kube
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// kubeconfig is one file, or several merged ones.
+type kubeconfig struct {
+	Current                   string `yaml:"current-context"`
+	Clusters, Users, Contexts []entry
+}
+
+// entry is an item of any of a kubeconfig's three lists.
+type entry struct {
+	Name    string
+	Cluster cluster
+	User    user
+	Context struct{ Cluster, User string }
+
+	file string // relative paths start at its directory
+}
+
+type cluster struct {
+	Server     string
+	ServerName string         `yaml:"tls-server-name"`
+	CA         string         `yaml:"certificate-authority"`
+	CAData     string         `yaml:"certificate-authority-data"`
+	Other      map[string]any `yaml:",inline"`
+}
+
+type user struct {
+	Cert      string `yaml:"client-certificate"`
+	CertData  string `yaml:"client-certificate-data"`
+	Key       string `yaml:"client-key"`
+	KeyData   string `yaml:"client-key-data"`
+	Token     string
+	TokenFile string `yaml:"tokenFile"`
+	Exec      *plugin
+	Other     map[string]any `yaml:",inline"`
+}
+
+// getenv returns the last value of a variable.
+func getenv(environ []string, name string) (value string) {
+	for _, pair := range environ {
+		if rest, ok := strings.CutPrefix(pair, name+"="); ok {
+			value = rest
+		}
+	}
+	return value
+}
+
+// load reads the files that kubectl would read. As there, the first file that sets a name wins.
+func load(o Options) (*kubeconfig, error) {
+	files := filepath.SplitList(getenv(o.Environ, "KUBECONFIG"))
+	if o.Kubeconfig != "" {
+		files = []string{o.Kubeconfig}
+	} else if home := getenv(o.Environ, "HOME"); len(files) == 0 && home != "" {
+		files = []string{filepath.Join(home, ".kube", "config")}
+	}
+	var merged kubeconfig
+	found := false
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		var one kubeconfig
+		if err := yaml.Unmarshal(text, &one); err != nil {
+			return nil, fmt.Errorf("%s is not a valid kubeconfig", file) // the parser's message may quote a credential
+		}
+		add := func(all *[]entry, entries []entry) {
+			for _, e := range entries {
+				e.file = file
+				*all = append(*all, e)
+			}
+		}
+		add(&merged.Clusters, one.Clusters)
+		add(&merged.Users, one.Users)
+		add(&merged.Contexts, one.Contexts)
+		merged.Current, found = cmp.Or(merged.Current, one.Current), true
+	}
+	if !found {
+		return nil, fmt.Errorf("no kubeconfig at %s; use --kubeconfig or KUBECONFIG", cmp.Or(strings.Join(files, ", "), "~/.kube/config"))
+	}
+	return &merged, nil
+}
+
+// resolve returns the cluster and the user of a context.
+func (k *kubeconfig) resolve(name string) (server, login entry, err error) {
+	if name == "" {
+		return server, login, errors.New("the kubeconfig has no current context; use --context")
+	}
+	context, err := find(k.Contexts, "context", name)
+	if err != nil {
+		return server, login, err
+	}
+	if server, err = find(k.Clusters, "cluster", context.Context.Cluster); err != nil {
+		return server, login, err
+	}
+	if context.Context.User != "" {
+		if login, err = find(k.Users, "user", context.Context.User); err != nil {
+			return server, login, err
+		}
+	}
+	return server, login, cmp.Or(server.refuse("cluster", server.Cluster.Other), login.refuse("user", login.User.Other))
+}
+
+func find(entries []entry, what, name string) (entry, error) {
+	i := slices.IndexFunc(entries, func(e entry) bool { return e.Name == name })
+	if i < 0 {
+		return entry{}, fmt.Errorf("the kubeconfig has no %s %q", what, name)
+	}
+	return entries[i], nil
+}
+
+// refuse rejects unsupported settings. Ignoring one could change who writes, or where to.
+func (e entry) refuse(what string, settings map[string]any) error {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		if value := settings[name]; value == nil || value == false || value == "" || name == "extensions" || name == "disable-compression" {
+			continue
+		}
+		return fmt.Errorf("%s: %s %q sets %s, which keelson does not support; it supports certificate authorities, client certificates, tokens and exec plugins", e.file, what, e.Name, name)
+	}
+	return nil
+}
+
+// path resolves a path that the entry names.
+func (e entry) path(name string) string {
+	if name == "" || filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Dir(e.file) + string(filepath.Separator) + name // Join would drop the "./" that a command needs
+}
+
+// read returns a setting that is given as base64 data or as a file; nil if it is not set.
+func (e entry) read(setting, data, file string) (content []byte, err error) {
+	if data != "" {
+		content, err = base64.StdEncoding.DecodeString(data)
+	} else if file != "" {
+		content, err = os.ReadFile(e.path(file))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %s of %q: %w", e.file, setting, e.Name, err)
+	}
+	return content, nil
+}

@@ -1,0 +1,340 @@
+// Package restore creates deleted objects through a Kubernetes API server.
+//
+// Objects are created in the given order and linked to their owners afterwards. Creating
+// owners first would let their controllers fill the gaps with empty volumes and new passwords.
+//
+// Invariant: a run keeps no state outside the cluster, so it can be killed and repeated. It
+// recognizes its earlier work by its field manager, and leaves other objects alone, except
+// for an untouched default ServiceAccount and the reservation of a released volume.
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// Object is an object to restore.
+type Object struct {
+	Title    string         // names it in reports
+	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
+	UID      string         // the one it had
+	Owners   []any          // the owner references it had
+	Err      error          // why it cannot be created; the manifest then only names it
+
+	resource resource
+	current  map[string]any // in the cluster; nil if it does not exist
+	created  bool           // by this run
+}
+
+func (o *Object) kind() string      { return nested.String(o.Manifest, "kind") }
+func (o *Object) name() string      { return nested.String(o.Manifest, "metadata", "name") }
+func (o *Object) namespace() string { return nested.String(o.Manifest, "metadata", "namespace") }
+func (o *Object) path() string      { return o.resource.path(o.namespace(), o.name()) }
+
+// is reports whether the object has a built-in kind.
+func (o *Object) is(kind string) bool {
+	return manifest.BuiltinKind(object.Object{Fields: o.Manifest}) == kind
+}
+
+func (o *Object) custom() bool { return o.is("") }
+
+// Summary counts the objects of a run. One that was created but not completed counts as failed.
+type Summary struct{ Created, Existing, Failed int }
+
+// restorer is one run.
+type restorer struct {
+	client *kube.Client
+	dryRun bool
+	report func(title, outcome string)
+
+	resources  map[string]resource // by apiVersion and kind
+	restored   map[string]bool     // old UIDs of all objects of the run
+	volumes    map[string]bool     // names of the run's persistent volumes
+	namespaces map[string]bool     // those that the run has created
+	defined    map[string]bool     // group and kind of the run's definitions that exist
+	missing    map[string]string   // by namespace, a claim or Secret that failed
+}
+
+// Run restores the objects, and reports each outcome. A refused object does not stop it. The
+// error says why it stopped early. With dryRun, the API server validates but stores nothing.
+func Run(ctx context.Context, client *kube.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
+	r := &restorer{
+		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
+		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool), missing: make(map[string]string),
+	}
+	var sum Summary
+	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
+		return sum, fmt.Errorf("%s: %w", client.Server, err)
+	}
+	for _, o := range objects {
+		if r.restored[o.UID] = true; o.is("PersistentVolume") {
+			r.volumes[o.name()] = true
+		}
+	}
+	var err error
+	failed := make(map[*Object]bool)
+	for _, step := range []func(context.Context, *Object) error{r.restore, r.link} {
+		for _, o := range objects {
+			if err != nil {
+				break
+			}
+			if stepErr := step(ctx, o); stepErr != nil {
+				failed[o] = true
+				err = r.fail(ctx, o, stepErr)
+			}
+		}
+	}
+	for _, o := range objects {
+		switch {
+		case failed[o]:
+			sum.Failed++
+		case o.created:
+			sum.Created++
+		case o.current != nil:
+			sum.Existing++
+		}
+	}
+	return sum, err
+}
+
+// fail reports a failure, and returns it if the remaining objects would fail the same way.
+func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
+	if errors.Is(err, errUnknown) {
+		r.report(o.Title, err.Error())
+	} else {
+		r.report(o.Title, "failed: "+err.Error())
+	}
+	if o.current == nil && (o.is("PersistentVolumeClaim") || o.is("Secret")) {
+		r.missing[o.namespace()] = o.Title
+	}
+	if ctx.Err() != nil || errors.Is(err, kube.ErrNoAnswer) || kube.Code(err) == http.StatusUnauthorized {
+		return err
+	}
+	return nil
+}
+
+// restore creates an object unless it exists, and restores its status.
+func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
+	apiVersion := nested.String(o.Manifest, "apiVersion")
+	group, _, _ := strings.Cut(apiVersion, "/")
+	defined := r.defined[group+" "+o.kind()]
+	err = retry(ctx, func(err error) bool { return defined && !r.dryRun && errors.Is(err, errNotServed) }, func() (err error) {
+		o.resource, err = r.find(ctx, apiVersion, o.kind())
+		return err
+	})
+	if defined && r.dryRun && errors.Is(err, errNotServed) {
+		o.created = true
+		r.report(o.Title, "would be created (not validated: its definition does not exist yet)")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if o.current, err = r.get(ctx, o.path()); err != nil {
+		return err
+	}
+	if o.current == nil {
+		if err := r.create(ctx, o, defined); err != nil {
+			return err
+		}
+	}
+	if !o.created {
+		if err := r.keep(ctx, o); err != nil {
+			return err
+		}
+	}
+	if o.is("CustomResourceDefinition") {
+		r.defined[nested.String(o.Manifest, "spec", "group")+" "+nested.String(o.Manifest, "spec", "names", "kind")] = true
+	}
+	return r.restoreStatus(ctx, o)
+}
+
+// create creates an object. It leaves created unset if somebody else was faster.
+func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err error) {
+	if o.Err != nil {
+		return o.Err
+	}
+	if missing := r.missing[o.namespace()]; missing != "" && (o.custom() || o.is("StatefulSet")) {
+		return fmt.Errorf("not attempted, because its controller could replace the missing %s with a new one", missing)
+	}
+	if o.is("PersistentVolumeClaim") {
+		if err := r.chooseVolume(ctx, o); err != nil {
+			return err
+		}
+	}
+	if r.dryRun && r.namespaces[o.namespace()] {
+		o.created = true
+		r.report(o.Title, "would be created (not validated: its namespace does not exist yet)")
+		return nil
+	}
+	var made map[string]any
+	err = retry(ctx, func(err error) bool {
+		return defined && kube.Code(err) == http.StatusNotFound || r.awaitsController(o, err)
+	}, func() (err error) {
+		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.Manifest)
+		return err
+	})
+	if kube.Code(err) == http.StatusConflict {
+		if o.current, _ = r.get(ctx, o.path()); o.current != nil { // otherwise the conflict is the error
+			return nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if o.created = true; !r.dryRun {
+		o.current = made
+	}
+	if o.is("Namespace") {
+		r.namespaces[o.name()] = true
+	}
+	r.did(o, "created")
+	return nil
+}
+
+// awaitsController reports whether admission refused an object only because the controllers
+// have not yet set up its new namespace.
+func (r *restorer) awaitsController(o *Object, err error) bool {
+	return !r.dryRun && kube.Code(err) == http.StatusForbidden && (strings.Contains(err.Error(), "status unknown for quota") ||
+		r.namespaces[o.namespace()] && strings.Contains(err.Error(), `serviceaccount "default" not found`))
+}
+
+// keep handles an object that already exists.
+func (r *restorer) keep(ctx context.Context, o *Object) error {
+	if deleting(o.current) {
+		o.current = nil
+		return errors.New("it is still being deleted")
+	}
+	customized := func(fields map[string]any) bool { return manifest.Customized(object.Object{Fields: fields}) }
+	if o.is("ServiceAccount") && o.name() == "default" && !customized(o.current) && customized(o.Manifest) {
+		// Kubernetes creates this account in every new namespace.
+		updated, err := r.write(ctx, http.MethodPatch, o.path(), o.Manifest)
+		if err == nil {
+			o.current, o.created = updated, true
+			r.did(o, "updated")
+		}
+		return err
+	}
+	r.report(o.Title, "exists")
+	if o.is("PersistentVolumeClaim") {
+		return r.unblockClaim(ctx, o)
+	}
+	return nil
+}
+
+// did reports a change, which a dry run has not made.
+func (r *restorer) did(o *Object, change string) {
+	if r.dryRun {
+		change = "would be " + change
+	}
+	r.report(o.Title, change)
+}
+
+// restoreStatus writes the status of a custom resource, unless a controller already has.
+// Without a status subresource, the status was created with the object.
+func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
+	status := nested.Map(o.Manifest, "status")
+	if !o.custom() || !o.resource.status || len(status) == 0 || !o.ours() {
+		return nil
+	}
+	// Generations restart at 1, and the controller has observed none of the new object.
+	for _, item := range append([]any{status}, nested.List(status, "conditions")...) {
+		if fields := nested.Map(item); nested.Get[int64](fields, "observedGeneration") != 0 {
+			fields["observedGeneration"] = 0
+		}
+	}
+	changed, err := r.update(ctx, o, "/status", func() map[string]any {
+		if managedBy(o.current, "subresource", "status") {
+			return nil
+		}
+		return map[string]any{"status": status}
+	})
+	if err != nil {
+		return fmt.Errorf("restoring its status: %w", err)
+	}
+	if changed {
+		r.did(o, "given its status")
+	}
+	return nil
+}
+
+// link gives an object its owner references, with the UIDs that the owners have now.
+func (r *restorer) link(ctx context.Context, o *Object) error {
+	if !o.ours() {
+		return nil
+	}
+	for _, item := range o.Owners {
+		ref := maps.Clone(nested.Map(item))
+		owner := strings.ToLower(nested.String(ref, "kind")) + "/" + nested.String(ref, "name")
+		if r.dryRun && o.created && r.restored[nested.String(ref, "uid")] {
+			r.did(o, "linked to "+owner)
+			continue
+		}
+		uid, err := r.ownerUID(ctx, o.namespace(), ref)
+		if err != nil {
+			return fmt.Errorf("looking up its owner %s: %w", owner, err)
+		}
+		if uid == "" { // with a dangling reference, the garbage collector would delete the object
+			r.report(o.Title, "not linked to "+owner+", which is gone")
+			continue
+		}
+		ref["uid"] = uid
+		changed, err := r.update(ctx, o, "", func() map[string]any {
+			refs := nested.List(o.current, "metadata", "ownerReferences")
+			if slices.ContainsFunc(refs, func(has any) bool {
+				return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
+			}) {
+				return nil
+			}
+			return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
+		})
+		if err != nil {
+			return fmt.Errorf("linking it to %s: %w", owner, err)
+		}
+		if changed {
+			r.did(o, "linked to "+owner)
+		}
+	}
+	return nil
+}
+
+// ownerUID returns the UID of the owner or of its restored successor; empty if there is none.
+func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[string]any) (string, error) {
+	res, err := r.findAnyVersion(ctx, ref)
+	if errors.Is(err, errNotServed) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
+	uid, old := nested.String(owner, "metadata", "uid"), nested.String(ref, "uid")
+	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", fieldManager) {
+		return "", err
+	}
+	return uid, nil
+}
+
+// ours reports whether this run or an earlier one created the object.
+func (o *Object) ours() bool {
+	// An object with only apiVersion, kind and metadata may have no managers.
+	empty := nested.List(o.current, "metadata", "managedFields") == nil && len(o.current) == 3
+	return o.created || o.current != nil && nested.String(o.current, "metadata", "uid") != o.UID && (empty || managedBy(o.current, "manager", fieldManager))
+}
+
+// managedBy reports whether an entry of managedFields has the value in a field.
+func managedBy(fields map[string]any, name, value string) bool {
+	return slices.ContainsFunc(nested.List(fields, "metadata", "managedFields"), func(entry any) bool { return nested.String(entry, name) == value })
+}
+
+func deleting(fields map[string]any) bool {
+	return nested.String(fields, "metadata", "deletionTimestamp") != ""
+}

@@ -1,0 +1,110 @@
+package cmd
+
+import (
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// undeletes runs undelete, and checks the names of the printed objects, in order, and stderr.
+func (s *kubeStore) undeletes(args, names string, code int, notes ...string) string {
+	s.t.Helper()
+	stdout, stderr, exit := keelson(s.t, nil, strings.Fields("undelete --from="+s.endpoint+" "+args)...)
+	var got []string
+	for line := range strings.Lines(stdout) {
+		if name, ok := strings.CutPrefix(line, "  name: "); ok {
+			got = append(got, strings.TrimSpace(name))
+		}
+	}
+	ok := exit == code && strings.Join(got, " ") == names
+	for _, note := range notes {
+		ok = ok && strings.Contains(stderr, note)
+	}
+	if !ok {
+		s.t.Errorf("undelete %s: want %q, exit code %d and %q, got %q and %d:\n%s", args, names, code, notes, got, exit, stderr)
+	}
+	return stdout
+}
+
+// TestUndeleteAdvice follows the advice to add --include and --show-secrets, and to restore a definition.
+func TestUndeleteAdvice(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const crd = "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io"
+	keys := []string{"/registry/configmaps/shop/early", "/registry/namespaces/shop", "/registry/secrets/shop/db", "/registry/leases/shop/lock", "/registry/test.io/ships/shop/argo", crd}
+	s.object(keys[0], "v1", "ConfigMap", "", "")
+	s.object(keys[1], "v1", "Namespace", "", "")
+	s.object(keys[2], "v1", "Secret", "", `,"data":{"a":"Yg=="}`)
+	s.object(keys[3], "coordination.k8s.io/v1", "Lease", "", "")
+	s.object(keys[4], "test.io/v1", "Ship", "", "")
+	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
+	for _, key := range keys {
+		s.remove(key)
+	}
+	s.undeletes("ns/shop", "shop db argo", exitOK, "configmap/early -n shop", "lease.coordination.k8s.io/lock -n shop", "any of: earlier,short-lived", "add --show-secrets", "undelete crd/ships.test.io")
+	s.undeletes("ns/shop --include=earlier", "shop db early argo", exitOK)
+	s.undeletes("ns/shop cm/early -n shop", "shop db early argo", exitOK)
+	s.undeletes("crd/ships.test.io ns/shop --include=all", "shop ships.test.io db early argo lock", exitOK)
+	s.undeletes("all -n shop", "shop db early argo", exitOK)
+	s.undeletes("ns/shop --include=everything", "", exitUsage, "use earlier")
+
+	s.object(keys[1], "v1", "Namespace", "", "")
+	s.object(keys[4], "test.io/v1", "Ship", "", "")
+	if out := s.undeletes("ns/shop --show-secrets", "db", exitOK, "1 Namespace, 1 Ship (exist again)"); !strings.Contains(out, "Yg==") {
+		t.Errorf("the second run lacks the Secret's value:\n%s", out)
+	}
+	s.undeletes("ships/argo secret/db -n shop", "db", exitOK)
+	s.undeletes("ships/argo -n shop", "", exitFailed, "exist again")
+}
+
+func TestUndeleteMatchesGroups(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/configmaps/orders/bystander", "v1", "ConfigMap", "", "")
+	for _, r := range [][3]string{{"operator.io", "configs", "short"}, {"samples.operator.io", "configs", "long"}, {"bus.io", "namespaces", "orders"}} {
+		s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/"+r[1]+"."+r[0], "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+			`,"spec":{"group":"`+r[0]+`","scope":"Cluster","names":{"kind":"Any","plural":"`+r[1]+`"}}`)
+		key := "/registry/" + strings.Join(r[:], "/")
+		s.object(key, r[0]+"/v1", "Any", "", "")
+		s.remove(key)
+	}
+	s.undeletes("configs.samples.operator.io", "long", exitOK)
+	s.undeletes("configs.v1.operator.io", "short", exitOK)
+	s.undeletes("namespaces.bus.io/orders", "orders", exitOK)
+	s.object("/registry/bus.io/events/shop/launch", "bus.io/v1", "Event", "", "")
+	prints(t, exitOK, "log -n shop --from="+s.endpoint, "event.bus.io/launch")
+}
+
+func TestUndeleteOpenShift(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.put("/kubernetes.io/namespaces/shop", `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"shop"}}`)
+	for _, namespace := range []string{"shop", "bank"} {
+		s.put("/openshift.io/routes/"+namespace+"/web", `{"apiVersion":"route.openshift.io/v1","kind":"Route","metadata":{"name":"web","namespace":"`+namespace+`"}}`)
+	}
+	s.put("/openshift.io/builds/shop/b", "k8s\x00\x0a\x1e\x0a\x15build.openshift.io/v1\x12\x05Build\x12\x09\x0a\x03\x0a\x01b\x12\x02\x08\x01")
+	s.remove("/kubernetes.io/namespaces/shop")
+	s.undeletes("ns/shop --etcd-prefix=/kubernetes.io", "shop web", exitFailed, "/openshift.io/builds/shop/b: keelson cannot decode the kind Build")
+}
+
+func TestUndeleteEscapesBidiControls(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", `,"data":{"k":"one\n\u202etwo \\x01\n"}`)
+	s.remove("/registry/configmaps/shop/a")
+	out := s.undeletes("cm/a -n shop", "a", exitOK)
+	var parsed struct{ Data map[string]string }
+	must(t, yaml.Unmarshal([]byte(out), &parsed))
+	if strings.Contains(out, "\u202e") || parsed.Data["k"] != "one\n\u202etwo \\x01\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+func TestUndeleteApplyFlags(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.undeletes("ns/shop --dry-run", "", exitUsage, "--dry-run needs --apply")
+	s.undeletes("ns/shop --apply --context=", "", exitUsage, "--context is empty")
+	s.undeletes("ns/shop --apply --kubeconfig="+s.dir+"/none", "", exitUsage, "no kubeconfig at")
+}

@@ -1,0 +1,117 @@
+package manifest
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+// BuiltinKind returns the kind of an object, or "" if it is a custom resource, whose kind may
+// equal a built-in one.
+func BuiltinKind(o object.Object) string {
+	if builtin(groupOf(o.APIVersion()), func(r object.Resource) bool { return r.Kind == o.Kind() }) {
+		return o.Kind()
+	}
+	return ""
+}
+
+// builtin reports whether a group has a matching built-in resource. The group of a custom
+// resource always contains a dot.
+func builtin(group string, match func(object.Resource) bool) bool {
+	return !strings.Contains(group, ".") || group == "events.k8s.io" ||
+		slices.ContainsFunc(object.Resources(), func(r object.Resource) bool { return r.Group == group && match(r) })
+}
+
+func groupOf(apiVersion string) string {
+	if group, _, grouped := strings.Cut(apiVersion, "/"); grouped {
+		return group
+	}
+	return ""
+}
+
+// recreatedBy lists, for each kind, the owners whose controllers are known to recreate it.
+// Any other owned object may hold irreplaceable data, such as a generated password.
+var recreatedBy = map[string][]string{
+	"Pod":                   {"apps/ReplicaSet", "apps/StatefulSet", "apps/DaemonSet", "batch/Job", "/ReplicationController", "extensions/ReplicaSet", "extensions/DaemonSet"},
+	"ReplicaSet":            {"apps/Deployment", "extensions/Deployment", "argoproj.io/Rollout"},
+	"ReplicationController": {"apps.openshift.io/DeploymentConfig"},
+	"ControllerRevision":    {"apps/StatefulSet", "apps/DaemonSet"},
+	"Job":                   {"batch/CronJob"},
+	"PersistentVolumeClaim": {"/Pod"},
+	"ResourceClaim":         {"/Pod"},
+}
+
+// managedByLabel lists the kinds whose controllers mark them with a label, and its values.
+var managedByLabel = map[string][]string{
+	"Endpoints":     {"endpoints.kubernetes.io/managed-by", "endpoint-controller"},
+	"EndpointSlice": {"endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"},
+	"IPAddress":     {"ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"},
+	"APIService":    {"kube-aggregator.kubernetes.io/automanaged", "true", "onstart"},
+}
+
+// skipReason returns why an object is left out, or "".
+func (m *Maker) skipReason(o object.Object) string {
+	kind, id := BuiltinKind(o), o.Namespace()+"/"+o.Name()
+	if kind == "Service" && len(nested.Map(o.Fields, "spec", "selector")) > 0 && nested.String(o.Fields, "spec", "type") != "ExternalName" {
+		if m.selecting == nil {
+			m.selecting = make(map[string]bool)
+		}
+		m.selecting[id] = true
+	}
+	label := managedByLabel[kind]
+	switch {
+	case slices.Contains([]string{"Event", "Lease", "LeaseCandidate", "PodCertificateRequest"}, kind):
+		return Momentary
+	case finished(o, kind):
+		return Ended
+	case controlled(o, kind):
+		if kind == "ControllerRevision" || kind == "ReplicaSet" && nested.Map(o.Fields, "spec")["replicas"] == int64(0) {
+			return Superseded
+		}
+		return Controlled
+	case kind == "ConfigMap" && o.Name() == "kube-root-ca.crt",
+		kind == "ServiceAccount" && o.Name() == "default" && !Customized(o),
+		kind == "Endpoints" && m.selecting[id],
+		kind == "Pod" && nested.String(o.Fields, "metadata", "annotations", "kubernetes.io/config.mirror") != "",
+		label != nil && slices.Contains(label[1:], nested.String(o.Fields, "metadata", "labels", label[0])):
+		return Controlled
+	}
+	return ""
+}
+
+// controlled reports whether the controller of the object's owner recreates it.
+func controlled(o object.Object, kind string) bool {
+	annotations := nested.Map(o.Fields, "metadata", "annotations")
+	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
+		if !nested.Get[bool](owner, "controller") || !slices.Contains(recreatedBy[kind], groupOf(nested.String(owner, "apiVersion"))+"/"+nested.String(owner, "kind")) {
+			continue
+		}
+		switch kind {
+		case "PersistentVolumeClaim": // the claim of an ephemeral volume is named after its pod
+			return strings.HasPrefix(o.Name(), nested.String(owner, "name")+"-")
+		case "ResourceClaim":
+			return annotations["resource.kubernetes.io/pod-claim-name"] != nil
+		case "Job":
+			return annotations["cronjob.kubernetes.io/instantiate"] != "manual"
+		}
+		return true
+	}
+	return false
+}
+
+// finished reports whether the object is a completed Job or Pod, which would run again.
+func finished(o object.Object, kind string) bool {
+	status := nested.Map(o.Fields, "status")
+	switch kind {
+	case "Pod":
+		return status["phase"] == "Succeeded" || status["phase"] == "Failed"
+	case "Job":
+		return slices.ContainsFunc(nested.List(status, "conditions"), func(item any) bool {
+			c := nested.Map(item)
+			return c["status"] == "True" && (c["type"] == "Complete" || c["type"] == "Failed")
+		})
+	}
+	return false
+}
