@@ -18,8 +18,6 @@ const (
 
 	// setReadable overrides the defaults that could garble or truncate SHOW VARIABLES.
 	setReadable = "SET NAMES utf8mb4, SESSION sql_select_limit = " + noLimit + ", SESSION sql_big_selects = 1"
-
-	waitTimeout = "28800" // seconds; the pool and open snapshots outlast a short default
 )
 
 // variable is a session variable that keelson depends on. The server's options, init_connect
@@ -70,7 +68,7 @@ var variables = []variable{
 	{name: "idle_transaction_timeout", value: "0"},
 	{name: "idle_readonly_transaction_timeout", value: "0"},
 	{name: "idle_write_transaction_timeout", value: "0"},
-	{name: "wait_timeout", value: waitTimeout},
+	{name: "wait_timeout", value: "28800"}, // the pool and open snapshots outlast a short default
 	{name: "net_read_timeout", value: "30"},
 	{name: "net_write_timeout", value: "600"},
 
@@ -112,7 +110,7 @@ func (v variable) assignment() string {
 
 // showVariables reads every variable that prepare needs.
 var showVariables = func() string {
-	names := slices.Concat(watched, []string{"version", "read_only", "innodb_read_only", "init_connect", "wsrep_on", "group_replication_group_name"})
+	names := slices.Concat(watched, []string{"version", "read_only", "innodb_read_only", "init_connect", "group_replication_group_name"})
 	for _, v := range variables {
 		names = append(names, v.name)
 	}
@@ -144,7 +142,7 @@ type preparedConn struct {
 	warnings  []string // found by prepare
 	watched   []string // those of the package's watched variables that the server has
 
-	globalPacket string // the global max_allowed_packet at the last check
+	globals map[string]string // the watched variables at the last check
 }
 
 // prepare sets up and checks a new connection.

@@ -38,7 +38,7 @@ func TestServerOptions(t *testing.T) {
 		t.Errorf("an old MariaDB: %v", err)
 	}
 
-	s := mytest.ForTest(t, "maximum-net-write-timeout=100", "rpl-semi-sync-master-enabled=ON", "rpl-semi-sync-master-wait-point=AFTER_COMMIT")
+	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=1", "maximum-net-write-timeout=100", "rpl-semi-sync-master-enabled=ON", "rpl-semi-sync-master-wait-point=AFTER_COMMIT")
 	warnings := func() (all string) {
 		logger, hook := logrustest.NewNullLogger()
 		log, err := suite.Open(s.URL("d"), time.Minute, logrus.NewEntry(logger))
@@ -67,6 +67,36 @@ func TestServerOptions(t *testing.T) {
 	if got := warnings(); strings.Contains(got, "semi-synchronous") {
 		t.Errorf("after following the advice: %q", got)
 	}
+	checkBinlogFormat(t, s.URL("d"), db)
+}
+
+// checkBinlogFormat: sessions that began with binlog_format=STATEMENT are replaced once the
+// server's format is corrected.
+func checkBinlogFormat(t *testing.T, at string, admin *sql.DB) {
+	if _, err := admin.Exec("SET GLOBAL binlog_format = 'STATEMENT'"); err != nil {
+		t.Fatal(err)
+	}
+	log, err := suite.Open(at, time.Minute, sharedtest.Quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	const advice = "SET GLOBAL binlog_format = 'ROW'"
+	b := sharedtest.Put(eventlog.Head{}, "a")
+	if err := log.Append(t.Context(), &b); err == nil || !strings.Contains(err.Error(), advice) {
+		t.Fatalf("a write: %v", err)
+	}
+	if _, err := admin.Exec(advice); err != nil {
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		if err = log.Append(t.Context(), &b); err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("after following the advice: %v", err)
+		}
+	}
 }
 
 // checkSplitBrainLater is part of TestGalera: a running log stops using a node that gets a
@@ -91,12 +121,15 @@ func checkSplitBrainLater(t *testing.T, at string, admin *sql.DB) {
 		t.Fatalf("after %s: %v", statement, err)
 		return nil
 	}
-	const advice = "SET GLOBAL wsrep_provider_options = 'pc.ignore_sb=false'"
-	err = until("SET GLOBAL wsrep_provider_options = 'pc.ignore_sb=true'", func(err error) bool { return err != nil && strings.Contains(err.Error(), advice) })
-	if !errors.Is(err, mysql.ErrUnavailable) {
-		t.Errorf("%v, want ErrUnavailable", err)
+	for mistake, advice := range map[string]string{
+		"SET GLOBAL wsrep_provider_options = 'pc.ignore_sb=true'": "SET GLOBAL wsrep_provider_options = 'pc.ignore_sb=false'",
+		"SET GLOBAL wsrep_on = OFF":                               "SET GLOBAL wsrep_on = ON",
+	} {
+		if err := until(mistake, func(err error) bool { return err != nil && strings.Contains(err.Error(), advice) }); !errors.Is(err, mysql.ErrUnavailable) {
+			t.Errorf("%v, want ErrUnavailable", err)
+		}
+		_ = until(advice, func(err error) bool { return err == nil })
 	}
-	_ = until(advice, func(err error) bool { return err == nil })
 }
 
 // TestKineDatabase: keelson creates and uses a database whose name has a dot and a slash.

@@ -32,7 +32,7 @@ const (
 
 // watched are the global variables that readSettings reads.
 var watched = []string{
-	"max_allowed_packet", "wsrep_provider_options", "innodb_doublewrite", "innodb_flush_method",
+	"max_allowed_packet", "binlog_format", "wsrep_on", "wsrep_provider_options", "innodb_doublewrite", "innodb_flush_method",
 	"rpl_semi_sync_master_enabled", "rpl_semi_sync_master_wait_point", "rpl_semi_sync_source_enabled", "rpl_semi_sync_source_wait_point",
 }
 
@@ -40,8 +40,10 @@ var watched = []string{
 // majority.
 var splitBrain = regexp.MustCompile(`(?i)(pc\.ignore_(?:quorum|sb)) = (?:true|yes|on|1)\b`)
 
-// errPacketChanged retires a connection: only new sessions get the server's new limit.
-var errPacketChanged = errors.New("max_allowed_packet has changed")
+// errSessionStale retires a connection: only new sessions get the server's new defaults.
+var errSessionStale = errors.New("max_allowed_packet or binlog_format has changed")
+
+var errUnreplicated = fmt.Errorf("%w: the Galera node has wsrep_on=OFF, so its writes would not reach the cluster: SET GLOBAL wsrep_on = ON", ErrUnsuited)
 
 // admit checks the server of a new connection, whose variables are in has.
 func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err error) {
@@ -53,6 +55,10 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 	}
 	if p.galera = isOn(has["wsrep_on"]); p.galera {
 		if err := checkNode(ctx, session{p}); err != nil {
+			return err
+		}
+	} else if has["wsrep_provider_options"] != "" && !p.connector.replicas {
+		if err := checkStandalone(ctx, session{p}); err != nil {
 			return err
 		}
 	}
@@ -96,19 +102,33 @@ func checkNode(ctx context.Context, s session) error {
 	})
 }
 
+// checkStandalone refuses a server without replication that is still a node of a Galera Cluster.
+func checkStandalone(ctx context.Context, s session) error {
+	return s.query(ctx, "SHOW STATUS LIKE 'wsrep_connected'", func(row []driver.Value) error {
+		if isOn(text(row[1])) {
+			return errUnreplicated
+		}
+		return nil
+	})
+}
+
 // checkMember refuses a Group Replication member that cannot reach its group. Such a member
 // stays writable, and its state in performance_schema needs a privilege. But it blocks every
-// read of a table, for at most wait_timeout: a short one keeps abandoned probes from using up
-// its connections.
+// read of a table, and keeps the session even after the client has left. So that probes do not
+// use up its connections, a statement that blocked recently counts as a failed probe.
 func checkMember(ctx context.Context, s session) error {
-	for _, statement := range []string{
-		"SET SESSION wait_timeout = 5",
-		"SELECT 1 FROM information_schema.schemata LIMIT 1",
-		"SET SESSION wait_timeout = " + waitTimeout,
-	} {
-		if _, err := s.exec(ctx, statement); err != nil {
-			return fmt.Errorf("the Group Replication member does not reach a majority of its group, or is catching up: %w", err)
+	err := s.query(ctx, "SHOW PROCESSLIST", func(row []driver.Value) error {
+		seconds, _ := strconv.Atoi(text(row[5]))
+		if strings.HasPrefix(text(row[6]), "Executing hook on transaction begin") && seconds > 2 && seconds < 60 {
+			return fmt.Errorf("a statement has waited for %d s", seconds)
 		}
+		return nil
+	})
+	if err == nil {
+		_, err = s.exec(ctx, "SELECT 1 FROM information_schema.schemata LIMIT 1")
+	}
+	if err != nil {
+		return fmt.Errorf("the Group Replication member does not reach a majority of its group, or is catching up: %w", err)
 	}
 	return nil
 }
@@ -133,10 +153,14 @@ func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error
 		return found, fmt.Errorf("%w: the Galera Cluster has %s, so both parts of a split cluster would accept writes: SET GLOBAL wsrep_provider_options = '%s=false'",
 			ErrUnsuited, option[0], option[1])
 	}
-	if p.globalPacket != "" && p.globalPacket != has["max_allowed_packet"] {
-		return found, errPacketChanged
+	if p.galera && !isOn(has["wsrep_on"]) {
+		return found, errUnreplicated
 	}
-	p.globalPacket = has["max_allowed_packet"]
+	if last := p.globals; last != nil && (last["max_allowed_packet"] != has["max_allowed_packet"] ||
+		last["binlog_format"] == "STATEMENT" && has["binlog_format"] != "STATEMENT") {
+		return found, errSessionStale
+	}
+	p.globals = has
 	if p.maxPacket < minPacket && p.connector.opened.Load() { // Open refuses it
 		found.Warnings = append(found.Warnings, "large writes will fail: "+smallPacket(p.maxPacket))
 	}
