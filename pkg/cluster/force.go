@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/driver"
-	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -78,7 +77,6 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running and will stop; they may have writes that this node lacks, so keep their data directories")
 	}
-	opt.ForceBump = sqlitefile.DefaultBump
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -185,39 +184,19 @@ func TestJoinAdvice(t *testing.T) {
 	}
 }
 
-// TestForceRaisesRevision: a watcher that has seen writes which the survivor lacks is told to
-// list again, also by a node that joins later.
-func TestForceRaisesRevision(t *testing.T) {
+// TestForceKeepsRevisions: forcing compacts nothing, so earlier versions can still be read.
+func TestForceKeepsRevisions(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
-	configs := configsOf(dir)
+	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[2].write(t, "k")
-	closeNodes(t, nodes[2])
-	nodes[0].write(t, "lost")
-	seen, err := nodes[0].client.Get(timeout(t), "lost")
+	deleted, err := nodes[2].client.Delete(timeout(t), "k")
 	noError(t, err)
-	closeNodes(t, nodes[:2]...)
-
-	closeNodes(t, readyNodes(t, forced(configs[2]))...)
-	if found := problems(t, configs[2].DataDir); found != "" {
-		t.Errorf("check finds %s", found)
+	closeNodes(t, nodes...)
+	got, err := readyNodes(t, forced(configs[2]))[0].client.Get(timeout(t), "k", clientv3.WithRev(deleted.Header.Revision-1))
+	if err != nil || got.Count != 1 || got.Header.Revision != deleted.Header.Revision {
+		t.Errorf("the version before the deletion at revision %d: %v, %v", deleted.Header.Revision, got, err)
 	}
-	survivor := readyNodes(t, configs[2])[0]
-	_, err = survivor.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p4"})
-	noError(t, err)
-	nodes = append(readyNodes(t, nodeConfig(dir, 4, ClusterStateExisting, 3, 4)), survivor)
-	for _, n := range nodes {
-		n.write(t, "new")
-		n.hasAll(t, 2, "k")
-		if got, err := n.client.Get(timeout(t), "new"); err != nil || got.Kvs[0].CreateRevision <= seen.Header.Revision {
-			t.Errorf("a write after revision %d: %v, %v", seen.Header.Revision, got, err)
-		}
-		if resumed := <-n.client.Watch(timeout(t), "new", clientv3.WithRev(seen.Header.Revision+1)); !errors.Is(resumed.Err(), rpctypes.ErrCompacted) {
-			t.Errorf("a resumed watch gets %+v", resumed)
-		}
-	}
-	sameHash(timeout(t), t, nodes)
 }
 
 // TestCheckRaftLog: check notices the Raft log of another cluster, and a truncated one. A

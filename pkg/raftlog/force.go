@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/sirupsen/logrus"
@@ -32,9 +33,6 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err != nil {
 		return err
 	}
-	if slices.Equal(s.members.ids(false), []uint64{s.id.Node}) {
-		opt.ForceBump = 0 // nothing is committed without the only voter
-	}
 	head, err := applyAlone(ctx, opt, s.disk, s.entries)
 	if err != nil {
 		return err
@@ -56,8 +54,8 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err != nil {
 		return err
 	}
-	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left, "revision": head.Revision}).
-		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost: restart kube-apiserver and all other clients, whose caches may still have them")
+	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
+		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost, and their revisions will be used again: restart kube-apiserver and all other clients, or their watches can miss changes. Changes to users and roles may be lost as well: review them, and check etcdctl auth status")
 	return renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),
@@ -67,9 +65,6 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 // StoredMembers returns the members that ForceNewCluster would find in the Raft log of the
 // node of opt, which nobody has open.
 func StoredMembers(opt Options) (Members, error) {
-	if opt.Logger == nil {
-		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
-	}
 	s, err := readStored(opt)
 	return s.members, err
 }
@@ -98,7 +93,7 @@ func readStored(opt Options) (s stored, err error) {
 	if err := installSnapshot(opt.Dir, s.id); err != nil {
 		return s, err
 	}
-	if s.disk, err = openAndReport(opt, s.id, Members{}); err != nil {
+	if s.disk, err = openDisk(filepath.Join(opt.Dir, raftDir), s.id, Members{}); err != nil {
 		return s, err
 	}
 	s.state, s.entries, s.last, err = s.disk.everything()
@@ -164,32 +159,11 @@ func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Ent
 			err = fmt.Errorf("apply entry %d of the Raft log: %w", e.GetIndex(), err)
 		}
 	}
-	if head = behind.Now(); err == nil && opt.ForceBump > 0 {
-		head, err = bump(ctx, local, behind, opt.ForceBump)
-	}
 	if err == nil {
 		err = behind.FlushPatiently(ctx)
 	}
 	if err == nil { // the only other copy goes
 		err = local.Checkpoint(ctx)
 	}
-	return head, errors.Join(err, local.Close())
-}
-
-// bump raises the revision beyond those of lost writes, and compacts up to there, so that a
-// watch that resumes is told to list again. It returns the new head.
-func bump(ctx context.Context, local *sqlite.Log, behind *writebehind.Log, by int64) (eventlog.Head, error) {
-	if err := behind.FlushPatiently(ctx); err != nil {
-		return eventlog.Head{}, err
-	}
-	old := behind.Now()
-	head := eventlog.Head{Position: old.Position + 1, Seq: old.Seq + 1, Revision: max(old.Revision, 1) + by}
-	if err := local.RaiseRevision(ctx, head.Revision); err != nil {
-		return head, err
-	}
-	batch := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: old.Position, Records: []eventlog.Record{{
-		Seq: head.Seq, Position: head.Position, Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: head.Revision},
-	}}}
-	stale, err := behind.Add(eventlog.AppendBatch(nil, batch), batch, false)
-	return head, errors.Join(stale, err)
+	return behind.Now(), errors.Join(err, local.Close())
 }

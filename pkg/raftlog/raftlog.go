@@ -80,10 +80,6 @@ type Options struct {
 	// SnapshotCount is the largest number of entries between two marks.
 	SnapshotCount uint64
 
-	// ForceBump, unless 0, is how far ForceNewCluster raises the revision if other nodes
-	// may have writes that this one lacks. It also compacts up to the new revision.
-	ForceBump int64
-
 	// Space watches the disk that Dir is on; nil: nobody does.
 	Space *space.Watch
 
