@@ -44,7 +44,8 @@ func (n *Node) errUsed() error {
 }
 
 // checkUnused makes sure that this node is new, as far as the running nodes know: a
-// node that has lost its data must not vote with its old id.
+// node that has lost its data must not vote with its old id, nor found a second cluster. The
+// members of a restored or grown cluster have other IDs than the flags yield, but the same URLs.
 func (n *Node) checkUnused(ctx context.Context) error {
 	for _, m := range n.first {
 		if m.ID == n.id.Node {
@@ -58,7 +59,7 @@ func (n *Node) checkUnused(ctx context.Context) error {
 				continue // it is not up yet: the cluster begins
 			}
 			for _, known := range members {
-				if known.ID == n.id.Node && len(known.ClientURLs) > 0 {
+				if (known.ID == n.id.Node || n.isSelf(known)) && len(known.ClientURLs) > 0 {
 					return n.errUsed()
 				}
 			}

@@ -575,6 +575,10 @@ func TestClusterRefusesEmptyMember(t *testing.T) {
 			t.Errorf("start with %s and without its data: %v", state, err)
 		}
 	}
+	// As in a restored or grown cluster, the flags yield other IDs than the members have.
+	cfg := nodeConfig(dir, 3, ClusterStateNew, 1, 2, 3)
+	cfg.Cluster.InitialClusterToken = "another"
+	refusedStart(t, cfg, "has been up before")
 }
 
 // TestClusterTLS: nodes recognize each other by certificates of one CA, and let
