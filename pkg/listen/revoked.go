@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -57,7 +58,15 @@ func (c *Certs) verifier(revoked revocations) func(tls.ConnectionState) error {
 		if allowed := c.files.AllowedCNs; len(allowed) > 0 && !slices.Contains(allowed, name) {
 			return fmt.Errorf("the certificate's common name, %q, is not one of %s", name, strings.Join(allowed, ", "))
 		}
-		for _, cert := range state.PeerCertificates { // the leaf and every CA sent with it
+		certs := slices.Clip(state.PeerCertificates) // the leaf and every CA sent with it
+		for _, chain := range state.VerifiedChains {
+			// A trusted intermediate need not be sent. A root cannot be revoked, and its serial
+			// number may equal that of a certificate that it has issued.
+			if last := chain[len(chain)-1]; !bytes.Equal(last.RawIssuer, last.RawSubject) {
+				certs = append(certs, last)
+			}
+		}
+		for _, cert := range certs {
 			if revoked[cert.SerialNumber.String()] {
 				return fmt.Errorf("the certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)
 			}

@@ -2,7 +2,9 @@ package listen
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
+	"math/big"
 	"os"
 	"path/filepath"
 	"strings"
@@ -63,6 +65,21 @@ func TestRevoked(t *testing.T) {
 	}
 	if _, err := LoadCerts(certs.files, logrus.NewEntry(logrus.New())); err == nil || !strings.Contains(err.Error(), "revocation list "+path("crl.pem")) {
 		t.Errorf("a file that is no list: %v", err)
+	}
+}
+
+// TestRevokedIntermediate: a client cannot hide a revoked CA by leaving it out of its chain.
+func TestRevokedIntermediate(t *testing.T) {
+	cert := func(serial int64, subject, issuer string) *x509.Certificate {
+		return &x509.Certificate{SerialNumber: big.NewInt(serial), RawSubject: []byte(subject), RawIssuer: []byte(issuer)}
+	}
+	verify := (&Certs{}).verifier(revocations{"2": true})
+	for ca, refused := range map[*x509.Certificate]bool{cert(2, "ca", "root"): true, cert(3, "ca", "root"): false, cert(2, "ca", "ca"): false} {
+		leaf := cert(1, "client", "ca")
+		err := verify(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}, VerifiedChains: [][]*x509.Certificate{{leaf, ca}}})
+		if (err != nil) != refused {
+			t.Errorf("a trusted CA with serial number %v, issued by %s: %v", ca.SerialNumber, ca.RawIssuer, err)
+		}
 	}
 }
 
