@@ -208,13 +208,27 @@ func TestKilledAfterWALHeader(t *testing.T) {
 // TestHeader: the magic, the write version and the application id are the same in every database.
 func TestHeader(t *testing.T) {
 	sound := stopped(t)
-	for _, offset := range []int{3, 18, 69} {
+	for _, offset := range []int{3, 18, 21, 23, 69} {
 		dir := clone(t, sound)
 		flip(t, dir, db, "", offset, 1)
 		advised(t, fails(t, "check", "--data-dir="+dir))
 		contains(t, succeeds(t, advised(t, refusal(t, dir))...), "nothing is lost")
 		serves(t, dir, 4, false)
 	}
+	flip(t, sound, db, "", 63, 2) // the schema version becomes 0
+	succeeds(t, advised(t, fails(t, "check", "--data-dir="+sound))...)
+	serves(t, sound, 4, true)
+}
+
+// TestUnreadableHistory: check does not say that all is well about what it cannot read.
+func TestUnreadableHistory(t *testing.T) {
+	dir := stopped(t)
+	history := filepath.Join(dir, "history")
+	must(t, os.RemoveAll(history))
+	must(t, os.Symlink(history, history)) // fails for root, too
+	contains(t, fails(t, "check", "--data-dir="+dir), "cannot be read")
+	must(t, os.Remove(history))
+	succeeds(t, "check", "--data-dir="+dir)
 }
 
 // TestBeyondRepair follows the advice to restore a backup.

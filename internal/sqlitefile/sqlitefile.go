@@ -79,6 +79,7 @@ func CorrectHeader(db *os.File) error {
 	want := header
 	copy(want[:], Magic)
 	want[AtWriteVersion], want[AtWriteVersion+1] = 2, 2 // WAL mode
+	copy(want[21:], []byte{64, 32, 32})                 // payload fractions
 	binary.BigEndian.PutUint32(want[AtApplicationID:], ApplicationID)
 	if Differ(header[:], want[:]) != 1 {
 		return nil

@@ -128,8 +128,13 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 			Kind: "history", Where: "segment " + damaged.Segment(), Problem: damaged.Unwrap().Error(),
 			Advice: "current keys are not affected: move this segment out of the history, which then starts after it, and check again",
 		})
-	} else if err != nil {
+	} else if errors.Is(err, archive.ErrDropped) { // by a running server
 		r.Notes = append(r.Notes, "the history was not checked completely: "+err.Error())
+	} else if err != nil {
+		r.Findings = append(r.Findings, check.Finding{
+			Kind: "history", Where: "segments", Problem: "they cannot be read, so they were not checked: " + err.Error(),
+			Advice: "the history may be intact: fix the cause, and check again",
+		})
 	}
 }
 

@@ -105,6 +105,12 @@ func (in *Inspector) Journal(position eventlog.Position) (batches int, err error
 
 // Integrity calls fn with each problem that SQLite finds in the file, up to limit.
 func (in *Inspector) Integrity(ctx context.Context, limit int, fn func(string)) error {
+	// A server would try to create the tables again.
+	if version, err := in.conn.int("PRAGMA user_version"); err == nil && version%journaledVersion == 0 {
+		if tables, _ := in.conn.int("SELECT count(*) FROM sqlite_schema"); tables > 0 {
+			fn("the header has no schema version")
+		}
+	}
 	err := in.conn.queryContext(ctx, func(r row) error {
 		text, _ := r[0].(string)
 		for line := range strings.Lines(text) {
