@@ -26,7 +26,8 @@ type variable struct {
 	name, value string // the value as SHOW VARIABLES prints it
 
 	required bool // another value corrupts data or results, so the connection is refused
-	primary  bool // not set for tools that only read
+	primary  bool // not set for connections that only read
+	reader   bool // only set for those
 }
 
 // variables are set if the server has them. docs/mysql.md lists them.
@@ -79,6 +80,7 @@ var variables = []variable{
 	// A read waits until the node has everything that its cluster has committed, so a node
 	// without a majority cannot answer.
 	{name: "group_replication_consistency", value: "BEFORE", required: true, primary: true},
+	{name: "group_replication_consistency", value: "BEFORE_ON_PRIMARY_FAILOVER", reader: true}, // a backup or a probe must not block there
 	{name: "wsrep_sync_wait", value: "1", required: true},
 	{name: "wsrep_dirty_reads", value: "OFF", required: true},
 	{name: "wsrep_retry_autocommit", value: "0", required: true},
@@ -185,7 +187,7 @@ func (p *preparedConn) setVariables(ctx context.Context, has map[string]string) 
 	s := session{p}
 	wanted := slices.DeleteFunc(slices.Clone(variables), func(v variable) bool {
 		_, ok := has[v.name]
-		return !ok || v.primary && p.connector.replicas
+		return !ok || v.primary && p.connector.replicas || v.reader && !p.connector.replicas
 	})
 	var assignments []string
 	for _, v := range wanted {
