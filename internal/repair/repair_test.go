@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/keelson-io/keelson/internal/clusterid"
 	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
@@ -216,7 +218,7 @@ func TestHeader(t *testing.T) {
 		serves(t, dir, 4, false)
 	}
 	flip(t, sound, db, "", 63, 2) // the schema version becomes 0
-	succeeds(t, advised(t, fails(t, "check", "--data-dir="+sound))...)
+	contains(t, succeeds(t, advised(t, fails(t, "check", "--data-dir="+sound))...), "backups: those with a revision after 5")
 	serves(t, sound, 4, true)
 }
 
@@ -228,6 +230,23 @@ func TestUnreadableHistory(t *testing.T) {
 	must(t, os.Symlink(history, history)) // fails for root, too
 	contains(t, fails(t, "check", "--data-dir="+dir), "cannot be read")
 	must(t, os.Remove(history))
+	succeeds(t, "check", "--data-dir="+dir)
+}
+
+// TestRewriteDamagedValue follows the advice that needs no repair.
+func TestRewriteDamagedValue(t *testing.T) {
+	dir := stopped(t)
+	flip(t, dir, db, mark(2), 0, garbage...)
+	contains(t, fails(t, "check", "--data-dir="+dir), "write or delete the key if it is the newest one, and then compact")
+	s, _, err := start(t, embed.Config{DataDir: dir})
+	must(t, err)
+	c := connect(t, s)
+	put, err := c.Put(t.Context(), key(2), "again")
+	must(t, err)
+	_, err = c.Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
+	must(t, err)
+	succeeds(t, "snapshot", "save", filepath.Join(t.TempDir(), "backup.db"), "--endpoints="+s.Endpoints()[0])
+	must(t, s.Close())
 	succeeds(t, "check", "--data-dir="+dir)
 }
 

@@ -77,6 +77,7 @@ func (p *Report) text(limit int) string {
 	if p.Raised > 0 {
 		line("new revision: %d, marked as compacted, so that clients list everything again", p.Raised)
 		line("history: the retained history, if there is one, restarts at the new revision; keelson log then finds earlier versions only in backups")
+		line("backups: those with a revision after %d may be the only copy of lost writes; move them elsewhere before you start keelson, or they expire like any other", p.Kept)
 		if !p.Result.AuthEnabled { // a lost write may have turned it on
 			line("warning: %s", AuthOff)
 		}

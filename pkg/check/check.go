@@ -139,7 +139,7 @@ func (c *Checker) advice(kind Kind) string {
 	case KindBatch:
 		return "servers that follow the log stop there: save and restore the data to correct it"
 	case KindValue:
-		return "reading the key fails: write or delete it, or restore a backup"
+		return "reading the key fails, and so do backups: write or delete it and then compact the current revision, or restore a backup"
 	case KindLease:
 		return "a key without its lease never expires: delete it, or restore a backup"
 	case KindAlarm:

@@ -90,7 +90,7 @@ func (c *checker) advice(kind check.Kind) string {
 	case kind == check.KindLease, kind == check.KindAuth:
 		return ""
 	case kind == check.KindValue:
-		return "reading this version fails: write or delete the key if it is the newest one, or run: " + repair
+		return "reading this version fails, and so do backups: write or delete the key if it is the newest one, and then compact the current revision; or run: " + repair
 	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindHeader, kind == check.KindColumn, kind == check.KindBatch:
 		return "to recover what is intact, run: " + repair
 	}

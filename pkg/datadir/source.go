@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -43,7 +44,7 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	}
 	head, err := log.Head(ctx)
 	if err == nil {
-		err = complete(dir, head)
+		err = complete(dir, head, logger)
 	}
 	if err != nil {
 		return nil, errors.Join(err, src.Close())
@@ -91,7 +92,7 @@ func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, e
 // complete fails if dir belongs to a cluster node, and its database, which is at
 // position at, lacks writes of the node's Raft log. Only the cluster knows whether
 // these were committed.
-func complete(dir string, at eventlog.Position) error {
+func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	if _, node, err := raftlog.Identify(dir); err != nil || !node {
 		return err
 	}
@@ -100,12 +101,15 @@ func complete(dir string, at eventlog.Position) error {
 	if err == nil {
 		to, err = in.LeadsTo(at)
 	}
+	_, shared := os.Stat(filepath.Join(dir, nodefile.Name)) // members may have joined since the mark
 	const without = "to use the database without these writes, copy " + sqlite.FileName + " and " + sqlite.FileName + "-wal into a directory of their own"
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)
 	case to > at:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its Raft log has %d writes that its database lacks; only the cluster knows which of them were committed: save a snapshot of a running server of the cluster; or, if the majority is lost, start this node with --force-new-cluster and save a snapshot of it; %s", dir, to-at, without)
+	case in.Members > 1 || shared == nil:
+		logger.Warnf("%s belongs to one node of a cluster, and other nodes may have later writes. Before you restore from it, stop all nodes, run keelson check on each, and use the one whose last entry has the largest term and then the largest number; here it is entry %d of term %d", dir, in.Last, in.LastTerm)
 	}
 	return nil
 }

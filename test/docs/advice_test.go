@@ -65,6 +65,7 @@ func TestLaggingNodeAdvice(t *testing.T) {
 	m.Run("etcdctl put second 2")
 	m.Run("etcdctl member add b --learner --peer-urls=unix:///run/lost.sock")
 	check(t, server.Stop())
+	m.Run("keelson snapshot save whole.db --data-dir=/var/lib/a 2>&1 | grep 'other nodes may have later writes'")
 	m.Run("cp old.db /var/lib/a/keelson.db") // as after a power cut
 
 	advice(t, m, "keelson snapshot save saved.db --data-dir=/var/lib/a", "start this node with --force-new-cluster and save a snapshot")

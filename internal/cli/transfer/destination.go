@@ -27,7 +27,7 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, revi
 	}
 	defer to.StartWait(ctx).End()
 	if old, err := to.Data.Check(ctx, nil); err == nil && old.Revision > revision {
-		cli.Warnf(cmd, "the revision goes back from %d to %d, so clients that have seen later revisions would miss changes. Before clients connect, use keelson snapshot restore with --force --bump-revision=%d --mark-compacted",
+		cli.Warnf(cmd, "the revision goes back from %d to %d, so clients that have seen later revisions would miss changes. Before clients connect, use keelson snapshot restore with --force --bump-revision=%d --mark-compacted. In a cluster, use the same number on every node: the largest that any of them prints",
 			old.Revision, revision, max(time.Now().UnixMilli(), old.Revision+1))
 	}
 	if history := to.Data.History(); history != nil {
