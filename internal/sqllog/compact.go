@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -66,14 +69,32 @@ func (l *Log) ReportNow() {
 	}
 }
 
-// reportLoop reports regularly until Close.
-func (l *Log) reportLoop() {
-	ctx := context.Background()
+// idleReportInterval applies while an instance is alone and has nothing new to report.
+const idleReportInterval = sharedlog.ReaderTerm / 3
+
+// reportLoop reports regularly until Close. It also ends dead sessions that block only the
+// database's own cleanup, which no call notices.
+func (l *Log) reportLoop(ctx context.Context) {
 	if l.SQL.Prune != "" {
 		l.bestEffort(ctx, l.SQL.Prune) // else the next instance does it
 	}
+	var reported time.Time
+	var reportedSeq int64
 	l.KeepReporting(l.reportNow, func() {
-		if err := l.Report(ctx, false); err != nil && l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
+		defer l.takeTurn()()
+		defer l.endDeadSessions(ctx, 2*heartbeat.Limit())
+		if err := l.sizeErr.Swap(nil); err != nil {
+			l.reportJob(ctx, jobs.Size, *err)
+		}
+		seq := l.Seen().Given.Seq
+		if seq == reportedSeq && !l.Others.Load() && time.Since(reported) < idleReportInterval {
+			return
+		}
+		err := l.Report(ctx, false)
+		l.reportJob(ctx, jobs.Progress, err)
+		if err == nil {
+			reported, reportedSeq = time.Now(), seq
+		} else if l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
 			l.Logger.WithError(err).Warn("cannot tell other instances how far this one has read")
 		}
 	}, func() { l.bestEffort(ctx, l.SQL.Leave, l.Instance) }) // else the report soon expires

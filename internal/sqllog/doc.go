@@ -55,6 +55,12 @@
 // counts it. No instance deletes a record that another has not read, as long as that one
 // reports its progress.
 //
+// # Dead instances
+//
+// An instance that dies silently keeps its locks until its session ends. The database ends
+// sessions that are silent in a transaction, so long transactions send heartbeats. Where its
+// timeouts do not apply, the other instances end the session (liveness.go).
+//
 // # Timeouts
 //
 // Every call retries until Config.Timeout, across lost connections and server restarts, and

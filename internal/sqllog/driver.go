@@ -57,7 +57,7 @@ type SQL struct {
 }
 
 // Pool has the connections to the primary. Its methods are safe for concurrent use, and do
-// not retry.
+// not retry. The database ends each transaction whose client is silent; see package heartbeat.
 type Pool interface {
 	// With runs fn on a pooled connection.
 	With(ctx context.Context, fn func(Conn) error) error
@@ -70,6 +70,9 @@ type Pool interface {
 	BeginImport(ctx context.Context) (ImportTx, error)
 	// RequestReports asks other instances to report now, if the database can notify them.
 	RequestReports()
+	// EndDeadSessions ends sessions that hold locks for a silent client, where the database's
+	// own timeouts do not. It returns their ids.
+	EndDeadSessions(ctx context.Context) ([]int64, error)
 	// Reset discards the pooled connections.
 	Reset()
 	Close()

@@ -34,6 +34,7 @@ type database struct {
 	name    string
 	admin   *sql.DB
 	logFile string
+	pg      *pgtest.Server           // nil for MySQL
 	url     func(name string) string // as the administrator
 	open    func(url string, logger *logrus.Entry) (eventlog.Log, error)
 
@@ -71,7 +72,7 @@ func startPostgres() (*database, error) {
 	stops = append(stops, s.Close)
 	admin, err := sql.Open("pgx", s.URL("postgres"))
 	return &database{
-		admin: admin, logFile: s.LogFile(), errNewer: postgres.ErrNewer,
+		admin: admin, logFile: s.LogFile(), errNewer: postgres.ErrNewer, pg: s,
 		url: func(name string) string { return s.URL("postgres", "schema="+name) },
 		open: func(url string, logger *logrus.Entry) (eventlog.Log, error) {
 			return postgres.Open(context.Background(), postgres.Options{URL: url, Timeout: time.Minute, Logger: logger})

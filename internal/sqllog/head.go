@@ -42,11 +42,18 @@ func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
 // Poll calls notify with the head until ctx ends or the log fails. interval returns the
 // pause after a query.
 func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval func(head eventlog.Position) time.Duration) error {
-	p := sharedlog.Poll{Status: l.Status, Logger: l.Logger, Head: l.Head, Wait: interval, Final: func(err error) bool { return l.Errors.Class(err).Final }}
+	p := sharedlog.Poll{Status: l.Status, Logger: l.Logger, Head: l.pollHead, Wait: interval, Final: func(err error) bool { return l.Errors.Class(err).Final }}
 	if err := p.Run(ctx, notify); err != nil && ctx.Err() == nil {
 		return err
 	}
 	return l.Err()
+}
+
+func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
+	if !l.Others.Load() { // else waiting would delay their writes
+		defer l.takeTurn()()
+	}
+	return l.Head(ctx)
 }
 
 // queryHead reads the head and checks it for lost commits.

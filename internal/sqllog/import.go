@@ -6,16 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/clusterid"
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// importBytes and importRows limit how much an Importer buffers.
+// These limit how much an Importer buffers. On a slow network it sends less at a time, since
+// a statement that takes long to arrive looks like that of a dead client.
 const (
-	importBytes = 4 << 20
-	importRows  = 10_000
+	minImportBytes = 64 << 10
+	importBytes    = 4 << 20
+	importRows     = 10_000
 )
 
 // Importer replaces the data in one transaction. It implements datalog.Import.
@@ -30,6 +34,8 @@ type Importer struct {
 	size int64           // bytes appended before and by this import
 	last []byte          // id of the newest batch
 
+	alive   *heartbeat.Heartbeat // of tx; nil until it has begun
+	flushAt int64                // bytes
 	pending Append
 	arena   []byte // holds the bytes of pending
 }
@@ -38,10 +44,11 @@ type Importer struct {
 // and an error closes l. Without replace, the errors are those of CheckEmpty. A clusterID of
 // 0 keeps the current one.
 func (l *Log) Import(ctx context.Context, replace bool, clusterID uint64) (*Importer, error) {
-	im := &Importer{log: l}
+	im := &Importer{log: l, flushAt: minImportBytes}
 	if err := im.begin(ctx, replace, clusterID); err != nil {
 		return nil, errors.Join(fmt.Errorf("import into %s: %w", l.Database, l.Errors.Wrap(err)), im.Abort())
 	}
+	im.alive = KeepAlive(im.tx)
 	return im, nil
 }
 
@@ -68,6 +75,7 @@ func (l *Log) countInstances(ctx context.Context, q Querier) (n int, err error) 
 
 func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64) (err error) {
 	l := im.log
+	defer l.watchLocks()()
 	if im.tx, err = l.Pool.BeginImport(ctx); err != nil {
 		return err
 	}
@@ -99,7 +107,7 @@ func (im *Importer) Add(ctx context.Context, r *eventlog.Record, id *eventlog.Ba
 	row.Key, row.Value = im.clone(row.Key), im.clone(row.Value)
 	p := &im.pending
 	p.Rows, p.Records = append(p.Rows, row), append(p.Records, eventlog.Record{Position: r.Position, Revision: r.Revision})
-	if p.Bytes += RowOverhead + row.Bytes(); p.Bytes < importBytes && len(p.Rows) < importRows {
+	if p.Bytes += RowOverhead + row.Bytes(); p.Bytes < im.flushAt && len(p.Rows) < importRows {
 		return nil
 	}
 	return im.flush(ctx)
@@ -119,7 +127,13 @@ func (im *Importer) flush(ctx context.Context) error {
 	if len(p.Rows) == 0 {
 		return nil
 	}
-	err := im.tx.Insert(ctx, p)
+	start := time.Now()
+	err := im.alive.Do(ctx, func() error { return im.tx.Insert(ctx, p) })
+	if time.Since(start) < heartbeat.Limit()/10 {
+		im.flushAt = min(2*im.flushAt, importBytes)
+	} else {
+		im.flushAt = max(im.flushAt/2, minImportBytes)
+	}
 	im.size += p.Bytes
 	p.Rows, p.Records, p.Bytes, im.arena = p.Rows[:0], p.Records[:0], 0, im.arena[:0]
 	return im.log.Errors.Wrap(err)
@@ -131,7 +145,12 @@ func (im *Importer) Finish(ctx context.Context, head eventlog.Head) error {
 	l := im.log
 	err := im.flush(ctx)
 	if err == nil {
-		err = im.tx.Exec(ctx, l.SQL.NewEpoch, int64(head.Position), head.Seq, head.Revision, im.last, im.size)
+		err = im.alive.Do(ctx, func() error {
+			return im.tx.Exec(ctx, l.SQL.NewEpoch, int64(head.Position), head.Seq, head.Revision, im.last, im.size)
+		})
+	}
+	if err == nil {
+		err = im.alive.Finish(ctx)
 	}
 	if err == nil {
 		err = im.tx.Commit(ctx)
@@ -144,6 +163,9 @@ func (im *Importer) Finish(ctx context.Context, head eventlog.Head) error {
 
 // Abort ends an import without changing anything.
 func (im *Importer) Abort() error {
+	if im.alive != nil {
+		im.alive.Stop()
+	}
 	if im.tx != nil {
 		im.tx.Close()
 		im.tx = nil

@@ -19,7 +19,10 @@ type Inspector struct {
 }
 
 // Inspect returns an Inspector for the snapshot q, which end closes.
-func (l *Log) Inspect(q Querier, end func() error) *Inspector { return &Inspector{l, q, end} }
+func (l *Log) Inspect(q Querier, end func() error) *Inspector {
+	s := liveSnapshot{q, KeepAlive(q)}
+	return &Inspector{l, s, func() error { s.Stop(); return end() }}
+}
 
 // Check looks for damage, and closes in. driver names the datastore in the report.
 func Check(ctx context.Context, in *Inspector, driver string, progress check.Progress) (*check.Report, error) {

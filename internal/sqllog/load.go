@@ -33,7 +33,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		return eventlog.Head{}, err
 	}
 	var ld loader
-	q, end, err := l.Pool.OpenSnapshot(ctx)
+	q, end, err := l.openSnapshot(ctx)
 	if err == nil {
 		err = l.load(ctx, q, &ld, fn)
 		end()
@@ -49,7 +49,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.mu.Lock()
 	l.seen.Epoch = ld.head.Epoch
 	l.mu.Unlock()
-	l.Spawn(l.reportLoop)
+	l.Spawn(func() { l.reportLoop(context.WithoutCancel(ctx)) })
 	return ld.Result(), nil
 }
 

@@ -65,12 +65,15 @@ type Log struct {
 	heads     sharedlog.Calls[Head]
 	renewals  sharedlog.Calls[sharedlog.Renewals]
 	size      sharedlog.Size
+	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
+	turn      chan struct{}                 // see takeTurn
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
 
 	mu      sync.Mutex
 	seen    sharedlog.Past    // mu
+	swept   time.Time         // mu; when endDeadSessions last ran
 	guard   int64             // mu
 	inDoubt bool              // mu; an Append has returned but may still be in flight
 	counted eventlog.Position // mu; size.Appended includes the batches up to here
@@ -85,6 +88,7 @@ func New(cfg Config) *Log {
 		readers:    make(chan struct{}, cfg.Conns-reservedConns),
 		scans:      make(chan struct{}, MaxScans),
 		scanStarts: make(chan struct{}, cfg.ScanStarts),
+		turn:       make(chan struct{}, 1),
 		reportNow:  make(chan struct{}, 1),
 	}
 	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
@@ -104,6 +108,7 @@ func (l *Log) try(ctx context.Context, fn func(context.Context, Conn) error) err
 
 // Retry runs fn until it succeeds, fails permanently, or the timeout expires.
 func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	defer l.watchLocks()()
 	err := sharedlog.Try(ctx, timeout, l.Check, fn, func(err error) bool {
 		class := l.Errors.Class(err)
 		// Credentials that worked before are probably being rotated. The next attempt reads
@@ -151,6 +156,7 @@ func (l *Log) MeasureSize(ctx context.Context) error { return l.size.Measure(ctx
 
 func (l *Log) diskSize(ctx context.Context) (total int64, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Size).Scan(&total) })
+	l.sizeErr.Store(&err)
 	return total, err
 }
 

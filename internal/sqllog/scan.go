@@ -42,6 +42,7 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 	defer func() { <-l.scanStarts }()
 	bounded, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
+	defer l.watchLocks()()
 	var refused error
 	err = l.Pool.HoldCompaction(bounded, func(head eventlog.Position) error {
 		if s.through, refused = begin(head); refused != nil {
@@ -78,7 +79,7 @@ func (l *Log) acquire(ctx context.Context, semaphore chan<- struct{}) error {
 // begin opens the snapshot and checks it for lost commits.
 func (s *scan) begin(ctx context.Context) error {
 	l := s.log
-	q, end, err := l.Pool.OpenSnapshot(ctx)
+	q, end, err := l.openSnapshot(ctx)
 	if err != nil {
 		return err
 	}

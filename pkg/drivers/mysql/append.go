@@ -29,9 +29,9 @@ const (
 	compareHead = " ON DUPLICATE KEY UPDATE position = IF(seq = 0 AND position = ? AND batch = ? AND fence = ? AND " + writable + " AND " + durable + ", ?, position + 9223372036854775807 + 1)," +
 		" batch = ?, newest = ?, revision = GREATEST(revision, ?), bytes = bytes + ?"
 
-	selectBatch = "SELECT batch FROM keelson_log WHERE begins = ?"
+	selectBatch = "SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?"
 
-	selectBeyond = "SELECT h.newest FROM keelson_log h JOIN keelson_log r ON r.seq > h.newest WHERE h.seq = 0 LIMIT 1"
+	selectBeyond = "SELECT h.newest FROM keelson_log h JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq > h.newest WHERE h.seq = 0 LIMIT 1"
 )
 
 // Append sends a in one statement, which is its own transaction. If a is too large, it uses

@@ -11,8 +11,8 @@ const (
 	// before; each counts only what still exists.
 	lockKept = "SELECT freed FROM keelson_kept WHERE id = 1 FOR UPDATE"
 
-	selectDeleted = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM keelson_log WHERE seq > 0 AND seq IN "
-	deleteRecords = "DELETE FROM keelson_log WHERE seq > 0 AND seq IN "
+	selectDeleted = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM keelson_log FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN "
+	deleteRecords = "DELETE l FROM keelson_log l FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN " // only this form takes a hint
 	updateKept    = "UPDATE keelson_kept SET floor = GREATEST(floor, ?), deleted = deleted + ?, freed = freed + ? WHERE id = 1"
 
 	reportReader = "INSERT INTO keelson_reader (instance, seq, at) VALUES (?, ?, UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE seq = VALUES(seq), at = VALUES(at)"

@@ -14,16 +14,13 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
 	connectTimeout = 5 * time.Second // for each host
-
-	// idleTime is shorter than the time after which servers and proxies close idle
-	// connections.
-	idleTime = 4 * time.Minute
 
 	// nodeTime is the lifetime of a connection to a Galera Cluster. Instances that have
 	// moved to another node thus return to the first one.
@@ -61,7 +58,7 @@ func (c *connector) open(conns, idle int) *sql.DB {
 	db := sql.OpenDB(c)
 	db.SetMaxOpenConns(conns)
 	db.SetMaxIdleConns(idle)
-	db.SetConnMaxIdleTime(idleTime)
+	db.SetConnMaxIdleTime(heartbeat.IdleTime())
 	return db
 }
 

@@ -90,6 +90,7 @@ var transientCodes = map[uint16]bool{
 	1053: true, 1077: true, 1079: true, // the server stops
 	1158: true, 1159: true, 1160: true, 1161: true, // the network
 	1180:              true, // a commit that failed
+	4031:              true, // the client was silent for wait_timeout
 	codeTooManyOfUser: true, codeUserLimit: true,
 	1317: true, 1927: true, 1969: true, 3024: true, // interrupted by an administrator or a limit
 	1412: true, 1615: true, // the table was rebuilt

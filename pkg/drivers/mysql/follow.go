@@ -10,7 +10,7 @@ import (
 // These are the pauses between two queries for the head. The database notifies nobody of
 // writes. A query costs the server 34 µs of a processor.
 const (
-	pollAlone  = 200 * time.Millisecond // no other instance is known
+	pollAlone  = time.Second // no other instance is known
 	pollOthers = 25 * time.Millisecond
 	pollBusy   = 5 * time.Millisecond // others have written within busyPeriod
 	busyPeriod = time.Second

@@ -22,7 +22,7 @@ const (
 	lockHead    = "SELECT position, newest, revision, epoch, batch, bytes FROM keelson_log WHERE seq = 0 FOR UPDATE"
 	updateEpoch = "UPDATE keelson_log SET position = ?, newest = ?, revision = ?, batch = ?, bytes = ?, epoch = epoch + 1, fence = fence + 1 WHERE seq = 0"
 
-	selectBatches = "SELECT begins, batch FROM keelson_log WHERE begins IN (?, ?)"
+	selectBatches = "SELECT begins, batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins IN (?, ?)"
 )
 
 func (c conn) Head(ctx context.Context) (sqllog.Head, error) {

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -30,7 +31,8 @@ func (l *Log) withOf(ctx context.Context, db *sql.DB, fn func(*sql.Conn) error) 
 // beginSnapshot begins a read-only transaction that sees one state of the database. Closing
 // the connection ends it.
 func (l *Log) beginSnapshot(ctx context.Context) (conn, error) {
-	return l.begin(ctx, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+	return l.begin(ctx, setWaitTimeout(heartbeat.ReaderLimit()),
+		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
 }
 
 // begin opens a connection outside the pool and runs statements on it.
@@ -69,7 +71,7 @@ func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) err
 			if err != nil {
 				return err
 			}
-			return fn(h.Position)
+			return sqllog.WhileAlive(ctx, c, func() error { return fn(h.Position) })
 		})
 	})
 }

@@ -14,22 +14,24 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
+// Statements on the log name their index: with the statistics of a small table, the optimizer
+// would read all of it.
 const (
 	// pageOf returns the seqs of as many records as fit into a number of bytes. Sizes
 	// have their own column, so no unwanted value is read.
-	pageOf = "(SELECT seq, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding FROM (SELECT seq, bytes FROM keelson_log WHERE %s) p)"
+	pageOf = "(SELECT seq, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding FROM (SELECT seq, bytes FROM keelson_log FORCE INDEX (PRIMARY) WHERE %s) p)"
 
-	selectFirst = "SELECT seq FROM keelson_log WHERE begins = ?"
+	selectFirst = "SELECT seq FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?"
 
 	selectCounters = "SELECT h.position, h.newest, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.floor, k.deleted, k.freed" +
 		" FROM keelson_log h CROSS JOIN keelson_kept k WHERE h.seq = 0 AND k.id = 1"
-	selectLoad = "SELECT seq, header, `key` FROM keelson_log WHERE seq > ? ORDER BY seq LIMIT ?"
+	selectLoad = "SELECT seq, header, `key` FROM keelson_log FORCE INDEX (PRIMARY) WHERE seq > ? ORDER BY seq LIMIT ?"
 
 	// holdKept makes every Compact of any instance wait before it deletes.
 	holdKept = "SELECT id FROM keelson_kept WHERE id = 1 FOR UPDATE"
 
 	// selectLineage tells whether the log is still the one that was read before.
-	selectLineage = "SELECT epoch, (SELECT batch FROM keelson_log WHERE begins = ?) FROM keelson_log WHERE seq = 0"
+	selectLineage = "SELECT epoch, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?) FROM keelson_log WHERE seq = 0"
 
 	selectSize = "SELECT COALESCE(DATA_LENGTH + INDEX_LENGTH + DATA_FREE, 0) FROM information_schema.TABLES" +
 		" WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'keelson_log'"
@@ -39,23 +41,23 @@ var (
 	// selectTail returns at least one row, with the state of the log and, if it still
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
-	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log WHERE begins = ?), FALSE," +
+	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), FALSE," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
 		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding < ?" +
-		" LEFT JOIN keelson_log r ON r.seq = q.seq WHERE h.seq = 0"
+		" LEFT JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE h.seq = 0"
 
 	// selectValues returns records in order. Each row also tells whether the log is still
 	// the same one: it has the epoch and, if it still exists, the id of a batch.
-	selectValues = "SELECT r.seq, r.header, r.`key`, r.value, (SELECT epoch FROM keelson_log WHERE seq = 0), (SELECT batch FROM keelson_log WHERE begins = ?)" +
-		" FROM " + fmt.Sprintf(pageOf, "seq > 0 AND seq IN (%s)") + " q STRAIGHT_JOIN keelson_log r ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
+	selectValues = "SELECT r.seq, r.header, r.`key`, r.value, (SELECT epoch FROM keelson_log WHERE seq = 0), (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?)" +
+		" FROM " + fmt.Sprintf(pageOf, "seq > 0 AND seq IN (%s)") + " q STRAIGHT_JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
 
 	selectMissing = "SELECT k.floor, h.newest, (SELECT COUNT(*) FROM keelson_log WHERE seq = ?)" +
 		" FROM keelson_log h CROSS JOIN keelson_kept k WHERE h.seq = 0 AND k.id = 1"
 
 	// selectScan returns a page of records between two seqs.
 	selectScan = "SELECT r.seq, r.header, r.`key`, r.value FROM " + fmt.Sprintf(pageOf, "seq >= ? AND seq <= ? ORDER BY seq LIMIT ?") +
-		" q STRAIGHT_JOIN keelson_log r ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
+		" q STRAIGHT_JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
 )
 
 func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {

@@ -69,9 +69,6 @@ var variables = []variable{
 	{name: "idle_transaction_timeout", value: "0"},
 	{name: "idle_readonly_transaction_timeout", value: "0"},
 	{name: "idle_write_transaction_timeout", value: "0"},
-	{name: "wait_timeout", value: "28800"}, // the pool and open snapshots outlast a short default
-	{name: "net_read_timeout", value: "30"},
-	{name: "net_write_timeout", value: "600"},
 
 	// Replicas must receive every write.
 	{name: "sql_log_bin", value: "ON", primary: true},
@@ -113,7 +110,7 @@ func (v variable) assignment() string {
 // showVariables reads every variable that prepare needs.
 var showVariables = func() string {
 	names := slices.Concat(watched, []string{"version", "read_only", "innodb_read_only", "init_connect", "group_replication_group_name"})
-	for _, v := range variables {
+	for _, v := range slices.Concat(variables, silenceLimits()) {
 		names = append(names, v.name)
 	}
 	return "SHOW VARIABLES WHERE Variable_name IN ('" + strings.Join(names, "','") + "')"
@@ -185,7 +182,7 @@ func (c *connector) refusal(err error) error {
 // them: the server clamps a value to its --maximum-NAME option, and a proxy may drop it.
 func (p *preparedConn) setVariables(ctx context.Context, has map[string]string) error {
 	s := session{p}
-	wanted := slices.DeleteFunc(slices.Clone(variables), func(v variable) bool {
+	wanted := slices.DeleteFunc(slices.Concat(variables, silenceLimits()), func(v variable) bool {
 		_, ok := has[v.name]
 		return !ok || v.primary && p.connector.replicas || v.reader && !p.connector.replicas
 	})

@@ -38,7 +38,7 @@ func TestServerOptions(t *testing.T) {
 		t.Errorf("an old MariaDB: %v", err)
 	}
 
-	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=1", "maximum-net-write-timeout=100", "rpl-semi-sync-master-enabled=ON", "rpl-semi-sync-master-wait-point=AFTER_COMMIT")
+	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=1", "maximum-net-write-timeout=20", "rpl-semi-sync-master-enabled=ON", "rpl-semi-sync-master-wait-point=AFTER_COMMIT")
 	warnings := func() (all string) {
 		logger, hook := logrustest.NewNullLogger()
 		log, err := suite.Open(s.URL("d"), time.Minute, logrus.NewEntry(logger))
@@ -53,7 +53,7 @@ func TestServerOptions(t *testing.T) {
 	}
 	got := warnings()
 	_, advice, ok := strings.Cut(got, "clients have read: ")
-	if !ok || !strings.Contains(got, "net_write_timeout=100 ") {
+	if !ok || !strings.Contains(got, "net_write_timeout=20 ") {
 		t.Fatalf("the warnings are %q", got)
 	}
 	db, err := sql.Open("mysql", s.DSN(""))

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/internal/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -37,9 +37,6 @@ func disconnect(c *pgx.Conn) {
 	_ = c.Close(ctx)
 }
 
-// snapshotTx sees one state of the database.
-var snapshotTx = pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
-
 // pool implements sqllog.Pool.
 type pool struct{ l *Log }
 
@@ -53,10 +50,7 @@ func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) 
 		return nil, nil, err
 	}
 	c := pooled.Hijack()
-	if _, err = c.BeginTx(ctx, snapshotTx); err == nil {
-		_, err = c.Exec(ctx, libpq.SetPatience)
-	}
-	if err != nil {
+	if _, err = c.BeginTx(ctx, snapshotTx()); err != nil {
 		disconnect(c)
 		return nil, nil, err
 	}
@@ -66,14 +60,14 @@ func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) 
 func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) error) error {
 	return p.With(ctx, func(c sqllog.Conn) error {
 		return c.Transaction(ctx, func() error {
-			if err := c.Exec(ctx, libpq.SetPatience); err != nil {
+			if err := c.Exec(ctx, setPatience(heartbeat.Limit())); err != nil {
 				return err
 			}
 			var head eventlog.Position
 			if err := c.QueryRow(ctx, lockKept).Scan(&head); err != nil {
 				return err
 			}
-			return fn(head)
+			return sqllog.WhileAlive(ctx, c, func() error { return fn(head) })
 		})
 	})
 }
@@ -123,5 +117,5 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 func (conn) List(numbers ...int64) []any { return []any{numbers} }
 
 func (c conn) Transaction(ctx context.Context, fn func() error) error {
-	return pgx.BeginTxFunc(ctx, c.pg, readCommitted, func(pgx.Tx) error { return fn() })
+	return pgx.BeginTxFunc(ctx, c.pg, writeTx(), func(pgx.Tx) error { return fn() })
 }

@@ -50,6 +50,7 @@ var ErrLost = eventlog.Sentinel("postgres: the database has lost acknowledged ba
 // PostgreSQL's error codes (appendix A of its manual).
 const (
 	codeReadOnly             = "25006"
+	codeIdleTransaction      = "25P03" // the client was silent for too long
 	codeSerializationFailure = "40001"
 	codeCompletionUnknown    = "40003"
 	codeDeadlock             = "40P01"
@@ -119,7 +120,7 @@ func isTransient(err error) bool {
 	}
 	switch e.Code {
 	case codeReadOnly, codeSerializationFailure, codeCompletionUnknown, codeDeadlock, codeLockNotAvailable,
-		codeStatementName, codeStatementExists:
+		codeStatementName, codeStatementExists, codeIdleTransaction:
 		return true
 	}
 	switch e.Code[:2] {

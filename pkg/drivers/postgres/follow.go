@@ -14,7 +14,8 @@ import (
 
 const (
 	// These are the pauses between two queries for the head. Polling finds every batch;
-	// notifications only make it faster. Without them it must be fast on its own.
+	// notifications only make it faster. Without them it must be fast on its own, if
+	// there are other instances.
 	pollNotified = time.Second
 	pollAlone    = 50 * time.Millisecond
 
@@ -46,7 +47,7 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 			unheard = time.Now()
 		}
 		looked, before = before, head
-		if l.listening.Load() && time.Since(unheard) > fastPollPeriod {
+		if (l.listening.Load() || !l.core.Others.Load()) && time.Since(unheard) > fastPollPeriod {
 			return pollNotified
 		}
 		return pollAlone

@@ -18,7 +18,7 @@ func (l *Log) createHistory(ctx context.Context, c *pgx.Conn) {
 	var tables int
 	err := c.QueryRow(ctx, inSchema(selectHistoryTable, l.set.schema)).Scan(&tables)
 	if err == nil && tables == 0 {
-		err = pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, impatient+inSchema(createHistoryTable, l.set.schema), pgx.QueryExecModeSimpleProtocol)
 			return err
 		})

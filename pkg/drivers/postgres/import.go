@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/internal/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -85,7 +85,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	}
 	c, err := set.connect(ctx)
 	if err == nil {
-		err = pgx.BeginTxFunc(ctx, c, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, snapshotTx(), func(tx pgx.Tx) error {
 			l := newLog(set, Options{})
 			if version, err := l.version(ctx, tx); err != nil || version <= 0 || opt.Replace {
 				return err
@@ -132,10 +132,10 @@ func (im *importTx) begin(ctx context.Context) error {
 			return err
 		}
 	}
-	if im.tx, err = im.pg.BeginTx(ctx, readCommitted); err != nil {
+	if im.tx, err = im.pg.BeginTx(ctx, writeTx()); err != nil {
 		return err
 	}
-	if err := im.Exec(ctx, libpq.SetPatience); err != nil || !im.creates {
+	if err := im.Exec(ctx, setPatience(heartbeat.Limit())); err != nil || !im.creates {
 		return err
 	}
 	return im.l.migrateIn(ctx, im.tx)

@@ -7,7 +7,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -51,9 +50,9 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 }
 
 func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) error {
-	_, err := c.BeginTx(ctx, snapshotTx)
+	_, err := c.BeginTx(ctx, snapshotTx())
 	if err == nil && !isCockroach(c) {
-		_, err = c.Exec(ctx, libpq.SetPatience+"; "+setIndexOnly)
+		_, err = c.Exec(ctx, setIndexOnly)
 	}
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
@@ -52,7 +53,7 @@ func (p Place) History() archive.Blobs {
 			List:   in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
 			Get:    in("SELECT data FROM keelson.history WHERE name = $1"),
 			Delete: in("DELETE FROM keelson.history WHERE name = $1"),
-			Lock:   fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", advisoryLock("keelson/history/"+set.schema)),
+			Lock:   fmt.Sprintf("%s; SELECT pg_advisory_xact_lock(%d)", limitSilence(heartbeat.Limit()), advisoryLock("keelson/history/"+set.schema)),
 		},
 	}
 }

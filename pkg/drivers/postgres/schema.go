@@ -146,7 +146,7 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 		l.createHistory(ctx, c)
 		return nil // needs no right to create anything
 	}
-	if err := pgx.BeginTxFunc(ctx, c, readCommitted, func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
+	if err := pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
 		return err
 	}
 	l.tune(ctx, c)
@@ -183,7 +183,7 @@ func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 	sql := l.qualify(replaceLive)
 	err := c.QueryRow(ctx, selectOldLive, l.set.schema).Scan(&old)
 	if err == nil && old > 0 {
-		err = pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, impatient+sql, pgx.QueryExecModeSimpleProtocol)
 			return err
 		})

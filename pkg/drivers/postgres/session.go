@@ -33,6 +33,9 @@ var variables = []variable{
 	{"exit_on_error", "off", nil},                        // would make the outcome of a failed append unknown
 	{"extra_float_digits", "1", []string{"0", "2", "3"}}, // the remaining time of leases
 	{"idle_session_timeout", "0", nil},
+	// A plan made while the log is small would read all of it, and stay cached as it grows.
+	{"enable_seqscan", "off", []string{"on"}},
+	{"enable_bitmapscan", "off", []string{"on"}},
 	{"enable_indexscan", "on", nil},
 	{"enable_nestloop", "on", nil},
 	{"jit", "off", []string{"on"}}, // compiling takes longer than any of the statements
@@ -45,10 +48,6 @@ const (
 	minVersion = 13
 	checkKey   = "keelson/settings"
 )
-
-// readCommitted is for transactions that write. A statement that has waited for a lock must
-// see what the lock's holder has committed.
-var readCommitted = pgx.TxOptions{IsoLevel: pgx.ReadCommitted}
 
 var errTooOld = errors.New("postgres: the server is too old")
 

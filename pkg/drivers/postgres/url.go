@@ -85,6 +85,7 @@ func parseURL(raw string) (*settings, error) {
 		return nil, fmt.Errorf("%w: pool_max_conns=%d is too low: use at least %d", ErrURL, s.pool.MaxConns, minConns)
 	}
 	s.pool.PingTimeout = pingTimeout
+	s.shrinkWhenIdle()
 	c := s.pool.ConnConfig
 	if c.ValidateConnect == nil {
 		// A standby would answer with old data.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/heartbeat"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 
@@ -151,13 +152,17 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 	if err != nil {
 		return none
 	}
-	unlock = func() {
+	_, _ = tx.ExecContext(waiting, h.SQL.Lock)
+	alive := heartbeat.Start(func(ctx context.Context) error {
+		_, err := tx.ExecContext(ctx, heartbeat.Statement)
+		return err
+	})
+	return func() {
+		alive.Stop()
 		if h.SQL.Unlock != "" {
 			_, _ = tx.Exec(h.SQL.Unlock)
 		}
 		_ = tx.Rollback()
 		none()
 	}
-	_, _ = tx.ExecContext(waiting, h.SQL.Lock)
-	return unlock
 }

@@ -1,0 +1,109 @@
+package sqllog_test
+
+import (
+	"bytes"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// relay is a proxy whose client dies silently: the server's connections stay open and idle.
+type relay struct {
+	url   string
+	words atomic.Pointer[string] // the client dies after it has sent them
+	cut   chan struct{}          // closed when the server has answered the words
+
+	dead atomic.Bool
+}
+
+// PostgreSQL's messages. Flush makes the server answer without ending the transaction.
+var syncMessage, flushMessage = []byte("S\x00\x00\x00\x04"), []byte("H\x00\x00\x00\x04")
+
+func newRelay(t *testing.T, target string) *relay {
+	dir, err := os.MkdirTemp("", "relay") // short enough for a socket
+	must(t, err)
+	u, err := url.Parse(target)
+	must(t, err)
+	query := u.Query()
+	from, to := filepath.Join(dir, "s"), query.Get("socket")
+	if to != "" {
+		query.Set("socket", from)
+	} else {
+		name := ".s.PGSQL." + query.Get("port")
+		from, to = filepath.Join(dir, name), filepath.Join(query.Get("host"), name)
+		query.Set("host", dir)
+		query.Set("default_query_exec_mode", "exec") // each statement is sent with its text
+	}
+	u.RawQuery = query.Encode()
+	listener, err := net.Listen("unix", from)
+	must(t, err)
+	r := &relay{url: u.String(), cut: make(chan struct{})}
+	var pumps sync.WaitGroup
+	t.Cleanup(func() {
+		_ = listener.Close()
+		pumps.Wait()
+		_ = os.RemoveAll(dir)
+	})
+	pumps.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("unix", to)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			var last atomic.Bool
+			pumps.Go(func() { r.down(server, client, &last) })
+			pumps.Go(func() {
+				r.up(client, server, &last)
+				if _ = client.Close(); r.dead.Load() {
+					<-t.Context().Done()
+				}
+				_ = server.Close()
+			})
+		}
+	})
+	return r
+}
+
+// up sets last if this connection carries the words.
+func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
+	buffer := make([]byte, 1<<16)
+	for !last.Load() {
+		n, err := client.Read(buffer)
+		if err != nil || r.dead.Load() {
+			return
+		}
+		data := buffer[:n]
+		if words := r.words.Load(); words != nil && bytes.Contains(data, []byte(*words)) && !r.dead.Swap(true) {
+			last.Store(true)
+			if statement, ok := bytes.CutSuffix(data, syncMessage); ok {
+				data = append(statement, flushMessage...)
+			}
+		}
+		_, _ = server.Write(data) // down notices a failure
+	}
+}
+
+func (r *relay) down(server, client net.Conn, last *atomic.Bool) {
+	defer client.Close()
+	buffer := make([]byte, 1<<16)
+	for {
+		n, err := server.Read(buffer)
+		if last.Load() {
+			close(r.cut)
+			return
+		}
+		if err != nil {
+			return
+		}
+		_, _ = client.Write(buffer[:n]) // up notices a failure
+	}
+}

@@ -1,0 +1,83 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/keelson-io/keelson/internal/heartbeat"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+)
+
+// limitSilence returns a statement that lets the server end the session if its client is
+// silent for limit. It lasts until the end of the transaction, so it works through poolers.
+func limitSilence(limit time.Duration) string {
+	return fmt.Sprintf("SET LOCAL idle_in_transaction_session_timeout = %d", limit.Milliseconds())
+}
+
+// writeTx is for transactions that write. A statement that has waited for a lock must see
+// what the lock's holder has committed, hence the isolation level.
+func writeTx() pgx.TxOptions {
+	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + limitSilence(heartbeat.Limit())}
+}
+
+// snapshotTx sees one state of the database, and may take arbitrarily long.
+func snapshotTx() pgx.TxOptions {
+	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; " + setPatience(heartbeat.ReaderLimit())}
+}
+
+// setPatience turns off all time limits of the transaction, except that for a silent client.
+func setPatience(limit time.Duration) string { return libpq.SetPatience + "; " + limitSilence(limit) }
+
+// endDeadSessions covers what no timeout of the server does: a session is "active" while it
+// waits for the Sync message after a statement, for the rest of a COPY, or for its client to
+// read. The statement ends such sessions if they hold a lock of this schema. It spares dumps,
+// restores and the queries of people, which may rightly be slow: only pgx writes COPY in this
+// form. Other roles' sessions are invisible to it.
+//
+// The subquery is uncorrelated, so that its cost does not trigger JIT behind a pooler. The outer
+// CASE keeps it from running while no session is stalled.
+const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM pg_stat_activity a
+	WHERE CASE WHEN a.state = 'active' AND a.datname = current_database() AND CASE a.wait_event
+		WHEN 'ClientRead' THEN a.query_start < now() - interval '%[1]d ms'
+			AND (a.query NOT ILIKE 'copy%%' OR a.query LIKE 'copy %% from stdin binary;')
+		WHEN 'ClientWrite' THEN a.query_start < now() - interval '%[2]d ms'
+			AND a.application_name IN ('keelson', current_setting('application_name'))
+	END THEN a.pid = ANY(ARRAY(
+		SELECT l.pid FROM pg_locks l LEFT JOIN pg_class c ON c.oid = l.relation LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE n.nspname = '%[5]s' OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) IN (%[3]d, %[4]d)
+	)) END`
+
+func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
+	schema := p.l.set.schema // needs no escaping; without parameters, the statement is planned only once
+	query := fmt.Sprintf(endDeadSessions, heartbeat.Limit().Milliseconds(), heartbeat.ReaderLimit().Milliseconds(),
+		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema)
+	err = p.l.with(ctx, func(c *pgx.Conn) error {
+		if isCockroach(c) {
+			return nil
+		}
+		var pid int64
+		return conn{c, p.l}.Each(ctx, query, nil, []any{&pid, nil}, func() error {
+			pids = append(pids, pid)
+			return nil
+		})
+	})
+	return pids, err
+}
+
+// shrinkWhenIdle makes the pool close unused connections, unless the URL says otherwise.
+func (s *settings) shrinkWhenIdle() {
+	if _, ok := s.url.Params["pool_max_conn_idle_time"]; !ok {
+		s.pool.MaxConnIdleTime = heartbeat.IdleTime()
+	}
+	// Each check reverses the order of the idle connections. With a period below the idle time,
+	// two of them would take turns and never be closed.
+	if _, ok := s.url.Params["pool_health_check_period"]; !ok {
+		s.pool.HealthCheckPeriod = heartbeat.Limit()
+	}
+	// By default, every poll would be preceded by a ping.
+	s.pool.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool { return p.IdleDuration > pollNotified*3/2 }
+}
