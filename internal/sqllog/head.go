@@ -50,10 +50,12 @@ func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval
 }
 
 func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
-	if !l.Others.Load() { // else waiting would delay their writes
-		defer l.takeTurn()()
+	if l.Others.Load() { // waiting for a turn would delay their writes
+		return l.Head(ctx)
 	}
-	return l.Head(ctx)
+	defer l.takeTurn()()
+	h, err := l.queryHead(periodic(ctx))
+	return h.Position, err
 }
 
 // queryHead reads the head and checks it for lost commits.

@@ -14,7 +14,21 @@ const deadlineRows = 1000
 
 // Lead implements driver.Log.
 func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
-	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: l.Claim, Release: func(ctx context.Context) {
+	// A lessor without other instances skips every second renewal. It then notices an outage
+	// one interval later, which is still well within its term.
+	var renewed time.Time
+	claim := func(ctx context.Context, first bool) (bool, error) {
+		asked := time.Now()
+		if !first && !l.Others.Load() && asked.Sub(renewed) < sharedlog.ClaimInterval*3/2 {
+			return true, nil
+		}
+		held, err := l.Claim(periodic(ctx), first)
+		if held {
+			renewed = asked
+		}
+		return held, err
+	}
+	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: claim, Release: func(ctx context.Context) {
 		l.bestEffort(ctx, l.SQL.Release, l.Instance) // else the claim soon expires
 	}}
 	return lead.Run(ctx, run)

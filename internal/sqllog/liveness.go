@@ -116,6 +116,16 @@ func (l *Log) reportJob(ctx context.Context, job jobs.Job, err error) {
 	jobs.Report(ctx, job, err)
 }
 
+type periodicKey struct{}
+
+// periodic marks work that runs again soon if it fails.
+func periodic(ctx context.Context) context.Context {
+	return context.WithValue(ctx, periodicKey{}, true)
+}
+
+// IsPeriodic reports whether a call is periodic work, which needs no tested connection.
+func IsPeriodic(ctx context.Context) bool { return ctx.Value(periodicKey{}) != nil }
+
 // turnWait is how long periodic work waits for other periodic work.
 const turnWait = 250 * time.Millisecond
 

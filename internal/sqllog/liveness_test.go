@@ -117,7 +117,11 @@ func deaths() []death {
 			func(ctx context.Context, _ *pair, log driver.Log, _ string) error { return lead(ctx, log) },
 			func(ctx context.Context, p *pair) error { return lead(ctx, p.survivor) }},
 		{"scan begins", "REPEATABLE READ", "REPEATABLE READ", scan,
-			func(ctx context.Context, p *pair) error { return p.survivor.Compact(ctx, []int64{1}) }},
+			func(ctx context.Context, p *pair) error {
+				// Else the compaction would first wait for the victim's report to expire.
+				_, err := p.admin.ExecContext(ctx, p.expand(pick(p.database, "DELETE FROM NAME.reader", "DELETE FROM NAME.keelson_reader")))
+				return errors.Join(err, p.survivor.Compact(ctx, []int64{1}))
+			}},
 		{"scan", "AND seq <=", "AND seq <=", scan, func(ctx context.Context, p *pair) error {
 			_, err := p.admin.ExecContext(ctx, p.expand(pick(p.database, "ALTER TABLE NAME.log ADD c int", "ALTER TABLE NAME.keelson_log ADD c int")))
 			return err

@@ -49,7 +49,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.mu.Lock()
 	l.seen.Epoch = ld.head.Epoch
 	l.mu.Unlock()
-	l.Spawn(func() { l.reportLoop(context.WithoutCancel(ctx)) })
+	l.Spawn(func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) })
 	return ld.Result(), nil
 }
 

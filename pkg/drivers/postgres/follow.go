@@ -16,6 +16,7 @@ const (
 	// These are the pauses between two queries for the head. Polling finds every batch;
 	// notifications only make it faster. Without them it must be fast on its own, if
 	// there are other instances.
+	pollIdle     = 4 * time.Second // there are no other instances, and a new one would notify
 	pollNotified = time.Second
 	pollAlone    = 50 * time.Millisecond
 
@@ -47,10 +48,13 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 			unheard = time.Now()
 		}
 		looked, before = before, head
-		if (l.listening.Load() || !l.core.Others.Load()) && time.Since(unheard) > fastPollPeriod {
-			return pollNotified
+		switch listening, others := l.listening.Load(), l.core.Others.Load(); {
+		case time.Since(unheard) <= fastPollPeriod, others && !listening:
+			return pollAlone
+		case listening && !others:
+			return pollIdle
 		}
-		return pollAlone
+		return pollNotified
 	})
 }
 

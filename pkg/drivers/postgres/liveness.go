@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/keelson-io/keelson/internal/heartbeat"
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
 
@@ -78,6 +79,8 @@ func (s *settings) shrinkWhenIdle() {
 	if _, ok := s.url.Params["pool_health_check_period"]; !ok {
 		s.pool.HealthCheckPeriod = heartbeat.Limit()
 	}
-	// By default, every poll would be preceded by a ping.
-	s.pool.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool { return p.IdleDuration > pollNotified*3/2 }
+	// Pings would double the statements of an idle instance.
+	s.pool.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
+		return p.IdleDuration > pollNotified*3/2 && !sqllog.IsPeriodic(ctx)
+	}
 }
