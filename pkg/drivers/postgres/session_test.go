@@ -8,6 +8,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -43,7 +44,7 @@ func TestLocalCommit(t *testing.T) {
 	s.query("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
 	s.query("SELECT pg_reload_conf()::text")
 	var statement string
-	eventually(t, "keelson warns", func() bool {
+	testaid.Eventually(t, "keelson warns", func() bool {
 		statement = advised(t, s.URL("postgres"), "synchronous_commit")
 		return statement != ""
 	})
