@@ -17,9 +17,11 @@ const headerAddress = "keelson-address-bin"
 // carry them, so that a node that does not know this one yet can answer.
 func (ps *Peers) Advertise(addresses ...string) { ps.advertised.Store(&addresses) }
 
-// introduce adds the origin and the addresses of this node to the headers in ctx.
-func (ps *Peers) introduce(ctx context.Context) context.Context {
-	if origin := ps.origin(); origin != "" {
+// introduce adds the origin, the incarnations and this node's addresses to the headers in ctx.
+func (ps *Peers) introduce(ctx context.Context, to uint64) context.Context {
+	origin, known := ps.identity(to)
+	ctx = metadata.AppendToOutgoingContext(ctx, headerSender, known.Sender, headerReceiver, known.Receiver)
+	if origin != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, headerOrigin, origin)
 	}
 	if addresses := ps.advertised.Load(); addresses != nil {
@@ -46,10 +48,10 @@ func (ps *Peers) learn(id uint64, addresses []string) {
 	ps.peers[id] = p
 }
 
-// origin returns this node's origin, or "". Streams already open before there is a Node.
-func (ps *Peers) origin() string {
+// identity returns what this node tells node to. Streams already open before there is a Node.
+func (ps *Peers) identity(to uint64) (origin string, known Incarnations) {
 	if node := ps.local(); node != nil {
-		return node.Origin()
+		return node.Origin(), node.Incarnations(to)
 	}
-	return ps.storedOrigin()
+	return ps.stored(to)
 }

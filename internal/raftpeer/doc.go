@@ -58,4 +58,12 @@ type Membership interface {
 	// Origin identifies the cluster's history; "" if unknown. CheckOrigin compares a peer's.
 	Origin() string
 	CheckOrigin(from uint64, origin []string) error
+	// Incarnations is what a stream to a node begins with. CheckIncarnations returns an error
+	// if the stream must be refused; otherwise it has tried to record the sender durably.
+	Incarnations(to uint64) Incarnations
+	CheckIncarnations(from uint64, sent Incarnations) error
 }
+
+// Incarnations identify the Raft directories at both ends of a stream, as its sender knows
+// them. Each is "" if unknown.
+type Incarnations struct{ Sender, Receiver string }

@@ -160,7 +160,7 @@ func (p *peer) close() error {
 func (ps *Peers) pump(p *peer, q *queue) {
 	logger := ps.opt.Logger.WithFields(logrus.Fields{"node": formatID(p.id), "addresses": p.addresses})
 	for lost := ""; ; { // the reason that was last logged
-		err := p.stream(ps.introduce(p.ctx), q, func() {
+		err := p.stream(ps.introduce(p.ctx, p.id), q, func() {
 			if lost != "" {
 				logger.Info("connected to the node again")
 				lost = ""

@@ -20,13 +20,15 @@ type stubNode struct {
 	reported chan bool
 }
 
-func (stubNode) Step(*raftpb.Message) error               { return nil }
-func (stubNode) Unreachable(uint64)                       {}
-func (stubNode) Leader() uint64                           { return 0 }
-func (stubNode) Removed(uint64) error                     { return nil }
-func (stubNode) Origin() string                           { return "" }
-func (stubNode) CheckOrigin(uint64, []string) error       { return nil }
-func (n stubNode) ReportSnapshot(_ uint64, received bool) { n.reported <- received }
+func (stubNode) Step(*raftpb.Message) error                   { return nil }
+func (stubNode) Unreachable(uint64)                           {}
+func (stubNode) Leader() uint64                               { return 0 }
+func (stubNode) Removed(uint64) error                         { return nil }
+func (stubNode) Origin() string                               { return "" }
+func (stubNode) CheckOrigin(uint64, []string) error           { return nil }
+func (stubNode) Incarnations(uint64) Incarnations             { return Incarnations{} }
+func (stubNode) CheckIncarnations(uint64, Incarnations) error { return nil }
+func (n stubNode) ReportSnapshot(_ uint64, received bool)     { n.reported <- received }
 
 func (stubNode) WriteSnapshot(_ context.Context, w io.Writer) (err error) {
 	for data := make([]byte, chunkSize); err == nil; {
@@ -37,7 +39,7 @@ func (stubNode) WriteSnapshot(_ context.Context, w io.Writer) (err error) {
 
 func newPeers(t *testing.T, id uint64) (*Peers, *test.Hook) {
 	logger, hook := test.NewNullLogger()
-	peers := New(Options{Cluster: 7, ID: id, Logger: logrus.NewEntry(logger)}, func() string { return "" })
+	peers := New(Options{Cluster: 7, ID: id, Logger: logrus.NewEntry(logger)}, func(uint64) (string, Incarnations) { return "", Incarnations{} })
 	t.Cleanup(func() { _ = peers.Close() })
 	return peers, hook
 }

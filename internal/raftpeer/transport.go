@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +28,7 @@ import (
 // Peers holds the connections to the other nodes.
 type Peers struct {
 	opt          Options
-	storedOrigin func() string
+	stored       func(to uint64) (origin string, known Incarnations)
 	stallTimeout time.Duration
 
 	node       atomic.Pointer[Node]     // set by Attach
@@ -48,7 +49,7 @@ type Options struct {
 	// Cluster and ID identify this node. Calls meant for another cluster or node are rejected.
 	Cluster, ID uint64
 
-	// Dir is the data directory. Until a log is served, the cluster's origin is read from it.
+	// Dir is the data directory. Until a log is served, the handshake is read from it.
 	Dir string
 
 	// Credentials secure connections to other nodes. Nil means plaintext.
@@ -104,6 +105,9 @@ const (
 	// headerOrigin tells apart clusters that have the same ID; see Membership.
 	headerOrigin = "keelson-origin"
 
+	// headerSender and headerReceiver carry Incarnations. Older versions ignore them.
+	headerSender, headerReceiver = "keelson-from-incarnation", "keelson-to-incarnation"
+
 	// headerCredit asks the receiver to grant credit; see messageStream.
 	headerCredit = "keelson-leave"
 
@@ -117,14 +121,14 @@ var (
 	twoWay = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 )
 
-// New returns a transport without peers. storedOrigin stands in for Membership.Origin until
-// a Node is attached.
-func New(opt Options, storedOrigin func() string) *Peers {
+// New returns a transport without peers. stored stands in for Membership's Origin and
+// Incarnations until a Node is attached.
+func New(opt Options, stored func(to uint64) (string, Incarnations)) *Peers {
 	if opt.OnRoundTrip == nil {
 		opt.OnRoundTrip = func(uint64, time.Duration) {}
 	}
 	return &Peers{
-		opt: opt, storedOrigin: storedOrigin, stallTimeout: stallTimeout,
+		opt: opt, stored: stored, stallTimeout: stallTimeout,
 		peers: make(map[uint64]*peer), traffic: make(map[uint64]*traffic), streams: make(map[uint64]incoming),
 		heartbeats: heartbeats{detector: contention.NewTimeoutDetector(2 * opt.HeartbeatInterval)},
 	}
@@ -289,6 +293,10 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	origin := md.Get(headerOrigin)
 	if node := ps.local(); node.Removed(from) == nil {
 		if err := node.CheckOrigin(from, origin); err != nil {
+			return status.Error(codes.PermissionDenied, err.Error())
+		}
+		sent := Incarnations{Sender: strings.Join(md.Get(headerSender), ""), Receiver: strings.Join(md.Get(headerReceiver), "")}
+		if err := node.CheckIncarnations(from, sent); err != nil {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 	}

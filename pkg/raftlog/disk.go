@@ -59,6 +59,7 @@ type disk struct {
 	change    atomic.Uint64      // index of the newest membership change in the WAL; see commit.go
 	synced    *progress          // a commit index that is durable, at least that of each committed change
 	marked    uint64             // index of the newest mark; belongs to the holder of Log's applying
+	applied   uint64             // an entry that the database had when it was opened; 0 if not known
 	members   Members            // as of the newest mark when it was opened
 	begun     *eventlog.Position // of a database with all up to that mark; nil if not known
 	reached   *eventlog.Position // of one with all that the WAL had then; nil if not known
@@ -333,6 +334,9 @@ func (d *disk) save(ctx context.Context, m *raftpb.Message) error {
 	if err := d.write(ctx, state, m.Entries, sync); err != nil {
 		return err
 	}
+	if err := d.mem.Append(m.Entries); err != nil { // before the commit index: see lastCommitted
+		return err
+	}
 	if !raft.IsEmptyHardState(state) {
 		if err := d.mem.SetHardState(state); err != nil {
 			return err
@@ -342,7 +346,7 @@ func (d *disk) save(ctx context.Context, m *raftpb.Message) error {
 	if sync {
 		d.synced.advance(state.GetCommit())
 	}
-	return d.mem.Append(m.Entries)
+	return nil
 }
 
 // mark notes that a restart of this node needs nothing up to m, and removes the files

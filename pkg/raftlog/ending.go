@@ -80,6 +80,8 @@ func (l *Log) Close() error {
 	}
 	l.end()
 	l.stopped.Wait()
+	l.meeting.Lock() // waits for a write to the directory
+	defer l.meeting.Unlock()
 	var err error
 	if l.Err() == nil { // else it is as after a crash
 		err = l.behind.Flush(context.Background())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/writebehind"
 )
@@ -56,10 +58,15 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
 		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost, and their revisions will be used again: restart kube-apiserver and all other clients, or their watches can miss changes. Changes to users and roles may be lost as well: review them, and check etcdctl auth status")
-	return renewWAL(s.disk.dir, id, s.state, snapshotMeta{
+	err = renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),
 	})
+	if err != nil {
+		return err
+	}
+	// No member is left that it could conflict with.
+	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, retiredFile)), durable.Sync(s.disk.dir))
 }
 
 // StoredMembers returns the members that ForceNewCluster would find in the Raft log of the

@@ -103,7 +103,8 @@ func TestOldData(t *testing.T) {
 	other = startNode(t, net, dir, id, membersOf(3))
 	select {
 	case <-other.Failed():
-		if err := other.Err(); !errors.Is(err, eventlog.ErrFailed) || !strings.Contains(err.Error(), "add it again with an empty data directory") {
+		if err := other.Err(); !errors.Is(err, eventlog.ErrFailed) || !strings.Contains(err.Error(), "add it again with an empty data directory") ||
+			!strings.Contains(err.Error(), "only copy of acknowledged writes") {
 			t.Errorf("the node ends with %v", err)
 		}
 	case <-time.After(forever):

@@ -287,7 +287,7 @@ func (n *node) step(m *raftpb.Message) error {
 			return nil
 		}
 	case raftpb.MsgReadIndexResp:
-		if entries := m.GetEntries(); len(entries) == 1 && len(entries[0].GetData()) == readContextLength {
+		if entries := m.GetEntries(); len(entries) == 1 && len(entries[0].GetData()) == readContextLength && n.trustsRead(m) {
 			n.onRead(binary.BigEndian.Uint64(entries[0].GetData()), m.GetIndex())
 		}
 		return nil
@@ -298,6 +298,9 @@ func (n *node) step(m *raftpb.Message) error {
 	n.inputs.put(func(raw *raft.RawNode) {
 		if m.GetType() == raftpb.MsgReadIndex && (raw.BasicStatus().RaftState != raft.StateLeader || n.unsettledAlone()) {
 			return // who asked will ask the leader, again
+		}
+		if !n.agrees(m) {
+			return
 		}
 		n.learnCommit(m)
 		_ = raw.Step(m) // an answer of a node that is no member is dropped

@@ -38,16 +38,20 @@ func (o *origin) load(d *disk) {
 	}
 }
 
-func originLine(value string) string {
+// valueLine is the content of a file that holds one value.
+func valueLine(value string) string {
 	return fmt.Sprintf("%s %08x\n", value, crc32.Checksum([]byte(value), castagnoli))
 }
 
 // readOrigin returns the origin in dir, that of the Raft log. It is empty if the file is
 // missing or damaged, which must not cut a node off from its cluster.
-func readOrigin(dir string) string {
-	data, err := os.ReadFile(filepath.Join(dir, originFile))
+func readOrigin(dir string) string { return readValue(filepath.Join(dir, originFile)) }
+
+// readValue returns the value in a file with a valueLine; "" if it is missing or damaged.
+func readValue(path string) string {
+	data, err := os.ReadFile(path)
 	value, _, _ := strings.Cut(string(data), " ")
-	if err != nil || string(data) != originLine(value) {
+	if err != nil || string(data) != valueLine(value) {
 		return ""
 	}
 	return value
@@ -58,7 +62,7 @@ func (l *Log) setOrigin(value string) {
 	if !l.origin.value.CompareAndSwap(nil, &value) {
 		return
 	}
-	if err := durable.Write(filepath.Join(l.node.disk.dir, originFile), []byte(originLine(value))); err != nil {
+	if err := durable.Write(filepath.Join(l.node.disk.dir, originFile), []byte(valueLine(value))); err != nil {
 		l.logger.WithError(err).Warn("cannot record the cluster's origin; trying again at the next start")
 	}
 }

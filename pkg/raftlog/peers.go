@@ -31,11 +31,12 @@ type Traffic = raftpeer.Traffic
 
 // NewPeers returns a Transport that knows no other nodes yet.
 func NewPeers(opt PeersOptions) *Peers {
-	return &Peers{transport: raftpeer.New(opt, func() string {
+	return &Peers{transport: raftpeer.New(opt, func(to uint64) (string, raftpeer.Incarnations) {
 		if opt.Dir == "" {
-			return ""
+			return "", raftpeer.Incarnations{}
 		}
-		return readOrigin(filepath.Join(opt.Dir, raftDir))
+		dir := filepath.Join(opt.Dir, raftDir)
+		return readOrigin(dir), incarnations(dir, opt.ID, to)
 	})}
 }
 
@@ -96,6 +97,14 @@ func (n localNode) Removed(id uint64) error {
 }
 
 func (n localNode) CheckOrigin(id uint64, origin []string) error { return n.checkOrigin(id, origin) }
+
+func (n localNode) Incarnations(to uint64) raftpeer.Incarnations {
+	return incarnations(n.node.disk.dir, n.id, to)
+}
+
+func (n localNode) CheckIncarnations(from uint64, sent raftpeer.Incarnations) error {
+	return n.checkIncarnations(from, sent)
+}
 
 func (n localNode) Origin() string {
 	if value := n.origin.value.Load(); value != nil {

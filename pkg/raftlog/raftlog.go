@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -106,6 +107,7 @@ type Log struct {
 	reads     reads                    // read.go
 	members   membership               // members.go
 	origin    origin                   // origin.go
+	meeting   sync.Mutex               // held by checkIncarnations
 	snapshots snapshots                // snapshot.go
 	avoided   atomic.Pointer[[]uint64] // by HandOver; leadership.go
 }
@@ -118,6 +120,9 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 		return nil, err
 	}
 	id := Identity{Cluster: opt.Cluster, Node: opt.ID}
+	if err := checkRetired(opt.Dir); err != nil {
+		return nil, err
+	}
 	if err := findWAL(opt, id); err != nil {
 		return nil, err
 	}
@@ -143,6 +148,9 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 	d, err := openAndReport(opt, id, Members{Members: opt.Members})
 	if err != nil {
 		return nil, errors.Join(err, local.Close())
+	}
+	if err := createIncarnation(d.dir, opt.ID); err != nil { // a full disk must not prevent a start
+		opt.Logger.WithError(err).Warn("this node has no incarnation: the other nodes may not notice if it loses its data")
 	}
 	d.space = opt.Space
 	if at, elsewhere := walOf(d.dir); elsewhere { // which opt.Space does not watch
@@ -203,6 +211,9 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 	head, err := local.State(context.Background())
 	if err == nil {
 		err = d.leadsTo(head.Position)
+	}
+	if err == nil {
+		err = d.noteApplied(head.Position)
 	}
 	if err != nil {
 		return nil, err

@@ -369,6 +369,11 @@ func (l *Log) receivePages(ctx context.Context, database *sqlite.Receiver, f *fr
 func (l *Log) replace(ctx context.Context, meta snapshotMeta) error {
 	needed := make(chan bool, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
+		if l.node.disk.conflicts(meta.Index, meta.Term) {
+			l.node.haltOnConflict(meta.Index, meta.Term)
+			needed <- false
+			return
+		}
 		term, err := l.node.disk.mem.Term(meta.Index)
 		has := meta.Index <= raw.BasicStatus().GetCommit() || err == nil && term == meta.Term
 		if !has {
