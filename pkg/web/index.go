@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -12,17 +11,16 @@ import (
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
-// maxChanges is the number of recent changes, and of recent deletions, that the index keeps.
-const maxChanges = 250
-
 // index holds the live keys and the recent changes.
 type index struct {
-	mu        sync.RWMutex
-	revision  int64
-	keys      cowtree.Tree[*liveKey]
-	groups    map[group]*usage
-	changes   recentChanges // but deletions
-	deletions recentChanges
+	mu       sync.RWMutex
+	revision int64
+	keys     cowtree.Tree[*liveKey]
+	groups   map[group]*usage
+	recent   [feeds][]Change // sorted by revision after trim
+
+	deletedAt   map[string]int64 // the revision of each namespace's last deletion
+	terminating map[string]Write // the namespaces whose deletion is in progress
 }
 
 // liveKey is a key that exists.
@@ -39,30 +37,10 @@ type group struct{ resource, namespace string }
 type usage struct{ n, bytes int64 }
 
 func newIndex() *index {
-	return &index{groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit()}
-}
-
-// recentChanges are the latest changes. They are in revision order after trim.
-type recentChanges struct{ all []Change }
-
-func (r *recentChanges) add(c Change) {
-	if r.all = append(r.all, c); len(r.all) >= 2*maxChanges {
-		r.trim()
+	return &index{
+		groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit(),
+		deletedAt: make(map[string]int64), terminating: make(map[string]Write),
 	}
-}
-
-func (r *recentChanges) trim() {
-	slices.SortStableFunc(r.all, func(a, b Change) int { return cmp.Compare(a.Revision, b.Revision) })
-	if n := len(r.all) - maxChanges; n > 0 {
-		r.all = slices.Clone(r.all[n:])
-	}
-}
-
-// newest returns up to n changes, the newest first.
-func (r *recentChanges) newest(n int) []Change {
-	last := slices.Clone(r.all[max(len(r.all)-n, 0):])
-	slices.Reverse(last)
-	return last
 }
 
 // follow applies a change from the watch.
@@ -87,11 +65,12 @@ func (x *index) add(c Change) {
 	before, was := x.keys.Get(c.Key)
 	if was {
 		sum.n, sum.bytes = sum.n-1, sum.bytes-before.Size
+		if c.Created.IsZero() { // only the first version of a plain key has the time
+			c.Created = before.Created
+		}
 	}
-	list := &x.changes
 	if c.Deleted {
 		x.keys.Delete(c.Key)
-		list = &x.deletions
 	} else {
 		x.keys.Set(&liveKey{c.Write})
 		sum.n, sum.bytes = sum.n+1, sum.bytes+c.Size
@@ -100,24 +79,8 @@ func (x *index) add(c Change) {
 		delete(x.groups, in)
 	}
 	if !c.Quiet {
-		list.add(c)
+		x.record(c)
 	}
-}
-
-// describe fills in the details of the recent changes after the initial load.
-func (x *index) describe(ctx context.Context, place Place) error {
-	for _, r := range []*recentChanges{&x.changes, &x.deletions} {
-		r.trim()
-		writes := make([]Write, len(r.all))
-		for i, c := range r.all {
-			writes[i] = c.Write
-		}
-		var err error
-		if r.all, err = place.Describe(ctx, writes); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // revisionOf returns the revision of a key, 0 if it does not exist, or the store's revision
@@ -139,16 +102,6 @@ func (x *index) snapshot() (keys cowtree.Tree[*liveKey], revision int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.keys, x.revision
-}
-
-// last returns the newest changes, or deletions.
-func (x *index) last(deleted bool, n int) []Change {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if deleted {
-		return x.deletions.newest(n)
-	}
-	return x.changes.newest(n)
 }
 
 // usageRow is the number and size of the keys in a resource or namespace.
@@ -196,6 +149,7 @@ type query struct {
 // sortOrders are the explicit orders of a list. By default, the best matches come first.
 var sortOrders = map[string]func(a, b *Write) int{
 	"size":     func(a, b *Write) int { return cmp.Compare(b.Size, a.Size) },
+	"age":      func(a, b *Write) int { return b.Created.Compare(a.Created) },
 	"revision": func(a, b *Write) int { return cmp.Compare(b.Revision, a.Revision) },
 }
 
@@ -221,11 +175,17 @@ func (x *index) find(q query) []*Write {
 
 // findDeleted returns the last deletions that match, the newest first.
 func (x *index) findDeleted(q query) (found []Change) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
 	terms := termsOf(q.Text)
-	for _, c := range x.last(true, maxChanges) {
-		if _, ok := q.match(terms, &c.Write); ok && x.revisionOf(c.Key) == 0 {
+	for _, c := range slices.Backward(x.recent[deletions]) {
+		_, exists := x.keys.Get(c.Key)
+		if _, ok := q.match(terms, &c.Write); ok && !exists {
 			found = append(found, c)
 		}
+	}
+	if q == (query{Sort: q.Sort}) {
+		return x.collapse(found)
 	}
 	return found
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ var assets embed.FS
 
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
+	"age": age, "isNamespace": isNamespace,
 }).ParseFS(assets, "assets/*.html"))
 
 // Handler serves the page.
@@ -47,16 +49,18 @@ type view struct {
 	Title, Place string
 	Page         string // which of the templates
 	Live         bool
+	Origin       string // what the place is, unless it is live
 	Lost         string // why changes do not come
 	Notice       string
 	Revision     int64
 	Watched      string // the key whose changes change the page; empty if it is any
 	Query        query
+	Namespaces   []string // for the filter
 	Data         any
 }
 
 func (p *Page) render(w http.ResponseWriter, code int, v view) {
-	v.Place, v.Live = p.opt.Name, p.opt.Live
+	v.Place, v.Live, v.Origin = p.opt.Name, p.opt.Live, cmp.Or(p.opt.Origin, "a copy of the data")
 	if lost := p.watchErr.Load(); lost != nil {
 		v.Lost = *lost
 	}
@@ -91,6 +95,25 @@ type overview struct {
 	Changes, Deletions    []Change
 	Nodes                 []Node
 	Members, Answering    int
+	Backups               backupState
+}
+
+// backupState sums up what the nodes report about scheduled backups.
+type backupState struct {
+	Known     bool // every member has reported
+	Scheduled bool
+	Last      time.Time
+}
+
+func backupsOf(nodes []Node) (b backupState) {
+	b.Known = len(nodes) > 0
+	for _, n := range nodes {
+		b.Known, b.Scheduled = b.Known && (n.Release != "" || n.Uncounted), b.Scheduled || n.BackupsScheduled
+		if n.LastBackup.After(b.Last) {
+			b.Last = n.LastBackup
+		}
+	}
+	return b
 }
 
 func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
@@ -100,11 +123,12 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 	o.Resources, o.Namespaces = x.sums()
 	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-overviewRows, 0), max(len(o.Namespaces)-overviewRows, 0)
 	o.Resources, o.Namespaces = o.Resources[:len(o.Resources)-o.MoreResources], o.Namespaces[:len(o.Namespaces)-o.MoreNamespaces]
-	o.Changes = x.last(false, overviewRows)
-	o.Deletions = x.last(true, overviewRows)
+	o.Changes = x.last(edits, "", overviewRows)
+	o.Deletions = x.last(deletions, "", overviewRows)
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
 	}
+	o.Backups = backupsOf(o.Nodes)
 	for _, n := range o.Nodes {
 		if n.Uncounted {
 			continue
@@ -141,20 +165,27 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 		l.Deleted = x.findDeleted(q)
 		l.Deleted = l.Deleted[:min(len(l.Deleted), perPage)]
 	}
-	p.render(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Data: l})
+	p.render(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: l})
 }
 
 type changes struct {
-	Deleted bool
-	Changes []Change
+	Deleted, Status bool
+	Changes         []Change
 }
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
 	x := p.index.Load()
 	revision := x.revisionOf("")
-	c := changes{Deleted: r.URL.Query().Has("deleted")}
-	c.Changes = x.last(c.Deleted, maxChanges)
-	p.render(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Data: c})
+	form := r.URL.Query()
+	q := query{Namespace: form.Get("namespace")}
+	c, f := changes{}, edits
+	if form.Has("deleted") {
+		c.Deleted, f = true, deletions
+	} else if form.Has("status") {
+		c.Status, f = true, statusUpdates
+	}
+	c.Changes = x.last(f, q.Namespace, maxChanges)
+	p.render(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: c})
 }
 
 type objectView struct {
@@ -230,6 +261,20 @@ func ago(at time.Time) string {
 		return fmt.Sprintf("%.0f h ago", d.Hours())
 	}
 	return fmt.Sprintf("%.0f days ago", d.Hours()/24)
+}
+
+// age is the short form of ago, as in the AGE column of kubectl.
+func age(at time.Time) string {
+	d := max(time.Since(at), 0)
+	switch {
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%dm", int(d.Minutes()))
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh", int(d.Hours()))
+	}
+	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
 // Title returns the object's name as kubectl prints it.

@@ -37,6 +37,10 @@ type Write struct {
 	Revision int64
 	Size     int64 // of key and value
 	Deleted  bool
+
+	Created     time.Time // when the object or key was created; zero if unknown
+	StatusOnly  bool      // the write changed only the object's status
+	Terminating bool      // the object's deletion has begun
 }
 
 // Change is a write and what it has changed.
@@ -45,13 +49,15 @@ type Change struct {
 	At   time.Time // zero if it is not known
 	By   string    // empty if it is not known
 	Text string
+
+	After, Until time.Time // bounds for the time if At is zero; each is zero if unknown
 }
 
 // Object is a key with its versions.
 type Object struct {
 	Item
 	Changes []Change // the newest first
-	More    bool     // there are older ones
+	More    bool     // some versions are omitted
 	Shown   Change   // the displayed version; for a deletion, Text is the previous one
 	Text    string
 	Command string // that prints it as a manifest; empty if there is none
@@ -60,6 +66,10 @@ type Object struct {
 	Against int64
 	Before  string
 	After   string
+
+	// For a deleted or terminating namespace: the objects that were deleted with it, and
+	// those that were deleted before its deletion began.
+	Contents, DeletedEarlier []Change
 }
 
 // Node is a single server or a cluster member.
@@ -71,6 +81,11 @@ type Node struct {
 	Problems                []string
 	Down                    bool // it does not answer
 	Uncounted               bool // it is an address that belongs to no known member, or to one that is listed already
+
+	Release          string    // keelson's version, if known; Version is that of the etcd API
+	Quota            int64     // in bytes; not positive if there is none or it is unknown
+	BackupsScheduled bool      // only meaningful if Release is set
+	LastBackup       time.Time // zero if the node knows of none
 }
 
 // Place is the source of the page's data. Its methods may be called concurrently.
@@ -98,6 +113,9 @@ type Options struct {
 	Name string // of the place
 	Live bool   // the place is a server: Follow and Nodes are called
 	Host string // host name to accept besides localhost and IP addresses
+
+	// Origin says what the place is unless it is live, such as "a backup taken at 10:15".
+	Origin string
 
 	// Notice, unless it is nil or empty, has a warning for every page, such as that the
 	// data may be stale.

@@ -55,7 +55,7 @@ func (s *store) Follow(ctx context.Context, _ int64, fn func(Change)) error {
 }
 
 func (s *store) Nodes(context.Context) []Node {
-	return []Node{{Endpoint: s.text, Name: s.text, Version: s.text, Problems: []string{s.text}}}
+	return []Node{{Endpoint: s.text, Name: s.text, Version: s.text, Release: s.text, Problems: []string{s.text}}}
 }
 
 // write is one of a deployment, or of a plain key.
@@ -227,7 +227,7 @@ func TestHostile(t *testing.T) {
 		gone := write("shop", text+"gone", 5)
 		gone.Deleted = true
 		s := &store{writes: []Write{write("shop", text, 2), write(text+"-", "web", 3), write("", "/"+text, 4), gone}, text: text}
-		b := open(t, s, Options{Name: text, Live: true}).enter()
+		b := open(t, s, Options{Name: text, Origin: text, Live: text != "{{.}}" && !strings.HasPrefix(text, "'")}).enter()
 		nodes := s.Nodes(t.Context())
 		b.page.nodes.Store(&nodes)
 		b.page.watchErr.Store(&text)

@@ -5,7 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -65,6 +70,7 @@ func (s *webSource) Nodes(ctx context.Context) []web.Node {
 	for i, m := range members {
 		nodes[i].Name = cmp.Or(m.Name, fmt.Sprintf("%x", m.ID))
 	}
+	slices.SortStableFunc(nodes, func(a, b web.Node) int { return cmp.Compare(a.Name, b.Name) })
 	var others []web.Node // kine, the servers of a shared database, or further addresses of members
 	for _, n := range given {
 		n.Uncounted = len(members) > 1
@@ -108,7 +114,67 @@ func probeNode(ctx context.Context, c remote.Config, endpoint string) (n nodeSta
 	if err := errors.Join(n.read(ctx, client, leader), client.Close()); err != nil {
 		n.Problems = append(n.Problems, err.Error())
 	}
+	if metrics, err := fetchMetrics(ctx, c, endpoint); err == nil { // without them, the page says "unknown"
+		n.readMetrics(metrics)
+	}
 	return n
+}
+
+// maxMetricsBytes limits the response to a request for metrics.
+const maxMetricsBytes = 8 << 20
+
+// fetchMetrics returns /metrics of a client URL. etcd's API has neither keelson's version nor
+// its backups.
+func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) ([]byte, error) {
+	tlsConfig, err := c.TLS()
+	if err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
+	scheme, address, _ := strings.Cut(endpoint, ":")
+	address = strings.TrimPrefix(address, "//")
+	host := strings.TrimSuffix(address, "/")
+	switch scheme {
+	case "http", "https":
+	case "unix", "unixs":
+		host = "localhost"
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "unix", address)
+		}
+	default:
+		host = endpoint
+	}
+	base := "http://"
+	if scheme == "https" || scheme == "unixs" || scheme != "http" && tlsConfig != nil {
+		base = "https://"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+host+"/metrics", http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := transport.RoundTrip(req) // which follows no redirects
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	return io.ReadAll(io.LimitReader(resp.Body, maxMetricsBytes))
+}
+
+var (
+	releaseMetric = regexp.MustCompile(`(?m)^keelson_build_info\{.*\bversion="([^"]*)"`)
+	backupMetric  = regexp.MustCompile(`(?m)^keelson_backup_last_success_timestamp_seconds (\S+)$`)
+)
+
+func (n *nodeState) readMetrics(metrics []byte) {
+	if found := releaseMetric.FindSubmatch(metrics); found != nil {
+		n.Release = string(found[1])
+	}
+	if found := backupMetric.FindSubmatch(metrics); found != nil {
+		n.BackupsScheduled = true
+		if seconds, err := strconv.ParseFloat(string(found[1]), 64); err == nil && seconds > 0 {
+			n.LastBackup = time.Unix(int64(seconds), 0)
+		}
+	}
 }
 
 func (n *nodeState) read(ctx context.Context, client *clientv3.Client, leader bool) error {
@@ -122,7 +188,7 @@ func (n *nodeState) read(ctx context.Context, client *clientv3.Client, leader bo
 	if err != nil {
 		return err
 	}
-	n.Version, n.Size, n.InUse = status.Version, status.DbSize, status.DbSizeInUse
+	n.Version, n.Size, n.InUse, n.Quota = status.Version, status.DbSize, status.DbSizeInUse, status.DbSizeQuota
 	n.Problems = slices.DeleteFunc(status.Errors, func(text string) bool { return text == rpctypes.ErrNoLeader.Error() })
 	n.Leader = status.Leader != 0 && status.Leader == status.Header.MemberId
 	switch {

@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
@@ -74,7 +72,9 @@ func newWeb(environ []string) *cobra.Command {
 			return err
 		}
 		defer func() { err = errors.Join(err, shown.close()) }()
-		page, err := web.New(ctx, shown, web.Options{Name: shown.reader.location.String(), Live: shown.live, Host: host, Notice: &shown.notice})
+		page, err := web.New(ctx, shown, web.Options{
+			Name: shown.reader.location.String(), Live: shown.live, Origin: shown.origin(), Host: host, Notice: &shown.notice,
+		})
 		if err != nil {
 			return err
 		}
@@ -145,6 +145,26 @@ func (s *webSource) open(ctx context.Context, environ []string) error {
 	return err
 }
 
+// origin says what the source is, for the banner of a page that is not live.
+func (s *webSource) origin() string {
+	at, started := s.reader.location, formatTime(time.Now())
+	switch {
+	case s.reader.joined:
+		return "the history of several sources, read at " + started
+	case s.reader.live:
+		return "a copy of data that is in use, read at " + started
+	case at.Kind != cli.KindFile && at.Kind != cli.KindS3:
+		return "a data directory or database, read at " + started
+	}
+	switch file := backupAt(at, fileTime(at.Address)); {
+	case file.exact:
+		return "a backup taken at " + formatTime(file.taken)
+	case !file.taken.IsZero():
+		return "a backup file last modified at " + formatTime(file.taken)
+	}
+	return "a backup"
+}
+
 func (s *webSource) close() error {
 	if s.live {
 		return nil
@@ -180,8 +200,8 @@ func (s *webSource) leaderWait() time.Duration {
 func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
 	err = s.withReader(ctx, func(all *objectReader) error {
 		revision, _ = all.Revisions()
-		err := all.Versions(ctx, past.In(past.Prefix("")), func(v *past.Version) error {
-			fn(all.webWrite(all.parseKey(v)))
+		err := all.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
+			fn(all.classify(all.parseKey(v)))
 			return nil
 		})
 		if err == nil {
@@ -206,86 +226,11 @@ func (o *objectReader) webWrite(e *entry) web.Write {
 	return w
 }
 
-func (o *objectReader) webChange(e *entry) web.Change {
-	c := web.Change{Write: o.webWrite(e)}
-	line := o.lineOf(e)
-	c.At, _ = time.Parse(time.RFC3339, line.Time) // zero if it is unknown
-	c.By, c.Text = strings.Join(line.By, ", "), line.describe(3)
-	return c
-}
-
-// Describe implements web.Place.
-func (s *webSource) Describe(ctx context.Context, writes []web.Write) ([]web.Change, error) {
-	changes := make([]web.Change, len(writes))
-	return changes, s.withReader(ctx, func(all *objectReader) error {
-		for i, w := range writes {
-			v := &past.Version{Key: []byte(w.Key), Revision: w.Revision, Deleted: w.Deleted}
-			find := all.findCopied
-			if s.live {
-				find = all.findLive
-			}
-			if err := find(ctx, v); err != nil {
-				return err
-			}
-			changes[i] = all.webChange(all.parseKey(v))
-			changes[i].Write = w // including its size, in case the value is gone
-		}
-		return nil
-	})
-}
-
-// findCopied completes a version from the in-memory copy of the source.
-func (o *objectReader) findCopied(ctx context.Context, v *past.Version) error {
-	selection := past.Selection{Ranges: []past.Range{past.Key(string(v.Key))}, Before: true}
-	return o.Versions(ctx, selection, func(found *past.Version) error {
-		if found.Revision == v.Revision {
-			*v = *found
-			v.Key, v.Value, v.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), bytes.Clone(v.Before)
-		}
-		return nil
-	})
-}
-
-// findLive completes a version from the server, as far as it still has it. It does not
-// read the history, which may be long.
-func (o *objectReader) findLive(ctx context.Context, v *past.Version) error {
-	_, compacted := o.Revisions()
-	read := func(revision int64, fn func(*past.Version)) error {
-		if revision < max(compacted, 1) {
-			return nil
-		}
-		err := o.Live(ctx, past.In(past.Key(string(v.Key))), revision, func(v *past.Version) error {
-			fn(v)
-			return nil
-		})
-		if errors.Is(err, past.ErrCompacted) || errors.Is(err, rpctypes.ErrCompacted) {
-			return nil // compacted in the meantime
-		}
-		return err
-	}
-	err := read(v.Revision-1, func(before *past.Version) { v.Before = bytes.Clone(before.Value) })
-	if err == nil && !v.Deleted {
-		err = read(max(v.Revision, compacted), func(now *past.Version) { v.Value, v.Created = bytes.Clone(now.Value), now.Created })
-	}
-	return err
-}
-
-// maxVersions is the largest number of versions that the page of an object shows.
-const maxVersions = 50
-
 // Object implements web.Place.
 func (s *webSource) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
 	return o, s.withReader(ctx, func(all *objectReader) error {
-		var versions []*entry
-		selection := past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true}
-		if err := all.Versions(ctx, selection, func(v *past.Version) error {
-			e := all.parseKey(v)
-			e.Value, e.Before = bytes.Clone(v.Value), bytes.Clone(v.Before)
-			if versions = append(versions, e); len(versions) > maxVersions+1 {
-				versions = versions[1:]
-			}
-			return nil
-		}); err != nil {
+		versions, omitted, err := all.webVersions(ctx, key, revision, against)
+		if err != nil {
 			return err
 		}
 		if len(versions) == 0 {
@@ -299,17 +244,22 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 		if shown < 0 {
 			return fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
 		}
-		o = &web.Object{More: len(versions) > maxVersions, Command: s.undeleteCommand(versions, shown)}
+		o = &web.Object{More: omitted, Command: s.undeleteCommand(versions, shown)}
 		for i, e := range versions {
 			c := all.webChange(e)
 			if i == shown {
 				o.Item, o.Shown = c.Item, c
 			}
-			if i > 0 || !o.More {
+			if i > 0 || !omitted || !e.Deleted { // the content of that deletion is among the omitted versions
 				o.Changes = append(o.Changes, c)
 			}
 		}
 		slices.Reverse(o.Changes)
+		if o.Resource == "namespaces" && (o.Shown.Deleted || o.Shown.Terminating) {
+			if err := all.listContents(ctx, o); err != nil {
+				return err
+			}
+		}
 		text := shown
 		if versions[shown].Deleted {
 			text--
@@ -482,13 +432,10 @@ func (o *objectReader) watchedChange(ev *clientv3.Event) web.Change {
 	if ev.PrevKv != nil {
 		v.Before = ev.PrevKv.Value
 	}
+	v.Time = time.Now() // it has just happened
 	e := o.parseKey(&v)
-	if w := o.webWrite(e); w.Quiet {
-		return web.Change{Write: w}
+	if o.webWrite(e).Quiet {
+		return web.Change{Write: o.classify(e)}
 	}
-	c := o.webChange(e)
-	if c.At.IsZero() {
-		c.At = time.Now() // it has just happened
-	}
-	return c
+	return o.webChange(e)
 }

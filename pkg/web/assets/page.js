@@ -40,6 +40,11 @@ function prepare() {
     copy.hidden = false;
     copy.addEventListener("click", copyCommand);
   }
+  const filter = main().querySelector("select");
+  if (filter) {
+    filter.form.querySelector("button").hidden = true;
+    filter.addEventListener("change", () => filter.form.submit());
+  }
   const button = document.getElementById("help-button");
   button.hidden = false;
   button.addEventListener("click", () => help.showModal());
@@ -56,7 +61,8 @@ let typing = 0;
 search.addEventListener("input", () => {
   clearTimeout(typing);
   typing = setTimeout(() => {
-    const url = "/objects?q=" + encodeURIComponent(search.value);
+    const namespace = new URLSearchParams(location.search).get("namespace") || "";
+    const url = "/objects?" + new URLSearchParams({ q: search.value, namespace });
     if (location.pathname === "/objects") history.replaceState(null, "", url);
     else history.pushState(null, "", url);
     show(url).catch(lost);
@@ -92,7 +98,7 @@ const keys = {
   "?": () => help.showModal(),
 };
 addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey || help.open) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || help.open || event.target.closest("select")) return;
   if (event.target === search) {
     if (event.key === "Escape") search.blur();
     if (event.key === "ArrowDown") {
@@ -123,6 +129,7 @@ async function follow() {
   if (answer.status === 403) return lost();
   state.className = answer.ok ? "live" : "lost";
   state.textContent = answer.ok ? "live" : "the server does not answer";
+  if (document.activeElement.closest("select")) return; // replacing it would close its menu
   if ((await answer.text()) === revision && Date.now() - shown < 30000) return;
   shown = Date.now();
   await show(location.href, true);

@@ -1,0 +1,101 @@
+package web
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// has checks the HTML of a page. A text that begins with ! must be absent.
+func (b *browser) has(path string, texts ...string) {
+	b.t.Helper()
+	_, page := b.get(path, nil)
+	for _, text := range texts {
+		if want, negated := strings.CutPrefix(text, "!"); strings.Contains(page, want) == negated {
+			b.t.Errorf("%s fails %q:\n%.6000s", path, text, page)
+		}
+	}
+}
+
+// TestFloods: neither status updates nor large namespaces displace other rows, even if they exceed
+// the capacity of a feed.
+func TestFloods(t *testing.T) {
+	s := &store{}
+	add := func(w Write) {
+		w.Revision = int64(len(s.writes) + 2)
+		s.writes = append(s.writes, w)
+	}
+	add(write("blog", "edited", 0))
+	add(Write{Item: write("blog", "removed", 0).Item, Deleted: true})
+	for i := range 6 {
+		name := fmt.Sprint("shop-", i)
+		namespace := Item{Key: "/registry/namespaces/" + name, Resource: "namespaces", Kind: "namespace", Name: name}
+		add(Write{Item: namespace, Terminating: true})
+		for j := range 2 * maxFeed {
+			object := write(name, fmt.Sprint("inside-", j), 0).Item
+			add(Write{Item: write("blog", "noisy", 0).Item, StatusOnly: true})
+			add(Write{Item: object, Terminating: true})
+			add(Write{Item: object, Deleted: true})
+		}
+		if i < 5 {
+			add(Write{Item: namespace, Deleted: true})
+		}
+	}
+	b := open(t, s, Options{}).enter()
+	b.has("/", ">edited<", ">removed<", "deletion in progress", "!inside-", "!>noisy<")
+	b.has("/changes?status", ">noisy<")
+	b.has("/changes?deleted&namespace=shop-5", ">inside-1999<", "!>removed<")
+	if _, page := b.get("/changes?deleted", nil); strings.Count(page, "<li>") != 7 {
+		t.Errorf("want a row for each namespace and one more:\n%s", page)
+	}
+}
+
+func TestLists(t *testing.T) {
+	old, young := write("shop", "old", 2), write("shop", "young", 3)
+	old.Created, young.Created = time.Now().Add(-73*time.Hour), time.Now().Add(-5*time.Hour)
+	b := open(t, &store{writes: []Write{old, young, write("blog", "other", 4)}}, Options{}).enter()
+	for _, path := range []string{"/objects", "/changes"} {
+		b.has(path+"?namespace=shop", `<select name="namespace">`, `<option value="blog">`, `<option value="shop" selected>`, ">young<", "!>other<")
+	}
+	if _, page := b.get("/objects?sort=age", nil); !regexp.MustCompile(`(?s)>5h<.*>3d<.*title="unknown"`).MatchString(page) {
+		t.Errorf("want the youngest first, and an unknown age last:\n%s", page)
+	}
+}
+
+func TestNamesStayWhole(t *testing.T) {
+	b := open(t, &store{writes: []Write{write("shop", "web", 2)}}, Options{}).enter()
+	for _, path := range []string{"/", "/objects", "/changes"} {
+		b.has(path, `<span class="kind word">deployment.apps/</span><span class="word" title="web">web</span>`)
+	}
+	b.has("/", `<a class="word" title="deployments.apps"`, `<a class="word" title="shop"`)
+	if _, css := b.get("/style.css", nil); !regexp.MustCompile(`(?m)^\.word\b.*inline-block.*ellipsis; overflow-wrap: normal`).MatchString(css) {
+		t.Error("the style lets names break inside a word")
+	}
+}
+
+// TestUncertainTimes: a deletion between two backups has only bounds.
+func TestUncertainTimes(t *testing.T) {
+	b := open(t, &store{}, Options{}).enter()
+	gone := Write{Item: write("shop", "web", 0).Item, Revision: 2, Deleted: true}
+	b.page.index.Load().follow(Change{Write: gone, After: time.Now().Add(-9 * time.Hour), Until: time.Now().Add(-3 * time.Hour)})
+	b.has("/", "between <time", ">9 h ago</time> and <time", ">3 h ago<")
+}
+
+func TestBackupsOfCluster(t *testing.T) {
+	b := open(t, &store{}, Options{Live: true}).enter()
+	scheduled := Node{Release: "v1", BackupsScheduled: true}
+	made := func(ago time.Duration) Node {
+		return Node{Release: "v1", BackupsScheduled: true, LastBackup: time.Now().Add(-ago)}
+	}
+	for want, nodes := range map[string][]Node{
+		">3 h ago<":                {made(9 * time.Hour), made(3 * time.Hour), scheduled},
+		"Last backup: none yet":    {scheduled},
+		"No backups are scheduled": {{Release: "v1"}},
+		"Last backup: unknown":     {{Release: "v1"}, {Down: true}},
+	} {
+		b.page.nodes.Store(&nodes)
+		b.has("/", want)
+	}
+}
