@@ -4,6 +4,7 @@ package servertest
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -36,6 +37,9 @@ type Server struct {
 // tests, the directory belongs to the first existing user in users, since database
 // servers refuse to run as root.
 func New(prefix string, users ...string) (*Server, error) {
+	if testing.Testing() && flag.Parsed() && testing.Short() {
+		return nil, shortError{}
+	}
 	me, err := user.Current()
 	if err != nil {
 		return nil, err
@@ -62,13 +66,19 @@ func New(prefix string, users ...string) (*Server, error) {
 	return s, s.Own(s.dir)
 }
 
+// shortError makes tests skip with -short as they do without an installed server.
+type shortError struct{}
+
+func (shortError) Error() string {
+	return "-short starts no database server: run make test-databases"
+}
+
+func (shortError) Unwrap() error { return ErrNotInstalled }
+
 // ForTest starts a server with start, and stops it at the end of the test. It skips the
 // test if no server is installed, and with -short.
 func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no database server: run make test-databases")
-	}
 	s, err := start()
 	if errors.Is(err, ErrNotInstalled) {
 		t.Skip(err)
