@@ -32,6 +32,7 @@ type AccessFlags struct {
 	WhileRunning  bool
 	WithoutAuth   bool
 	SkipHashCheck bool
+	Unpack        bool // read zipped and gzipped snapshots
 }
 
 // secondFlags are the credentials for the second server.
@@ -110,6 +111,9 @@ func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Lo
 	case KindS3:
 		return a.OpenS3(ctx, cmd, p)
 	}
+	if a.Unpack && IsCompressed(p.Address) {
+		return a.openCompressed(ctx, cmd, p.Address)
+	}
 	return OpenFile(ctx, cmd, p.Address, a.SkipHashCheck || strings.HasSuffix(p.Address, etcddir.Database))
 }
 
@@ -164,7 +168,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location
 		return nil, err
 	}
 	bar.End()
-	src, err := verifyFile(ctx, cmd, p.String(), file)
+	src, err := a.unpackAndVerify(ctx, cmd, p.String(), file)
 	if err != nil { // src is a nil of type *etcdfile.Reader
 		return nil, fmt.Errorf("%s: %w", p, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // PasswordWarning is the warning about a password in --datastore.
@@ -80,7 +81,7 @@ func Printf(cmd *cobra.Command, format string, args ...any) {
 
 // Notef prints a remark on stderr.
 func Notef(cmd *cobra.Command, format string, args ...any) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "keelson: "+format+"\n", args...)
+	fmt.Fprintf(cmd.ErrOrStderr(), "keelson: %s\n", printable.Lines(fmt.Sprintf(format, args...)))
 }
 
 // warningLine is the format of a command's warnings.
@@ -88,11 +89,14 @@ const warningLine = "keelson: warning: %s\n"
 
 // Warnf prints a warning on stderr.
 func Warnf(cmd *cobra.Command, format string, args ...any) {
-	fmt.Fprintf(cmd.ErrOrStderr(), warningLine, fmt.Sprintf(format, args...))
+	fmt.Fprintf(cmd.ErrOrStderr(), warningLine, printable.Lines(fmt.Sprintf(format, args...)))
 }
 
 // ErrDifferent means that a command has found and printed differences.
 var ErrDifferent = errors.New("they differ")
+
+// ErrUnchecked means that a check has found no damage, but could not judge everything.
+var ErrUnchecked = errors.New("not everything was checked")
 
 // CompareError means that a comparison could not be made. The exit code is 2, as for diff(1).
 type CompareError struct{ Err error }

@@ -57,6 +57,8 @@ type Report struct {
 	// More counts, by kind, the findings that Findings does not have: it has at most
 	// MaxFindings of a kind.
 	More map[Kind]int `json:"more,omitempty"`
+	// Unchecked counts the Kubernetes objects that could not be judged. Notes say why.
+	Unchecked int `json:"unchecked,omitempty"`
 	// Notes describe unusual data that is not damaged.
 	Notes []string `json:"notes,omitempty"`
 }

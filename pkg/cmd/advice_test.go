@@ -74,12 +74,14 @@ func TestDefinitionAdvice(t *testing.T) {
 func TestSoundObjectsAreNoFindings(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
-	s.put("/registry/configmaps/shop/compressed", "\x00k8s\x01\x0a\x38\x91\xf4")
 	s.put("/registry/configmaps/shop/yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: yaml\n  namespace: shop\n")
 	s.put("/registry/test.io/ships/shop/cbor", "\xd9\xd9\xf7\xa2\x44kind\x44Ship\x4aapiVersion\x4atest.io/v1")
 	s.put("/registry/test.io/roles/root/viewer", `{"apiVersion":"test.io/v1","kind":"Role","metadata":{"name":"viewer"}}`)
-	prints(t, exitOK, "check --objects --from="+s.endpoint,
-		"1 objects are compressed and were not checked", "stored as YAML", "stored as CBOR", "differs from their key", "no damage found, but see the notes")
+	prints(t, exitOK, "check --objects --from="+s.endpoint, "3 objects", "differs from their key", "no damage found, but see the notes")
+	s.put("/registry/secrets/shop/s", "k8s:enc:kms:v2:vault:x")
+	s.put("/registry/pods/shop/newer", protoObject("v9", "Pod", ""))
+	s.put("/registry/other.io/things/a", "a format of another API server")
+	prints(t, exitUnchecked, "check --objects --from="+s.endpoint, "they are encrypted", "has no v9 Pod", "does not know their format", "3 could not be checked")
 	s.put("/registry/configmaps/shop/future", "\x01a format that keelson has never seen")
 	if out := prints(t, exitFailed, "check --objects --from="+s.endpoint, "shop/future", "leave the key alone"); strings.Contains(out, "del") {
 		t.Errorf("it advises a deletion:\n%s", out)

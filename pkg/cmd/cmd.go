@@ -29,6 +29,8 @@ const (
 	exitUsage  = 2 // the configuration is wrong, and nothing was started; see also CompareError
 
 	exitRemoved = 3 // the cluster has removed this node, so starting it again does not help
+
+	exitUnchecked = 4 // check --objects has found no damage, but could not judge everything
 )
 
 // Execute runs the command and returns its exit code.
@@ -56,6 +58,9 @@ func report(err error, stderr io.Writer) int {
 	}
 	if errors.Is(err, datastore.ErrRemoved) {
 		return exitRemoved
+	}
+	if errors.Is(err, cli.ErrUnchecked) {
+		return exitUnchecked
 	}
 	var trouble *cli.CompareError
 	if errors.Is(err, embed.ErrConfig) || errors.As(err, &trouble) {

@@ -127,7 +127,7 @@ func TestWithoutMajority(t *testing.T) {
 		func() { prints(t, exitFailed, "diff /k"+from, "+value", staleText) },
 		func() { prints(t, exitOK, "top"+from, "configmaps", staleText) },
 		func() { prints(t, exitOK, "undelete cm/a -n shop"+from, "kind: ConfigMap", staleText) },
-		func() { prints(t, exitOK, "check --objects"+from, "0 objects", staleText) },
+		func() { prints(t, exitUnchecked, "check --objects"+from, "0 objects", staleText) },
 		func() { prints(t, exitOK, "snapshot save "+file+" --endpoints="+p.endpoint(0), "saved", staleText) },
 		func() {
 			prints(t, exitFailed, "import --dial-timeout=2s --to="+target+from, "waiting for", "no leader", "nothing was changed", "keelson snapshot save")
@@ -186,6 +186,7 @@ func TestUserWithPrefix(t *testing.T) {
 	s.put("/other/k", "theirs")
 	s.put("/app/persistentvolumeclaims/shop/c", `{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"c","namespace":"shop"}}`)
 	s.remove("/app/persistentvolumeclaims/shop/c")
+	s.put("/app/configmaps/shop/c", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"c","namespace":"shop"}}`)
 	addUsers(t, s.Client)
 	const leftOut = "this user may read only /app/*, /shared/*: other keys are left out"
 	password := " --user=app:secret --from=" + p.endpoint(0)
@@ -197,12 +198,13 @@ func TestUserWithPrefix(t *testing.T) {
 	prints(t, exitFailed, "diff /app/k"+password, "+mine")
 	prints(t, exitOK, "undelete pvc/c -n shop --etcd-prefix=/app"+password, "kind: PersistentVolumeClaim")
 	prints(t, exitOK, "check --objects --etcd-prefix=/app"+password, "all is well")
+	prints(t, exitOK, "get cm -n shop"+password, "using --etcd-prefix=/app,", "configmap/c")
 	prints(t, exitOK, "top"+password, "/shared/", leftOut)
 	prints(t, exitOK, "ls /"+password, "/app/k", "/shared/k", leftOut)
 	prints(t, exitFailed, "get /app/k /other/k"+password, "/other/k: etcdserver: permission denied: this user may read only")
 
 	page := visit(t, p.endpoint(0), "--user=app:secret")
-	for _, text := range []string{leftOut, "2 keys", "2 of 2 answer"} {
+	for _, text := range []string{leftOut, "3 keys", "2 of 2 answer"} {
 		page.shows(text, true)
 	}
 	root, err := clientv3.New(clientv3.Config{Endpoints: []string{p.endpoint(0)}, Username: "root", Password: "secret"})

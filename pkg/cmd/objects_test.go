@@ -154,7 +154,7 @@ func TestGet(t *testing.T) {
 			{"get shp -n shop -o name", "ship.test.io/argo\n"},
 			{"get ships.test.io/argo -n shop -o name", "ship.test.io/argo\n"},
 			{"ls -n shop -o name", "configmap/a\npod/bad\nsecret/s\nsecret/x\nship.test.io/argo\n"},
-			{"ls -n shop -l app=web -o name", "configmap/a\n"},
+			{"ls -n shop -l app=web -o name", "configmap/a\nkeelson: warning: -l left out 2 objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted\n"},
 			{"ls -n empty", "keelson: no objects found at revision 11 of PLACE\n"},
 			{"ls /config/", "NAME              CREATED   REVISION   SIZE\n/config/app       unknown   9          11 B\n/config/b\\u001b   unknown   10         1 B\n"},
 			{"get /config/app", "plain\x1b[31m\n"},
@@ -412,8 +412,8 @@ func TestCheckObjects(t *testing.T) {
 	check := func(from string) {
 		code, stdout, stderr := outcome(t, t.TempDir(), "check", "--objects", "--from="+from)
 		for _, want := range []string{
-			"object: /registry/pods/shop/bad: it cannot be decoded: ", "differs from their key, such as /registry/configmaps/shop/b; ",
-			"note: 1 objects are encrypted and were not checked; use --encryption-provider-config\n", ": 4 objects, revision 6: 1 thing is wrong\n",
+			"object: /registry/pods/shop/bad: it cannot be decoded: ", "such as /registry/configmaps/shop/b, have a name that differs from their key",
+			"note: 1 objects were not checked, such as /registry/secrets/shop/x: they are encrypted; use --encryption-provider-config\n", ": 4 objects, revision 6: 1 thing is wrong\n",
 		} {
 			if !strings.Contains(stdout, want) || code != exitFailed || stderr != "" {
 				t.Errorf("%s: exit code %d, and nothing says %q:\n%s%s", from, code, want, stdout, stderr)

@@ -7,6 +7,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"regexp"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v2"
 	"golang.org/x/crypto/nacl/secretbox"
@@ -18,18 +20,23 @@ var encryptedPrefix = []byte("k8s:enc:")
 
 func encrypted(value []byte) bool { return bytes.HasPrefix(value, encryptedPrefix) }
 
+// encryptedHeader matches the provider and the key's name. A name may contain colons, so its end
+// is certain only with the configuration; k3s and RKE2 end theirs with a time.
+var encryptedHeader = regexp.MustCompile(`^k8s:enc:(\w{1,20}):\w+:([^:]*T\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d)|[^:]*):`)
+
 // encryptedError names the provider and the key.
 func encryptedError(value []byte) error {
-	parts := bytes.SplitN(value[len(encryptedPrefix):], []byte(":"), 4)
-	if len(parts) < 4 || len(parts[0]) > 20 || len(parts[2]) > 253 {
+	parts := encryptedHeader.FindSubmatch(value[:min(len(value), 300)])
+	if parts == nil {
 		return ErrEncrypted
 	}
-	return fmt.Errorf("%w by %s with the key %q", ErrEncrypted, parts[0], parts[2])
+	return fmt.Errorf("%w by %s with the key %q", ErrEncrypted, parts[1], parts[2])
 }
 
 // Keys decrypt what kube-apiserver encrypts at rest. A nil one has no keys.
 type Keys struct {
 	byPrefix map[string][]open // several resources may have a key of the same name
+	rules    []rule
 }
 
 // open decrypts what follows the prefix.
@@ -45,18 +52,28 @@ func ReadKeys(config []byte) (*Keys, error) {
 	var file struct {
 		Kind      string
 		Resources []struct {
-			Providers []struct{ AESGCM, AESCBC, Secretbox keys }
+			Resources []string
+			Providers []struct {
+				AESGCM, AESCBC, Secretbox keys
+				KMS                       *struct{ Name string }
+				Identity                  *struct{}
+			}
 		}
 	}
 	if err := yaml.Unmarshal(config, &file); err != nil {
 		return nil, fmt.Errorf("encryption configuration: %w", err)
 	}
-	if file.Kind != "EncryptionConfiguration" {
+	if file.Kind != "EncryptionConfiguration" && file.Kind != "EncryptionConfig" { // the older name, which Talos writes
 		return nil, fmt.Errorf("encryption configuration: kind is %q, not EncryptionConfiguration", file.Kind)
 	}
 	k := &Keys{byPrefix: make(map[string][]open)}
 	for _, resource := range file.Resources {
+		r := rule{resources: resource.Resources}
 		for _, p := range resource.Providers {
+			r.identity = r.identity || p.Identity != nil
+			if p.KMS != nil {
+				r.prefixes = append(r.prefixes, "k8s:enc:kms:v1:"+p.KMS.Name+":", "k8s:enc:kms:v2:"+p.KMS.Name+":")
+			}
 			for _, provider := range []struct {
 				name string
 				keys
@@ -73,9 +90,11 @@ func ReadKeys(config []byte) (*Keys, error) {
 					}
 					prefix := string(encryptedPrefix) + provider.name + ":v1:" + key.Name + ":"
 					k.byPrefix[prefix] = append(k.byPrefix[prefix], open)
+					r.prefixes = append(r.prefixes, prefix)
 				}
 			}
 		}
+		k.rules = append(k.rules, r)
 	}
 	return k, nil
 }
@@ -90,29 +109,31 @@ func (k *Keys) Decrypt(key string, value []byte) ([]byte, error) {
 	if k == nil {
 		return nil, encryptedError(value)
 	}
-	end := len(encryptedPrefix)
-	for range 3 { // provider, version, name
-		colon := bytes.IndexByte(value[end:], ':')
-		if colon < 0 {
-			return nil, encryptedError(value)
-		}
-		end += colon + 1
-	}
 	err := encryptedError(value)
-	for _, open := range k.byPrefix[string(value[:end])] {
-		plain, openErr := open(key, value[end:])
-		if openErr == nil && !isProtobuf(plain) && !isJSON(plain) { // CBC does not notice a wrong key each time
-			openErr = errWrongKey
+	for prefix, opens := range k.byPrefix {
+		data, ok := bytes.CutPrefix(value, []byte(prefix))
+		if !ok {
+			continue
 		}
-		if openErr == nil {
-			return plain, nil
+		for _, open := range opens {
+			plain, openErr := open(key, data)
+			if openErr == nil {
+				return plain, nil
+			}
+			err = fmt.Errorf("%w: %w", encryptedError(value), openErr)
 		}
-		err = fmt.Errorf("%w: %w", encryptedError(value), openErr)
 	}
 	return nil, err
 }
 
-var errWrongKey = errors.New("the configured key does not decrypt it")
+// ErrWrongKey accompanies ErrEncrypted if a key has the right name, but does not fit.
+var ErrWrongKey = errors.New("the configured key does not decrypt it")
+
+// plausible reports whether decrypted bytes look like a stored object, and not like noise.
+func plausible(plain []byte) bool {
+	return isProtobuf(plain) || bytes.HasPrefix(plain, compressedMagic) || bytes.HasPrefix(plain, cborMagic) ||
+		utf8.Valid(plain) && bytes.Contains(plain, []byte("kind"))
+}
 
 func openGCM(secret []byte) (open, error) {
 	block, err := aes.NewCipher(secret)
@@ -125,11 +146,11 @@ func openGCM(secret []byte) (open, error) {
 	}
 	return func(key string, data []byte) ([]byte, error) {
 		if len(data) < aead.NonceSize() {
-			return nil, errWrongKey
+			return nil, ErrWrongKey
 		}
 		plain, err := aead.Open(nil, data[:aead.NonceSize()], data[aead.NonceSize():], []byte(key))
 		if err != nil {
-			return nil, errWrongKey
+			return nil, ErrWrongKey
 		}
 		return plain, nil
 	}, nil
@@ -142,13 +163,13 @@ func openCBC(secret []byte) (open, error) {
 	}
 	return func(_ string, data []byte) ([]byte, error) {
 		if len(data) < 2*aes.BlockSize || len(data)%aes.BlockSize != 0 {
-			return nil, errWrongKey
+			return nil, ErrWrongKey
 		}
 		plain := make([]byte, len(data)-aes.BlockSize)
 		cipher.NewCBCDecrypter(block, data[:aes.BlockSize]).CryptBlocks(plain, data[aes.BlockSize:])
 		padding := int(plain[len(plain)-1])
-		if padding == 0 || padding > aes.BlockSize {
-			return nil, errWrongKey
+		if padding == 0 || padding > aes.BlockSize || !plausible(plain[:len(plain)-padding]) { // CBC has no authentication
+			return nil, ErrWrongKey
 		}
 		return plain[:len(plain)-padding], nil
 	}, nil
@@ -161,11 +182,11 @@ func openSecretbox(secret []byte) (open, error) {
 	return func(_ string, data []byte) ([]byte, error) {
 		const nonceSize = 24
 		if len(data) < nonceSize {
-			return nil, errWrongKey
+			return nil, ErrWrongKey
 		}
 		plain, ok := secretbox.Open(nil, data[nonceSize:], (*[nonceSize]byte)(data), (*[32]byte)(secret))
 		if !ok {
-			return nil, errWrongKey
+			return nil, ErrWrongKey
 		}
 		return plain, nil
 	}, nil

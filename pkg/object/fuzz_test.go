@@ -13,7 +13,7 @@ import (
 // or with YAML and JSON.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(widget))
-	f.Add([]byte(`{"apiVersion":"v1","kind":"Secret","data":{"a":"Yg=="},"metadata":{"annotations":{"` + lastApplied + `":"{\"data\":{\"a\":\"Yg==\"}}"}}}`))
+	f.Add([]byte(`{"apiVersion":"v1","kind":"Secret","data":{"a":"Yg=="},"metadata":{"annotations":{"copy":"{\"data\":{\"a\":\"Yg==\"}}"}}}`))
 	metadata := message(1, "web", 3, "shop", 8, message(1, 1767323045, 2, 0), 11, message(1, "app", 2, "web"), 17, message(1, "kubectl", 7, message(1, `{"f:data":{}}`)))
 	f.Add(stored("v1", "Secret", message(1, metadata, 2, message(1, "key", 2, "value"), 3, "Opaque")))
 	f.Add(stored("v1", "Pod", message(1, metadata, 2, message(2, message(1, "web", 7, message(2, "PORT", 3, "80")), 99, "new"), 3, message())))
@@ -21,11 +21,15 @@ func FuzzDecode(f *testing.F) {
 	f.Add(stored("coordination.k8s.io/v1", "Lease", message(1, metadata, 2, message(1, "a", 4, message(1, 1767323045, 2, 600000)))))
 	f.Add(stored("example.com/v1", "Unheard", message(1, metadata, 2, message(1, 3, 1, 4, 2, "\xff\x00"), 3, "text")))
 	f.Add([]byte("k8s:enc:aescbc:v1:key1:0123456789abcdef"))
+	f.Add([]byte(widgetYAML))
+	f.Add([]byte(widgetCBOR))
+	f.Add(deflated(f, []byte(widget)))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		o, err := Decode(value, 1)
 		if err != nil {
 			return
 		}
+		_ = o.CheckTypes() // it must only return
 		o.MaskSecrets()
 		yamlText, err := o.YAML()
 		if err != nil {

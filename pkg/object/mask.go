@@ -1,57 +1,93 @@
 package object
 
 import (
-	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/nested"
 )
 
-// lastApplied is where kubectl apply keeps what it was given.
-const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
-
-// masked is what a masked value shows: as many stars for each.
+// masked replaces a value, whatever its length.
 const masked = "***"
 
-// MaskSecrets replaces the data of a Secret, and of those in a List, also where
-// kubectl apply keeps a copy of it. It changes Fields.
+// The parts of a Secret that are known to hold no secret. Everything else is masked: tools keep
+// copies of the data in annotations, and damage can move it into any field.
+var (
+	harmlessFields   = []string{"apiVersion", "kind", "type", "immutable"}
+	harmlessMetadata = []string{
+		"name", "generateName", "namespace", "selfLink", "uid", "resourceVersion", "generation", "creationTimestamp",
+		"deletionTimestamp", "deletionGracePeriodSeconds", "labels", "finalizers",
+	}
+	harmlessInLists = map[string][]string{
+		"ownerReferences": {"apiVersion", "kind", "name", "uid", "controller", "blockOwnerDeletion"},
+		managedFields:     {"manager", "operation", "apiVersion", "time", "fieldsType", "fieldsV1", "subresource"},
+	}
+	harmlessAnnotations = []string{
+		"kubernetes.io/service-account.name", "kubernetes.io/service-account.uid",
+		"meta.helm.sh/release-name", "meta.helm.sh/release-namespace", "helm.sh/hook", "helm.sh/resource-policy",
+		"cert-manager.io/certificate-name", "cert-manager.io/common-name", "cert-manager.io/alt-names",
+		"cert-manager.io/issuer-name", "cert-manager.io/issuer-kind", "cert-manager.io/issuer-group",
+		"argocd.argoproj.io/tracking-id",
+	}
+)
+
+// IsSecret reports whether the object is a Secret of the core group.
+func (o Object) IsSecret() bool {
+	return o.Kind() == "Secret" && !strings.Contains(o.APIVersion(), "/")
+}
+
+// MaskSecrets applies Mask to a Secret, and to those in a List. It changes Fields.
 func (o Object) MaskSecrets() {
-	if items, ok := o.Fields["items"].([]any); ok && strings.HasSuffix(o.Kind(), "List") {
-		for _, item := range items {
+	if o.IsSecret() {
+		o.Mask()
+	} else if strings.HasSuffix(o.Kind(), "List") {
+		for _, item := range nested.List(o.Fields, "items") {
 			Object{Fields: nested.Map(item)}.MaskSecrets()
-		}
-		return
-	}
-	if o.Kind() != "Secret" || o.APIVersion() != "v1" {
-		return
-	}
-	maskValues(o.Fields)
-	annotations := nested.Map(o.Fields, "metadata", "annotations")
-	applied, ok := annotations[lastApplied].(string)
-	if !ok {
-		return
-	}
-	annotations[lastApplied] = masked
-	if value, err := parseJSON([]byte(applied)); err == nil {
-		if fields, ok := value.(map[string]any); ok {
-			maskValues(fields)
-			if short, err := json.Marshal(fields); err == nil {
-				annotations[lastApplied] = string(short) + "\n" // as kubectl writes it
-			}
 		}
 	}
 }
 
-func maskValues(fields map[string]any) {
-	for _, name := range []string{"data", "stringData"} {
-		switch values := fields[name].(type) {
-		case nil:
-		case map[string]any:
-			for key := range values {
-				values[key] = masked
+// Mask treats the object as a Secret, whatever its kind: it replaces every value that is not
+// known to be harmless. The names of data and annotations stay. It changes Fields.
+func (o Object) Mask() {
+	for name, value := range o.Fields {
+		switch {
+		case name == "data" || name == "stringData":
+			o.Fields[name] = maskExcept(value, nil)
+		case name == "metadata":
+			maskMetadata(nested.Map(value)) // Decode makes it a map
+		case !slices.Contains(harmlessFields, name):
+			o.Fields[name] = masked
+		}
+	}
+}
+
+func maskMetadata(metadata map[string]any) {
+	for name, value := range metadata {
+		list, isList := value.([]any)
+		switch {
+		case name == "annotations":
+			metadata[name] = maskExcept(value, harmlessAnnotations)
+		case isList && harmlessInLists[name] != nil:
+			for i, item := range list {
+				list[i] = maskExcept(item, harmlessInLists[name])
 			}
-		default:
+		case !slices.Contains(harmlessMetadata, name):
+			metadata[name] = masked
+		}
+	}
+}
+
+// maskExcept masks the values of a map, or all of any other value.
+func maskExcept(value any, harmless []string) any {
+	fields, ok := value.(map[string]any)
+	if !ok && value != nil {
+		return masked
+	}
+	for name := range fields {
+		if !slices.Contains(harmless, name) {
 			fields[name] = masked
 		}
 	}
+	return value
 }

@@ -1,16 +1,18 @@
 // Package object turns what kube-apiserver stores into what kubectl prints.
 //
 // kube-apiserver stores most objects as protobuf, which carries neither field names nor
-// whether kubectl prints an empty field. table.json.gz has both for every kind of one
-// Kubernetes version; "make kubernetes-table" generates it. Custom resources are stored as
-// JSON.
+// whether kubectl prints an empty field. table.json.gz has both for every kind of many
+// Kubernetes releases; "make kubernetes-table" generates it. Objects may also be stored as JSON,
+// YAML or CBOR, and any of these may be compressed and then encrypted.
 //
-// Values are untrusted: decoding uses memory in proportion to the value, and fails if it is
-// damaged.
+// Values are untrusted: decoding uses memory in proportion to the decompressed value, and fails
+// if it is damaged.
 package object
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -23,6 +25,9 @@ var ErrEncrypted = errors.New("encrypted")
 // ErrNotObject: the value is not an object of Kubernetes.
 var ErrNotObject = errors.New("not a Kubernetes object")
 
+// ErrUnsupported means that the value is intact, but in a form that this package does not know.
+var ErrUnsupported = errors.New("unknown to this version of keelson")
+
 // Object is a Kubernetes object in the form that kubectl prints.
 type Object struct {
 	// Fields has JSON's values: map[string]any, []any, string, bool, nil, int64
@@ -32,7 +37,10 @@ type Object struct {
 	// Unknown has the paths of fields that only a newer Kubernetes knows, as
 	// "spec.27": 27 is the number that protobuf has in place of the name. Of an
 	// object of an unknown kind these are all fields but those of the metadata.
+	// Fields that Kubernetes has removed are listed by name, unless they are empty.
 	Unknown []string
+
+	storedAs string // the apiVersion in the store, if Fields has another
 }
 
 // DropUnknown removes the Unknown fields, which no API server would take, and
@@ -63,7 +71,7 @@ func drop(value any, path []string) {
 }
 
 // Decode decodes a stored value, using revision as its resourceVersion. Any error other than
-// ErrEncrypted and ErrNotObject means that the value is damaged.
+// ErrEncrypted, ErrUnsupported and ErrNotObject means that the value is damaged.
 func Decode(value []byte, revision int64) (Object, error) { return decode(value, revision, false) }
 
 // DecodeShort is Decode, but skips managedFields in protobuf, where they can be a third of
@@ -73,21 +81,32 @@ func DecodeShort(value []byte, revision int64) (Object, error) { return decode(v
 func decode(value []byte, revision int64, short bool) (Object, error) {
 	var o Object
 	var err error
-	switch {
-	case encrypted(value):
+	if encrypted(value) {
 		return o, encryptedError(value)
+	}
+	if bytes.HasPrefix(value, compressedMagic) {
+		if value, err = decompress(value); err != nil {
+			return o, fmt.Errorf("compression: %w", err)
+		}
+	}
+	switch {
 	case isProtobuf(value):
 		o, err = decodeProtobuf(value, short)
 	case isJSON(value):
 		o, err = decodeJSON(value)
+	case bytes.HasPrefix(value, cborMagic):
+		o, err = decodeCBOR(value)
 	default:
-		return o, ErrNotObject
+		o, err = decodeYAML(value)
 	}
 	if err != nil {
 		return Object{}, err
 	}
 	asServed(o.Fields)
 	metadata, ok := o.Fields["metadata"].(map[string]any)
+	if !ok && o.Fields["metadata"] != nil {
+		return Object{}, errors.New("the field metadata has the wrong type")
+	}
 	if !ok {
 		metadata = make(map[string]any)
 		o.Fields["metadata"] = metadata

@@ -73,7 +73,7 @@ func decodeProtobuf(value []byte, short bool) (Object, error) {
 		return Object{}, fmt.Errorf("%s %s: %s: %w", apiVersion, kind, strings.Join(d.path, "."), err)
 	}
 	fields["apiVersion"], fields["kind"] = cmp.Or(table().Printed[apiVersion+" "+kind], apiVersion), kind
-	return Object{Fields: fields, Unknown: d.unknown}, nil
+	return Object{Fields: fields, Unknown: d.unknown, storedAs: apiVersion}, nil
 }
 
 // wire is a field as protobuf has it.
@@ -160,6 +160,11 @@ func (d *decoder) message(at int, data []byte, into map[string]any) (zero bool, 
 		if err != nil {
 			return err
 		}
+		if f.Removed && valueZero {
+			delete(into, f.Name)
+		} else if f.Removed && f.Name != "" {
+			d.noteUnknown(d.path)
+		}
 		zero = zero && valueZero
 		d.path = d.path[:len(d.path)-1]
 		return nil
@@ -168,7 +173,7 @@ func (d *decoder) message(at int, data []byte, into map[string]any) (zero bool, 
 		return false, err
 	}
 	for i := range fields {
-		if !there[i] {
+		if !there[i] && !fields[i].Added && !fields[i].Removed {
 			if err := d.absent(&fields[i], into); err != nil {
 				return false, err
 			}
@@ -408,12 +413,15 @@ func (d *decoder) unknownKind(data []byte, into map[string]any) error {
 
 // unknownField notes and adds a field that the table does not have.
 func (d *decoder) unknownField(w wire, into map[string]any) error {
-	names := slices.DeleteFunc(slices.Clone(d.path), func(name string) bool { return name == "" }) // of inlined ones
-	path := strings.Join(append(names, strconv.Itoa(int(w.number))), ".")
-	if len(d.unknown) < 100 && !slices.Contains(d.unknown, path) {
+	d.noteUnknown(append(slices.Clip(d.path), strconv.Itoa(int(w.number))))
+	return d.numbered(w, into, 0)
+}
+
+func (d *decoder) noteUnknown(names []string) {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" }) // of inlined ones
+	if path := strings.Join(names, "."); len(d.unknown) < 100 && !slices.Contains(d.unknown, path) {
 		d.unknown = append(d.unknown, path)
 	}
-	return d.numbered(w, into, 0)
 }
 
 // numbered adds a field of unknown name and type under its number.

@@ -22,7 +22,7 @@ var table = sync.OnceValue(func() schema.Table {
 	return t
 })
 
-// Kubernetes returns the version whose kinds are known, as v1.36.3.
+// Kubernetes returns the newest version whose kinds are known, as v1.38.0.
 func Kubernetes() string { return table().Kubernetes }
 
 // Resource describes the key prefix and the names of a kind.

@@ -126,6 +126,15 @@ func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snaps
 	}}, nil
 }
 
+// WithoutArchive returns r without its retained history: only what the store itself holds.
+// Closing either Reader closes both.
+func WithoutArchive(r Reader) Reader {
+	if l, ok := r.(*historyReader); ok && l.oldest < l.compacted {
+		return l.Reader
+	}
+	return r
+}
+
 // addHistoryService adds the server's History service to s, if it has one.
 func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 	l := &historyReader{Reader: s, compacted: s.compacted, scanFunc: s.scanHistory}

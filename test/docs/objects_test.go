@@ -31,7 +31,11 @@ func TestObjectsPage(t *testing.T) {
 	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
 	put := func(key, kind, metadata string) {
 		name := key[strings.LastIndex(key, "/")+1:]
-		m.Run(fmt.Sprintf(`etcdctl put "$PREFIX"%s '{"apiVersion":"v1","kind":"%s","metadata":{%s"name":"%s"}}'`, key, kind, metadata, name))
+		version := "v1"
+		if kind == "Deployment" {
+			version = "apps/v1"
+		}
+		m.Run(fmt.Sprintf(`etcdctl put "$PREFIX"%s '{"apiVersion":"%s","kind":"%s","metadata":{%s"name":"%s"}}'`, key, version, kind, metadata, name))
 	}
 	m.Setenv("PREFIX", "/registry/")
 	put("namespaces/shop", "Namespace", "")

@@ -1,6 +1,8 @@
 package inspect
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -16,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -29,7 +30,7 @@ Without names it compares all objects of the namespace except events and leases.
 exit code is 0 if nothing differs, 1 if something does, and 2 after an error.`
 
 const diffExamples = `  # What was changed since the last compaction, and in the last two minutes
-  keelson diff -n shop
+  keelson diff -n shop --summary
   keelson diff deploy/web -n shop --at=2m
 
   # Between two revisions
@@ -44,6 +45,7 @@ type comparison struct {
 	revision      [2]int64
 	at            [2]string
 	twoLocations  bool
+	summary       bool
 	first, second *objectReader
 }
 
@@ -61,6 +63,7 @@ func newDiff(environ []string) *cobra.Command {
 	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeFormats)
 	f.Int64Var(&m.revision[1], "to-revision", 0, "second `revision` (default the newest)")
 	f.StringVar(&m.at[1], "to-at", "", "second `time`, instead of --to-revision")
+	f.BoolVar(&m.summary, "summary", false, "print one line for each object: created, changed or deleted")
 	flags.access.AddSecond(f)
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		n, err := m.compare(ctx, cmd, flags, environ, args)
@@ -102,7 +105,12 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 	if err != nil || len(differing) == 0 {
 		return 0, err
 	}
-	return m.print(ctx, cmd.OutOrStdout(), what.selection(), differing)
+	n, err = m.print(ctx, cmd.OutOrStdout(), what.selection(), differing)
+	m.first.warnUnmatched(cmd)
+	if err == nil && n == 0 && len(m.first.unmatched) > 0 {
+		err = errors.New("only objects with unknown labels differ")
+	}
+	return n, err
 }
 
 func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ []string) (err error) {
@@ -193,40 +201,14 @@ func (m *comparison) differing(ctx context.Context, s past.Selection) (map[strin
 func (m *comparison) print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
 	match := s.Match
 	s.Match = func(key []byte) bool { return differing[string(key)] && (match == nil || match(key)) }
-	first, titles := make(map[string]*entry), [2]string{}
-	for i, o := range []*objectReader{m.first, m.second} {
-		titles[i] = fmt.Sprintf("revision %d of %s", m.revision[i], o.location)
-	}
+	first := make(map[string]*entry)
 	show := func(a, b *entry) error {
-		one := b
-		if b == nil {
-			one = a
-		}
-		m.first.decodeForDiff(a)
-		m.second.decodeForDiff(b)
-		if !m.first.labels.matches(one.object) {
-			return nil
-		}
-		maskDifference(a, b, m.first.flags.showSecrets)
-		before, err := a.text()
-		if err != nil {
+		text, err := m.describe(a, b)
+		if text == "" || err != nil {
 			return err
-		}
-		after, err := b.text()
-		if err != nil {
-			return err
-		}
-		name := one.title()
-		if one.namespace != "" {
-			name += " -n " + one.namespace
-		}
-		text := diff.Diff(escape(name)+", "+titles[0], before, escape(name)+", "+titles[1], after)
-		_, lines, found := strings.Cut(string(text), "\n") // the first line is redundant
-		if !found {
-			return nil
 		}
 		n++
-		_, err = io.WriteString(w, escapeLines(lines))
+		_, err = io.WriteString(w, escapeLines(text))
 		return err
 	}
 	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
@@ -253,37 +235,46 @@ func (m *comparison) print(ctx context.Context, w io.Writer, s past.Selection, d
 	return n, nil
 }
 
+// describe returns how the two sides of a key differ, or "". One side may be nil.
+func (m *comparison) describe(a, b *entry) (string, error) {
+	m.first.decodeForDiff(a)
+	m.second.decodeForDiff(b)
+	one := cmp.Or(b, a)
+	if !m.first.selects(one) {
+		return "", nil
+	}
+	m.first.maskDifference(a, b)
+	before, err := a.text()
+	if err != nil {
+		return "", err
+	}
+	after, err := b.text()
+	if err != nil || bytes.Equal(before, after) {
+		return "", err
+	}
+	name := escape(one.title())
+	if one.namespace != "" {
+		name += " -n " + escape(one.namespace)
+	}
+	switch {
+	case m.summary && a == nil:
+		return logCreated + "   " + name + "\n", nil
+	case m.summary && b == nil:
+		return logDeleted + "   " + name + "\n", nil
+	case m.summary:
+		return logChanged + "   " + name + "\n", nil
+	}
+	title := func(side int, o *objectReader) string {
+		return fmt.Sprintf("%s, revision %d of %s", name, m.revision[side], o.location)
+	}
+	_, lines, _ := strings.Cut(string(diff.Diff(title(0, m.first), before, title(1, m.second), after)), "\n") // the first line is redundant
+	return lines, nil
+}
+
 // decodeForDiff decodes the object of an entry for maskDifference, if there is one.
 func (o *objectReader) decodeForDiff(e *entry) {
 	if e != nil {
 		e.object, e.err = o.decodeUnmasked(e.key, e.Value, e.Revision)
-	}
-}
-
-// maskDifference masks the values of Secrets, but still shows that they differ.
-func maskDifference(a, b *entry, show bool) {
-	if show {
-		return
-	}
-	var changed []string
-	data := func(e *entry) map[string]any {
-		if e == nil || e.object.Kind() != "Secret" {
-			return nil
-		}
-		return nested.Map(e.object.Fields, "data")
-	}
-	for name, value := range data(b) {
-		if before, ok := data(a)[name]; ok && before != value {
-			changed = append(changed, name)
-		}
-	}
-	for _, e := range []*entry{a, b} {
-		if e != nil {
-			e.object.MaskSecrets()
-		}
-	}
-	for _, name := range changed {
-		data(b)[name] = "*** (another value)"
 	}
 }
 

@@ -127,7 +127,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 				}
 			}
 			e := all.decodeEntry(v)
-			if !all.labels.matches(e.object) {
+			if !all.selects(e) {
 				return nil
 			}
 			n++
@@ -136,7 +136,8 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		if err = errors.Join(err, out.end()); err != nil {
 			return err
 		}
-		all.warnUnknownFields(cmd, "printed with numbers instead of names")
+		all.warnUnknownFields(cmd, "printed as stored, with numbers where the names are unknown")
+		all.warnUnmatched(cmd)
 		newest, _ := all.Revisions()
 		for _, from := range slices.Sorted(maps.Keys(missing)) {
 			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.location))

@@ -39,7 +39,7 @@ Events and leases appear only if you name them.`
 
 const logExamples = `  keelson log deploy/web -n shop
   keelson log deploy/web -n shop --no-status
-  keelson log -n shop
+  keelson log -n shop --since=10m
   keelson log ns/shop --from=backup.db
   keelson log deploy/web -n shop --from=/backup --from=http://127.0.0.1:2379
   keelson log cm -A -o wide`
@@ -54,10 +54,15 @@ func newLog(environ []string) *cobra.Command {
 	flags := addObjectFlags(cmd)
 	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
 	noStatus := cmd.Flags().Bool("no-status", false, "leave out what was changed in status")
+	sinceText := cmd.Flags().String("since", "", "leave out changes before this `time`: "+timeFormats)
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		write, ok := logFormats[*format]
 		if !ok {
 			return config.Usagef("--output %s: use wide or json", *format)
+		}
+		since, err := parseTime(cmp.Or(*sinceText, "0s"), time.Now())
+		if err != nil {
+			return config.Usagef("--since %q: write a time such as %s", *sinceText, timeFormats)
 		}
 		all, err := flags.open(ctx, cmd, environ, true)
 		if err != nil {
@@ -77,7 +82,7 @@ func newLog(environ []string) *cobra.Command {
 			if *noStatus && !line.dropStatus() {
 				return nil
 			}
-			if all.labels.matches(e.object) {
+			if all.selects(e) {
 				lines = append(lines, line)
 			}
 			return nil
@@ -85,11 +90,16 @@ func newLog(environ []string) *cobra.Command {
 			return err
 		}
 		slices.SortStableFunc(lines, func(a, b *logLine) int { return cmp.Compare(a.Revision, b.Revision) })
+		stored := len(lines)
+		if *sinceText != "" {
+			lines = linesSince(lines, since)
+		}
 		if err := write(cmd.OutOrStdout(), lines); err != nil {
 			return err
 		}
+		all.warnUnmatched(cmd)
 		newest, compacted := all.Revisions()
-		if len(lines) == 0 {
+		if stored == 0 {
 			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.location)
 		}
 		if compacted > 0 {
@@ -118,7 +128,23 @@ func (o *objectReader) findOrDefault(ctx context.Context, args []string) (target
 		r, _, _, ok := object.ParseKey(strings.TrimPrefix(string(key), o.prefix))
 		return ok && !noisy(r) && (match == nil || match(key))
 	}
-	return targets{t}, nil
+	return append(targets{t}, o.secondPrefix()...), nil
+}
+
+// linesSince drops the lines that are known to be older than since: by their own time, or else by
+// that of a later revision. The lines are in revision order.
+func linesSince(lines []*logLine, since time.Time) (kept []*logLine) {
+	limit, older := formatTime(since), false // these texts sort like the times
+	for _, line := range slices.Backward(lines) {
+		at := cmp.Or(line.Time, line.Until)
+		if at != "" && at < limit {
+			older = true
+		} else if line.Time != "" || !older {
+			kept = append(kept, line)
+		}
+	}
+	slices.Reverse(kept)
+	return kept
 }
 
 // logLine is a version as log prints it.
@@ -219,22 +245,14 @@ func (o *objectReader) changeOf(e *entry) (c change.Change) {
 	if c.At.IsZero() {
 		c.At = e.Time
 	}
-	if now.Kind() == "Secret" && !o.flags.showSecrets {
-		now.MaskSecrets()
+	if o.masks(e.key, now) || beforeErr == nil && o.masks(e.key, before) {
+		now.Mask()
 		for i := range c.Fields {
 			c.Fields[i].Before, c.Fields[i].After = maskedValue(c.Fields[i].Before), maskedValue(c.Fields[i].After)
 		}
 	}
 	e.object = now
 	return c
-}
-
-// maskedValue hides a value, but still shows whether there is one.
-func maskedValue(value any) any {
-	if value == nil {
-		return nil
-	}
-	return "***"
 }
 
 var logFormats = map[string]func(io.Writer, []*logLine) error{

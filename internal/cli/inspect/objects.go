@@ -37,13 +37,11 @@ type objectFlags struct {
 	prefix        string
 	encryption    string
 	showSecrets   bool
+	storedOnly    bool // leave out the retained history and older backups
 
 	arguments func() []string // returns the arguments of the command
 	noticed   sync.Map        // the notices that were printed
 }
-
-// keyPrefix returns the prefix of kube-apiserver's keys, with a slash at its end.
-func (o *objectFlags) keyPrefix() string { return strings.TrimSuffix(o.prefix, "/") + "/" }
 
 // isKey reports whether an argument names keys, not objects.
 func (o *objectFlags) isKey(arg string) bool { return o.raw || strings.HasPrefix(arg, "/") }
@@ -63,11 +61,11 @@ const defaultServer = "http://127.0.0.1:2379"
 
 // addSourceFlags adds the flags that select the sources.
 func addSourceFlags(cmd *cobra.Command) *objectFlags {
-	o := &objectFlags{access: cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true}} // the command only reads
+	o := &objectFlags{access: cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true, Unpack: true}} // the command only reads
 	f := cmd.Flags()
 	f.SortFlags, o.arguments = false, f.Args
 	f.StringArrayVar(&o.from, "from", nil, "`place` to read: a server, data directory, database or backup, or a directory of backups; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
-	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys")
+	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; without the flag it is detected if /registry has no objects")
 	f.StringVar(&o.encryption, "encryption-provider-config", "", "kube-apiserver's `file` with its encryption keys")
 	o.access.Add(f)
 	return o
@@ -107,6 +105,8 @@ type objectReader struct {
 
 	unknownCount   int    // number of objects with fields that only a newer Kubernetes knows
 	unknownExample string // one of them
+
+	unmatched map[string]bool // keys whose labels could not be read for the selector
 }
 
 // open opens the sources that the flags name, or only the newest if history is false. The
@@ -171,7 +171,7 @@ func (o *objectReader) openReader(ctx context.Context, cmd *cobra.Command, at cl
 	}
 	o.live = o.live || src.State().InUse
 	r := showProgress(cmd.ErrOrStderr(), at, src)
-	if at.Kind != cli.KindData {
+	if at.Kind != cli.KindData || o.flags.storedOnly {
 		return r, nil
 	}
 	defer at.StartWait(ctx).End()
@@ -213,11 +213,17 @@ func readOnly(run func(ctx context.Context, cmd *cobra.Command, args []string) e
 	return func(cmd *cobra.Command, args []string) error {
 		ctx, stop := cli.Interruptible(cmd)
 		defer stop()
-		err := run(ctx, cmd, args)
-		if err != nil && ctx.Err() != nil {
-			return errors.New("interrupted")
+		if out := cmd.OutOrStdout(); cli.IsTerminal(out) {
+			cmd.SetOut(&terminal{out: out})
 		}
-		return err
+		switch err := run(ctx, cmd, args); {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return errors.New("interrupted")
+		default:
+			return escapedError{err}
+		}
 	}
 }
 
@@ -254,8 +260,10 @@ func (o *objectReader) decodeEntry(v *past.Version) *entry {
 // decode decodes a value. It masks secrets, unless --show-secrets is set.
 func (o *objectReader) decode(key string, value []byte, revision int64) (object.Object, error) {
 	decoded, err := o.decodeUnmasked(key, value, revision)
-	if err == nil && !o.flags.showSecrets {
-		decoded.MaskSecrets()
+	if o.masks(key, decoded) {
+		decoded.Mask()
+	} else if !o.flags.showSecrets {
+		decoded.MaskSecrets() // in a List
 	}
 	if len(decoded.Unknown) > 0 {
 		o.unknownCount++
@@ -279,10 +287,15 @@ func (o *objectReader) decodeUnmasked(key string, value []byte, revision int64) 
 	if err != nil {
 		return object.Object{}, err
 	}
+	decode := object.Decode
 	if o.skipManaged {
-		return object.DecodeShort(value, revision)
+		decode = object.DecodeShort
 	}
-	return object.Decode(value, revision)
+	decoded, err := decode(value, revision)
+	if err != nil && !errors.Is(err, object.ErrUnsupported) && o.masks(key, decoded) {
+		err = errHiddenSecret
+	}
+	return decoded, err
 }
 
 // title returns the object's name as kubectl get -o name prints it, or the key.
@@ -383,7 +396,7 @@ func keyTarget(key string) target {
 func (o *objectReader) kindTargets(ctx context.Context, kinds, name string) (found []target, err error) {
 	for kind := range strings.SplitSeq(kinds, ",") {
 		if kind == allKinds && name == "" {
-			found = append(found, o.allTarget())
+			found = append(append(found, o.allTarget()), o.secondPrefix()...)
 			continue
 		}
 		r, err := o.resource(ctx, kind)

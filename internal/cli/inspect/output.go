@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
 
-	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -98,9 +98,6 @@ func (d *documentPrinter) add(e *entry) error {
 		}
 	}
 	d.n++
-	if cli.IsTerminal(d.w) { // escapes control characters that YAML leaves
-		printed = escapeLines(printed)
-	}
 	_, err = d.out.WriteString(printed)
 	return err
 }
@@ -148,8 +145,8 @@ func (p *valuePrinter) add(e *entry) error {
 		return errors.Join(d.add(e), d.end())
 	}
 	value := e.Value
-	if cli.IsTerminal(p.w) {
-		value = []byte(escapeLines(string(value)) + "\n")
+	if _, ok := p.w.(*terminal); ok {
+		value = append(slices.Clip(value), '\n')
 	}
 	_, err := p.w.Write(value)
 	return err
@@ -209,6 +206,8 @@ func (e *entry) created() string {
 	switch {
 	case errors.Is(e.err, object.ErrEncrypted):
 		return "encrypted"
+	case errors.Is(e.err, object.ErrUnsupported):
+		return "unreadable"
 	case e.err != nil && !errors.Is(e.err, object.ErrNotObject):
 		return "damaged"
 	case at == "":

@@ -1,10 +1,14 @@
 package inspect
 
 import (
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -60,4 +64,24 @@ func (s selector) matches(o object.Object) bool {
 		}
 	}
 	return true
+}
+
+// selects applies the selector to an entry. An object that cannot be read has unknown labels: it
+// is left out, and remembered for warnUnmatched.
+func (o *objectReader) selects(e *entry) bool {
+	plain := e.resource.Name == "" && (e.err == nil || errors.Is(e.err, object.ErrNotObject))
+	if len(o.labels) == 0 || e.object.Fields != nil || plain {
+		return o.labels.matches(e.object)
+	}
+	if o.unmatched == nil {
+		o.unmatched = make(map[string]bool)
+	}
+	o.unmatched[e.key] = true
+	return false
+}
+
+func (o *objectReader) warnUnmatched(cmd *cobra.Command) {
+	if len(o.unmatched) > 0 {
+		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.unmatched))
+	}
 }

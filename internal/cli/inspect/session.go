@@ -58,6 +58,9 @@ func (o *objectReader) openServer(ctx context.Context, cmd *cobra.Command, p cli
 		o.stale = true
 	}
 	r, err := past.OpenServer(ctx, s.Client, s.ReadOptions)
+	if o.flags.storedOnly {
+		r = past.WithoutArchive(r)
+	}
 	if err != nil || s.readable == nil {
 		return r, err
 	}

@@ -92,7 +92,7 @@ func isAuxiliary(file string) bool { return backup.IsAuxiliary(filepath.Base(fil
 // time is an upper bound.
 func backupAt(at cli.Location, modified time.Time) source {
 	from := source{Location: at, given: at.String(), taken: modified}
-	if id, revision, made, ok := backup.ParseName(path.Base(at.Address)); ok {
+	if id, revision, made, ok := backup.ParseName(withoutCompression(path.Base(at.Address))); ok {
 		from.id, from.revision, from.taken, from.exact = id, revision, made, true
 	}
 	return from
@@ -148,8 +148,17 @@ func backupsAt(ctx context.Context, text string) ([]source, error) {
 	return all, nil
 }
 
-// backupsIn returns the files in etcd's format in a directory, unless it is the data
-// directory of a server.
+// withoutCompression removes the extension of a compressed file. It includes formats that keelson
+// cannot unpack, so that such backups are reported and not overlooked.
+func withoutCompression(name string) string {
+	if ext := path.Ext(name); slices.Contains([]string{".zip", ".gz", ".tgz", ".zst", ".xz", ".bz2"}, ext) {
+		return strings.TrimSuffix(name, ext)
+	}
+	return name
+}
+
+// backupsIn returns the files in etcd's format and the compressed files in a directory, unless it
+// is the data directory of a server.
 func backupsIn(dir string) (files []string, err error) {
 	if _, err := kine.FindFile(dir); err == nil || etcddir.Is(dir) {
 		return nil, nil
@@ -163,7 +172,7 @@ func backupsIn(dir string) (files []string, err error) {
 		if drivers.IsDataDirFile(file) {
 			return nil, nil
 		}
-		if !isAuxiliary(file) && etcdfile.IsFile(file) {
+		if !isAuxiliary(file) && (etcdfile.IsFile(file) || cli.IsCompressed(file) || !e.IsDir() && withoutCompression(file) != file) {
 			files = append(files, file)
 		}
 	}
@@ -194,7 +203,8 @@ func backupsInS3(ctx context.Context, text string) ([]source, error) {
 	}
 	var all []source
 	for _, object := range objects {
-		if ok, _ := path.Match(pattern, object.Name); !ok || isAuxiliary(object.Name) && !isAuxiliary(pattern) {
+		ok, _ := path.Match(pattern, object.Name)
+		if ok = ok || dir == text && withoutCompression(object.Name) != object.Name; !ok || isAuxiliary(object.Name) && !isAuxiliary(pattern) {
 			continue
 		}
 		one := backupAt(cli.Location{Kind: cli.KindS3, Address: strings.TrimSuffix(dir, "/") + "/" + object.Name}, object.Modified)
@@ -208,10 +218,20 @@ func backupsInS3(ctx context.Context, text string) ([]source, error) {
 }
 
 // openSources opens all sources as one history, or only the newest if history is false.
-func (o *objectFlags) openSources(ctx context.Context, cmd *cobra.Command, from []source, history bool) (*objectReader, error) {
-	if newest, ok := newestOf(from); len(from) == 1 || ok && !history {
-		return o.openLocation(ctx, cmd, newest.Location, false)
+func (o *objectFlags) openSources(ctx context.Context, cmd *cobra.Command, from []source, history bool) (all *objectReader, err error) {
+	if newest, ok := newestOf(from); len(from) == 1 || ok && !history || o.storedOnly {
+		all, err = o.openLocation(ctx, cmd, newest.Location, false)
+	} else {
+		all, err = o.join(ctx, cmd, from)
 	}
+	if err != nil {
+		return nil, err
+	}
+	return all, all.detectPrefix(ctx, cmd)
+}
+
+// join opens several sources as one history.
+func (o *objectFlags) join(ctx context.Context, cmd *cobra.Command, from []source) (*objectReader, error) {
 	kind, names := cli.KindFile, []string(nil)
 	for _, f := range from {
 		if f.Kind == cli.KindServer {
@@ -261,14 +281,12 @@ func (o *objectReader) historyStart() string {
 
 // newestOf returns the newest source. sure is false if the timestamps are inconclusive.
 func newestOf(from []source) (newest source, sure bool) {
-	newest = from[0]
+	newest, sure = from[0], true
 	for _, f := range from {
-		if !f.exact && !f.taken.IsZero() {
-			return newest, false
-		}
+		sure = sure && (f.exact || f.taken.IsZero())
 		if !newest.taken.IsZero() && (f.taken.IsZero() || f.taken.After(newest.taken)) {
 			newest = f
 		}
 	}
-	return newest, true
+	return newest, sure
 }

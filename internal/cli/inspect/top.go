@@ -20,9 +20,10 @@ import (
 )
 
 const topHelp = `Top shows what fills the store, by resource and namespace: the number and size of
-objects, and of old versions that the next compaction can free. With --writes it shows
-which program has written how much since the last compaction. Kubernetes does not record
-who deletes an object, so deletions are from "unknown".`
+objects, and of old versions that the next compaction can free. The retained history is not
+counted. With --writes it shows which program has written how much since the last
+compaction. Kubernetes does not record who deletes an object, so deletions are from
+"unknown".`
 
 const topExamples = `  keelson top
   keelson top --from=backup.db --show=0
@@ -43,6 +44,7 @@ func newTop(environ []string) *cobra.Command {
 		if *show < 0 {
 			return config.Usagef("--show=%d: use 0 for all lines", *show)
 		}
+		flags.storedOnly = !*writes
 		all, err := flags.open(ctx, cmd, environ, false)
 		if err != nil {
 			return err

@@ -97,37 +97,13 @@ func (u *undeleter) peek(v *past.Version) *entry {
 	return e
 }
 
-// besidesAll returns what "all" needs in addition: OpenShift's objects, and a deleted namespace.
-func (u *undeleter) besidesAll(revision int64) targets {
-	if u.flags.allNamespaces {
-		return u.openShift("")
-	}
-	more := u.openShift(u.flags.namespace)
-	if u.live && revision == 0 {
+// besidesAll returns what "all" needs in addition: a deleted namespace.
+func (u *undeleter) besidesAll(revision int64) (more targets) {
+	if !u.flags.allNamespaces && u.live && revision == 0 {
 		key := u.prefix + "namespaces/" + u.flags.namespace
 		more = append(more, target{Range: past.Prefix(u.prefix), match: func(k []byte) bool { return string(k) == key }})
 	}
 	return more
-}
-
-// openShift selects the objects that OpenShift's own API server stores under a second prefix,
-// in one namespace or in all.
-func (u *undeleter) openShift(namespace string) targets {
-	root, ok := strings.CutSuffix(u.prefix, "kubernetes.io/")
-	if !ok {
-		return nil
-	}
-	t := target{Range: past.Prefix(root + "openshift.io/")}
-	if r, ok := u.Reader.(*restrictedReader); ok && !slices.ContainsFunc(r.readable, func(part past.Range) bool { return part.Has([]byte(t.From)) }) {
-		return nil
-	}
-	if namespace != "" {
-		t.match = func(key []byte) bool {
-			parts := strings.Split(strings.TrimPrefix(string(key), t.From), "/")
-			return len(parts) >= 3 && parts[len(parts)-2] == namespace
-		}
-	}
-	return targets{t}
 }
 
 // contents selects a namespace or a custom resource definition with everything it contains;

@@ -301,7 +301,7 @@ func (o *objectReader) diffTexts(a, b *entry) (before, after string, err error) 
 	first, second := *a, *b
 	o.decodeForDiff(&first)
 	o.decodeForDiff(&second)
-	maskDifference(&first, &second, o.flags.showSecrets)
+	o.maskDifference(&first, &second)
 	one, err := first.text()
 	if err != nil {
 		return "", "", err

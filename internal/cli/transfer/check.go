@@ -33,7 +33,8 @@ one makes kubectl get and controllers fail for its whole resource. This check re
 running server, or any place that keelson get accepts (--from).
 
 The exit code is 0 if all is well, 1 if check found something or could not read the
-data, and 2 if the command line is wrong.`
+data, and 2 if the command line is wrong. With --objects it is 4 if no damage was found,
+but some objects could not be checked, or there were none.`
 
 const checkExamples = `  keelson check --data-dir=/var/lib/keelson
   keelson check --data-dir=/var/lib/keelson -w json
@@ -181,7 +182,13 @@ func summary(at cli.Location, r *check.Report) string {
 		verdict = fmt.Sprintf("%d things are wrong", n)
 	}
 	if r.Driver == "objects" {
-		if r.Clean() && len(r.Notes) > 0 {
+		switch {
+		case !r.Clean():
+		case r.Keys == 0:
+			verdict = "nothing was checked"
+		case r.Unchecked > 0:
+			verdict = fmt.Sprintf("no damage found, but %d could not be checked", r.Unchecked)
+		case len(r.Notes) > 0:
 			verdict = "no damage found, but see the notes"
 		}
 		return fmt.Sprintf("%s: %d objects, revision %d: %s\n", at, r.Keys, r.Revision, verdict)

@@ -1,6 +1,6 @@
-// Command generate writes pkg/object's table from the Go types of k8s.io/api
-// and from the resources that kube-apiserver of the same version serves. It is
-// a module of its own, so that keelson requires no module of Kubernetes.
+// Command generate writes pkg/object's table from the source of k8s.io/api in many releases,
+// and from the resources that kube-apiserver serves. It parses that source and compiles none of
+// it. It is a module of its own, because its test requires Kubernetes' modules.
 package main
 
 import (
@@ -11,23 +11,32 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
-	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/intstr"
 	apiversion "k8s.io/apimachinery/pkg/version"
-	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
+)
+
+// release is a minor release of Kubernetes.
+type release struct {
+	minor      int
+	api        string // the version of k8s.io/api and k8s.io/apimachinery
+	kubernetes string // the version of k8s.io/kubernetes; empty: its resources are not read
+}
+
+// current starts with the reference release, which is the one in go.mod: keelson prints objects
+// as its kubectl does. Add new releases at the end.
+var current = []release{{36, "v0.36.3", "v1.36.3"}, {37, "v0.37.3", "v1.37.3"}, {38, "v0.38.0", "v1.38.0-rc.0"}}
+
+const (
+	oldestMinor = 17         // the first release with versions of the form v0.17.0
+	toolchain   = "go1.27.3" // go mod download refuses modules that require a newer Go
 )
 
 func main() {
@@ -49,39 +58,51 @@ func main() {
 }
 
 func makeTable() (schema.Table, error) {
-	version, err := kubernetesVersion()
-	if err != nil {
-		return schema.Table{}, err
+	newest := current[len(current)-1]
+	t := schema.Table{
+		Kubernetes: "v1" + strings.TrimPrefix(newest.api, "v0"),
+		Kinds:      make(map[string]int), Printed: make(map[string]string), Dropped: make(map[string]int),
 	}
-	t := schema.Table{Kubernetes: version, Kinds: make(map[string]int)}
-	resources, printed, err := resources(version)
-	if err != nil {
-		return t, err
+	releases := slices.Clone(current)
+	for minor := current[0].minor - 1; minor >= oldestMinor; minor-- {
+		releases = append(releases, release{minor: minor, api: fmt.Sprintf("v0.%d.0", minor)})
 	}
-	t.Resources = resources
-	b := builder{known: make(map[reflect.Type]int)}
-	var names []string
-	types := make(map[string]reflect.Type)
-	for gvk, typ := range scheme.Scheme.AllKnownTypes() {
-		if field, ok := typ.FieldByName("ObjectMeta"); !ok || field.Type != reflect.TypeFor[metav1.ObjectMeta]() {
-			continue // a list, or options: not stored
+	b := builder{known: make(map[typeName]int)}
+	for _, r := range releases {
+		kinds, err := b.addRelease(r)
+		if err != nil {
+			return t, fmt.Errorf("1.%d: %w", r.minor, err)
 		}
-		name := gvk.GroupVersion().String() + " " + gvk.Kind
-		types[name] = typ
-		names = append(names, name)
-	}
-	slices.Sort(names) // the same table each time
-	// Message 0 is the metadata of objects of unknown kinds.
-	if _, err := b.message(reflect.TypeFor[metav1.ObjectMeta]()); err != nil {
-		return t, err
-	}
-	for _, name := range names {
-		if t.Kinds[name], err = b.message(types[name]); err != nil {
-			return t, fmt.Errorf("%s: %w", name, err)
+		maps.Copy(t.Kinds, kinds)
+		for kind := range kinds {
+			t.Dropped[kind] = max(t.Dropped[kind], r.minor+1)
+		}
+		if err := b.addResources(&t, r); err != nil {
+			return t, err
 		}
 	}
+	maps.DeleteFunc(t.Dropped, func(_ string, minor int) bool { return minor > newest.minor })
 	t.Messages = b.messages
-	t.Printed = make(map[string]string)
+	return t, nil
+}
+
+// addResources adds the resources that are new in a release.
+func (b *builder) addResources(t *schema.Table, r release) error {
+	if r.kubernetes == "" {
+		return nil
+	}
+	all, printed, err := resources(r.kubernetes)
+	if err != nil {
+		return err
+	}
+	for _, resource := range all {
+		if !slices.ContainsFunc(t.Resources, func(known schema.Resource) bool { return known.Prefix == resource.Prefix }) {
+			t.Resources = append(t.Resources, resource)
+		}
+	}
+	if r != current[0] {
+		return nil
+	}
 	for stored, version := range printed {
 		_, kind, _ := strings.Cut(stored, " ")
 		if a, ok := t.Kinds[stored]; ok && b.same(a, t.Kinds[version+" "+kind]) {
@@ -90,7 +111,20 @@ func makeTable() (schema.Table, error) {
 			log.Printf("%s is printed as it is stored, not in %s, which has other fields", stored, version)
 		}
 	}
-	return t, nil
+	return nil
+}
+
+// download returns the directory of a module's source.
+func download(module, version string) (string, error) {
+	cmd := exec.Command("go", "mod", "download", "-json", module+"@"+version)
+	cmd.Dir, cmd.Env = os.TempDir(), append(os.Environ(), "GOTOOLCHAIN="+toolchain)
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s@%s: %w: %s", module, version, err, out)
+	}
+	var result struct{ Dir string }
+	err = json.Unmarshal(out, &result)
+	return result.Dir, err
 }
 
 // same is whether two messages have the same fields.
@@ -102,133 +136,6 @@ func (b *builder) same(one, other int) bool {
 		f.Message, g.Message = 0, 0
 		return f == g
 	})
-}
-
-// kubernetesVersion is v1.36.3 if go.mod requires v0.36.3 of k8s.io/api.
-func kubernetesVersion() (string, error) {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "", fmt.Errorf("built without modules")
-	}
-	for _, module := range info.Deps {
-		if rest, ok := strings.CutPrefix(module.Version, "v0."); ok && module.Path == "k8s.io/api" {
-			return "v1." + rest, nil
-		}
-	}
-	return "", fmt.Errorf("k8s.io/api is not among the modules")
-}
-
-type builder struct {
-	messages []schema.Message
-	known    map[reflect.Type]int
-}
-
-func (b *builder) message(t reflect.Type) (int, error) {
-	if at, ok := b.known[t]; ok {
-		return at, nil
-	}
-	at := len(b.messages)
-	b.messages = append(b.messages, nil)
-	b.known[t] = at
-	var fields schema.Message
-	for i := range t.NumField() {
-		f := t.Field(i)
-		tag := f.Tag.Get("protobuf")
-		if tag == "" {
-			if f.Type == reflect.TypeFor[metav1.TypeMeta]() || f.Tag.Get("json") == "-" {
-				continue // runtime.Unknown has apiVersion and kind
-			}
-			return 0, fmt.Errorf("%s.%s is not in protobuf", t, f.Name)
-		}
-		field, err := b.field(f, tag)
-		if err != nil {
-			return 0, fmt.Errorf("%s.%s: %w", t, f.Name, err)
-		}
-		fields = append(fields, field)
-	}
-	b.messages[at] = fields
-	return at, nil
-}
-
-func (b *builder) field(f reflect.StructField, tag string) (schema.Field, error) {
-	var field schema.Field
-	number, err := strconv.ParseInt(strings.Split(tag, ",")[1], 10, 32)
-	if err != nil {
-		return field, fmt.Errorf("the tag %q: %w", tag, err)
-	}
-	field.Number = int32(number)
-	options := strings.Split(f.Tag.Get("json"), ",")
-	field.Name = options[0]
-	for _, option := range options[1:] {
-		switch option {
-		case "omitempty":
-			field.OmitEmpty = true
-		case "omitzero":
-			field.OmitZero = true
-		case "inline":
-		default:
-			return field, fmt.Errorf("the option %q of encoding/json", option)
-		}
-	}
-	typ := f.Type
-	switch {
-	case typ.Kind() == reflect.Pointer:
-		field.Shape, typ = schema.Pointer, typ.Elem()
-	case typ.Kind() == reflect.Map && typ.Key().Kind() == reflect.String:
-		field.Shape, typ = schema.Map, typ.Elem()
-	case typ.Kind() == reflect.Slice && typ.Elem().Kind() != reflect.Uint8:
-		field.Shape, typ = schema.List, typ.Elem()
-	}
-	if field.Type, err = typeOf(typ); err != nil {
-		return field, err
-	}
-	if field.Type == schema.Struct {
-		if field.Message, err = b.message(typ); err != nil {
-			return field, err
-		}
-	}
-	if field.Name == "" && (field.Type != schema.Struct || field.Shape != schema.Value || !f.Anonymous) {
-		return field, fmt.Errorf("no name in JSON")
-	}
-	return field, nil
-}
-
-var ownForms = map[reflect.Type]schema.Type{
-	reflect.TypeFor[metav1.Time]():          schema.Time,
-	reflect.TypeFor[metav1.MicroTime]():     schema.MicroTime,
-	reflect.TypeFor[metav1.Duration]():      schema.Duration,
-	reflect.TypeFor[resource.Quantity]():    schema.Quantity,
-	reflect.TypeFor[intstr.IntOrString]():   schema.IntOrString,
-	reflect.TypeFor[metav1.FieldsV1]():      schema.JSON,
-	reflect.TypeFor[runtime.RawExtension](): schema.JSON,
-}
-
-func typeOf(t reflect.Type) (schema.Type, error) {
-	if form, ok := ownForms[t]; ok {
-		return form, nil
-	}
-	if t.Implements(reflect.TypeFor[json.Marshaler]()) || reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]()) {
-		return "", fmt.Errorf("%s has a form of its own in JSON: teach it to this program and to pkg/object", t)
-	}
-	switch t.Kind() {
-	case reflect.String:
-		return schema.String, nil
-	case reflect.Int, reflect.Int32, reflect.Int64:
-		return schema.Int, nil
-	case reflect.Bool:
-		return schema.Bool, nil
-	case reflect.Struct:
-		return schema.Struct, nil
-	case reflect.Slice:
-		_, message := reflect.PointerTo(t).MethodByName("Unmarshal")
-		switch {
-		case t.Elem().Kind() == reflect.Uint8:
-			return schema.Bytes, nil
-		case t.Elem().Kind() == reflect.String && message:
-			return schema.Strings, nil
-		}
-	}
-	return "", fmt.Errorf("the type %s", t)
 }
 
 // prefixes are where kube-apiserver stores what has not the resource's name
@@ -314,15 +221,11 @@ func split(groupVersion string) (group, version string) {
 // readDiscovery returns the core group first, and of each group the version
 // that kubectl prefers.
 func readDiscovery(kubernetes string) ([]served, error) {
-	out, err := exec.Command("go", "mod", "download", "-json", "k8s.io/kubernetes@"+kubernetes).Output()
+	dir, err := download("k8s.io/kubernetes", kubernetes)
 	if err != nil {
-		return nil, fmt.Errorf("k8s.io/kubernetes@%s: %w", kubernetes, err)
-	}
-	var module struct{ Dir string }
-	if err := json.Unmarshal(out, &module); err != nil {
 		return nil, err
 	}
-	files, err := filepath.Glob(filepath.Join(module.Dir, "api/discovery/api*__v*.json"))
+	files, err := filepath.Glob(filepath.Join(dir, "api/discovery/api*__v*.json"))
 	if err != nil {
 		return nil, err
 	}

@@ -12,9 +12,10 @@ import (
 
 // Table says how Kubernetes stores the objects of its own kinds.
 type Table struct {
-	Kubernetes string            // the version, as v1.36.3
+	Kubernetes string            // the newest release, as v1.38.0
 	Kinds      map[string]int    // where the message of "apps/v1 Deployment" is in Messages
 	Printed    map[string]string // the version in which kubectl prints a kind that is stored in another one
+	Dropped    map[string]int    // the first minor release that no longer has a kind in this version
 	Messages   []Message
 	Resources  []Resource
 }
@@ -32,6 +33,10 @@ type Field struct {
 
 	OmitEmpty bool `json:"e,omitempty"` // as encoding/json has it: empty is no value, list or map, but never a struct
 	OmitZero  bool `json:"z,omitempty"`
+
+	// The reference release, whose kubectl keelson imitates, lacks these fields.
+	Added   bool `json:"a,omitempty"` // by a later release
+	Removed bool `json:"r,omitempty"` // only earlier releases have it
 }
 
 // Type is what a value is.

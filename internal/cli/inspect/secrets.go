@@ -1,0 +1,84 @@
+package inspect
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+// errHiddenSecret replaces a decoding error, which may quote the value, and keeps printers from
+// showing the value as plain text.
+var errHiddenSecret = errors.New("a Secret that cannot be decoded; --show-secrets shows more")
+
+// masks reports whether a value must be masked. The key counts as well as the kind, because a
+// damaged Secret may have any kind, or none.
+func (o *objectReader) masks(key string, decoded object.Object) bool {
+	return !o.flags.showSecrets && (decoded.IsSecret() || o.isSecretKey(key, decoded))
+}
+
+func (o *objectReader) isSecretKey(key string, decoded object.Object) bool {
+	before, rest, found := strings.Cut(key, "/secrets/")
+	if !found {
+		return false
+	}
+	if before += "/"; before == o.prefix || before == o.prefix+"core/" { // kcp names the core group
+		return true
+	}
+	if r, _, _, ok := object.ParseKey(strings.TrimPrefix(key, o.prefix)); ok && r.Name != "" {
+		return false // another resource, or a namespace with this name
+	}
+	// Another cluster's key, unless the object says that it is something else.
+	return decoded.Fields == nil && strings.Count(rest, "/") == 1
+}
+
+// maskDifference masks both sides if either is a Secret, but still shows which values differ.
+func (o *objectReader) maskDifference(a, b *entry) {
+	secret := func(e *entry) bool { return e != nil && o.masks(e.key, e.object) }
+	if !secret(a) && !secret(b) {
+		return
+	}
+	var marks []func()
+	if a != nil && b != nil {
+		marks = markChanges(a.object.Fields, b.object.Fields)
+	}
+	for _, e := range []*entry{a, b} {
+		if e != nil {
+			e.object.Mask()
+		}
+	}
+	for _, mark := range marks {
+		mark()
+	}
+}
+
+// markChanges returns a function for each field that differs, which marks the field in after if
+// it has been masked by then.
+func markChanges(before, after map[string]any) (marks []func()) {
+	for name, value := range after {
+		old, had := before[name]
+		if !had || reflect.DeepEqual(old, value) {
+			continue
+		}
+		marks = append(marks, func() {
+			if after[name] == masked {
+				after[name] = masked + " (another value)"
+			}
+		})
+		oldFields, _ := old.(map[string]any)
+		fields, _ := value.(map[string]any)
+		marks = append(marks, markChanges(oldFields, fields)...)
+	}
+	return marks
+}
+
+const masked = "***"
+
+// maskedValue hides a value, but still shows whether there is one.
+func maskedValue(value any) any {
+	if value == nil {
+		return nil
+	}
+	return masked
+}

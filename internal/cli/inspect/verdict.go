@@ -1,0 +1,184 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// The kinds of findings about Kubernetes objects.
+const (
+	kindObject     check.Kind = "object"
+	kindEncryption check.Kind = "encryption"
+	kindVersion    check.Kind = "version"
+)
+
+// objectAdvice never says to delete: only kube-apiserver knows what it can read.
+var objectAdvice = map[check.Kind]string{
+	kindObject:     "list the resource with kubectl get: if that works, leave the key alone; if it fails, see docs/objects.md#a-damaged-object",
+	kindEncryption: "the value is probably intact: restore its key or provider in the encryption configuration; see docs/objects.md#a-missing-key",
+	kindVersion:    "the value is intact; see docs/objects.md#a-dropped-version",
+}
+
+// assumedMinor is the release of a cluster that has no nodes to tell.
+const assumedMinor = 36
+
+// objectChecker predicts whether kube-apiserver can list each object. An object is sound, a
+// finding, or unchecked.
+type objectChecker struct {
+	*check.Checker
+	all *objectReader
+
+	definitions map[string][]string // the apiVersions of each custom resource, by its prefix
+	minor       int                 // the newest kubelet's release; kube-apiserver is not older
+
+	unchecked, unusual map[string]*keyCount // by the text of their notes
+}
+
+// keyCount counts keys and keeps the first as an example.
+type keyCount struct {
+	n       int
+	example string
+}
+
+func countKey(counts map[string]*keyCount, text, key string) {
+	if counts[text] == nil {
+		counts[text] = &keyCount{example: key}
+	}
+	counts[text].n++
+}
+
+// checkObjects reads all objects at a place, and finds those that kube-apiserver cannot read: a
+// single one makes every list of its resource fail.
+func checkObjects(ctx context.Context, all *objectReader) (*check.Report, error) {
+	c := &objectChecker{
+		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string),
+		unchecked: make(map[string]*keyCount), unusual: make(map[string]*keyCount),
+	}
+	c.Advice = func(kind check.Kind) string { return objectAdvice[kind] }
+	c.Revision, c.Compacted = all.Revisions()
+	// Definitions and nodes come first, because other verdicts depend on them.
+	ranges := []past.Range{past.Prefix(all.prefix + "apiextensions.k8s.io/"), past.Prefix(all.prefix + "minions/")}
+	ranges = append(slices.DeleteFunc(ranges, func(r past.Range) bool { return !all.mayRead(r.From) }), past.Prefix(all.prefix))
+	for _, t := range all.openShift("") {
+		ranges = append(ranges, t.Range)
+	}
+	err := all.Live(ctx, past.In(ranges...), 0, func(v *past.Version) error {
+		c.add(all.parseKey(v))
+		return nil
+	})
+	for _, why := range slices.Sorted(maps.Keys(c.unchecked)) {
+		c.Unchecked += c.unchecked[why].n
+		c.Note("%d objects were not checked, such as %s: %s", c.unchecked[why].n, escape(c.unchecked[why].example), escape(why))
+	}
+	for _, what := range slices.Sorted(maps.Keys(c.unusual)) {
+		c.Note("%d objects, such as %s, %s", c.unusual[what].n, escape(c.unusual[what].example), what)
+	}
+	if c.Keys == 0 {
+		c.Note("there are no objects under %s; set --etcd-prefix to the value that kube-apiserver uses", escape(all.prefix))
+	}
+	return &c.Report, err
+}
+
+func (c *objectChecker) add(e *entry) {
+	e.object, e.err = c.all.decodeUnmasked(e.key, e.Value, e.Revision)
+	if e.resource.Name == "" {
+		e.resource = c.listedWith(e.key)
+	}
+	if e.resource.Name == "" && (errors.Is(e.err, object.ErrNotObject) || e.err == nil && e.object.Name() == "") {
+		return // kube-apiserver's own records, such as address ranges, or another program's
+	}
+	c.Records++
+	c.Keys++
+	// Only for these is it known which server reads them, and how.
+	served := e.resource.Kind != "" || c.definitions[e.resource.Prefix] != nil
+	if err := c.all.keys.Accepts(e.resource, e.Value); err != nil && served {
+		c.found(kindEncryption, e, "it is %s", err)
+		return
+	}
+	switch {
+	case e.err == nil:
+		c.learn(e)
+		c.judgeDecoded(e)
+	case errors.Is(e.err, object.ErrWrongKey):
+		c.found(kindEncryption, e, "it is %s", e.err)
+	case errors.Is(e.err, object.ErrEncrypted) && c.all.keys == nil:
+		countKey(c.unchecked, "they are encrypted; use --encryption-provider-config", e.key)
+	case errors.Is(e.err, object.ErrEncrypted):
+		countKey(c.unchecked, "they are encrypted by a KMS, or by another API server", e.key)
+	case errors.Is(e.err, object.ErrUnsupported), errors.Is(e.err, object.ErrNotObject) && !served:
+		countKey(c.unchecked, "keelson does not know their format", e.key)
+	default:
+		c.found(kindObject, e, "it cannot be decoded: %s", e.err)
+	}
+}
+
+func (c *objectChecker) found(kind check.Kind, e *entry, format string, args ...any) {
+	c.Found(kind, escape(e.key), "%s", escape(fmt.Sprintf(format, args...)))
+}
+
+// listedWith returns the built-in resource whose lists include a key of an unusual shape.
+func (c *objectChecker) listedWith(key string) object.Resource {
+	for _, r := range object.Resources() {
+		if strings.HasPrefix(key, c.all.prefix+r.Prefix+"/") {
+			return r
+		}
+	}
+	return object.Resource{}
+}
+
+// learn records what a definition or a node says about other objects.
+func (c *objectChecker) learn(e *entry) {
+	switch e.resource.Kind {
+	case "Node":
+		var minor int
+		if _, err := fmt.Sscanf(nested.String(e.object.Fields, "status", "nodeInfo", "kubeletVersion"), "v1.%d", &minor); err == nil {
+			c.minor = max(c.minor, minor)
+		}
+	case "CustomResourceDefinition":
+		r, ok := object.CustomResource(e.object)
+		if !ok || e.name != e.object.Name() { // in kcp, it applies to one logical cluster only
+			return
+		}
+		for _, version := range nested.List(e.object.Fields, "spec", "versions") {
+			c.definitions[r.Prefix] = append(c.definitions[r.Prefix], r.Group+"/"+nested.String(version, "name"))
+		}
+	}
+}
+
+func (c *objectChecker) judgeDecoded(e *entry) {
+	o := e.object
+	if o.Name() != e.name || o.Namespace() != e.namespace {
+		countKey(c.unusual, "have a name that differs from their key; this is normal for other key layouts, such as kcp's", e.key)
+	}
+	stored := o.StoredAs()
+	if c.all.masks(e.key, o) && stored != "v1 Secret" {
+		stored = "another kind" // damage may have moved the data there
+	}
+	known, dropped := o.BuiltIn()
+	versions, mistyped := c.definitions[e.resource.Prefix], o.CheckTypes()
+	switch {
+	case versions != nil && !slices.Contains(versions, o.APIVersion()):
+		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
+	case versions != nil:
+	case e.resource.Kind != "" && o.Kind() != e.resource.Kind:
+		c.found(kindObject, e, "it is stored as %s, but its key is that of a %s", stored, e.resource.Kind)
+	case mistyped != nil:
+		c.found(kindObject, e, "it cannot be decoded: %s", mistyped)
+	case dropped != 0 && dropped <= cmp.Or(c.minor, assumedMinor):
+		c.found(kindVersion, e, "it is stored as %s, which Kubernetes 1.%d and later cannot decode", stored, dropped)
+	case dropped != 0:
+		countKey(c.unchecked, fmt.Sprintf("they are stored as %s, which only releases before Kubernetes 1.%d can decode", stored, dropped), e.key)
+	case !known && (e.resource.Kind != "" || len(o.Unknown) > 0):
+		countKey(c.unchecked, fmt.Sprintf("Kubernetes %s has no %s", object.Kubernetes(), stored), e.key)
+	}
+}

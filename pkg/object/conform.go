@@ -1,0 +1,118 @@
+package object
+
+import (
+	"cmp"
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/object/internal/schema"
+)
+
+// StoredAs returns the apiVersion and kind in the store, as "apps/v1 Deployment".
+func (o Object) StoredAs() string { return cmp.Or(o.storedAs, o.APIVersion()) + " " + o.Kind() }
+
+// BuiltIn reports whether some known release of Kubernetes has the object's kind in its version.
+// dropped is the first minor release that cannot decode it, such as 29 for 1.29, or 0.
+func (o Object) BuiltIn() (known bool, dropped int) {
+	name := o.StoredAs()
+	switch name { // these are not in k8s.io/api
+	case "apiextensions.k8s.io/v1 CustomResourceDefinition", "apiregistration.k8s.io/v1 APIService", "apiregistration.k8s.io/v1beta1 APIService":
+		return true, 0
+	}
+	_, known = table().Kinds[name]
+	return known, table().Dropped[name]
+}
+
+// CheckTypes returns an error if a field of a built-in kind has a type that kube-apiserver
+// rejects, such as text in place of a number. The error names the field, never its value.
+func (o Object) CheckTypes() error {
+	at, known := table().Kinds[o.StoredAs()]
+	if !known {
+		return nil
+	}
+	if path := mistyped(at, o.Fields); path != "" {
+		return fmt.Errorf("the field %s has the wrong type", strings.TrimPrefix(path, "."))
+	}
+	return nil
+}
+
+// mistyped returns the path of the first field with a wrong type, or "".
+func mistyped(message int, fields map[string]any) string {
+	for _, f := range table().Messages[message] {
+		if f.Name == "" {
+			if path := mistyped(f.Message, fields); path != "" {
+				return path
+			}
+			continue
+		}
+		value := fields[f.Name]
+		if value == nil || f.Removed {
+			continue
+		}
+		values, ok := []any{value}, true
+		switch f.Shape {
+		case schema.List:
+			values, ok = value.([]any)
+		case schema.Map:
+			var entries map[string]any
+			entries, ok = value.(map[string]any)
+			values = slices.Collect(maps.Values(entries))
+		}
+		if !ok || slices.ContainsFunc(values, func(v any) bool { return !hasType(v, f.Type) }) {
+			return "." + f.Name
+		}
+		for _, v := range values {
+			if inner, ok := v.(map[string]any); ok && f.Type == schema.Struct {
+				if path := mistyped(f.Message, inner); path != "" {
+					return "." + f.Name + path
+				}
+			}
+		}
+	}
+	return ""
+}
+
+func hasType(value any, t schema.Type) bool {
+	if t == schema.JSON {
+		return true
+	}
+	switch value := value.(type) {
+	case string:
+		return textHasType(value, t)
+	case int64:
+		return t == schema.Int || t == schema.IntOrString || t == schema.Quantity
+	case float64:
+		return t == schema.Quantity
+	case bool:
+		return t == schema.Bool
+	case map[string]any:
+		return t == schema.Struct
+	case []any:
+		return t == schema.Strings || t == schema.Bytes
+	}
+	return true // null
+}
+
+func textHasType(text string, t schema.Type) bool {
+	var err error
+	switch t {
+	case schema.Bytes:
+		_, err = base64.StdEncoding.DecodeString(text)
+	case schema.Time, schema.MicroTime:
+		_, err = time.Parse(time.RFC3339, text)
+	case schema.Duration:
+		_, err = time.ParseDuration(text)
+	case schema.Quantity:
+		return quantityText.MatchString(strings.TrimSpace(text))
+	default:
+		return t == schema.String || t == schema.IntOrString
+	}
+	return err == nil
+}
+
+var quantityText = regexp.MustCompile(`^[+-]?[0-9.]*([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]+)?$`)

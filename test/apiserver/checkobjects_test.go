@@ -1,0 +1,170 @@
+package apiserver
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+const rotatedKey = "key-2026-03-04T05:06:07Z"
+
+// Secrets have no identity provider, and the older kind is what Talos writes.
+const strictEncryption = `apiVersion: v1
+kind: EncryptionConfig
+resources:
+- resources: [secrets]
+  providers: [{aesgcm: {keys: [{name: "` + rotatedKey + `", secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]
+`
+
+// verdicts compares keelson check --objects with a kube-apiserver that lists from its backend.
+type verdicts struct {
+	*cluster
+	config string
+}
+
+// TestCheckObjects: check --objects fails exactly when kube-apiserver cannot list a resource.
+func TestCheckObjects(t *testing.T) {
+	t.Parallel()
+	config := filepath.Join(harness.TempDir(t), "encryption.yaml")
+	check(t, os.WriteFile(config, []byte(strictEncryption), 0o600))
+	v := verdicts{startCluster(t, harness.Backends(t)[0], "--encryption-provider-config="+config, "--watch-cache=false",
+		"--feature-gates=CBORServingAndStorage=true"), config}
+	v.kubectl(t, crd, "create", "-f", "-")
+	harness.Eventually(t, "a custom resource can be created", func() bool {
+		_, err := v.tryKubectl(ship("argo", 1), "create", "-f", "-")
+		return err == nil
+	})
+	v.kubectl(t, "", "create", "secret", "generic", "s", "--from-literal=a=b")
+	if stored := v.etcdctl(t, "", "get", "--print-value-only", "/registry/test.keelson.io/ships/default/argo"); !strings.HasPrefix(stored, "\xd9\xd9\xf7") {
+		t.Errorf("the custom resource is not stored as CBOR: %q", stored)
+	}
+	if got, want := v.mustShell(t, "keelson get ships/argo -o yaml"), v.mustShell(t, "kubectl get ships/argo -o yaml"); got != want {
+		t.Errorf("keelson\n%s\nkubectl\n%s", got, want)
+	}
+	v.compare(t, "/api/v1/secrets", true)
+	v.compareValues(t)
+	t.Run("advice for a dropped version", v.followVersionAdvice)
+	t.Run("advice for a missing key", v.followKeyAdvice)
+}
+
+// followKeyAdvice follows docs/objects.md#a-missing-key.
+func (v verdicts) followKeyAdvice(t *testing.T) {
+	const key, secret = "secrets/default/x", `{"apiVersion":"v1","kind":"Secret","metadata":{"name":"x","namespace":"default"}}`
+	v.etcdctl(t, seal(t, "old", "0123456789abcdef", key, secret), "put", "/registry/"+key)
+	v.compare(t, "/api/v1/secrets", false)
+	restored := strings.Replace(strictEncryption, "}]}}]", "}, {name: old, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]", 1)
+	check(t, os.WriteFile(v.config, []byte(restored), 0o600))
+	// The running server keeps the old file, and a restart would double the test's time.
+	v.mustShell(t, "keelson check --objects --encryption-provider-config="+v.config)
+}
+
+func (v verdicts) compareValues(t *testing.T) {
+	const (
+		metadata  = `"metadata":{"name":"x","namespace":"default"}`
+		configMap = `{"apiVersion":"v1","kind":"ConfigMap",` + metadata
+		secret    = `{"apiVersion":"v1","kind":"Secret",` + metadata + `}`
+		right     = "0123456789abcdef"
+	)
+	lists := map[string]string{
+		"configmaps": "/api/v1/configmaps", "secrets": "/api/v1/secrets", "cronjobs": "/apis/batch/v1/cronjobs",
+		"test.keelson.io": "/apis/test.keelson.io/v1/ships",
+	}
+	for _, test := range []struct {
+		name, key, value string
+		sound            bool
+	}{
+		{"JSON", "configmaps/default/x", configMap + "}", true},
+		{"YAML", "configmaps/default/x", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app, namespace: default}\n", true},
+		{"another key layout", "configmaps/root/default/x", configMap + "}", true},
+		{"stored by 1.24", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", "\x0a\x05\x0a\x01x\x7a\x00"), true},
+		{"a version that is not served", "cronjobs/default/x", protobufValue(t, "batch/v1beta1", "CronJob", "\x0a\x03\x0a\x01x"), true},
+		{"a dropped version", "cronjobs/default/x", protobufValue(t, "batch/v2alpha1", "CronJob", "\x0a\x03\x0a\x01x"), false},
+		{"text", "configmaps/default/x", "damaged", false},
+		{"text in another layout", "configmaps/root/default/x", "damaged", false},
+		{"truncated", "configmaps/default/x", configMap, false},
+		{"a wrong type", "configmaps/default/x", configMap + `,"data":{"a":1}}`, false},
+		{"a wrong kind", "configmaps/default/x", secret, false},
+		{"a damaged custom resource", "test.keelson.io/ships/default/x", "\xd9\xd9\xf7\xa3", false},
+		{"encrypted", "secrets/default/x", seal(t, rotatedKey, right, "secrets/default/x", secret), true},
+		{"a replaced key", "secrets/default/x", seal(t, rotatedKey, "fedcba9876543210", "secrets/default/x", secret), false},
+		{"a removed key", "secrets/default/x", seal(t, "old", right, "secrets/default/x", secret), false},
+		{"a removed KMS", "secrets/default/x", "k8s:enc:kms:v2:vault:x", false},
+		{"no identity provider", "secrets/default/x", secret, false},
+		{"the key of another resource", "configmaps/default/x", seal(t, rotatedKey, right, "configmaps/default/x", configMap+"}"), false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			resource, _, _ := strings.Cut(test.key, "/")
+			v.etcdctl(t, test.value, "put", "/registry/"+test.key)
+			v.compare(t, lists[resource], test.sound)
+			v.etcdctl(t, "", "del", "/registry/"+test.key)
+		})
+	}
+}
+
+// followVersionAdvice follows docs/objects.md#a-dropped-version.
+func (v verdicts) followVersionAdvice(t *testing.T) {
+	const ships, cronJobs = "/apis/test.keelson.io/v1/ships", "/apis/batch/v1/cronjobs"
+	v.etcdctl(t, `{"apiVersion":"test.keelson.io/v1beta1","kind":"Ship","metadata":{"name":"old","namespace":"default","uid":"1"}}`,
+		"put", "/registry/test.keelson.io/ships/default/old")
+	v.compare(t, ships, false)
+	v.kubectl(t, "", "patch", "crd", "ships.test.keelson.io", "--type=json", "-p", `[{"op":"add","path":"/spec/versions/-","value":
+		{"name":"v1beta1","served":false,"storage":false,"schema":{"openAPIV3Schema":{"type":"object","x-kubernetes-preserve-unknown-fields":true}}}}]`)
+	harness.Eventually(t, "the objects are rewritten", func() bool {
+		_, err := v.shell(t, "kubectl get ships -A -o json | kubectl replace -f -")
+		return err == nil
+	})
+	v.mustShell(t, "keelson get ships/old | grep -x 'apiVersion: test.keelson.io/v1'")
+
+	v.etcdctl(t, protobufValue(t, "batch/v2alpha1", "CronJob", "\x0a\x0c\x0a\x01x\x1a\x07default"), "put", "/registry/cronjobs/default/x")
+	v.mustShell(t, "keelson get cronjob/x -o json --show-managed-fields | sed s,batch/v2alpha1,batch/v1, >x.json && etcdctl put /registry/cronjobs/default/x <x.json")
+	v.compare(t, cronJobs, true)
+}
+
+func (v verdicts) compare(t *testing.T, list string, sound bool) {
+	t.Helper()
+	if err := v.client.RESTClient().Get().AbsPath(list).Do(t.Context()).Error(); (err == nil) != sound {
+		t.Errorf("kube-apiserver lists %s: %v", list, err)
+	}
+	cmd := exec.Command(harness.KeelsonBinary(t), "check", "--objects", "--from="+v.backend.Endpoint, "--encryption-provider-config="+v.config)
+	out, err := cmd.CombinedOutput()
+	if exit, failed := errors.AsType[*exec.ExitError](err); sound && err != nil || !sound && (!failed || exit.ExitCode() != 1) {
+		t.Errorf("keelson check --objects: %v\n%s", err, out)
+	}
+}
+
+func (v verdicts) etcdctl(t *testing.T, stdin string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(harness.Tool(t, "etcdctl"), append([]string{"--endpoints=" + v.backend.Endpoint, "--command-timeout=60s", "--dial-timeout=60s"}, args...)...)
+	cmd.Stdin = strings.NewReader(stdin)
+	out, err := cmd.Output()
+	check(t, err)
+	return string(out)
+}
+
+func protobufValue(t *testing.T, apiVersion, kind, fields string) string {
+	t.Helper()
+	data, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: kind}, Raw: []byte(fields)}).Marshal()
+	check(t, err)
+	return "k8s\x00" + string(data)
+}
+
+// seal encrypts a value as the provider aesgcm does.
+func seal(t *testing.T, name, secret, key, value string) string {
+	t.Helper()
+	block, err := aes.NewCipher([]byte(secret))
+	check(t, err)
+	aead, err := cipher.NewGCM(block)
+	check(t, err)
+	nonce := make([]byte, aead.NonceSize())
+	return "k8s:enc:aesgcm:v1:" + name + ":" + string(aead.Seal(bytes.Clone(nonce), nonce, []byte(value), []byte("/registry/"+key)))
+}
