@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("rapid.checks", "25")
 	}
 	sharedtest.Main(m, func() (func() error, error) {
-		if server, absent = mytest.New(); errors.Is(absent, mytest.ErrNotInstalled) {
+		if server, absent = mytest.New(); errors.Is(absent, servertest.ErrNotInstalled) {
 			return nil, nil
 		}
 		return server.Close, absent
