@@ -32,6 +32,13 @@ const (
 	Repairing = "keelson repair was interrupted. Run it again. The original files are in "
 )
 
+// The names of files in a data directory.
+const (
+	DatabaseName = "keelson.db"
+	BackupIDName = "snapshot-id"
+	JournalName  = DatabaseName + "-batches"
+)
+
 // The header of the database. It has no checksum.
 const (
 	Magic         = "SQLite format 3\x00"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nodefile"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 )
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
@@ -70,7 +70,7 @@ func giveToOwner(to cli.Location, walDir string) error {
 	if owner.Uid == 0 {
 		return nil
 	}
-	err = chownEntries(to.Directory(), owner, sqlite.FileName, sqlite.FileName+".lock", nodefile.Name, "raft", "raft.new")
+	err = chownEntries(to.Directory(), owner, sqlitefile.DatabaseName, sqlitefile.DatabaseName+".lock", nodefile.Name, "raft", "raft.new")
 	if entries, readErr := os.ReadDir(walDir); readErr == nil {
 		err = errors.Join(err, chownEntries(walDir, owner, "wal"))
 		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "wal" && e.Name() != "lost+found" }) {
@@ -120,9 +120,9 @@ func isServerFile(file string) bool {
 		return err == nil
 	}
 	for name := filepath.Base(file); ; dir, name = filepath.Dir(dir), filepath.Base(dir) {
-		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlite.NameFile, sqlite.JournalName}, name) || strings.HasPrefix(name, "before-repair-")
+		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlitefile.BackupIDName, sqlitefile.JournalName}, name) || strings.HasPrefix(name, "before-repair-")
 		switch {
-		case own && (has(dir, sqlite.FileName+".lock") || isDatabaseFile(filepath.Join(dir, sqlite.FileName))),
+		case own && (has(dir, sqlitefile.DatabaseName+".lock") || isDatabaseFile(filepath.Join(dir, sqlitefile.DatabaseName))),
 			name == "wal" && has(dir, "wal/pairing.json"), // --wal-dir
 			name == "member" && has(dir, "member/wal"):
 			return true

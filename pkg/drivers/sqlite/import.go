@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -15,7 +16,7 @@ import (
 // NameFile, beside the database, has the name of the data. The names of backups contain
 // it, so that other data does not take them for its own. An import removes the file
 // before anything else.
-const NameFile = "snapshot-id"
+const NameFile = sqlitefile.BackupIDName
 
 // importSyncBytes is how much of an import may wait for its fsync.
 const importSyncBytes = 64 << 20

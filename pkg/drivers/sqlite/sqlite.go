@@ -19,10 +19,10 @@ import (
 
 // FileName is the name of the database in the data directory. SQLite's -wal and -shm
 // files beside it belong to it. The lock file is there, too.
-const FileName = "keelson.db"
+const FileName = sqlitefile.DatabaseName
 
 // JournalName is the name of the file with the newest batches; see journal.go.
-const JournalName = FileName + journalSuffix
+const JournalName = sqlitefile.JournalName
 
 // Synchronous says which failures an acknowledged batch survives.
 type Synchronous int
