@@ -73,8 +73,12 @@ func (r *restorer) volumeMissing(name string) error {
 
 // unblockClaim reserves the volume for a claim that was restored with kubectl and waits for it.
 func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
-	name := nested.String(claim.current, "spec", "volumeName")
-	if name == "" || name != nested.String(claim.Manifest, "spec", "volumeName") || nested.String(claim.current, "status", "phase") != "Pending" {
+	name := nested.String(claim.Manifest, "spec", "volumeName")
+	if name != "" && name != nested.String(claim.current, "spec", "volumeName") {
+		r.report(claim.Title, "does not use its former volume "+name)
+		return nil
+	}
+	if name == "" || nested.String(claim.current, "status", "phase") != "Pending" {
 		return nil
 	}
 	volume, err := r.get(ctx, volumePath(name))
