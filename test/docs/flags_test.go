@@ -36,6 +36,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/restore.md":    {"test/docs/restore_test.go", "TestRestorePage"},
 	"docs/sql.md":        {"test/docs/sql_test.go", "TestSQLPage"},
 	"docs/tls.md":        {"test/docs/tls_test.go", "TestTLSPage"},
+	"docs/web.md":        {"test/docs/web_test.go", "TestWebPage"},
 	"docs/undelete.md":   {"test/docs/undelete_test.go", "TestUndeletePage"},
 
 	"docs/kubernetes/managed-postgres.md": {"test/docs/kubernetes_test.go", "TestManagedPostgresPage"},

@@ -14,7 +14,6 @@ const (
 	objectsTop   = "Objects, their history, and undelete"
 	objectsWhere = "Where they look"
 	objectsBack  = "Further back"
-	objectsWeb   = "In a browser"
 	objectsNames = "Names"
 	objectsFix   = "A damaged object"
 )
@@ -77,7 +76,6 @@ func TestObjectsPage(t *testing.T) {
 	page.Leave(t, "TestFromS3 of pkg/cmd has some", objectsBack, "keelson log -n shop --from='s3")
 	page.Leave(t, "TestSeveralBackups of pkg/cmd prints such lines", objectsBack, "REVISION", "48230", "48103")
 	page.Leave(t, "TestGet and TestFromS3 of pkg/cmd read such places, and test/cluster has servers with TLS", objectsWhere, "keelson get", "keelson get")
-	page.Leave(t, "TestWeb of pkg/cmd visits it", objectsWeb, "keelson web", "keelson web", "keelson web --from=backup.db")
 
 	put("configmaps/shop/app", "ConfigMap", `"namespace":"shop","uid":"same",`) // revision 9
 	m.Run("etcdctl put /registry/configmaps/shop/app damaged")

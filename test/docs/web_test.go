@@ -6,10 +6,6 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-func init() {
-	runBy["docs/web.md"] = struct{ file, name string }{"test/docs/web_test.go", "TestWebPage"}
-}
-
 // TestWebPage starts the commands of docs/web.md. pkg/cmd tests what the page shows.
 func TestWebPage(t *testing.T) {
 	t.Parallel()
