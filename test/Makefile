@@ -24,7 +24,7 @@ help: ## list the targets
 all: harness contract gateway etcdctl upstream differential crash sqlite transfer docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
 
 .PHONY: tools
-tools: ## build etcd, etcdctl, kine, kube-apiserver, kubeadm and kubectl into the cache (4 to 7 minutes the first time)
+tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 10 minutes the first time)
 	cd harness && go run ./cmd/tools
 
 .PHONY: harness
