@@ -25,6 +25,7 @@ import (
 // Kind is the kind of data at a location.
 type Kind int
 
+// The kinds of locations.
 const (
 	KindNone   Kind = iota
 	KindData        // keelson's data, in any datastore
@@ -41,6 +42,7 @@ type Location struct {
 	Data    datastore.Offline // nil except for KindData
 }
 
+// DataLocation returns the location of keelson's own data.
 func DataLocation(data datastore.Offline) Location { return Location{Kind: KindData, Data: data} }
 
 // ParseLocation parses a location from the command line:

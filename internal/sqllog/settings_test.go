@@ -133,7 +133,7 @@ func checkLeases(t *testing.T, log eventlog.Log) {
 		if err == nil {
 			cancel()
 		}
-		return nil //nolint:nilerr // on a busy machine the role can lapse; Lead claims it again
+		return nil // on a busy machine the role can lapse; Lead claims it again
 	}))
 	if len(left) != 1 || left[1] < 13000*time.Second {
 		t.Errorf("the leases have %v left, want about 14000 s for lease 1 only", left)

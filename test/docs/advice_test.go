@@ -103,7 +103,7 @@ func TestSecondRestoreAdvice(t *testing.T) {
 	t.Parallel()
 	m := newAdvised(t)
 	const service = "keelson --data-dir=/var/lib/keelson" + onSocket
-	larger := regexp.MustCompile("same backup again, use `([^`]+)`").FindStringSubmatch(docspage.Read(t, "docs/restore.md"))
+	larger := regexp.MustCompile("same\\s+backup\\s+again,\\s+use\\s+`([^`]+)`").FindStringSubmatch(docspage.Read(t, "docs/restore.md"))
 	if larger == nil {
 		t.Fatal("the page does not have the advice")
 	}

@@ -64,7 +64,7 @@ func checkWritable(walDir string) error {
 func giveToOwner(to cli.Location, walDir string) error {
 	info, err := os.Stat(to.Directory())
 	if err != nil || os.Geteuid() != 0 {
-		return nil // a shared database, or the command has created nothing
+		return nil //nolint:nilerr // a shared database, or the command has created nothing
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	if owner.Uid == 0 {

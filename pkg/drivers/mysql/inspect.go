@@ -39,9 +39,9 @@ func openSnapshot(ctx context.Context, url string) (conn, error) {
 	}
 	l := newLog(set, Options{})
 	l.connector.replicas, l.connector.selector.Replicas, l.connector.create = true, true, false
-	current := 0
 	c, err := l.beginSnapshot(ctx)
 	if err == nil {
+		var current int
 		if current, err = version(ctx, c.my); current > 0 {
 			return c, nil
 		}
