@@ -27,6 +27,7 @@ type hostState struct {
 	*Probe   // nil if the connection failed
 	host     string
 	err      error
+	alive    bool               // it has answered, if only with err
 	head     sharedlog.Counters // zero without tables
 	complete bool               // it has everything in comparison.seen
 }
@@ -96,14 +97,11 @@ func (c *comparison) trusts(h *hostState) bool {
 // choose returns the host to use. Its errors are transient.
 func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostState, error) {
 	var primaries, replicas []*hostState
-	var failures, busy error
+	var failures error
 	for _, h := range states {
 		switch {
 		case h.err != nil:
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.err))
-			if c.Errors.Class(h.err).Busy {
-				busy = fmt.Errorf("cannot tell whether %s has the newest data: %w", h.host, h.err)
-			}
 		case h.Unwritable != nil:
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.Unwritable))
 			replicas = append(replicas, h)
@@ -119,6 +117,7 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 	}
 	best, err := c.newest(ctx, primaries)
 	if err != nil || c.trusts(best) {
+		clear(c.doubted)
 		return best, err
 	}
 	// This is a start, or writes are about to be declared lost. Make sure that no host has them.
@@ -133,22 +132,54 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 				best, r, r.Unwritable.Error(), r.host)
 		}
 	}
-	return best, busy
+	return best, c.checkUnreadable(best, states)
 }
 
-// delayFailback refuses, for a while, to give up writes by returning to an old primary.
-func (c *comparison) delayFailback(best *hostState) error {
-	if best.host != c.current && c.former[best.host] && !best.complete && best.head.Epoch <= c.seen.Epoch {
-		if c.waiting.IsZero() {
-			c.waiting = time.Now()
+// losesWrites reports whether using h gives up writes that the log has seen. In a newer epoch
+// they have been given up already.
+func (c *comparison) losesWrites(h *hostState) bool {
+	return c.seen.Epoch != 0 && !h.complete && h.head.Epoch <= c.seen.Epoch
+}
+
+// checkUnreadable refuses best while a host that answers with an error may have newer data.
+// Without evidence that writes are missing, only an error that passes by itself does so: a
+// standby with a wrong certificate must not prevent every start.
+func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refusal error) {
+	for _, h := range states {
+		if h.err == nil || !h.alive {
+			continue
 		}
-		if time.Since(c.waiting) < failbackDelay {
-			return fmt.Errorf("database host %v lacks acknowledged writes; waiting for %s", best, c.current)
+		// The cause is not wrapped, since the result must be transient.
+		err := fmt.Errorf("cannot tell whether database host %s has newer data than %v (%s): correct that error, "+
+			"or stop the host or remove it from the URL to give up any newer writes", h.host, best, h.err.Error())
+		if c.losesWrites(best) || c.Errors.Class(h.err).Busy {
+			refusal = err
+		}
+		if c.logger != nil && !c.doubted[h.host] {
+			c.logger.Warn(err)
+		}
+		c.doubted[h.host] = true
+	}
+	return refusal
+}
+
+// delayFailback refuses, for a while, to give up writes by switching to best.
+func (c *comparison) delayFailback(best *hostState) error {
+	w := c.waiting
+	if best.host != c.current && c.losesWrites(best) {
+		err := fmt.Errorf("database host %v lacks acknowledged writes; waiting for %s for %v", best, c.current, failbackDelay)
+		// Rounds stop when the host is back and its connections have survived.
+		if time.Since(w.confirmed) > failbackDelay+c.Timeout {
+			w.began = time.Now()
+			if c.logger != nil {
+				c.logger.Warn(err)
+			}
+		}
+		if w.confirmed = time.Now(); time.Since(w.began) < failbackDelay {
+			return err
 		}
 	}
-	c.waiting = time.Time{}
-	c.former[c.current] = true
-	delete(c.former, best.host)
+	*w = failback{}
 	return nil
 }
 
@@ -226,6 +257,6 @@ func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []
 		if !ok && !c.warned[h.host] {
 			c.logger.Warnf("not using database host %v: it accepts writes, but is behind %v or has diverged; stop it", h, best)
 		}
-		c.warned[h.host], c.former[h.host] = !ok, !ok
+		c.warned[h.host] = !ok
 	}
 }

@@ -108,7 +108,7 @@ type Class struct {
 	Unauthorized bool // the server rejected a password or certificate
 	Damage       bool // the database cannot read its stored data
 	NoTables     bool // keelson's tables do not exist
-	Busy         bool // the server runs, but has no free connection
+	Busy         bool // the server or its pooler is full, starting or stopping
 	NotDone      bool // the statement has no effect and never will
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +21,8 @@ const (
 	slowWait   = time.Second
 	silentWait = 250 * time.Millisecond
 
-	// failbackDelay is how long a log waits for its host before it returns to a former host
-	// that lacks writes. It covers a restart.
+	// failbackDelay is how long a log waits for its host before it switches to one that
+	// lacks writes. It covers a restart.
 	failbackDelay = 15 * time.Second
 
 	// recheckInterval limits how often failing calls make a log compare the hosts.
@@ -70,8 +72,13 @@ type Selector struct {
 	// These belong to the round in progress.
 	silence map[string]time.Duration // how long each host has been awaited since its last answer
 	warned  map[string]bool          // hosts that were logged as stale
-	former  map[string]bool          // hosts that were left, or found stale
-	waiting time.Time                // since when failbackDelay runs; zero if it does not
+	doubted map[string]bool          // hosts whose error was logged
+	waiting *failback                // shared with the log's successors, whose Open may time out sooner
+}
+
+// failback is a wait of failbackDelay. It is zero while there is none.
+type failback struct {
+	began, confirmed time.Time // the first and the latest round that found the writes missing
 }
 
 // selection is the result of a round.
@@ -155,7 +162,8 @@ func (s *Selector) round(ctx context.Context, hosts []string, current string) (s
 		c.seen, c.guard = s.known()
 	}
 	if s.silence == nil {
-		s.silence, s.warned, s.former = make(map[string]time.Duration), make(map[string]bool), make(map[string]bool)
+		s.silence, s.warned, s.doubted = make(map[string]time.Duration), make(map[string]bool), make(map[string]bool)
+		s.waiting = new(failback)
 	}
 	states := c.probeAll(ctx, hosts)
 	defer func() {
@@ -171,10 +179,11 @@ func (s *Selector) round(ctx context.Context, hosts []string, current string) (s
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	best, err := c.choose(ctx, states)
-	if err == nil {
-		err = c.delayFailback(best)
-	}
 	if err != nil {
+		*s.waiting = failback{} // a host that is shutting down gets the whole delay afterwards
+		return selection{}, err
+	}
+	if err := c.delayFailback(best); err != nil {
 		return selection{}, err
 	}
 	c.warnOfStale(ctx, best, states)
@@ -210,15 +219,31 @@ func (c *comparison) probeAll(ctx context.Context, hosts []string) []*hostState 
 			delete(pending, h)
 			if h.err != nil && (ctx.Err() != nil || errors.Is(h.err, context.DeadlineExceeded)) {
 				c.silence[h.host] += time.Since(began)
+				h.alive = h.Probe != nil
 				continue
 			}
 			delete(c.silence, h.host)
+			h.alive = h.Probe != nil || isAnswer(h.err)
 			if h.err == nil && h.Unwritable == nil {
 				writable, trusted = true, trusted || c.trusts(h) && h.head.Guard >= c.guard
 			}
 		}
 	}
 	return states
+}
+
+// isAnswer reports whether a failed connection has reached something, on any of its attempts.
+func isAnswer(err error) bool {
+	switch e := err.(type) { //nolint:errorlint // errors.As would stop at the first attempt
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(e.Unwrap(), isAnswer)
+	case *net.DNSError:
+		return false
+	case *net.OpError:
+		return e.Op != "dial" && !e.Timeout()
+	}
+	cause := errors.Unwrap(err)
+	return cause == nil || isAnswer(cause)
 }
 
 // patience returns how long a round waits for the pending hosts. Unless a trusted host has
@@ -260,7 +285,8 @@ func (s *Selector) inherit(previous *Selector) {
 	defer previous.mu.Unlock()
 	s.last.host = previous.last.host
 	if previous.running == nil {
-		s.silence, s.warned, s.former = maps.Clone(previous.silence), maps.Clone(previous.warned), maps.Clone(previous.former)
+		s.silence, s.warned, s.doubted = maps.Clone(previous.silence), maps.Clone(previous.warned), maps.Clone(previous.doubted)
+		s.waiting = previous.waiting
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,8 @@ const testTimeout = 10 * time.Second
 
 var (
 	errBusy    = errors.New("too many connections")
-	errRefused = errors.New("connection refused")
+	errRefused = &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	errLogin   = errors.New("access denied")
 )
 
 // fakeHost has one batch for each letter of log, with that letter as its id.
@@ -119,7 +121,13 @@ func TestSelect(t *testing.T) {
 		"newest is read-only":           {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, seen: "xy", current: "b", want: "is behind"},
 		"newest is read-only, start":    {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, want: "is behind"},
 		"newest is read-only, reader":   {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", readOnly: true}, replicas: true, want: "b"},
-		"newest is gone":                {a: fakeHost{log: "x"}, b: fakeHost{err: errRefused}, seen: "xy", current: "b", want: "a"},
+		"newest is gone":                {a: fakeHost{log: "x"}, b: fakeHost{err: errRefused}, seen: "xy", current: "b", want: "waiting for b"},
+		"newest is full, start":         {a: fakeHost{log: "x"}, b: fakeHost{err: errBusy}, want: "cannot tell"},
+		"newest refuses the login":      {a: fakeHost{log: "x"}, b: fakeHost{err: errLogin}, seen: "xy", current: "b", want: "access denied"},
+		"one address answers":           {a: fakeHost{log: "x"}, b: fakeHost{err: errors.Join(errRefused, errLogin)}, seen: "xy", current: "b", want: "cannot tell"},
+		"broken host at the start":      {a: fakeHost{log: "x"}, b: fakeHost{err: errLogin}, want: "a"},
+		"broken host, nothing lost":     {a: fakeHost{log: "x"}, b: fakeHost{err: errLogin}, seen: "x", current: "b", want: "a"},
+		"broken host, new epoch":        {a: fakeHost{log: "z", epoch: 1}, b: fakeHost{err: errLogin}, seen: "x", current: "b", want: "a"},
 		"replica has an unseen batch":   {a: fakeHost{log: "xy", readOnly: true}, b: fakeHost{log: "x"}, seen: "x", current: "a", want: "b"},
 		"replica has diverged":          {a: fakeHost{log: "xyy", readOnly: true}, b: fakeHost{log: "xz"}, want: "b"},
 		"marked by a failover":          {a: fakeHost{log: "x"}, b: fakeHost{log: "x", guard: 1}, want: "b"},
@@ -152,7 +160,7 @@ func TestSelect(t *testing.T) {
 func TestSilentHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hosts := fakeHosts{"a": {delay: time.Hour}, "b": {log: "x"}}
-		s := hosts.selector("xy", "a")
+		s := hosts.selector("", "a")
 		for _, want := range []string{context.DeadlineExceeded.Error(), context.DeadlineExceeded.Error(), "b", "b"} {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout*2/5)
 			got := hosts.pick(ctx, s)
@@ -184,6 +192,35 @@ func TestRestartOfNewPrimary(t *testing.T) {
 		time.Sleep(failbackDelay)
 		if got := hosts.pick(t.Context(), s); got != "a" {
 			t.Errorf("got %q, want the only host that is left", got)
+		}
+	})
+}
+
+// TestGivingUpWrites: only an unbroken absence of failbackDelay gives up a host's writes.
+func TestGivingUpWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := fakeHosts{"a": {log: "x"}, "b": {log: "xy"}}
+		s := hosts.selector("xy", "b")
+		for i, step := range []struct {
+			after time.Duration
+			err   error
+			want  string
+		}{
+			{0, errRefused, "waiting for b"},
+			{time.Hour, errRefused, "waiting for b"}, // another outage
+			{failbackDelay, errLogin, "stop the host"},
+			{failbackDelay, errLogin, "stop the host"},
+			{0, nil, "b"},
+			{0, errLogin, "stop the host"},
+			{0, errRefused, "waiting for b"},
+			{failbackDelay - time.Second, errRefused, "waiting for b"},
+			{time.Second, errRefused, "a"},
+		} {
+			time.Sleep(step.after)
+			hosts["b"].err = step.err
+			if got := hosts.pick(t.Context(), s); got != step.want && (len(step.want) == 1 || !strings.Contains(got, step.want)) {
+				t.Fatalf("step %d: got %q, want %q", i, got, step.want)
+			}
 		}
 	})
 }

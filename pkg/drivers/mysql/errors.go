@@ -66,6 +66,7 @@ const (
 	codeReadOnlyTx     = 1792
 	codeReadOnlyInnoDB = 1836
 	codeTooMany        = 1040
+	codeShutdown       = 1053
 	codePacket         = 1153
 	codeStatementMode  = 1665 // binlog_format=STATEMENT
 	codeNotReady       = 1047 // a node that is not connected to its Galera Cluster
@@ -87,7 +88,7 @@ var transientCodes = map[uint16]bool{
 	codeLockTimeout: true, codeDeadlock: true, codeChanged: true, codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeTooMany: true,
 	codeNotReady: true,
 	1021:         true, 1114: true, // no space
-	1053: true, 1077: true, 1079: true, // the server stops
+	codeShutdown: true, 1077: true, 1079: true, // the server stops
 	1158: true, 1159: true, 1160: true, 1161: true, // the network
 	1180:              true, // a commit that failed
 	4031:              true, // the client was silent for wait_timeout
@@ -113,7 +114,7 @@ func (classifier) Class(err error) sqllog.Class {
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err), Outdated: isOutdated(err), Unauthorized: isCode(err, codeAccessDenied),
 		Damage:   e != nil && damageCodes[e.Number],
 		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoneSelected),
-		Busy:     isCode(err, codeTooMany) || isCode(err, codeTooManyOfUser) || isCode(err, codeUserLimit),
+		Busy:     isCode(err, codeTooMany) || isCode(err, codeTooManyOfUser) || isCode(err, codeUserLimit) || isCode(err, codeShutdown),
 	}
 }
 

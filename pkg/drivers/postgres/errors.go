@@ -58,6 +58,7 @@ const (
 	codeNoTable              = "42P01"
 	codeNoSchema             = "3F000"
 	codeTooManyConnections   = "53300"
+	codeCannotConnectNow     = "57P03"
 	codeQueryCanceled        = "57014"
 	codeLimitExceeded        = "54000" // among others: the queue of notifications is full
 	codeStatementName        = "26000" // a pooler has lost a prepared statement
@@ -80,9 +81,19 @@ func (classifier) Class(err error) sqllog.Class {
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
 		Outdated: e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
 		Damage:   e != nil && strings.HasPrefix(e.Code, classDamage),
-		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: isCode(err, codeTooManyConnections),
+		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: e != nil && isBusy(e),
 		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),
 	}
+}
+
+// isBusy reports whether a refusal to connect passes by itself.
+func isBusy(e *pgconn.PgError) bool {
+	if e.Code == codeCannotConnectNow {
+		return e.Detail == "" // only a standby gives details, and it may never accept connections
+	}
+	// PgBouncer has one code for all its errors.
+	return e.Code == codeTooManyConnections || strings.HasPrefix(e.Code, classConnection) &&
+		(strings.Contains(e.Message, "no more connections") || strings.Contains(e.Message, "connections exceeded") || e.Message == "query_wait_timeout")
 }
 
 func (classifier) Wrap(err error) error { return classify(err) }
