@@ -43,6 +43,7 @@ type connector struct {
 	opened  atomic.Bool // the server has passed the checks of Open
 
 	selector sqllog.Selector
+	logins   logins
 }
 
 func newConnector(set *settings, logger *logrus.Entry, replicas bool) *connector {
@@ -119,7 +120,7 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := dial(ctx, cfg)
+	conn, err := c.logins.try(cfg, func() (driver.Conn, error) { return dial(ctx, cfg) })
 	if c.create && isCode(err, codeNoDatabase) {
 		if err = createDatabase(ctx, cfg); err == nil {
 			conn, err = dial(ctx, cfg)

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -79,6 +80,13 @@ func rebuild(ctx context.Context, c conn) error {
 
 // optimize runs optimizeLog, which reports errors in rows.
 func optimize(ctx context.Context, c conn) error {
+	var skipped bool
+	if err := c.QueryRow(ctx, "SELECT @@innodb_optimize_fulltext_only").Scan(&skipped); err != nil {
+		return err
+	}
+	if skipped { // OPTIMIZE would report success
+		return errors.New("the server's settings keep the table from being rebuilt: SET GLOBAL innodb_optimize_fulltext_only = OFF")
+	}
 	var table, operation, kind, message string
 	var failed error
 	if err := c.Each(ctx, optimizeLog, nil, []any{&table, &operation, &kind, &message}, func() error {

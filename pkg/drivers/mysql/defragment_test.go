@@ -40,6 +40,15 @@ func TestDefragment(t *testing.T) {
 		t.Errorf("while the table is in use: %v", err)
 	}
 
+	if server.IsMariaDB() {
+		const advice = "SET GLOBAL innodb_optimize_fulltext_only = OFF"
+		execSQL(t, "SET GLOBAL innodb_optimize_fulltext_only = ON")
+		if err := log.Defragment(t.Context()); err == nil || !strings.Contains(err.Error(), advice) {
+			t.Errorf("while OPTIMIZE does nothing: %v", err)
+		}
+		execSQL(t, advice)
+	}
+
 	online, altered := globalStatus(t, "Com_optimize"), globalStatus(t, "Com_alter_table")
 	if err := log.Defragment(t.Context()); err != nil {
 		t.Fatal(err)

@@ -69,7 +69,7 @@ func (c probeConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := dial(ctx, cfg)
+	conn, err := c.logins.try(cfg, func() (driver.Conn, error) { return dial(ctx, cfg) })
 	if isCode(err, codeNoDatabase) {
 		cfg.DBName = ""
 		conn, err = dial(ctx, cfg)

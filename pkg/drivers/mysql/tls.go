@@ -28,6 +28,17 @@ type tlsSettings struct {
 	mode, ca, cert, key string
 }
 
+// require sets the mode, unless a stricter one is set.
+func (t *tlsSettings) require(mode string) error {
+	order := []string{"", tlsDisabled, tlsPreferred, tlsRequired, tlsVerifyCA, tlsVerifyIdentity}
+	i := slices.Index(order, mode)
+	if i < 0 {
+		return errors.New("ssl-mode: use DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
+	}
+	t.mode = order[max(i, slices.Index(order, t.mode))]
+	return nil
+}
+
 func (t *tlsSettings) check() error {
 	if t.mode == "" {
 		t.mode = tlsPreferred
@@ -36,8 +47,6 @@ func (t *tlsSettings) check() error {
 		}
 	}
 	switch {
-	case !slices.Contains([]string{tlsDisabled, tlsPreferred, tlsRequired, tlsVerifyCA, tlsVerifyIdentity}, t.mode):
-		return errors.New("ssl-mode: use DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
 	case (t.cert == "") != (t.key == ""):
 		return errors.New("ssl-cert and ssl-key: set both or none")
 	case t.ca != "" && t.mode != tlsVerifyCA && t.mode != tlsVerifyIdentity:

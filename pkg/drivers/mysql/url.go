@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"os"
@@ -208,47 +209,58 @@ func (s *settings) readParams(text string) error {
 	if err != nil {
 		return errors.New("the parameters are not name=value&name=value: " + escapes)
 	}
-	for name, list := range values {
-		value := list[len(list)-1]
-		switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
-		case "ssl-mode":
-			s.tls.mode = strings.ToUpper(strings.ReplaceAll(value, "-", "_"))
-		case "tls": // as in Go's driver
-			mode, ok := goModes[strings.ToLower(value)]
-			if !ok {
-				return errors.New("tls: use true, false, skip-verify or preferred, or ssl-mode")
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		for _, value := range values[name] {
+			if err := s.readParam(name, value); err != nil {
+				return err
 			}
-			s.tls.mode = mode
-		case "ssl-ca":
-			s.tls.ca = value
-		case "ssl-cert":
-			s.tls.cert = value
-		case "ssl-key":
-			s.tls.key = value
-		case "password-file":
-			s.file = value
-		case "socket":
-			s.socket = value
-		case "pool-max-conns":
-			if s.conns, err = strconv.Atoi(value); err != nil {
-				return errors.New("pool_max_conns is not a number")
-			}
-		case "allowcleartextpasswords":
-			allow, err := strconv.ParseBool(value)
-			if err != nil {
-				return errors.New("allowCleartextPasswords: use true or false")
-			}
+		}
+	}
+	return nil
+}
+
+// readParam reads one parameter. If a security setting is given twice, the stricter value wins.
+func (s *settings) readParam(name, value string) (err error) {
+	switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
+	case "ssl-mode":
+		return s.tls.require(strings.ToUpper(strings.ReplaceAll(value, "-", "_")))
+	case "tls": // as in Go's driver
+		mode, ok := goModes[strings.ToLower(value)]
+		if !ok {
+			return errors.New("tls: use true, false, skip-verify or preferred, or ssl-mode")
+		}
+		return s.tls.require(mode)
+	case "ssl-ca":
+		s.tls.ca = cmp.Or(value, s.tls.ca)
+	case "ssl-cert":
+		s.tls.cert = value
+	case "ssl-key":
+		s.tls.key = value
+	case "password-file":
+		s.file = value
+	case "socket":
+		s.socket = value
+	case "pool-max-conns":
+		if s.conns, err = strconv.Atoi(value); err != nil {
+			return errors.New("pool_max_conns is not a number")
+		}
+	case "allowcleartextpasswords":
+		allow, err := strconv.ParseBool(value)
+		if err != nil {
+			return errors.New("allowCleartextPasswords: use true or false")
+		}
+		if s.cleartext == nil || !allow {
 			s.cleartext = &allow
-		case "allownativepasswords":
-			allow, err := strconv.ParseBool(value)
-			if err != nil {
-				return errors.New("allowNativePasswords: use true or false")
-			}
-			s.noNative = !allow
-		default:
-			if !isIgnored(name) {
-				return errors.New("it has an unknown parameter: use only " + parameters)
-			}
+		}
+	case "allownativepasswords":
+		allow, err := strconv.ParseBool(value)
+		if err != nil {
+			return errors.New("allowNativePasswords: use true or false")
+		}
+		s.noNative = s.noNative || !allow
+	default:
+		if !isIgnored(name) {
+			return errors.New("it has an unknown parameter: use only " + parameters)
 		}
 	}
 	return nil

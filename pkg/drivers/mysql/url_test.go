@@ -23,6 +23,11 @@ func TestURL(t *testing.T) {
 		"mysql://u@db/d?tls=skip-verify":             "u  db:3306 d REQUIRED",
 		"mysql://u@db/d?ssl-mode=DISABLED&tls=false": "u  db:3306 d DISABLED",
 
+		// The stricter mode wins.
+		"mysql://u@db/d?tls=preferred&ssl-mode=VERIFY_IDENTITY": "u  db:3306 d VERIFY_IDENTITY",
+		"mysql://u@db/d?tls=true&ssl-mode=DISABLED":             "u  db:3306 d VERIFY_IDENTITY",
+		"mysql://u@db/d?ssl-mode=REQUIRED&ssl_mode=DISABLED":    "u  db:3306 d REQUIRED",
+
 		// URLs for kine.
 		"mysql://u:ab?cd@tcp(db)/d":                                           "u ab?cd db:3306 d PREFERRED",
 		"mysql://u:a?b=/@/d":                                                  "u a?b=/ localhost:3306 d PREFERRED",
