@@ -203,6 +203,13 @@ func TestDeadInstance(t *testing.T) {
 		if d.pg == nil {
 			return
 		}
+		t.Run("default role", func(t *testing.T) {
+			d := d.fresh()
+			d.exec(t, d.createUser, "CREATE ROLE NAME_owner ROLE NAME", "GRANT CREATE ON DATABASE postgres TO NAME_owner", "ALTER ROLE NAME SET role = NAME_owner")
+			at := d.as("NAME:first")
+			d.url = func(string) string { return at }
+			deaths()[0].run(t, d)
+		})
 		t.Run("PgBouncer", func(t *testing.T) {
 			runDeaths(t, d, func(t *testing.T, d database) database {
 				direct, dir := d.url, pgtest.PgBouncer(t, d.pg, "transaction")
@@ -259,6 +266,7 @@ func TestSlowClient(t *testing.T) {
 			})
 		}
 		if d.pg != nil {
+			running.Go(func() { t.Run("dump", func(t *testing.T) { testStalledDump(t, newPair(t, d.fresh())) }) })
 			t.Run("another program", func(t *testing.T) { testOtherProgram(t, newPair(t, d)) })
 		}
 	})
@@ -274,6 +282,22 @@ func (p *pair) inspect(ctx context.Context) (inspector, error) {
 		return postgres.Inspect(ctx, p.url(p.name))
 	}
 	return mysql.Inspect(ctx, p.url(p.name))
+}
+
+// testStalledDump: keelson leaves a dump alone that has its role and its application_name.
+func testStalledDump(t *testing.T, p *pair) {
+	ctx := t.Context()
+	c, err := pgx.Connect(ctx, withParams(p.pg.URL("postgres"), "application_name", "keelson"))
+	must(t, err)
+	defer c.Close(ctx)
+	_, err = c.Exec(ctx, p.expand("BEGIN; LOCK NAME.head"))
+	must(t, err)
+	written := make(chan error, 1)
+	go func() { written <- p.put(ctx, p.survivor) }()
+	dump := c.PgConn().Exec(ctx, "COPY (SELECT repeat('x', 1000) FROM generate_series(1, 20000)) TO STDOUT; COMMIT")
+	time.Sleep(heartbeat.ReaderLimit() + time.Second)
+	must(t, dump.Close())
+	must(t, <-written)
 }
 
 // testOtherProgram: keelson waits for a stalled COPY of the same role, as of pg_restore.

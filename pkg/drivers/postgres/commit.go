@@ -207,6 +207,5 @@ func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
 
 // notDurable is the error of a database that may lose acknowledged commits.
 func (l *Log) notDurable() error {
-	return fmt.Errorf("%w: synchronous_commit is off for this user: ALTER ROLE %s SET synchronous_commit = on",
-		ErrNotDurable, pgx.Identifier{l.set.pool.ConnConfig.User}.Sanitize())
+	return fmt.Errorf("%w: synchronous_commit is off for this user: %s", ErrNotDurable, l.set.advice("synchronous_commit", "on"))
 }

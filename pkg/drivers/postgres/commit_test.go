@@ -332,19 +332,20 @@ func TestSynchronousCommit(t *testing.T) {
 	sharedtest.Load(t, log)
 	head := eventlog.Head{}
 	sharedtest.AppendPut(t, log, &head, "a")
-	execSQL(t, "ALTER ROLE later SET synchronous_commit = off; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'later'")
+	execSQL(t, "ALTER ROLE later IN DATABASE postgres SET synchronous_commit = off; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'later'")
 	b := sharedtest.Put(head, "b")
 	err = log.Append(context.Background(), &b)
 	for errors.Is(err, eventlog.ErrUnknown) { // the connection was cut
 		err = log.Append(context.Background(), &b)
 	}
-	if !errors.Is(err, postgres.ErrNotDurable) || !strings.Contains(err.Error(), `ALTER ROLE "later" SET synchronous_commit = on`) {
+	if !errors.Is(err, postgres.ErrNotDurable) || !strings.Contains(err.Error(), ": run ALTER ROLE") {
 		t.Fatalf("Append: %v, want ErrNotDurable with the cure", err)
 	}
+	_, statement, _ := strings.Cut(err.Error(), ": run ")
 	if tail, err := log.Tail(context.Background(), head.Position, 1); err != nil && !errors.Is(err, postgres.ErrNotDurable) || len(tail) != 0 {
 		t.Errorf("Tail: %d batches, %v, want none", len(tail), err)
 	}
-	execSQL(t, "ALTER ROLE later SET synchronous_commit = on")
+	execSQL(t, statement)
 	sharedtest.AppendPut(t, log, &head, "b")
 }
 

@@ -33,20 +33,27 @@ func snapshotTx() pgx.TxOptions {
 // setPatience turns off all time limits of the transaction, except that for a silent client.
 func setPatience(limit time.Duration) string { return libpq.SetPatience + "; " + limitSilence(limit) }
 
+// ownMark begins the statements that may hold locks. application_name proves nothing, since
+// pg_dump and psql take it from the same URL.
+const ownMark = "/* keelson */ "
+
+// resumeLogin undoes a default role until the end of the transaction, if that role cannot see
+// the sessions of the login role.
+const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_role(session_user, 'USAGE')"
+
 // endDeadSessions covers what no timeout of the server does: a session is "active" while it
 // waits for the Sync message after a statement, for the rest of a COPY, or for its client to
-// read. The statement ends such sessions if they hold a lock of this schema. It spares dumps,
-// restores and the queries of people, which may rightly be slow: only pgx writes COPY in this
-// form. Other roles' sessions are invisible to it.
+// read. The statement ends such sessions if they hold a lock of this schema and their statement
+// is keelson's: it has ownMark, is pgx's COPY into the log, or is a write of a release without
+// the mark. Other roles' sessions are invisible to it.
 //
 // The subquery is uncorrelated, so that its cost does not trigger JIT behind a pooler. The outer
 // CASE keeps it from running while no session is stalled.
 const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM pg_stat_activity a
-	WHERE CASE WHEN a.state = 'active' AND a.datname = current_database() AND CASE a.wait_event
+	WHERE CASE WHEN a.state = 'active' AND a.datname = current_database() AND (a.query LIKE '` + ownMark + `%%'
+		OR a.query LIKE 'copy "%[5]s"."log" %% from stdin binary;' OR a.query ~ '^\s*WITH (moved|claimed|reported) AS') AND CASE a.wait_event
 		WHEN 'ClientRead' THEN a.query_start < now() - interval '%[1]d ms'
-			AND (a.query NOT ILIKE 'copy%%' OR a.query LIKE 'copy %% from stdin binary;')
 		WHEN 'ClientWrite' THEN a.query_start < now() - interval '%[2]d ms'
-			AND a.application_name IN ('keelson', current_setting('application_name'))
 	END THEN a.pid = ANY(ARRAY(
 		SELECT l.pid FROM pg_locks l LEFT JOIN pg_class c ON c.oid = l.relation LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname = '%[5]s' OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) IN (%[3]d, %[4]d)
@@ -60,11 +67,17 @@ func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 		if isCockroach(c) {
 			return nil
 		}
-		var pid int64
-		return conn{c, p.l}.Each(ctx, query, nil, []any{&pid, nil}, func() error {
-			pids = append(pids, pid)
-			return nil
+		var batch pgx.Batch // one transaction
+		batch.Queue(resumeLogin)
+		batch.Queue(query).Query(func(rows pgx.Rows) error {
+			var pid int64
+			_, err := pgx.ForEachRow(rows, []any{&pid, nil}, func() error {
+				pids = append(pids, pid)
+				return nil
+			})
+			return err
 		})
+		return c.SendBatch(ctx, &batch).Close()
 	})
 	return pids, err
 }

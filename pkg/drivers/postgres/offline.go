@@ -32,7 +32,7 @@ func (p Place) History() archive.Blobs {
 		return nil
 	}
 	anyHost.allowStandby()
-	in := func(sql string) string { return inSchema(sql, set.schema) }
+	in := func(sql string) string { return ownMark + inSchema(sql, set.schema) }
 	return &sharedlog.History{
 		Open: func(standby bool) (*sql.DB, error) {
 			set := set

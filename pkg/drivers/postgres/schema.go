@@ -120,11 +120,11 @@ const (
 	updateVersion = "UPDATE keelson.version SET version = $1"
 )
 
-// qualify is inSchema with a cache. Statements are constants that name the default schema.
+// qualify is inSchema with ownMark and a cache. Statements are constants that name the default schema.
 func (l *Log) qualify(sql string) string {
 	qualified, ok := l.statements.Load(sql)
 	if !ok {
-		qualified, _ = l.statements.LoadOrStore(sql, inSchema(sql, l.set.schema))
+		qualified, _ = l.statements.LoadOrStore(sql, ownMark+inSchema(sql, l.set.schema))
 	}
 	return qualified.(string)
 }
@@ -157,7 +157,7 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 
 // migrateIn migrates in a transaction.
 func (l *Log) migrateIn(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, lockSchema, advisoryLock("keelson/"+l.set.schema)); err != nil {
+	if _, err := tx.Exec(ctx, ownMark+lockSchema, advisoryLock("keelson/"+l.set.schema)); err != nil {
 		return err
 	}
 	version, err := l.version(ctx, tx)
@@ -202,10 +202,10 @@ type querier interface {
 // schema does not exist.
 func (l *Log) version(ctx context.Context, q querier) (int, error) {
 	var schemas, tables, version int
-	if err := q.QueryRow(ctx, selectSchema, l.set.schema).Scan(&schemas); err != nil || schemas == 0 {
+	if err := q.QueryRow(ctx, ownMark+selectSchema, l.set.schema).Scan(&schemas); err != nil || schemas == 0 {
 		return -1, err
 	}
-	if err := q.QueryRow(ctx, selectTable, l.set.schema).Scan(&tables); err != nil || tables == 0 {
+	if err := q.QueryRow(ctx, ownMark+selectTable, l.set.schema).Scan(&tables); err != nil || tables == 0 {
 		return 0, err
 	}
 	if err := q.QueryRow(ctx, l.qualify(selectVersion)).Scan(&version); err != nil {

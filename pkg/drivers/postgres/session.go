@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ var variables = []variable{
 }
 
 // watched are the other settings that readSettings reads.
-var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names"}
+var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names", "track_activities"}
 
 const (
 	minVersion = 13
@@ -62,7 +63,7 @@ func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
 	if _, err := c.PgConn().Exec(ctx, setVariables(c)).ReadAll(); err != nil {
 		return fmt.Errorf("set up the session: %w", err)
 	}
-	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) { return readSettings(ctx, c) }}
+	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) { return s.readSettings(ctx, c) }}
 	c.PgConn().CustomData()[checkKey] = check
 	return s.monitor.Check(ctx, check, s.logger)
 }
@@ -102,7 +103,7 @@ func setVariables(c *pgx.Conn) string {
 
 // readSettings implements sqllog.SettingsCheck. It prepares no statement, so it works behind
 // a pooler in every query mode.
-func readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err error) {
+func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err error) {
 	names := slices.Clone(watched)
 	for _, v := range variables {
 		names = append(names, v.name)
@@ -116,10 +117,9 @@ func readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err 
 	for i, name := range names {
 		has[name] = string(row[2+i])
 	}
-	// This form overrides the defaults of the role, the database and the server.
+	s.login.Store(&login{string(row[0]), string(row[1])})
 	advice := func(name, value string) string {
-		return fmt.Sprintf("run ALTER ROLE %s IN DATABASE %s SET %s = '%s'; then restart keelson and any connection pooler",
-			pgx.Identifier{string(row[0])}.Sanitize(), pgx.Identifier{string(row[1])}.Sanitize(), name, value)
+		return s.advice(name, value) + "; then restart keelson and any connection pooler"
 	}
 	for _, name := range []string{"fsync", "full_page_writes"} {
 		if has[name] == "off" {
@@ -130,6 +130,10 @@ func readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err 
 		found.Warnings = append(found.Warnings, "with synchronous_commit=local, commits do not wait for the synchronous standby, so a failover may lose acknowledged writes: "+
 			advice("synchronous_commit", "on"))
 	}
+	if has["track_activities"] == "off" {
+		found.Warnings = append(found.Warnings, "with track_activities=off, keelson cannot find the session of a dead instance, which may block all writes; as a superuser: "+
+			advice("track_activities", "on"))
+	}
 	for _, v := range variables {
 		if value := has[v.name]; value != "" && value != v.value && !slices.Contains(v.tolerated, value) {
 			found.Warnings = append(found.Warnings, fmt.Sprintf("%s is %s, which can slow down or fail requests, and keelson cannot change it through a connection pooler: %s",
@@ -137,4 +141,20 @@ func readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err 
 		}
 	}
 	return found, nil
+}
+
+// login has the server's names for a session, which a pooler's may differ from.
+type login struct{ role, database string }
+
+// advice says how to change a setting. This form of ALTER ROLE overrides the defaults of the
+// role, the database and the server; only the connection's own parameters override it.
+func (s *settings) advice(name, value string) string {
+	c := s.pool.ConnConfig
+	for param, given := range c.RuntimeParams {
+		if strings.EqualFold(param, name) || param == "options" && strings.Contains(strings.ReplaceAll(strings.ToLower(given), "-", "_"), name+"=") {
+			return "remove " + name + " from the URL, the service file or PGOPTIONS"
+		}
+	}
+	l := cmp.Or(s.login.Load(), &login{c.User, c.Database})
+	return fmt.Sprintf("run ALTER ROLE %s IN DATABASE %s SET %s = '%s'", pgx.Identifier{l.role}.Sanitize(), pgx.Identifier{l.database}.Sanitize(), name, value)
 }

@@ -90,3 +90,28 @@ func TestPooledDefaults(t *testing.T) {
 		t.Errorf("still advised: %s", again)
 	}
 }
+
+// TestUntrackedSessions: track_activities=off draws a warning, and its advice corrects it.
+func TestUntrackedSessions(t *testing.T) {
+	at := strings.Replace(url(t, t.Name()), pgtest.User+":", "untracked:", 1)
+	execSQL(t, "DROP ROLE IF EXISTS untracked; CREATE ROLE untracked LOGIN SUPERUSER PASSWORD '"+pgtest.Password+"'; ALTER ROLE untracked SET track_activities = off")
+	statement := advised(t, at, "track_activities")
+	if statement == "" {
+		t.Fatal("no warning")
+	}
+	execSQL(t, statement)
+	if again := advised(t, at, "track_activities"); again != "" {
+		t.Errorf("still advised: %s", again)
+	}
+}
+
+// TestSettingInURL: ALTER ROLE cannot override the URL, so the advice names the URL.
+func TestSettingInURL(t *testing.T) {
+	at := url(t, t.Name())
+	for _, param := range []string{"&synchronous_commit=off", "&options=-c%20synchronous_commit%3Doff"} {
+		if _, err := suite.Open(at+param, time.Minute, sharedtest.Quiet()); err == nil || !strings.Contains(err.Error(), "remove synchronous_commit from the URL") {
+			t.Errorf("%s: %v", param, err)
+		}
+	}
+	suite.Opened(t, t.Name())
+}

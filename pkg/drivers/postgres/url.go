@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -42,6 +43,7 @@ type settings struct {
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
 	latest sharedlog.Latest[pgx.ConnConfig]
 
+	login    atomic.Pointer[login] // of the latest connection
 	monitor  sqllog.SettingsMonitor
 	selector sqllog.Selector
 }

@@ -102,7 +102,7 @@ func (u *URL) settings() (settings, error) {
 		}
 		for name, value := range service {
 			if name == "database" {
-				name = "dbname"
+				name, value = "dbname", cmp.Or(service["dbname"], value)
 			}
 			s[name] = value
 		}
@@ -111,6 +111,9 @@ func (u *URL) settings() (settings, error) {
 	file := cmp.Or(u.Params["servicefile"], s["servicefile"])
 	maps.Copy(s, u.Params)
 	s["servicefile"] = file
+	if strings.HasPrefix(os.Getenv("PGREQUIRESSL"), "1") { // the predecessor of PGSSLMODE
+		s["sslmode"] = cmp.Or(s["sslmode"], os.Getenv("PGSSLMODE"), "require")
+	}
 	return s, s.check()
 }
 

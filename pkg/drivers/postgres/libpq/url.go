@@ -132,7 +132,7 @@ func (u *URL) setParams(query string) error {
 			return err
 		}
 		switch {
-		case name == "ssl" && value == "true": // as in JDBC
+		case name == "ssl" && value == "true", name == "requiressl" && value == "1": // as in JDBC, and in old libpq
 			name, value = "sslmode", "require"
 		case name == "database": // as in pgx
 			name = "dbname"

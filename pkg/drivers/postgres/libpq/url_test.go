@@ -144,3 +144,18 @@ func TestRefused(t *testing.T) {
 		}
 	}
 }
+
+// TestRequireSSL: the old ways to require TLS leave no attempt in clear text.
+func TestRequireSSL(t *testing.T) {
+	t.Setenv("PGSSLMODE", "")
+	for query, variable := range map[string]string{"": "1", "sslmode=": "1", "requiressl=1": ""} {
+		t.Setenv("PGREQUIRESSL", variable)
+		u, err := Parse("postgres://u@db/k?" + query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c, err := u.Config(); err != nil || c.TLSConfig == nil || len(c.Fallbacks) > 0 {
+			t.Errorf("%q with PGREQUIRESSL=%s does not require TLS: %v", query, variable, err)
+		}
+	}
+}
