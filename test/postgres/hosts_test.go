@@ -179,7 +179,7 @@ func TestGaleraBlockedNode(t *testing.T) {
 		_ = g.Nodes[0].Kill() // ends the query
 		backup.Wait()
 	}()
-	faults.Eventually(t, "the node is blocked", func() bool {
+	harness.Eventually(t, "the node is blocked", func() bool {
 		return len(inMariaDB(t, g.Nodes[0].MySQL, "SELECT id FROM information_schema.processlist WHERE info LIKE 'DO SLEEP%'")) > 0
 	})
 	putKey(t, s, "during the backup")
