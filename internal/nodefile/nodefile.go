@@ -18,6 +18,11 @@ import (
 // Name is the file's name in the data directory.
 const Name = "cluster-node"
 
+// ForceUsed, in the data directory, says that --force-new-cluster has been in the settings ever
+// since it was obeyed or refused. After a power cut no member answers, and nothing else tells a
+// leftover flag from a lost majority.
+const ForceUsed = "raft/force-new-cluster.used"
+
 // The contents of the file.
 const (
 	shared    = "This database belongs to a cluster. keelson does not use it without the directory raft.\n"

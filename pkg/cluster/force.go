@@ -19,18 +19,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 const (
-	// forceUsedFile, in the data directory, says that --force-new-cluster has been in the
-	// settings ever since it was obeyed or refused. After a power cut no member answers, and
-	// nothing else tells a leftover flag from a lost majority. A restore removes the file
-	// with the rest of raft.
-	forceUsedFile = "raft/force-new-cluster.used"
-
 	// forceConfirmedFile is the operator's word that the members who accept connections
 	// without answering are gone, and only their proxies are left. It counts for one start.
 	forceConfirmedFile = "raft/force-new-cluster.confirmed"
@@ -41,7 +36,7 @@ const (
 
 // force obeys --force-new-cluster, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
-	used := filepath.Join(n.dir, filepath.FromSlash(forceUsedFile))
+	used := filepath.Join(n.dir, filepath.FromSlash(nodefile.ForceUsed))
 	confirmation := filepath.Join(n.dir, filepath.FromSlash(forceConfirmedFile))
 	confirmed := os.Remove(confirmation) == nil
 	_, err := os.Stat(used)
@@ -195,7 +190,7 @@ func accepts(ctx context.Context, address string) bool {
 // running returns the evidence that the cluster works without forcing, with advice, or "".
 func (all probes) running(self uint64, own []raftlog.Member) string {
 	if up := all.majority(self, own); up != "" {
-		return fmt.Sprintf("the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag", up)
+		return fmt.Sprintf("the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag. If those nodes started with empty directories, see \"Nodes that started empty\" in docs/cluster.md", up)
 	}
 	if up := all.names(probeRejects); up != "" {
 		return fmt.Sprintf("the cluster is running and rejects this node: %s. Leave those nodes running, and remove the flag. If this node was removed, add it again with an empty data directory", up)

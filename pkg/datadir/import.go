@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -73,8 +76,14 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 	opt.ClusterID = t.clusterID
 	if t.cluster != nil {
 		im.digest = sha256.New()
+		used := filepath.Join(t.dir, filepath.FromSlash(nodefile.ForceUsed))
+		_, unused := os.Stat(used)
 		opt.OnInstalled = func() error {
-			return t.cluster.begin(t.dir, im.head.Position, binary.BigEndian.AppendUint64(im.digest.Sum(nil), uint64(im.head.Revision)))
+			err := t.cluster.begin(t.dir, im.head.Position, binary.BigEndian.AppendUint64(im.digest.Sum(nil), uint64(im.head.Revision)))
+			if err == nil && unused == nil { // a leftover flag stays harmless
+				err = durable.Write(used, nil)
+			}
+			return err
 		}
 	}
 	var err error

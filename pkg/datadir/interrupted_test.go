@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/nodefile"
@@ -52,5 +53,27 @@ func TestRestoreEndsBeforeRaftLog(t *testing.T) {
 		if _, node, err := raftlog.Identify(dir); node || err != nil {
 			t.Errorf("a single server's directory: %v, %v", node, err)
 		}
+	}
+}
+
+// TestRestoreOverLeftovers: a restore keeps the mark of a leftover --force-new-cluster, and removes
+// a rollback journal, which SQLite would play into the new database.
+func TestRestoreOverLeftovers(t *testing.T) {
+	dir, src := t.TempDir(), keys{3, "v"}
+	used, journal := filepath.Join(dir, nodefile.ForceUsed), filepath.Join(dir, "keelson.db-journal")
+	if err := errors.Join(restore(t, dir, "a", twoNodes, src, false), os.WriteFile(used, nil, 0o600), os.WriteFile(journal, []byte("hot"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Place(dir).Check(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "unfinished transaction") {
+		t.Errorf("check beside a rollback journal: %v", err)
+	}
+	if err := restore(t, dir, "a", twoNodes, src, true); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(used); err != nil {
+		t.Error(err)
+	}
+	if report, err := Place(dir).Check(t.Context(), nil); err != nil || report.Count() > 0 {
+		t.Errorf("check after the restore: %+v, %v", report, err)
 	}
 }

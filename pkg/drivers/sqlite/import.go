@@ -242,7 +242,7 @@ func (im *Importer) install() error {
 	dir := filepath.Dir(im.path)
 	stale := []string{filepath.Join(dir, NameFile)}
 	if !im.opt.Replace { // else the old database still needs them
-		stale = append(stale, im.path+"-shm", im.path+journalSuffix)
+		stale = append(stale, im.path+"-shm", im.path+"-journal", im.path+journalSuffix)
 	}
 	steps := []func() error{
 		func() error { return remove(stale...) },
@@ -251,7 +251,7 @@ func (im *Importer) install() error {
 	if im.opt.Replace {
 		steps = append(steps,
 			func() error { return durable.Write(im.path, []byte(cutOff)) },
-			func() error { return remove(im.path+"-wal", im.path+"-shm", im.path+journalSuffix) },
+			func() error { return remove(im.path+"-wal", im.path+"-shm", im.path+"-journal", im.path+journalSuffix) },
 			im.opt.OnReplace,
 			func() error { return durable.Sync(dir) },
 		)
