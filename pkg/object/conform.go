@@ -29,23 +29,26 @@ func (o Object) BuiltIn() (known bool, dropped int) {
 }
 
 // CheckTypes returns an error if a field of a built-in kind has a type that kube-apiserver
-// rejects, such as text in place of a number. The error names the field, never its value.
+// rejects, such as text in place of a number, a number that overflows or a malformed quantity.
+// The error names the field, never its value.
 func (o Object) CheckTypes() error {
-	at, known := table().Kinds[o.StoredAs()]
-	if !known {
-		return nil
+	var path string
+	if at, known := table().Kinds[o.StoredAs()]; known {
+		path = o.mistyped(at, o.Fields)
+	} else if known, _ := o.BuiltIn(); known {
+		path = o.mistypedExtension()
 	}
-	if path := mistyped(at, o.Fields); path != "" {
-		return fmt.Errorf("the field %s has the wrong type", strings.TrimPrefix(path, "."))
+	if path != "" {
+		return fmt.Errorf("the field %s has the wrong type or an invalid value", strings.TrimPrefix(path, "."))
 	}
 	return nil
 }
 
 // mistyped returns the path of the first field with a wrong type, or "".
-func mistyped(message int, fields map[string]any) string {
+func (o Object) mistyped(message int, fields map[string]any) string {
 	for _, f := range table().Messages[message] {
 		if f.Name == "" {
-			if path := mistyped(f.Message, fields); path != "" {
+			if path := o.mistyped(f.Message, fields); path != "" {
 				return path
 			}
 			continue
@@ -63,18 +66,24 @@ func mistyped(message int, fields map[string]any) string {
 			entries, ok = value.(map[string]any)
 			values = slices.Collect(maps.Values(entries))
 		}
-		if !ok || slices.ContainsFunc(values, func(v any) bool { return !hasType(v, f.Type) }) {
+		if !ok || slices.ContainsFunc(values, func(v any) bool { return !hasType(v, f.Type) || o.overflows(v, f) }) {
 			return "." + f.Name
 		}
 		for _, v := range values {
 			if inner, ok := v.(map[string]any); ok && f.Type == schema.Struct {
-				if path := mistyped(f.Message, inner); path != "" {
+				if path := o.mistyped(f.Message, inner); path != "" {
 					return "." + f.Name + path
 				}
 			}
 		}
 	}
 	return ""
+}
+
+// overflows reports whether a number is too large for its field. Protobuf decoders truncate it.
+func (o Object) overflows(value any, f schema.Field) bool {
+	n, _ := value.(int64)
+	return o.storedAs == "" && (f.Int32 || f.Type == schema.IntOrString) && n != int64(int32(n))
 }
 
 func hasType(value any, t schema.Type) bool {
@@ -108,11 +117,12 @@ func textHasType(text string, t schema.Type) bool {
 	case schema.Duration:
 		_, err = time.ParseDuration(text)
 	case schema.Quantity:
-		return quantityText.MatchString(strings.TrimSpace(text))
+		text = strings.TrimSpace(text)
+		return text != "" && quantityText.MatchString(text)
 	default:
 		return t == schema.String || t == schema.IntOrString
 	}
 	return err == nil
 }
 
-var quantityText = regexp.MustCompile(`^[+-]?[0-9.]*([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]+)?$`)
+var quantityText = regexp.MustCompile(`^[+-]?[0-9]*\.?[0-9]*([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]+)?$`)

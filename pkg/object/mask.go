@@ -13,7 +13,7 @@ const masked = "***"
 // The parts of a Secret that are known to hold no secret. Everything else is masked: tools keep
 // copies of the data in annotations, and damage can move it into any field.
 var (
-	harmlessFields   = []string{"apiVersion", "kind", "type", "immutable"}
+	harmlessFields   = []string{"type", "immutable"}
 	harmlessMetadata = []string{
 		"name", "generateName", "namespace", "selfLink", "uid", "resourceVersion", "generation", "creationTimestamp",
 		"deletionTimestamp", "deletionGracePeriodSeconds", "labels", "finalizers",
@@ -56,6 +56,7 @@ func (o Object) Mask() {
 			o.Fields[name] = maskExcept(value, nil)
 		case name == "metadata":
 			maskMetadata(nested.Map(value)) // Decode makes it a map
+		case name == "apiVersion" && value == "v1", name == "kind" && value == "Secret":
 		case !slices.Contains(harmlessFields, name):
 			o.Fields[name] = masked
 		}

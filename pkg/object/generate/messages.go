@@ -159,7 +159,7 @@ func (b *builder) field(d declaration, typ ast.Expr, tag reflect.StructTag) (fie
 func (b *builder) setType(field *schema.Field, d declaration, typ ast.Expr) error {
 	// A list of strings is a message only inside a list or a map.
 	if basic, ok := basicTypes[types.ExprString(typ)]; ok && (basic != schema.Strings || field.Shape != schema.Value) {
-		field.Type = basic
+		field.Type, field.Int32 = basic, types.ExprString(typ) == "int32"
 		return nil
 	}
 	shaped := func(shape schema.Shape, element ast.Expr) error {

@@ -31,6 +31,8 @@ type Field struct {
 	Message int    `json:"m,omitempty"` // in Messages, if Type is Struct
 	Shape   Shape  `json:"s,omitempty"`
 
+	Int32 bool `json:"i,omitempty"` // an Int of 32 bits
+
 	OmitEmpty bool `json:"e,omitempty"` // as encoding/json has it: empty is no value, list or map, but never a struct
 	OmitZero  bool `json:"z,omitempty"`
 

@@ -1,0 +1,36 @@
+package object
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestCheckTypes(t *testing.T) {
+	const (
+		deployment = `{"apiVersion":"apps/v1","kind":"Deployment",`
+		quota      = `{"apiVersion":"v1","kind":"ResourceQuota",`
+		crd        = `{"apiVersion":"apiextensions.k8s.io/v1beta1","kind":"CustomResourceDefinition",`
+	)
+	for value, field := range map[string]string{
+		deployment + `"spec":{"replicas":3000000000}}`:                                                                                                        "spec.replicas",
+		deployment + `"spec":{"strategy":{"rollingUpdate":{"maxSurge":3000000000}}}}`:                                                                         "maxSurge",
+		deployment + `"spec":{"replicas":2147483647},"status":{"observedGeneration":3000000000}}`:                                                             "",
+		quota + `"spec":{"hard":{"cpu":"1.2.3"}}}`:                                                                                                            "spec.hard",
+		quota + `"spec":{"hard":{"cpu":""}}}`:                                                                                                                 "spec.hard",
+		quota + `"spec":{"hard":{"a":"1.5Gi","b":".5","c":"1e3","d":"-2m"}}}`:                                                                                 "",
+		string(stored("v1", "ResourceQuota", message(2, message(1, message(1, "cpu", 2, message(1, "1.0.Mi")))))):                                             "spec.hard",
+		crd + `"spec":{"versions":[{"served":"true"}]}}`:                                                                                                      "served",
+		crd + `"metadata":{"labels":{"a":1}}}`:                                                                                                                "metadata.labels",
+		crd + `"spec":{"version":"v1","validation":{"openAPIV3Schema":{"items":{"maxLength":"1"}}}}}`:                                                         "maxlength",
+		crd + `"spec":{"version":"v1","validation":{"openAPIV3Schema":{"additionalProperties":true}}},"status":{"conditions":[{"lastTransitionTime":null}]}}`: "",
+		`{"apiVersion":"apiregistration.k8s.io/v1","kind":"APIService","spec":{"service":{"port":"1"}}}`:                                                      "port",
+	} {
+		o, err := Decode([]byte(value), 1)
+		if err != nil {
+			t.Fatalf("%q: %v", value, err)
+		}
+		if err := o.CheckTypes(); (err == nil) != (field == "") || err != nil && !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(field)) {
+			t.Errorf("%q: got %v, want an error for the field %q", value, err, field)
+		}
+	}
+}
