@@ -178,6 +178,7 @@ func TestDeleteDamagedObjectAdvice(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
 	const key = "/registry/configmaps/shop/broken"
+	s.object("/registry/configmaps/shop/sound", "v1", "ConfigMap", "", "") // a store without objects gives exit code 4
 	s.put(key, `{"apiVersion":`)
 	refuses(t, "shop/broken", "check", "--objects", "--from", s.endpoint)
 	s.remove(key)

@@ -108,3 +108,103 @@ func TestUndeleteApplyFlags(t *testing.T) {
 	s.undeletes("ns/shop --apply --context=", "", exitUsage, "--context is empty")
 	s.undeletes("ns/shop --apply --kubeconfig="+s.dir+"/none", "", exitUsage, "no kubeconfig at")
 }
+
+func TestUndeleteNeverRestoresRequests(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/certificatesigningrequests/a", "certificates.k8s.io/v1", "CertificateSigningRequest", "", "")
+	s.remove("/registry/certificatesigningrequests/a")
+	s.undeletes("csr/a --include=all", "", exitOK, "you would become the requester")
+}
+
+func TestUndeleteDependents(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	owned := func(uid, apiVersion, kind, owner string) string {
+		return `"uid":"` + uid + `","ownerReferences":[{"apiVersion":"` + apiVersion + `","kind":"` + kind + `","uid":"` + owner + `","controller":true}],`
+	}
+	keys := []string{
+		"/registry/secrets/shop/rotated", "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "/registry/test.io/ships/shop/argo",
+		"/registry/secrets/shop/password", "/registry/statefulsets/shop/db", "/registry/pods/shop/db-0", "/registry/secrets/shop/bystander",
+		"/registry/deployments/shop/web", "/registry/replicasets/shop/web-1", "/registry/pods/shop/web-1-a",
+	}
+	s.object(keys[0], "v1", "Secret", owned("rotated", "test.io/v1", "Ship", "argo"), "")
+	s.object(keys[1], "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
+	s.object(keys[2], "test.io/v1", "Ship", `"uid":"argo",`, "")
+	s.object(keys[3], "v1", "Secret", owned("password", "test.io/v1", "Ship", "argo"), "")
+	s.object(keys[4], "apps/v1", "StatefulSet", owned("db", "test.io/v1", "Ship", "argo"), `,"status":{"replicas":1}`)
+	s.object(keys[5], "v1", "Pod", owned("db-0", "apps/v1", "StatefulSet", "db"), "")
+	s.object(keys[6], "v1", "Secret", `"uid":"bystander",`, "")
+	s.object(keys[7], "apps/v1", "Deployment", `"uid":"web",`, `,"spec":{"paused":true}`)
+	s.object(keys[8], "apps/v1", "ReplicaSet", owned("web-1", "apps/v1", "Deployment", "web"), "")
+	s.object(keys[9], "v1", "Pod", owned("web-1-a", "apps/v1", "ReplicaSet", "web-1"), "")
+	for _, key := range keys {
+		s.remove(key)
+	}
+	s.undeletes("crd/ships.test.io", "ships.test.io password db-0 db argo", exitOK, "unfinished rollout")
+	s.undeletes("deploy/web -n shop", "web-1 web", exitOK, "is paused", "1 Pod (recreated")
+}
+
+// TestUndeleteFormerDeletion follows the advice to add --revision.
+func TestUndeleteFormerDeletion(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const namespace, precious = "/registry/namespaces/shop", "/registry/configmaps/shop/precious"
+	s.object(namespace, "v1", "Namespace", "", "") // 2
+	s.object(precious, "v1", "ConfigMap", "", "")
+	s.object(namespace, "v1", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "") // 4
+	s.remove(precious)
+	s.remove(namespace)
+	s.object(namespace, "v1", "Namespace", "", "")
+	s.remove(namespace)
+	s.undeletes("ns/shop", "shop", exitOK, "add --revision=3")
+	s.undeletes("ns/shop --revision=3", "shop precious", exitOK)
+	s.object(namespace, "v1", "Namespace", "", "") // 9
+	s.stop()
+	prints(t, exitOK, "undelete ns/shop --from="+s.dir, "add --revision=7")
+}
+
+func TestUndeleteKeepsVolumeBound(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const claim = "/registry/persistentvolumeclaims/shop/c"
+	s.object(claim, "v1", "PersistentVolumeClaim", `"uid":"u",`, "")
+	s.object("/registry/persistentvolumes/v", "v1", "PersistentVolume", "", `,"spec":{"claimRef":{"namespace":"shop","name":"c","uid":"u"}}`)
+	if out := s.undeletes("pv/v --revision=3", "v", exitOK); !strings.Contains(out, "uid: u") {
+		t.Errorf("the volume lost its claim:\n%s", out)
+	}
+	s.remove(claim)
+	if out := s.undeletes("pv/v --revision=3", "v", exitOK); strings.Contains(out, "uid: u") {
+		t.Errorf("the volume refers to a deleted claim:\n%s", out)
+	}
+}
+
+func TestUndeleteQuotesMergeKey(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/test.io/ships/shop/a", "test.io/v1", "Ship", "", `,"spec":{"<<":{"a":"b"}}`)
+	s.remove("/registry/test.io/ships/shop/a")
+	out := s.undeletes("/registry/test.io/ships/shop/a", "a", exitOK)
+	var parsed struct{ Spec map[string]any }
+	must(t, yaml.Unmarshal([]byte(out), &parsed))
+	if parsed.Spec["<<"] == nil {
+		t.Errorf("got %q", out)
+	}
+}
+
+func TestDamagedSecretKindIsHidden(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	hides := func(code int, args string) {
+		t.Helper()
+		if out := prints(t, code, args+" -n shop --from="+s.endpoint); strings.Contains(strings.ToLower(out), "canary") {
+			t.Errorf("%s shows the Secret:\n%s", args, out)
+		}
+	}
+	s.object("/registry/secrets/shop/s", "v1 canary", "Secret canary", "", "")
+	for _, args := range []string{"get secret/s", "ls", "log"} {
+		hides(exitOK, args)
+	}
+	s.remove("/registry/secrets/shop/s")
+	hides(exitFailed, "undelete secret/s")
+}

@@ -71,7 +71,7 @@ func TestWeb(t *testing.T) {
 	s.object(secret, "v1", "Secret", managed(), `,"data":{"p":"c2VjcmV0"}`) // 6
 	s.object(secret, "v1", "Secret", managed(), `,"data":{"p":"b3RoZXI="}`)
 	s.put("/config/app", "plain\x1b[31m") // 8
-	undeletes := regexp.MustCompile(`(keelson undelete .*) \| kubectl (create|replace) -f -`)
+	undeletes := regexp.MustCompile(`(keelson undelete .*) (--apply|\| kubectl replace -f -)`)
 	check := func(v *visitor, from string) {
 		t.Helper()
 		for _, tt := range []struct{ path, want string }{
@@ -98,6 +98,9 @@ func TestWeb(t *testing.T) {
 			if found == nil {
 				t.Errorf("%s, %s has no command", from, path)
 				continue
+			}
+			if found[2] == "--apply" { // without an API server, print what it would be sent
+				found[1] += " --show-secrets"
 			}
 			shell := command(t.TempDir())
 			shell.Path, shell.Args = "/bin/sh", []string{"sh", "-c", `keelson() { "$0" "$@"; }; ` + found[1], os.Args[0]}

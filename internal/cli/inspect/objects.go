@@ -303,7 +303,7 @@ func (e *entry) title() string {
 	if e.resource.Name == "" {
 		return e.key
 	}
-	kind := cmp.Or(strings.ToLower(e.object.Kind()), strings.ToLower(e.resource.Kind), e.resource.Name)
+	kind := strings.ToLower(cmp.Or(e.resource.Kind, e.object.Kind(), e.resource.Name)) // a damaged object may have any kind
 	if e.resource.Group != "" {
 		kind += "." + e.resource.Group
 	}

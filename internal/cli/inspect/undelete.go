@@ -94,7 +94,7 @@ func newUndelete(environ []string) *cobra.Command {
 		u.Include = func(reason string) bool {
 			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all")
 		}
-		flags.showSecrets = flags.showSecrets || client != nil // they go to the API server, and are not printed
+		u.applying = client != nil
 		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 			if u.objectReader, err = flags.open(ctx, cmd, environ, true); err != nil {
 				return err
@@ -125,11 +125,11 @@ type undeleter struct {
 	*objectReader
 	manifest.Maker
 
-	candidates   []*candidate
-	byKey        map[string]*candidate
-	definitions  map[string]object.Object // by key
-	current      *entry                   // the object whose manifest is being made
-	skipExisting bool                     // false with --apply, which may have to complete an existing object
+	candidates  []*candidate
+	byKey       map[string]*candidate
+	definitions map[string]object.Object // by key
+	current     *entry                   // the object whose manifest is being made
+	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
 
 	skipped    map[string]map[string][]string // names, by reason and kind
 	unreadable []string
@@ -152,8 +152,15 @@ func fullTitle(e *entry) string {
 // prepare decodes a candidate into u.current and returns its manifest, which has no Fields if
 // the object is left out or unreadable.
 func (u *undeleter) prepare(c *candidate) object.Object {
-	e := u.decodeEntry(&c.Version)
+	decode := u.decodeEntry
+	if u.applying {
+		decode = u.peek
+	}
+	e := decode(&c.Version)
 	u.current = e
+	if e.err == nil && u.masks(e.key, e.object) && e.object.StoredAs() != "v1 Secret" {
+		e.object, e.err = object.Object{}, errHiddenSecret // damage may have moved the data into the kind
+	}
 	if e.err == nil && len(e.object.Unknown) > 0 && (e.resource.Kind == "" || slices.Contains(e.object.Unknown, "2")) {
 		// Field 2 is the spec. The rest would be an empty shell of the object.
 		e.err = fmt.Errorf("keelson cannot decode the kind %s of %s", escape(e.object.Kind()), escape(e.object.APIVersion()))
@@ -183,7 +190,7 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		u.skip(left, e)
 	case earlier:
 		u.skip(deletedEarlier, e)
-	case c.exists && u.skipExisting:
+	case c.exists && !u.applying:
 		u.skip(existsAgain, e)
 	default:
 		return made
@@ -206,8 +213,13 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	u.skipExisting = true
-	u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, owner) }
+	u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, u.current.namespace, owner) }
+	u.Bound = func(namespace, name, uid string) bool {
+		if u.location.Kind != cli.KindServer {
+			u.notef("%s is printed without the UID of its claim, for kubectl create; kubectl replace would unbind a volume that is in use", fullTitle(u.current))
+		}
+		return u.ownerExists(ctx, namespace, manifest.Owner{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: name, UID: uid})
+	}
 	u.Retained = func(volume string) bool {
 		keeps, note := volumes.keepsVolume(volume, u.current)
 		if note != "" {
@@ -291,11 +303,12 @@ func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
 	}
 }
 
-// printableYAML returns a manifest in which characters that change the direction of text are
-// escaped. The YAML library escapes only control characters, so each gets one as a stand-in.
+// printableYAML returns a manifest in which YAML's merge key and characters that change the
+// direction of text are escaped. The YAML library escapes only control characters, so each gets
+// one as a stand-in.
 func printableYAML(o object.Object) ([]byte, error) {
 	text, err := o.YAML()
-	if err != nil || !bytes.ContainsFunc(text, func(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }) {
+	if err != nil || !bytes.Contains(text, []byte("<<:")) && !bytes.ContainsFunc(text, func(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }) {
 		return text, err
 	}
 	mark := rand.Text()
@@ -305,7 +318,7 @@ func printableYAML(o object.Object) ([]byte, error) {
 		case string:
 			var b strings.Builder
 			for _, r := range value {
-				if unicode.Is(unicode.Bidi_Control, r) {
+				if value == "<<" || unicode.Is(unicode.Bidi_Control, r) {
 					fmt.Fprintf(&b, "\x01%s%04x", mark, r)
 				} else {
 					b.WriteRune(r)

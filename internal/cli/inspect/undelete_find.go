@@ -32,6 +32,7 @@ type candidate struct {
 	resource object.Resource
 	earlier  bool // it was deleted before its namespace or definition
 	exists   bool // it was deleted, and exists again
+	held     bool // see manifest.Held
 
 	uid, owner string // owner is the UID of its first owner
 }
@@ -58,10 +59,22 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 			return err
 		}
 	}
+	if revision == 0 {
+		if err := u.collectDependents(ctx); err != nil {
+			u.notef("cannot tell which objects were deleted with their owners: %s", err)
+		}
+	}
 	// Dependents precede their owners, whose controllers would otherwise create new ones.
-	owners := make(map[string]string)
+	owners, held := make(map[string]string), make(map[string]bool)
 	for _, c := range u.candidates {
-		owners[c.uid] = c.owner
+		owners[c.uid], held[c.uid] = c.owner, c.held && !c.exists && c.uid != ""
+	}
+	u.Holds = func(uid string) bool { return held[uid] }
+	place := func(c *candidate) object.Resource {
+		if held[c.owner] && c.resource.Kind == "Pod" {
+			return object.Resource{Group: "apps", Name: "controllerrevisions"}
+		}
+		return c.resource
 	}
 	depth := func(c *candidate) (n int) {
 		for uid := c.owner; uid != "" && n < 10; uid = owners[uid] { // references can form a cycle
@@ -70,7 +83,7 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 		return n
 	}
 	slices.SortStableFunc(u.candidates, func(a, b *candidate) int {
-		return cmp.Or(manifest.Compare(a.resource, b.resource), cmp.Compare(depth(b), depth(a)))
+		return cmp.Or(manifest.Compare(place(a), place(b)), cmp.Compare(depth(b), depth(a)))
 	})
 	return u.readDefinitions(ctx)
 }
@@ -81,7 +94,7 @@ func (u *undeleter) add(v *past.Version) *candidate {
 		return c
 	}
 	e := u.peek(v)
-	c := &candidate{Version: *v, resource: e.resource, uid: nested.String(e.object.Fields, "metadata", "uid")}
+	c := &candidate{Version: *v, resource: e.resource, held: manifest.Held(e.object), uid: nested.String(e.object.Fields, "metadata", "uid")}
 	c.Key, c.Value, c.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), nil
 	if owners := nested.List(e.object.Fields, "metadata", "ownerReferences"); len(owners) > 0 {
 		c.owner = nested.String(owners[0], "uid")
@@ -136,6 +149,7 @@ type deletion struct {
 	time     time.Time
 	created  int64 // the revision at which the deleted object was created
 	exists   bool  // the key was created again
+	previous int64 // where the deletion before this one began
 }
 
 // collectWithContents finds a namespace or a definition with everything in it.
@@ -152,6 +166,7 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	case !stored:
 		return u.notFound(t)
 	case began.exists && !u.live:
+		u.noteDeletion(t, began.revision)
 		return u.Live(ctx, within, newest, add)
 	case began.revision == 0 && compacted > 1:
 		return fmt.Errorf("%w; a deletion before revision %d is compacted, and a backup may have the objects (--from)", u.notDeleted(t), compacted)
@@ -160,6 +175,7 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	case began.revision <= compacted:
 		u.notef("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and a backup may have them", t.label, compacted)
 	}
+	u.noteDeletion(t, began.previous)
 	revision = max(began.revision-1, compacted)
 	if err := u.Live(ctx, within, revision, add); err != nil {
 		return err
@@ -177,6 +193,14 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		}
 		return nil
 	})
+}
+
+// noteDeletion points to the contents of a namespace or definition before a deletion that
+// undelete does not reverse.
+func (u *undeleter) noteDeletion(t target, revision int64) {
+	if _, compacted := u.Revisions(); revision > max(compacted, 1) {
+		u.notef("%s was deleted at revision %d and created again; to restore what it contained before that, add --revision=%d", t.label, revision, revision-1)
+	}
 }
 
 // collectEarlier finds the objects that were deleted shortly before their namespace or
@@ -205,9 +229,9 @@ func (u *undeleter) deletionBegan(ctx context.Context, t target) (began deletion
 			began.exists = true
 		case began.revision != 0 && !began.exists:
 		case v.Unseen != 0: // it began there or later; the objects in between are unknown
-			began = deletion{revision: v.Unseen + 1, created: created}
+			began = deletion{revision: v.Unseen + 1, created: created, previous: began.revision}
 		default:
-			began = deletion{revision: v.Revision, time: v.Time, created: created}
+			began = deletion{revision: v.Revision, time: v.Time, created: created, previous: began.revision}
 		}
 		return nil
 	})
@@ -383,7 +407,7 @@ func (u *undeleter) readDefinitions(ctx context.Context) error {
 
 // ownerExists reports whether an owner still exists, and is the same object. Only a server is
 // asked: a backup does not know it, and a database would be read as a whole each time.
-func (u *undeleter) ownerExists(ctx context.Context, owner manifest.Owner) bool {
+func (u *undeleter) ownerExists(ctx context.Context, namespace string, owner manifest.Owner) bool {
 	if u.location.Kind != cli.KindServer {
 		return false
 	}
@@ -397,7 +421,7 @@ func (u *undeleter) ownerExists(ctx context.Context, owner manifest.Owner) bool 
 	}
 	key := u.prefix + r.Prefix + "/" + owner.Name
 	if r.Namespaced {
-		key = u.prefix + r.Prefix + "/" + u.current.namespace + "/" + owner.Name
+		key = u.prefix + r.Prefix + "/" + namespace + "/" + owner.Name
 	}
 	exists := false
 	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {

@@ -327,9 +327,6 @@ func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 	if shown != last {
 		command += fmt.Sprintf(" --revision=%d", e.Revision)
 	}
-	if e.resource.Name == "secrets" || e.resource.Name == "namespaces" {
-		command += " --show-secrets"
-	}
 	s.cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch f.Name {
 		case "from":
@@ -341,7 +338,10 @@ func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 		}
 	})
 	if versions[last].Deleted || !s.live {
-		return command + " | kubectl create -f -"
+		return command + " --apply"
+	}
+	if e.resource.Name == "secrets" || e.resource.Name == "namespaces" {
+		command += " --show-secrets"
 	}
 	return command + " | kubectl replace -f -"
 }

@@ -63,6 +63,7 @@ type restorer struct {
 	namespaces map[string]bool     // those that the run has created
 	defined    map[string]bool     // group and kind of the run's definitions that exist
 	missing    map[string]string   // by namespace, a claim or Secret that failed
+	planned    []*Object           // what a dry run would have created so far
 }
 
 // Run restores the objects, and reports each outcome. A refused object does not stop it. The
@@ -188,16 +189,47 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 			return nil
 		}
 	}
+	if needed := r.plannedDependency(o, err); needed != nil {
+		o.created = true
+		r.report(o.Title, "would be created (not validated: "+needed.Title+" does not exist yet)")
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	if o.created = true; !r.dryRun {
+	if o.created = true; r.dryRun {
+		r.planned = append(r.planned, o)
+	} else {
 		o.current = made
 	}
 	if o.is("Namespace") {
 		r.namespaces[o.name()] = true
 	}
 	r.did(o, "created")
+	return nil
+}
+
+// notFoundTexts has, by kind, how the API server refuses an object that refers to a missing one.
+var notFoundTexts = map[string]string{
+	"ServiceAccount": `serviceaccount "%s" not found`,
+	"PriorityClass":  `no PriorityClass with name %s was found`,
+	"RuntimeClass":   `RuntimeClass "%s" not found`,
+	"Role":           `.rbac.authorization.k8s.io "%s" not found`,
+	"ClusterRole":    `.rbac.authorization.k8s.io "%s" not found`,
+}
+
+// plannedDependency returns the object whose absence caused a refusal, if a real run would have
+// created it by now.
+func (r *restorer) plannedDependency(o *Object, err error) *Object {
+	if err == nil {
+		return nil
+	}
+	for _, p := range r.planned {
+		text, known := notFoundTexts[p.kind()]
+		if known && !p.custom() && (p.namespace() == "" || p.namespace() == o.namespace()) && strings.Contains(err.Error(), fmt.Sprintf(text, p.name())) {
+			return p
+		}
+	}
 	return nil
 }
 

@@ -1,12 +1,14 @@
 // Package manifest turns stored objects into manifests that an API server accepts.
 //
-// Invariant: only objects that a known controller recreates, rollout history, and finished or
-// short-lived objects are left out. Manifests keep every field that a person or a program has
-// set. They lack what the control plane chose: identities, times, status, nodes, and addresses
-// and ports that nobody asked for.
+// Invariant: only objects that a known controller recreates, rollout history, certificate
+// requests, and finished or short-lived objects are left out. Manifests keep every field that a
+// person or a program has set. They lack what the control plane chose: identities, times,
+// status, nodes, and addresses and ports that nobody asked for.
 package manifest
 
 import (
+	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -22,6 +24,9 @@ const (
 	Momentary  = "short-lived"
 	Ended      = "finished"
 	Superseded = "rollout history"
+
+	// Requested is the one reason that Maker.Include cannot override.
+	Requested = "never restored: you would become the requester, and the request could be approved with your permissions"
 )
 
 // Owner is an object that another one belongs to.
@@ -38,6 +43,12 @@ type Maker struct {
 	// delete an object whose owner does not.
 	Lives func(Owner) bool
 
+	// Bound reports whether the claim with this UID still exists, so its volume must stay bound.
+	Bound func(namespace, name, uid string) bool
+
+	// Holds reports whether the owner with this UID is being restored and is Held.
+	Holds func(uid string) bool
+
 	// Include reports whether objects are wanted although they have a reason to be left out.
 	Include func(reason string) bool
 
@@ -45,7 +56,7 @@ type Maker struct {
 	// it is unknown.
 	Definition func(custom object.Object) object.Object
 
-	// Warn is told why the API server may refuse the manifest that is being made.
+	// Warn is told why the manifest that is being made may be refused, or differ in effect.
 	Warn func(text string)
 
 	selecting map[string]bool // services whose endpoints are made by a controller
@@ -53,7 +64,7 @@ type Maker struct {
 
 // Make returns the manifest of an object, or why it is left out. o stays as it is.
 func (m *Maker) Make(o object.Object) (made object.Object, left string) {
-	if left := m.skipReason(o); left != "" && (m.Include == nil || !m.Include(left)) {
+	if left := m.skipReason(o); left == Requested || left != "" && (m.Include == nil || !m.Include(left)) {
 		return object.Object{}, left
 	}
 	fields, _ := clone(o.Fields).(map[string]any)
@@ -76,15 +87,21 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 	delete(fields, "status")
 	m.upgrade(fields)
 	metadata, spec := nested.Map(fields, "metadata"), nested.Map(fields, "spec")
-	remove(nested.Map(metadata, "annotations"), "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
+	m.warnHeld(o, kind)
 	switch kind {
+	case "Deployment": // its controller copies the revision from the ReplicaSets, which keep theirs
+		remove(nested.Map(metadata, "annotations"), "deployment.kubernetes.io/revision")
+	case "DaemonSet":
+		if !Held(o) { // otherwise its old pods could pass for updated ones
+			remove(nested.Map(metadata, "annotations"), "deprecated.daemonset.template.generation")
+		}
 	case "Namespace":
 		filter(spec, "finalizers", func(item any) bool { return item != "kubernetes" }) // each namespace gets it
 		if len(spec) == 0 {
 			delete(fields, "spec")
 		}
 	case "Service":
-		cleanService(o, spec)
+		m.cleanService(o, spec)
 	case "Pod":
 		cleanPod(o, spec)
 		filter(metadata, "finalizers", func(item any) bool { return item != "batch.kubernetes.io/job-tracking" })
@@ -93,7 +110,11 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 	case "PersistentVolumeClaim":
 		m.cleanClaim(spec, metadata)
 	case "PersistentVolume":
-		remove(nested.Map(spec, "claimRef"), "uid", "resourceVersion")
+		ref := nested.Map(spec, "claimRef")
+		if uid := nested.String(ref, "uid"); uid != "" && (m.Bound == nil || !m.Bound(nested.String(ref, "namespace"), nested.String(ref, "name"), uid)) {
+			delete(ref, "uid")
+		}
+		delete(ref, "resourceVersion")
 	case "Secret":
 		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that gets another identity
 			if remove(nested.Map(fields, "data"), "token", "ca.crt", "namespace"); len(nested.Map(fields, "data")) == 0 {
@@ -127,20 +148,54 @@ func (m *Maker) cleanMetadata(metadata map[string]any) {
 
 // cleanService keeps the addresses and ports that were requested explicitly, because others
 // refer to them. Those that the API server allocated may be in use by now.
-func cleanService(o object.Object, spec map[string]any) {
-	if spec["clusterIP"] != "None" && !isManaged(o, "f:spec", "f:clusterIP") && !isManaged(o, "f:spec", "f:clusterIPs") {
-		remove(spec, "clusterIP", "clusterIPs")
+func (m *Maker) cleanService(o object.Object, spec map[string]any) {
+	applied := appliedSpec(o)
+	authored := func(name string) bool {
+		value := applied[name]
+		return isManaged(o, "f:spec", "f:"+name) || value != nil && value != "" && value != 0.0
 	}
-	for _, name := range []string{"ipFamilies", "ipFamilyPolicy", "healthCheckNodePort"} {
-		if !isManaged(o, "f:spec", "f:"+name) {
+	var lost []string
+	release := func(fields map[string]any, name string) {
+		if value := fields[name]; value != nil {
+			lost = append(lost, fmt.Sprint(name, " ", value))
+		}
+		delete(fields, name)
+	}
+	if spec["clusterIP"] != "None" && !authored("clusterIP") && !authored("clusterIPs") {
+		release(spec, "clusterIP")
+		delete(spec, "clusterIPs")
+	}
+	for _, name := range []string{"ipFamilies", "ipFamilyPolicy"} {
+		if !authored(name) {
 			delete(spec, name)
 		}
 	}
+	if !authored("healthCheckNodePort") {
+		release(spec, "healthCheckNodePort")
+	}
 	for _, item := range nested.List(spec, "ports") {
-		if port, ok := item.(map[string]any); ok && !isManaged(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
-			remove(port, "nodePort")
+		port := nested.Map(item)
+		pinned := slices.ContainsFunc(nested.List(applied, "ports"), func(p any) bool {
+			return nested.Get[float64](p, "nodePort") == float64(nested.Get[int64](port, "nodePort"))
+		})
+		if !pinned && !isManaged(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
+			release(port, "nodePort")
 		}
 	}
+	if len(lost) > 0 {
+		m.warn("had %s; creating it allocates new values", strings.Join(lost, ", "))
+	}
+}
+
+// appliedSpec returns the spec that kubectl apply last sent. If that pinned a value which the
+// object already had, nothing changed, so managedFields does not record it.
+func appliedSpec(o object.Object) map[string]any {
+	var applied any
+	text := nested.String(o.Fields, "metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration")
+	if json.Unmarshal([]byte(text), &applied) != nil {
+		return nil
+	}
+	return nested.Map(applied, "spec")
 }
 
 // portKey returns the key of a service port in managedFields.
@@ -161,7 +216,7 @@ func isManaged(o object.Object, path ...string) bool {
 // admission refuses values that differ from its own.
 func cleanPod(o object.Object, spec map[string]any) {
 	remove(spec, "ephemeralContainers", "priority", "preemptionPolicy", "overhead")
-	if !isManaged(o, "f:spec", "f:nodeName") { // a scheduler's binding has no manager
+	if !isManaged(o, "f:spec", "f:nodeName") && nested.String(appliedSpec(o), "nodeName") == "" { // a scheduler's binding has no manager
 		delete(spec, "nodeName")
 	}
 	terms := nested.List(spec, "topologySpreadConstraints")

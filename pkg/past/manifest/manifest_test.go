@@ -63,6 +63,8 @@ func TestMake(t *testing.T) {
 			`"annotations":{"kubernetes.io/service-account.name":"a"}|,"type":"kubernetes.io/service-account-token"`},
 		{"a default account", "ServiceAccount", `,"name":"default"`, "", Controlled},
 		{"the certificate of the cluster", "ConfigMap", `,"name":"kube-root-ca.crt"`, "", Controlled},
+		{"a certificate request", "CertificateSigningRequest", "", `,"apiVersion":"certificates.k8s.io/v1"`, Requested},
+		{"a replica set's revision", "ReplicaSet", `,"annotations":{"deployment.kubernetes.io/revision":"3"}`, "", `"annotations":{"deployment.kubernetes.io/revision":"3"}|`},
 		{"an event", "Event", "", "", Momentary},
 	} {
 		o := stored(t, tt.kind, tt.metadata, tt.fields)
@@ -110,5 +112,41 @@ func TestCompare(t *testing.T) {
 		if _, ok := object.FindResource(name); !ok && name != "" {
 			t.Errorf("there is no %s", name)
 		}
+	}
+}
+
+func TestHeld(t *testing.T) {
+	const partition = `"spec":{"updateStrategy":{"rollingUpdate":{"partition":2}}},`
+	for _, tt := range []struct {
+		kind, fields string
+		held         bool
+	}{
+		{"Deployment", `"spec":{"paused":true}`, true},
+		{"Deployment", `"status":{"replicas":3,"updatedReplicas":1}`, true},
+		{"Deployment", `"status":{"replicas":3,"updatedReplicas":3}`, false},
+		{"StatefulSet", `"status":{"replicas":2}`, true},
+		{"StatefulSet", partition + `"status":{"observedGeneration":2,"currentRevision":"a","updateRevision":"b"}`, true},
+		{"StatefulSet", partition + `"status":{"observedGeneration":2,"currentRevision":"a","updateRevision":"a"}`, false},
+		{"DaemonSet", `"status":{"currentNumberScheduled":2,"updatedNumberScheduled":1}`, true},
+		{"DaemonSet", `"spec":{"updateStrategy":{"type":"OnDelete"}},"status":{"observedGeneration":1}`, true},
+		{"DaemonSet", `"spec":{"updateStrategy":{"type":"OnDelete"}},"status":{"observedGeneration":2}`, false},
+	} {
+		o, warned := stored(t, tt.kind, "", `,"apiVersion":"apps/v1",`+tt.fields), false
+		m := Maker{Warn: func(string) { warned = true }}
+		if m.Make(o); Held(o) != tt.held || warned != tt.held {
+			t.Errorf("%s %s: held %t, warned %t", tt.kind, tt.fields, Held(o), warned)
+		}
+	}
+}
+
+func TestAppliedValuesStay(t *testing.T) {
+	const applied = `,"annotations":{"kubectl.kubernetes.io/last-applied-configuration":` +
+		`"{\"spec\":{\"clusterIP\":\"10.0.0.1\",\"ports\":[{\"port\":1,\"nodePort\":30001},{\"port\":2}]}}"}`
+	var warning string
+	m := Maker{Warn: func(text string) { warning = text }}
+	made, _ := m.Make(stored(t, "Service", applied, `,"spec":{"clusterIP":"10.0.0.1","ports":[{"port":1,"nodePort":30001},{"port":2,"nodePort":30002}]}`))
+	spec, _ := json.Marshal(made.Fields["spec"])
+	if string(spec) != `{"clusterIP":"10.0.0.1","ports":[{"nodePort":30001,"port":1},{"port":2}]}` || !strings.HasPrefix(warning, "had nodePort 30002;") {
+		t.Errorf("got %s and the warning %q", spec, warning)
 	}
 }

@@ -17,7 +17,8 @@ var applyOrder = []string{
 	"priorityclasses", "runtimeclasses", "storageclasses", "volumeattributesclasses", "persistentvolumes", "persistentvolumeclaims",
 	"resourceclaimtemplates", "resourceclaims",
 	"services", "endpoints", "endpointslices",
-	"poddisruptionbudgets", "daemonsets", "statefulsets", "deployments", "replicasets", "replicationcontrollers", "cronjobs", "jobs", "pods",
+	"poddisruptionbudgets", "controllerrevisions", "replicasets", // their owners adopt them, and continue their numbering
+	"daemonsets", "statefulsets", "deployments", "replicationcontrollers", "cronjobs", "jobs", "pods",
 	"horizontalpodautoscalers", "ingresses", "",
 	"resourcequotas", // what they count is refused until a controller has counted
 	"validatingadmissionpolicies", "validatingadmissionpolicybindings", "mutatingadmissionpolicies", "mutatingadmissionpolicybindings",

@@ -51,6 +51,12 @@ var managedByLabel = map[string][]string{
 	"APIService":    {"kube-aggregator.kubernetes.io/automanaged", "true", "onstart"},
 }
 
+// requests lists the kinds that are approved according to who created them. A copy also lacks
+// the status that records a denial.
+var requests = []string{
+	"certificates.k8s.io/CertificateSigningRequest", "certificates.k8s.io/PodCertificateRequest", "cert-manager.io/CertificateRequest",
+}
+
 // skipReason returns why an object is left out, or "".
 func (m *Maker) skipReason(o object.Object) string {
 	kind, id := BuiltinKind(o), o.Namespace()+"/"+o.Name()
@@ -62,11 +68,13 @@ func (m *Maker) skipReason(o object.Object) string {
 	}
 	label := managedByLabel[kind]
 	switch {
-	case slices.Contains([]string{"Event", "Lease", "LeaseCandidate", "PodCertificateRequest"}, kind):
+	case slices.Contains(requests, groupOf(o.APIVersion())+"/"+o.Kind()):
+		return Requested
+	case slices.Contains([]string{"Event", "Lease", "LeaseCandidate"}, kind):
 		return Momentary
 	case finished(o, kind):
 		return Ended
-	case controlled(o, kind):
+	case m.controlled(o, kind):
 		if kind == "ControllerRevision" || kind == "ReplicaSet" && nested.Map(o.Fields, "spec")["replicas"] == int64(0) {
 			return Superseded
 		}
@@ -82,11 +90,14 @@ func (m *Maker) skipReason(o object.Object) string {
 }
 
 // controlled reports whether the controller of the object's owner recreates it.
-func controlled(o object.Object, kind string) bool {
+func (m *Maker) controlled(o object.Object, kind string) bool {
 	annotations := nested.Map(o.Fields, "metadata", "annotations")
 	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
 		if !nested.Get[bool](owner, "controller") || !slices.Contains(recreatedBy[kind], groupOf(nested.String(owner, "apiVersion"))+"/"+nested.String(owner, "kind")) {
 			continue
+		}
+		if m.Holds != nil && m.Holds(nested.String(owner, "uid")) {
+			return false
 		}
 		switch kind {
 		case "PersistentVolumeClaim": // the claim of an ephemeral volume is named after its pod
