@@ -110,6 +110,9 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 	err = l.Retry(ctx, l.Timeout+time.Duration(a.Bytes)*time.Second/slowestNetwork, func(ctx context.Context) error {
 		var sent time.Time
 		err := l.Pool.With(ctx, func(c Conn) error {
+			if err := l.checkEmptied(ctx, c); err != nil {
+				return err
+			}
 			sent = time.Now()
 			send := func() (err error) {
 				total, err = c.Append(ctx, a)

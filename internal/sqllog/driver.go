@@ -13,7 +13,8 @@ import (
 // Config is what a driver supplies.
 type Config struct {
 	Pool    Pool
-	Hosts   *Selector // the one that Pool's connections use
+	Hosts   *Selector        // the one that Pool's connections use
+	Monitor *SettingsMonitor // the one that checks them
 	Errors  Errors
 	Commits Commits
 	SQL     SQL
@@ -53,6 +54,7 @@ type SQL struct {
 	Release       string // instance; frees the lessor row
 	Leave         string // instance; deletes its report
 	Prune         string // deletes old reports; empty if Conn.Report does
+	Unsafe        string // -> the ALTERs for tables that are not crash-safe or not replicated; empty if none
 	CatchUp       string // returns once the server has applied all commits; empty if it never lags
 }
 

@@ -2,6 +2,8 @@ package sqllog
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -61,6 +63,9 @@ func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
 // queryHead reads the head and checks it for lost commits.
 func (l *Log) queryHead(ctx context.Context) (h Head, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		if err := l.checkEmptied(ctx, c); err != nil {
+			return err
+		}
 		seen := l.Seen() // before the query, so that the answer cannot be older
 		h, err = c.Head(ctx)
 		if err == nil && l.SQL.CatchUp != "" && seen.Lost(h.Place, h.Epoch) != nil {
@@ -68,6 +73,9 @@ func (l *Log) queryHead(ctx context.Context) (h Head, err error) {
 			if err = c.Exec(ctx, l.SQL.CatchUp); err == nil {
 				h, err = c.Head(ctx)
 			}
+		}
+		if errors.Is(err, sql.ErrNoRows) {
+			return l.failIfLost(errNoHead)
 		}
 		if err != nil {
 			return err

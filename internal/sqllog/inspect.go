@@ -27,7 +27,14 @@ func (l *Log) Inspect(q Querier, end func() error) *Inspector {
 // Check looks for damage, and closes in. driver names the datastore in the report.
 func Check(ctx context.Context, in *Inspector, driver string, progress check.Progress) (*check.Report, error) {
 	c := check.New(driver, progress)
-	err := sharedlog.Check(ctx, c, in, RowOverhead)
+	var alter string
+	err := in.q.QueryRow(ctx, in.log.SQL.Unsafe).Scan(&alter)
+	if alter != "" {
+		c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "some tables are not crash-safe or not replicated", Advice: "run " + alter})
+	}
+	if err == nil {
+		err = sharedlog.Check(ctx, c, in, RowOverhead)
+	}
 	return &c.Report, errors.Join(err, in.Close())
 }
 

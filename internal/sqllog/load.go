@@ -55,7 +55,8 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 
 // Counters reads the head and what compaction has deleted.
 func (l *Log) Counters(ctx context.Context, q Querier) (sharedlog.Counters, error) {
-	return scanCounters(q.QueryRow(ctx, l.SQL.Counters))
+	c, err := scanCounters(q.QueryRow(ctx, l.SQL.Counters))
+	return c, explainNoHead(err)
 }
 
 func scanCounters(row Row) (c sharedlog.Counters, err error) {

@@ -2,6 +2,8 @@ package sqllog
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -69,7 +71,45 @@ func (l *Log) lockHead(ctx context.Context, q Querier) (h Head, err error) {
 	var id []byte
 	err = q.QueryRow(ctx, l.SQL.LockHead).Scan(&h.Position, &h.Seq, &h.Revision, &h.Epoch, &id, &h.Appended)
 	copy(h.ID[:], id)
-	return h, err
+	return h, explainNoHead(err)
+}
+
+var (
+	errNoHead  = errors.New("the head row is missing: a table was emptied, or is not replicated to this host")
+	errEmptied = errors.New("the log table is empty")
+)
+
+// explainNoHead turns an empty result for the head into damage, which is not retried.
+func explainNoHead(err error) error {
+	if errors.Is(err, sql.ErrNoRows) {
+		return fmt.Errorf("%w: %w (%w)", eventlog.ErrCorrupt, errNoHead, err)
+	}
+	return err
+}
+
+// checkEmptied fails the log if the records have vanished while the head stayed, as when a
+// crash empties an unlogged table. It queries only after a new connection was made.
+func (l *Log) checkEmptied(ctx context.Context, q Querier) error {
+	connections, seen := l.Monitor.connections.Load(), l.Seen()
+	if connections == l.verified.Load() || seen.Epoch == 0 {
+		return nil
+	}
+	var newest int64
+	if err := q.QueryRow(ctx, l.SQL.Newest).Scan(&newest); err != nil {
+		return err
+	}
+	if newest == 0 {
+		switch c, err := l.Counters(ctx, q); {
+		case errors.Is(err, errNoHead):
+			return l.failIfLost(errNoHead)
+		case err != nil:
+			return err
+		case c.Floor < seen.Seen.Seq && seen.Seen.Seq <= c.Seq: // neither compacted nor behind
+			return l.failIfLost(errEmptied)
+		}
+	}
+	l.verified.Store(connections)
+	return nil
 }
 
 // Resume makes the choice of a host, and Load, compare the database with what previous has

@@ -3,6 +3,7 @@ package sqllog
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -79,7 +80,14 @@ func (l *Log) acquire(ctx context.Context, semaphore chan<- struct{}) error {
 // begin opens the snapshot and checks it for lost commits.
 func (s *scan) begin(ctx context.Context) error {
 	l := s.log
-	q, end, err := l.openSnapshot(ctx)
+	// The caller holds a connection. If it is a pooler's last one, writes wait too, so give up
+	// before they time out.
+	opening, cancel := context.WithTimeout(ctx, max(l.Timeout, DefaultTimeout)*4/5)
+	defer cancel()
+	q, end, err := l.openSnapshot(opening)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return fmt.Errorf("no second database connection became available; a connection pooler must allow one for each snapshot, and one more: %w", err)
+	}
 	if err != nil {
 		return err
 	}

@@ -97,3 +97,24 @@ func TestGroupReplication(t *testing.T) {
 		t.Errorf("Open without a majority: %v", err)
 	}
 }
+
+// TestReadOnlySchema: MySQL's READ ONLY database refuses writes for certain, and fails Head.
+func TestReadOnlySchema(t *testing.T) {
+	programsIn(t, mytest.BinEnv)
+	s := mytest.ForTest(t)
+	log, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
+	must(t, err)
+	defer log.Close()
+	head, _ := sharedtest.Load(t, log)
+	d := administer(t, "mysql", s.DSN(""))
+	d.exec(t, "ALTER DATABASE d READ ONLY = 1")
+	b := sharedtest.Put(head, "a")
+	if err := log.Append(t.Context(), &b); !errors.Is(err, mysql.ErrUnavailable) {
+		t.Errorf("Append: %v", err)
+	}
+	if answers(t, log) {
+		t.Error("Head succeeds")
+	}
+	d.exec(t, "ALTER DATABASE d READ ONLY = 0")
+	sharedtest.AppendPut(t, log, &head, "a")
+}

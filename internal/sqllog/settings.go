@@ -3,6 +3,7 @@ package sqllog
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -40,6 +41,8 @@ type SettingsCheck struct {
 
 // SettingsMonitor runs the checks of a log's connections. The zero value is ready for use.
 type SettingsMonitor struct {
+	connections atomic.Int64 // how many new connections have passed their check
+
 	mu   sync.Mutex
 	seen map[string]time.Time // mu; when each warning was last found
 }
@@ -54,6 +57,9 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 	found, err := c.Read(ctx)
 	if err != nil {
 		return err
+	}
+	if c.expires.IsZero() {
+		m.connections.Add(1)
 	}
 	c.expires = now.Add(checkTerm)
 	if found.Clustered {
@@ -82,4 +88,9 @@ func (m *SettingsMonitor) isNew(warning string, now time.Time) bool {
 // server's files unsafe.
 func PowerCutWarning(setting string) string {
 	return "the database runs with " + setting + ": a power cut may lose acknowledged writes or damage the data"
+}
+
+// UnsafeTables explains the result of SQL.Unsafe.
+func UnsafeTables(alter string) string {
+	return "a crash or a failover would lose the rows of some of keelson's tables: run " + alter
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -65,6 +66,7 @@ const (
 	codeReadOnly       = 1290
 	codeReadOnlyTx     = 1792
 	codeReadOnlyInnoDB = 1836
+	codeReadOnlySchema = 3989 // MySQL
 	codeTooMany        = 1040
 	codeShutdown       = 1053
 	codePacket         = 1153
@@ -77,7 +79,8 @@ const (
 // server stops.
 var notDoneCodes = map[uint16]bool{
 	codeOverflow: true, codeLockTimeout: true, codeDeadlock: true, codeChanged: true,
-	codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeTooMany: true, codePacket: true, codeStatementMode: true,
+	codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeReadOnlySchema: true,
+	codeTooMany: true, codePacket: true, codeStatementMode: true,
 	1044: true, codeAccessDenied: true, codeNoDatabase: true, codeTableDenied: true, 1143: true, codeNoTable: true, 1054: true, // missing rights, or missing tables and columns
 	1114: true,             // the table is full
 	8005: true, 9007: true, // TiDB: conflicts
@@ -86,8 +89,8 @@ var notDoneCodes = map[uint16]bool{
 // transientCodes are errors of temporary problems.
 var transientCodes = map[uint16]bool{
 	codeLockTimeout: true, codeDeadlock: true, codeChanged: true, codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeTooMany: true,
-	codeNotReady: true,
-	1021:         true, 1114: true, // no space
+	codeNotReady: true, codeReadOnlySchema: true,
+	1021: true, 1114: true, // no space
 	codeShutdown: true, 1077: true, 1079: true, // the server stops
 	1158: true, 1159: true, 1160: true, 1161: true, // the network
 	1180:              true, // a commit that failed
@@ -170,7 +173,7 @@ func notDone(err error) bool {
 // returned err: the server has become a replica, or it does not answer.
 func isOutdated(err error) bool {
 	if e := serverError(err); e != nil {
-		return e.Number == codeReadOnly || e.Number == codeReadOnlyTx || e.Number == codeReadOnlyInnoDB || e.Number == codeNotReady
+		return slices.Contains([]uint16{codeReadOnly, codeReadOnlyTx, codeReadOnlyInnoDB, codeReadOnlySchema, codeNotReady}, e.Number)
 	}
 	var timeout net.Error
 	return errors.Is(err, errReadOnly) || errors.Is(err, errNotReady) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()

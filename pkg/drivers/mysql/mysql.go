@@ -86,12 +86,13 @@ func newLog(set *settings, opt Options) *Log {
 	c.create = true
 	l := &Log{opt: opt, set: set, connector: c, pool: c.open(set.conns, set.conns), unpooled: c.open(0, -1), logger: logger}
 	l.core = sqllog.New(sqllog.Config{
-		Pool: pool{l}, Hosts: &c.selector, Errors: classifier{}, Commits: commits{l},
+		Pool: pool{l}, Hosts: &c.selector, Monitor: &c.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: pruneReaders,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
+			Unsafe:  selectNotInnoDB,
 			CatchUp: updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,

@@ -52,6 +52,10 @@ const (
 	createVersion = "CREATE TABLE IF NOT EXISTS keelson_version (id INT NOT NULL PRIMARY KEY, version INT NOT NULL) ENGINE=InnoDB"
 	insertVersion = "INSERT INTO keelson_version VALUES (1, ?) ON DUPLICATE KEY UPDATE version = GREATEST(version, VALUES(version))"
 
+	selectNotInnoDB = "SELECT COALESCE(GROUP_CONCAT(CONCAT('ALTER TABLE `', table_schema, '`.', table_name, ' ENGINE=InnoDB') SEPARATOR '; '), '') " +
+		"FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
+		"'keelson_lessor', 'keelson_renewal', 'keelson_deadline', 'keelson_reader', 'keelson_name', 'keelson_version', 'keelson_history')"
+
 	insertName = "INSERT IGNORE INTO keelson_name VALUES (1, ?)"
 
 	// createLive makes a view that shows the keys to people. Some users have no right to

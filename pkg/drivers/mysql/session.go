@@ -109,7 +109,7 @@ func (v variable) assignment() string {
 
 // showVariables reads every variable that prepare needs.
 var showVariables = func() string {
-	names := slices.Concat(watched, []string{"version", "read_only", "innodb_read_only", "init_connect", "group_replication_group_name"})
+	names := slices.Concat(watched, []string{"version", "log_bin", "read_only", "innodb_read_only", "init_connect", "group_replication_group_name"})
 	for _, v := range slices.Concat(variables, silenceLimits()) {
 		names = append(names, v.name)
 	}
@@ -137,6 +137,7 @@ type preparedConn struct {
 	check     sqllog.SettingsCheck
 
 	galera    bool
+	mariaDB   bool
 	maxPacket int      // bytes in a statement; the server fixes it when the session starts
 	warnings  []string // found by prepare
 	watched   []string // those of the package's watched variables that the server has

@@ -62,6 +62,12 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 			return err
 		}
 	}
+	p.mariaDB = strings.Contains(has["version"], "MariaDB")
+	if isOn(has["log_bin"]) && !p.connector.replicas {
+		if err := p.checkFilters(ctx); err != nil {
+			return err
+		}
+	}
 	p.watched = slices.DeleteFunc(slices.Clone(watched), func(name string) bool {
 		_, ok := has[name]
 		return !ok
@@ -160,12 +166,70 @@ func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error
 		last["binlog_format"] == "STATEMENT" && has["binlog_format"] != "STATEMENT") {
 		return found, errSessionStale
 	}
+	if err := p.checkTables(ctx); err != nil {
+		return found, err
+	}
 	p.globals = has
 	if p.maxPacket < minPacket && p.connector.opened.Load() { // Open refuses it
 		found.Warnings = append(found.Warnings, "large writes will fail: "+smallPacket(p.maxPacket))
 	}
 	found.Warnings = append(found.Warnings, risks(has)...)
 	return found, nil
+}
+
+// checkFilters looks for options that keep keelson's writes out of the binary log, and thus
+// from other nodes and replicas. They change only with a restart, which ends the connection.
+func (p *preparedConn) checkFilters(ctx context.Context) error {
+	var do, ignore string
+	read := func(row []driver.Value) error {
+		if len(row) >= 4 {
+			do, ignore = text(row[2]), text(row[3])
+		}
+		return nil
+	}
+	err := session{p}.query(ctx, "SHOW MASTER STATUS", read)
+	if isCode(err, codeSyntax) { // MySQL 8.4
+		err = session{p}.query(ctx, "SHOW BINARY LOG STATUS", read)
+	}
+	if err != nil && serverError(err) == nil { // the privilege is optional
+		return err
+	}
+	database := p.connector.set.database
+	listed := func(list string) bool { return strings.Contains(","+list+",", ","+database+",") }
+	var fix string
+	switch {
+	case do != "" && !listed(do):
+		fix = "add binlog-do-db="
+	case do == "" && listed(ignore):
+		fix = "remove binlog-ignore-db="
+	default:
+		return nil
+	}
+	problem := "a binary log filter excludes keelson's database, so its writes are not replicated: in the server's options, " + fix + database + ", and restart it"
+	if p.galera {
+		return fmt.Errorf("%w: %s", ErrUnsuited, problem)
+	}
+	p.warnings = append(p.warnings, problem)
+	return nil
+}
+
+// checkTables refuses tables without transactions, and a database that is READ ONLY.
+func (p *preparedConn) checkTables(ctx context.Context) error {
+	err := session{p}.query(ctx, selectNotInnoDB, func(row []driver.Value) error {
+		if alter := text(row[0]); alter != "" {
+			return fmt.Errorf("%w: tables are not InnoDB: %s", ErrUnsuited, sqllog.UnsafeTables(alter))
+		}
+		return nil
+	})
+	if err != nil || p.mariaDB {
+		return err
+	}
+	err = session{p}.query(ctx, "SELECT 1 FROM information_schema.schemata_extensions WHERE schema_name = DATABASE() AND options LIKE '%READ ONLY=1%'",
+		func([]driver.Value) error { return errReadOnly })
+	if serverError(err) != nil { // the view and the option exist since MySQL 8.0.22
+		return nil
+	}
+	return err
 }
 
 // risks returns warnings for the settings that may lose data.

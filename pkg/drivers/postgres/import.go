@@ -69,6 +69,9 @@ func NewImporter(ctx context.Context, opt ImportOptions) (*Importer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if l.set.ambiguous {
+		return nil, errors.Join(errSearchPathImport, l.Close())
+	}
 	im, err := l.core.Import(ctx, opt.Replace, opt.ClusterID)
 	if err != nil {
 		return nil, err
@@ -82,6 +85,9 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	set, err := parseURL(opt.URL)
 	if err != nil {
 		return err
+	}
+	if set.ambiguous {
+		return errSearchPathImport
 	}
 	c, err := set.connect(ctx)
 	if err == nil {

@@ -46,6 +46,7 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 		disconnect(c)
 		return nil, fmt.Errorf("inspect %s: %w", set, err)
 	}
+	l.warnOfSearchPath()
 	return &Inspector{l.core.Inspect(conn{c, l}, func() error { disconnect(c); return nil })}, nil
 }
 

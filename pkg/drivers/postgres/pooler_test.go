@@ -74,3 +74,26 @@ func checkHint(t *testing.T, err error) {
 		t.Errorf("prepared statements through the pooler: %v", err)
 	}
 }
+
+// TestScanWithOneConnection: a scan that holds a pooler's last connection fails and frees it.
+func TestScanWithOneConnection(t *testing.T) {
+	t.Parallel()
+	url(t, "") // skips without a server
+	at := url(t, t.Name(), "host="+pgtest.PgBouncer(t, server, "transaction"), "default_query_exec_mode=exec", "sslmode=disable", "connect_timeout=60")
+	log, err := suite.Open(at, 15*time.Second, sharedtest.Quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	head, _ := sharedtest.Load(t, log)
+	for i := range 4 { // the size of PgBouncer's pool
+		scan, err := log.Scan(t.Context(), func(eventlog.Position) (int64, error) { return 0, nil })
+		if err == nil {
+			defer scan.Close()
+		}
+		if refused := err != nil && strings.Contains(err.Error(), "no second database connection"); refused != (i == 3) {
+			t.Fatalf("scan %d: %v", i, err)
+		}
+	}
+	sharedtest.AppendPut(t, log, &head, "a")
+}

@@ -71,10 +71,17 @@ func open(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.tryCommit(ctx, l.migrate); err != nil {
+	if previous == nil {
+		err = l.checkSearchPath(ctx)
+	}
+	if err == nil {
+		err = l.tryCommit(ctx, l.migrate)
+	}
+	if err != nil {
 		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", l.set, err)
 	}
+	l.set.opened.Store(true)
 	return l, nil
 }
 
@@ -108,12 +115,13 @@ func newLog(set *settings, opt Options) *Log {
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
 	l := &Log{opt: opt, set: set, logger: logger, moreDurable: make(chan struct{})}
 	l.core = sqllog.New(sqllog.Config{
-		Pool: pool{l}, Hosts: &set.selector, Errors: classifier{}, Commits: commits{l},
+		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
+			Unsafe: selectUnlogged(set.schema),
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock

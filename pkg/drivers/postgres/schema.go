@@ -247,3 +247,10 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 	_, err := tx.Exec(ctx, l.qualify(updateVersion), len(migrations))
 	return err
 }
+
+// selectUnlogged returns sqllog.SQL.Unsafe. The schema may have tables of other programs.
+func selectUnlogged(schema string) string {
+	return `SELECT coalesce(string_agg('ALTER TABLE "` + schema + `".' || relname::text || ' SET LOGGED', '; '), '') FROM pg_class
+		WHERE relname IN ('log', 'head', 'kept', 'lessor', 'renewal', 'reader', 'deadline', 'name', 'version', 'history')
+			AND relpersistence = 'u' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = '` + schema + `')`
+}

@@ -108,14 +108,22 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	for _, v := range variables {
 		names = append(names, v.name)
 	}
-	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
+	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), ("+selectUnlogged(s.schema)+"), "+
+		"current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
 	if err != nil {
 		return found, err
 	}
 	row := results[0].Rows[0]
+	if alter := string(row[2]); alter != "" && !s.selector.Replicas {
+		err := fmt.Errorf("%w: UNLOGGED tables: %s", ErrNotDurable, sqllog.UnsafeTables(alter))
+		if s.opened.Load() { // not final: requests fail until it is corrected, and the log survives
+			err = errors.New(err.Error())
+		}
+		return found, err
+	}
 	has := make(map[string]string, len(names))
 	for i, name := range names {
-		has[name] = string(row[2+i])
+		has[name] = string(row[3+i])
 	}
 	s.login.Store(&login{string(row[0]), string(row[1])})
 	advice := func(name, value string) string {

@@ -40,6 +40,9 @@ type settings struct {
 	schema  string
 	channel string // name of the channel for NOTIFY
 
+	ambiguous bool        // the URL has a search_path but no schema
+	opened    atomic.Bool // Open has succeeded
+
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
 	latest sharedlog.Latest[pgx.ConnConfig]
 
@@ -68,7 +71,8 @@ func parseURL(raw string) (*settings, error) {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
 	s := &settings{url: u, schema: DefaultSchema}
-	if schema, ok := u.Params["schema"]; ok {
+	schema, named := u.Params["schema"]
+	if named {
 		s.schema = schema
 		delete(u.Params, "schema")
 	}
@@ -89,6 +93,7 @@ func parseURL(raw string) (*settings, error) {
 	s.pool.PingTimeout = pingTimeout
 	s.shrinkWhenIdle()
 	c := s.pool.ConnConfig
+	s.ambiguous = !named && setsSearchPath(c.RuntimeParams)
 	if c.ValidateConnect == nil {
 		// A standby would answer with old data.
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite

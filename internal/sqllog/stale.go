@@ -1,0 +1,21 @@
+package sqllog
+
+import "fmt"
+
+// behind says that h lacks data of other. Equal revisions would explain nothing.
+func behind(h, other *hostState) string {
+	if h.head.Revision == other.head.Revision {
+		return h.host + " is behind " + other.host
+	}
+	return fmt.Sprintf("%v is behind %v", h, other)
+}
+
+// staleWarning is the warning for a writable host h that lacks data of best. Only an old
+// primary or a lone node should be stopped: the others may serve other programs well.
+func staleWarning(h, best *hostState) string {
+	advice := " or has diverged; stop " + h.host
+	if h.Peers > 1 || h.head.Epoch == 0 {
+		advice = "; check that both belong to one cluster, and that no replication filter excludes keelson's tables"
+	}
+	return "not using database host " + h.host + ", which accepts writes: " + behind(h, best) + advice
+}
