@@ -128,8 +128,8 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 		case ahead && c.Replicas:
 			best = r
 		case ahead:
-			return nil, fmt.Errorf("database host %v is behind %v, which keelson cannot write to (%s): make %s the primary, or stop it to give up its newer writes",
-				best, r, r.Unwritable.Error(), r.host)
+			return nil, fmt.Errorf("database host %s, which keelson cannot write to (%s): make %s the primary, or stop it to give up its newer writes",
+				behind(best, r), r.Unwritable.Error(), r.host)
 		}
 	}
 	return best, c.checkUnreadable(best, states)
@@ -255,7 +255,7 @@ func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []
 			continue
 		}
 		if !ok && !c.warned[h.host] {
-			c.logger.Warnf("not using database host %v: it accepts writes, but is behind %v or has diverged; stop it", h, best)
+			c.logger.Warn(staleWarning(h, best))
 		}
 		c.warned[h.host] = !ok
 	}

@@ -16,6 +16,11 @@ const (
 	scanRows = 1000 // per page
 )
 
+// errNoConnection is a timeout and not ErrUnavailable, which clients retry at once: each attempt
+// would block writes again.
+var errNoConnection = fmt.Errorf("no second database connection became available; a connection pooler must allow one for each snapshot, and one more: %w",
+	context.DeadlineExceeded)
+
 // scan is an eventlog.Scan: a transaction that sees one state of the database, whatever is
 // deleted meanwhile. Each page is a separate statement, so that none runs for long.
 type scan struct {
@@ -86,7 +91,7 @@ func (s *scan) begin(ctx context.Context) error {
 	defer cancel()
 	q, end, err := l.openSnapshot(opening)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return fmt.Errorf("no second database connection became available; a connection pooler must allow one for each snapshot, and one more: %w", err)
+		return errNoConnection
 	}
 	if err != nil {
 		return err
@@ -102,7 +107,7 @@ func (s *scan) begin(ctx context.Context) error {
 
 // scanError classifies the error of a Scan. It cannot be retried: the snapshot is gone.
 func (l *Log) scanError(ctx context.Context, err error) error {
-	if !l.Errors.Class(err).Transient {
+	if errors.Is(err, errNoConnection) || !l.Errors.Class(err).Transient {
 		err = l.Errors.Wrap(err)
 	} else if ended := l.Ready(ctx); ended != nil {
 		err = ended

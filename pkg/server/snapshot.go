@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"hash"
 	"time"
 
@@ -79,6 +80,9 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, out *blobStream) (
 	}
 	if err != nil {
 		s.log.WithError(err).Warn("cannot begin a snapshot")
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // the log lacks a connection; clients would retry Unavailable
+			return status.Error(codes.FailedPrecondition, "keelson: "+err.Error())
+		}
 		return err
 	}
 	state := src.State()

@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -91,7 +92,7 @@ func TestScanWithOneConnection(t *testing.T) {
 		if err == nil {
 			defer scan.Close()
 		}
-		if refused := err != nil && strings.Contains(err.Error(), "no second database connection"); refused != (i == 3) {
+		if refused := errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "no second database connection"); refused != (i == 3) {
 			t.Fatalf("scan %d: %v", i, err)
 		}
 	}
