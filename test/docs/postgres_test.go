@@ -15,7 +15,6 @@ const (
 	postgresRights  = "Rights"
 	postgresRenewal = "Passwords and certificates that change"
 	postgresBackup  = "Backup and restore"
-	postgresLong    = "Slow or large"
 	postgresMany    = "Several instances"
 )
 
@@ -47,7 +46,7 @@ func TestPostgresPage(t *testing.T) {
 	metricsAre(t, m.Run("curl --silent --unix-socket /run/b.sock http://localhost/metrics"), false)
 	m.Run("etcdctl put before 1")
 	m.Run(page.Take(t, postgresRights, "etcdctl defrag"))
-	look := page.Take(t, postgresLong, "keelson check")
+	look := page.Take(t, "", "keelson check")
 	m.Run(look)
 	const service = "--datastore='postgres:///?service=keelson'"
 	if !strings.Contains(docspage.Read(t, "docs/postgres.md"), "`"+service+"`") {

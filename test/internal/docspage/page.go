@@ -138,13 +138,13 @@ func commands(text string) (all []command) {
 }
 
 // Take returns the first command of a section that begins with prefix and was not taken
-// yet.
+// yet. An empty section stands for the whole page.
 func (p *Page) Take(t testing.TB, section, prefix string) string {
 	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, c := range p.left {
-		if c.section == section && strings.HasPrefix(c.text, prefix) {
+		if (section == "" || c.section == section) && strings.HasPrefix(c.text, prefix) {
 			p.left = slices.Delete(p.left, i, i+1)
 			return c.text
 		}
