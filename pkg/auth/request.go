@@ -28,7 +28,7 @@ type Level int
 // The levels.
 const (
 	Anyone   Level = iota
-	AnyUser        // a Known caller, even if the store has no such user
+	AnyUser        // a Known caller, even if the store has no such user, unless the token is outdated
 	RootRole       // a user with the role root
 )
 
@@ -130,6 +130,12 @@ func (s *State) checkLevel(r *Request) error {
 	case AnyUser:
 		if !r.Known {
 			return ErrUserEmpty
+		}
+		// A JWT outlives its user and its password. A certificate has the current revision.
+		if r.Revision != 0 && r.Revision < s.Revision() && r.allowedAt == 0 {
+			if u, ok := s.User(r.User); !ok || r.Revision < u.since {
+				return ErrOldRevision
+			}
 		}
 	case RootRole:
 		err := s.checkRoot(r.Caller)

@@ -282,6 +282,7 @@ func TestCheck(t *testing.T) {
 		"root of an old revision":            {&Request{Caller: old, Keys: inside}, ErrOldRevision},
 		"no such user":                       {&Request{Caller: stranger, Keys: inside}, ErrPermissionDenied},
 		"any user: nobody":                   {&Request{Level: AnyUser}, ErrUserEmpty},
+		"any user: a deleted user's JWT":     {&Request{Caller: Caller{Known: true, User: "gone", Revision: now - 1}, Level: AnyUser}, ErrOldRevision},
 		"any user: a stranger":               {&Request{Caller: stranger, Level: AnyUser}, nil},
 		"root only: nobody":                  {&Request{Level: RootRole}, ErrUserEmpty},
 		"root only: a stranger":              {&Request{Caller: stranger, Level: RootRole}, ErrUserNotFound},

@@ -34,11 +34,12 @@ func TestJWTAfterLeak(t *testing.T) {
 		_, self := m.auth.UserGet(token, &pb.AuthUserGetRequest{Name: "u"})
 		_, password := m.auth.UserChangePassword(token, &pb.AuthUserChangePasswordRequest{Name: "other", Password: "x"})
 		_, lease := m.lease.LeaseTimeToLive(token, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true})
+		_, list := m.lease.LeaseLeases(token, &pb.LeaseLeasesRequest{})
 		stream, snapshot := pb.NewMaintenanceClient(m.conn).Snapshot(token, &pb.SnapshotRequest{})
 		if snapshot == nil {
 			_, snapshot = stream.Recv()
 		}
-		for call, err := range map[string]error{"user get": self, "passwd": password, "lease keys": lease, "snapshot": snapshot} {
+		for call, err := range map[string]error{"user get": self, "passwd": password, "lease keys": lease, "lease list": list, "snapshot": snapshot} {
 			if !errors.Is(err, want) {
 				t.Errorf("%s, %s: %v, want %v", when, call, err, want)
 			}
@@ -49,6 +50,9 @@ func TestJWTAfterLeak(t *testing.T) {
 	check("after unrelated changes", leaked, nil)
 
 	do(m.auth.UserDelete(root, &pb.AuthUserDeleteRequest{Name: "u"}))
+	if _, err := m.lease.LeaseGrant(leaked, &pb.LeaseGrantRequest{TTL: 60}); !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) {
+		t.Errorf("a deleted user grants a lease: %v", err)
+	}
 	do(m.auth.UserAdd(root, &pb.AuthUserAddRequest{Name: "u", Password: "new"}))
 	do(m.auth.UserGrantRole(root, &pb.AuthUserGrantRoleRequest{User: "u", Role: "root"}))
 	check("after the user was added again", leaked, rpctypes.ErrGRPCAuthOldRevision)
