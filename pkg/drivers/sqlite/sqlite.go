@@ -184,12 +184,13 @@ func makeDir(dir string) error {
 
 // open checks the file, makes it if there is none, and opens the connections.
 func (l *Log) open(copied bool) error {
+	if err := checkLink(l.path); err != nil {
+		return err
+	}
 	err := checkFile(l.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		// A WAL has acknowledged batches. Without its database it would be replayed into
-		// the new one, or lost.
-		if _, statErr := os.Stat(l.path + "-wal"); !errors.Is(statErr, fs.ErrNotExist) {
-			return fmt.Errorf("%w: the database is missing but its -wal file is there", eventlog.ErrCorrupt)
+		if err := checkRemains(l.path); err != nil {
+			return err
 		}
 		if err = removeDatabase(l.path); err == nil { // a journal or index would be taken for the new database's
 			err = create(l.path)
@@ -253,6 +254,31 @@ func (l *Log) open(copied bool) error {
 		}
 	}
 	return l.readState(copied)
+}
+
+// checkLink refuses a database at path that is a link, and whose WAL is therefore elsewhere.
+func checkLink(path string) error {
+	target, err := os.Readlink(path)
+	if _, walErr := os.Stat(path + "-wal"); err == nil && errors.Is(walErr, fs.ErrNotExist) {
+		return fmt.Errorf("the database is a symbolic link to %s, so SQLite would keep its WAL outside the data directory: replace the link with the file; to use another disk, move the whole data directory", target)
+	}
+	return nil
+}
+
+// checkRemains refuses to create the database at path beside a WAL or a journal of a lost one.
+// Their acknowledged batches would be replayed into the new database, or lost.
+func checkRemains(path string) error {
+	if _, err := os.Stat(path + "-wal"); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: the database is missing but its -wal file is there", eventlog.ErrCorrupt)
+	}
+	file, err := os.ReadFile(filepath.Join(filepath.Dir(path), JournalName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if j := sqlitefile.ParseJournal(file, 0); len(j.Batches)+len(j.Beyond) > 0 {
+		return fmt.Errorf("%w: the database is missing but its journal, %s, has writes", eventlog.ErrCorrupt, JournalName)
+	}
+	return err
 }
 
 // openWAL checks the WAL before SQLite opens the database.
