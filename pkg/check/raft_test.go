@@ -87,3 +87,21 @@ func TestNode(t *testing.T) {
 		})
 	}
 }
+
+func TestRetiredNode(t *testing.T) {
+	dir := makeNode(t)
+	if err := os.WriteFile(filepath.Join(dir, "raft", "retired"), []byte("entry 7 differs"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r := checkSQLite(t, dir)
+	if len(r.Findings) != 1 || !strings.Contains(r.Findings[0].Problem, "entry 7 differs") || !strings.HasPrefix(r.Findings[0].Advice, "keep this") {
+		t.Errorf("%+v", r.Findings)
+	}
+}
+
+// TestNodeBeforeItsOrigin: a node that has all of its log gets the origin when it runs.
+func TestNodeBeforeItsOrigin(t *testing.T) {
+	if in, err := raftlog.Inspect(makeNode(t)); err != nil || !in.HasOrigin {
+		t.Errorf("%+v, %v", in, err)
+	}
+}

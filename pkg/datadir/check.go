@@ -23,6 +23,8 @@ const (
 	KindWAL     check.Kind = "wal"     // SQLite's write-ahead log
 	KindJournal check.Kind = "journal" // the newest batches of a server that was killed
 	KindRaft    check.Kind = "raft"    // the Raft log of a cluster node
+
+	kindRetired check.Kind = "retired" // a cluster node that has stopped for good
 )
 
 // Check implements driver.Offline. It checks the database and, for a cluster node, the
@@ -85,6 +87,8 @@ func (c *checker) advice(kind check.Kind) string {
 	switch {
 	case kind == check.KindAlarm, c.node && kind == check.KindColumn:
 		return ""
+	case kind == kindRetired:
+		return `keep this data directory, and follow "Conflicting histories" in docs/cluster.md`
 	case c.node:
 		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
 	case kind == check.KindLease, kind == check.KindAuth:
@@ -197,6 +201,9 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 	if err != nil {
 		c.Damaged(KindRaft, "raft", err)
 		return
+	}
+	if in.Retired != nil {
+		c.Found(kindRetired, "raft/retired", "%v", in.Retired)
 	}
 	c.ends(in, position)
 	first := eventlog.Record{Seq: c.batch.Seq, Key: c.batch.Key}

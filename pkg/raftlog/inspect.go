@@ -33,8 +33,12 @@ type Inspection struct {
 	End       string
 	Truncated bool
 
-	// HasOrigin says that the node can tell its cluster from another with the same IDs.
+	// HasOrigin says that the node can tell its cluster from another with the same IDs, or
+	// will once it has applied its log.
 	HasOrigin bool
+
+	// Retired says why the node has stopped for good; nil if it has not.
+	Retired error
 
 	entries []*raftpb.Entry // after the mark
 }
@@ -94,11 +98,12 @@ func Inspect(dir string) (_ *Inspection, err error) {
 		return nil, damaged(err)
 	}
 	end := findRagged(d.walDir())
-	in.End, in.Truncated, in.HasOrigin = end.String(), end.truncated, readOrigin(d.dir) != ""
+	in.End, in.Truncated = end.String(), end.truncated
 	mark, err := d.newestMark()
 	if err != nil {
 		return nil, damaged(err)
 	}
+	in.HasOrigin, in.Retired = readOrigin(d.dir) != "" || mark.GetIndex() == firstIndex, checkRetired(dir)
 	w, err := wal.OpenForRead(zap.NewNop(), d.walDir(), mark)
 	if err != nil {
 		return nil, damaged(err)
