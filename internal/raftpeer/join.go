@@ -17,14 +17,15 @@ import (
 type clusterInfo struct {
 	Cluster uint64 `json:"cluster"`
 	Members any    `json:"members"`
+	Origin  string `json:"origin,omitempty"`
 }
 
-// AskCluster returns the cluster ID of the node at address, and decodes its member list into
-// members, a pointer. linearizable is passed to Membership.Members.
-func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, linearizable bool, members any) (uint64, error) {
+// AskCluster returns the cluster ID and the origin of the node at address, and decodes its member
+// list into members, a pointer. linearizable is passed to Membership.Members.
+func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, linearizable bool, members any) (cluster uint64, origin string, err error) {
 	conn, err := dial([]string{address}, recording(creds))
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	defer conn.Close()
 	question, answer := new(wrapperspb.BytesValue), new(wrapperspb.BytesValue)
@@ -32,13 +33,13 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 		question.Value = []byte(asKnown)
 	}
 	if err := conn.Invoke(ctx, clusterMethod, question, answer); err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	info := clusterInfo{Members: members}
 	if err := json.Unmarshal(answer.Value, &info); err != nil {
-		return 0, fmt.Errorf("%s sent an answer that cannot be decoded: %w", address, err)
+		return 0, "", fmt.Errorf("%s sent an answer that cannot be decoded: %w", address, err)
 	}
-	return info.Cluster, nil
+	return info.Cluster, info.Origin, nil
 }
 
 // asKnown asks for the members that the node knows.
@@ -54,7 +55,7 @@ func (ps *Peers) answerCluster(ctx context.Context, decode func(any) error) (any
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	data, err := json.Marshal(clusterInfo{Cluster: ps.opt.Cluster, Members: members})
+	data, err := json.Marshal(clusterInfo{Cluster: ps.opt.Cluster, Members: members, Origin: ps.local().Origin()})
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}

@@ -174,7 +174,7 @@ func (b *Backups) decide(ctx context.Context, backups map[string][]backupName, m
 // lost returns the newest of found that has lost data. found has the ID of n, which was the newest
 // backup when the data began.
 func (o *origin) lost(n backupName, found []backupName) (newest backupName, ok bool) {
-	// A cluster's ID follows from its flags, so its real data may be back under the same ID.
+	// The ID of an older version's cluster follows from its flags, so its real data may be back under it.
 	if o.restored || n.id == o.id && !o.oldest.IsZero() && o.oldest.Before(n.at) {
 		return newest, false
 	}

@@ -69,23 +69,39 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 		return errors.Join(fmt.Errorf("%w: refused, because %s. From now on this node ignores the flag while %s exists",
 			driver.ErrConfig, why, used), durable.Write(used, nil))
 	}
+	if other := found.names(probeOtherHistory); other != "" { // the flag stays usable, for when they are stopped
+		return fmt.Errorf(`%w: refused, because this node and these running nodes have different histories, probably because one side started with empty data directories: %s. If this node has the data to keep, stop those nodes, move their data directories aside, and start this node with the flag again. Otherwise remove the flag now. See "Nodes that started empty" in docs/cluster.md`,
+			driver.ErrConfig, other)
+	}
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running and will stop; they may have writes that this node lacks, so keep their data directories")
 	}
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
 	}
+	n.warnOfOldPeerURLs(members)
 	return durable.Write(used, nil) // after a crash before this, the only member is forced again
+}
+
+// warnOfOldPeerURLs warns if the settings name none of the peer URLs that forcing has kept.
+func (n *Node) warnOfOldPeerURLs(members raftlog.Members) {
+	m, ok := members.Member(n.id.Node)
+	if !ok || slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(n.self.PeerURLs, u) }) {
+		return
+	}
+	n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, new nodes cannot reach it. Before you add one, run this with the URLs at which they reach it: etcdctl member update %[3]x --peer-urls=%[2]s",
+		strings.Join(m.PeerURLs, ","), strings.Join(n.self.PeerURLs, ","), m.ID)
 }
 
 // probeResult is what a member's peer URLs do.
 type probeResult int
 
 const (
-	probeDown    probeResult = iota
-	probeSilent              // something accepts connections, but does not say what it is
-	probeBadTLS              // one side refuses the other's certificate
-	probeRejects             // a node answers that this one is no member
+	probeDown         probeResult = iota
+	probeSilent                   // something accepts connections, but does not say what it is
+	probeBadTLS                   // one side refuses the other's certificate
+	probeRejects                  // a node answers that this one is no member
+	probeOtherHistory             // a node answers for a cluster with the same IDs and another origin
 	probeAnswers
 )
 
@@ -134,9 +150,12 @@ func (n *Node) ask(ctx context.Context, p *probe) {
 			creds = &probing{TransportCredentials: creds, failed: badTLS}
 		}
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
-		cluster, members, err := raftlog.AskCluster(asking, address, creds, false)
+		cluster, members, other, err := raftlog.AskHistory(asking, n.dir, address, creds)
 		cancel()
 		switch {
+		case err == nil && cluster == n.id.Cluster && other:
+			p.result, p.problem = probeOtherHistory, ""
+			return
 		case err == nil && cluster == n.id.Cluster:
 			p.result, p.members, p.problem = probeAnswers, members, ""
 			return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,9 +86,22 @@ func (l *nodeLog) Leads() (bool, error) {
 // Answers implements driver.Log.
 func (l *nodeLog) Answers() (lost <-chan struct{}, ok bool) { return l.node.answers() }
 
-// Name implements driver.Log: all nodes have the same.
-func (l *nodeLog) Name(context.Context) (string, error) {
-	return fmt.Sprintf("%016x", l.node.id.Cluster), nil
+// Name implements driver.Log: all nodes have the same. In a new cluster it waits for the origin,
+// which comes with the first member that publishes itself.
+func (l *nodeLog) Name(ctx context.Context) (string, error) {
+	published := func(m raftlog.Member) bool { return len(m.ClientURLs) > 0 }
+	for {
+		log := l.node.newest()
+		formed := l.node.WaitsFor() == "" || slices.ContainsFunc(log.Members().Members, published)
+		if id, certain := log.DataID(l.node.id.Cluster); certain || formed {
+			return fmt.Sprintf("%016x", id), nil
+		}
+		select {
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-time.After(l.node.set.HeartbeatInterval):
+		}
+	}
 }
 
 // GiveUp implements driver.Log: a write may wait for a majority that does not come.

@@ -107,8 +107,10 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 	if set == nil {
 		return nil, nil
 	}
-	if _, err := b.backupID(context.Background()); b.set.place.Directory() != "" && err != nil { // a database may come later
-		return nil, fmt.Errorf("name the backups: %w", err)
+	if b.node == nil { // a cluster has to form first
+		if _, err := b.backupID(context.Background()); b.set.place.Directory() != "" && err != nil { // a database may come later
+			return nil, fmt.Errorf("name the backups: %w", err)
+		}
 	}
 	if set.insecure {
 		b.log.WithField("place", set.destination.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")

@@ -321,7 +321,7 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, m Member) (*openChange, 
 	}
 	var request [8]byte
 	_, _ = rand.Read(request[:]) // never fails
-	open := &openChange{request: binary.BigEndian.Uint64(request[:]), outcome: make(chan error, 1)}
+	open := &openChange{request: tagRequest(binary.BigEndian.Uint64(request[:])), outcome: make(chan error, 1)}
 	data, err := json.Marshal(change{Request: open.request, Member: m})
 	if err != nil {
 		return nil, err

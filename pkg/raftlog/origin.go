@@ -1,11 +1,14 @@
 package raftlog
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -21,6 +24,25 @@ import (
 
 // originFile is separate from the marks, whose checksum older versions must still verify.
 const originFile = "origin"
+
+// requestTag is the top 24 bits of this version's request IDs. An origin without it belongs to
+// a cluster that an older version founded, whose nodes may never all learn it.
+const requestTag, requestTagShift = 0xd47a1d, 40
+
+func tagRequest(random uint64) uint64 {
+	return requestTag<<requestTagShift | random>>(64-requestTagShift)
+}
+
+// DataID identifies the cluster's history. It is the ID of the cluster if an older version
+// founded it. If the origin is unknown, it is that ID too, and certain is false.
+func (l *Log) DataID(cluster uint64) (id uint64, certain bool) {
+	origin := localNode{l}.Origin()
+	if request, err := strconv.ParseUint(origin, 16, 64); err != nil || request>>requestTagShift != requestTag {
+		return cluster, origin != ""
+	}
+	sum := sha256.Sum256([]byte(formatID(cluster) + " " + origin))
+	return binary.BigEndian.Uint64(sum[:]), true
+}
 
 var errOtherOrigin = errors.New(`these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories: keep every data directory, and follow "Nodes that started empty" in docs/cluster.md`)
 

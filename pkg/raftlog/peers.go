@@ -62,10 +62,18 @@ func (ps *Peers) Use(log *Log) {
 // AskCluster returns the cluster ID and the members of the node at address, in the form of
 // Peers.Set. If certain is set, a quorum confirms the list. Otherwise it may be stale.
 func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []Member, err error) {
-	if cluster, err = raftpeer.AskCluster(ctx, address, creds, certain, &members); err != nil {
+	if cluster, _, err = raftpeer.AskCluster(ctx, address, creds, certain, &members); err != nil {
 		return 0, nil, err
 	}
 	return cluster, members, nil
+}
+
+// AskHistory is AskCluster without a quorum. It also reports whether the node at address is
+// known to have another history than the node in data directory dir.
+func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
+	cluster, origin, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
+	own := readOrigin(filepath.Join(dir, raftDir))
+	return cluster, members, own != "" && origin != "" && own != origin, err
 }
 
 // Publish announces the name and the client URLs of m, this node, to the cluster.
