@@ -30,7 +30,11 @@ func StartWithin(t testing.TB, backend Backend, mib int, args ...string) *Server
 	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	return StartProgram(t, backend, script, args...)
+	s := StartProgram(t, backend, script, args...)
+	if info, err := os.Stat(program(t, backend)); err == nil {
+		s.Uncharged = int(info.Size() >> 20)
+	}
+	return s
 }
 
 // newMemoryGroup makes a control group in version 1 or 2.

@@ -41,6 +41,10 @@ func Backends(t testing.TB) []Backend {
 // Server is a backend with one data directory, which listens on one unix socket. Kill and
 // Restart simulate a crash: the data and the endpoint stay the same.
 type Server struct {
+	// Uncharged is how many MiB of resident memory the server's control group may not count:
+	// the pages of the program are charged to whoever read them first. It is 0 without a group.
+	Uncharged int
+
 	*Process // the running process; replaced by Restart
 
 	Backend  Backend

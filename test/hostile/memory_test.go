@@ -43,7 +43,7 @@ func TestSmallMachine(t *testing.T) {
 			for i := range conns {
 				conns[i] = s.conn(t)
 			}
-			s.under(t, limit, func(t *testing.T) {
+			s.under(t, limit+s.Uncharged, func(t *testing.T) {
 				err := parallel(len(conns), func(i int) error {
 					if i < load.lists {
 						return list(t, conns[i], objects*len(value))
