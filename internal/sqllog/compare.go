@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -20,6 +19,8 @@ type comparison struct {
 	current string         // the host in use, if any
 	seen    sharedlog.Past // by the log, before the round
 	guard   int64
+
+	currentFailed bool // the host in use could not be read
 }
 
 // hostState is what a round knows about a host.
@@ -101,6 +102,7 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 	for _, h := range states {
 		switch {
 		case h.err != nil:
+			c.currentFailed = c.currentFailed || h.host == c.current
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.err))
 		case h.Unwritable != nil:
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", h.host, h.Unwritable))
@@ -136,9 +138,9 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 }
 
 // losesWrites reports whether using h gives up writes that the log has seen. In a newer epoch
-// they have been given up already.
+// they have been given up already, unless the host in use would say otherwise (jump.go).
 func (c *comparison) losesWrites(h *hostState) bool {
-	return c.seen.Epoch != 0 && !h.complete && h.head.Epoch <= c.seen.Epoch
+	return c.seen.Epoch != 0 && !h.complete && (h.head.Epoch <= c.seen.Epoch || c.currentFailed)
 }
 
 // checkUnreadable refuses best while a host that answers with an error may have newer data.
@@ -202,7 +204,11 @@ func (c *comparison) isAhead(ctx context.Context, replica, primary *hostState) (
 
 // newest returns the host whose data supersedes that of the others.
 func (c *comparison) newest(ctx context.Context, hosts []*hostState) (*hostState, error) {
-	// A new epoch replaces the old one by decision: a restore, or a loss that clients were told of.
+	hosts, err := c.withoutStrayJumps(ctx, hosts)
+	if err != nil {
+		return nil, err
+	}
+	// Any other new epoch replaces the old one by decision: a restore, or a loss that clients were told of.
 	epoch := slices.MaxFunc(hosts, func(a, b *hostState) int { return cmp.Compare(a.head.Epoch, b.head.Epoch) }).head.Epoch
 	hosts = slices.DeleteFunc(hosts, func(h *hostState) bool { return h.head.Epoch < epoch })
 	if slices.ContainsFunc(hosts, func(h *hostState) bool { return h.complete }) {
@@ -218,19 +224,17 @@ func (c *comparison) newest(ctx context.Context, hosts []*hostState) (*hostState
 		}
 	}
 	// The hosts have diverged. The guard is highest where instances have failed over to.
-	var names []string
 	for _, h := range hosts {
 		if !slices.ContainsFunc(hosts, func(o *hostState) bool {
 			return o != h && (o.head.Guard >= h.head.Guard || o.head.Position > h.head.Position)
 		}) {
 			return h, nil
 		}
-		names = append(names, h.String())
 	}
 	if i := slices.IndexFunc(hosts, func(h *hostState) bool { return h.host == c.current && c.trusts(h) }); i >= 0 {
 		return hosts[i], nil
 	}
-	return nil, fmt.Errorf("database hosts %s accept writes and their data has diverged: stop every host except the real primary", strings.Join(names, " and "))
+	return nil, errDiverged(hosts...)
 }
 
 // rank orders hosts with equal data. In a multi-primary cluster the URL's order decides, so
@@ -248,6 +252,10 @@ func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []
 	defer cancel()
 	for _, h := range states {
 		if c.logger == nil || h == best || h.err != nil || h.Unwritable != nil || h.Peers < 0 {
+			continue
+		}
+		if h.head.Epoch != best.head.Epoch && h.head.Position > 0 {
+			c.warnOfJump(h, best)
 			continue
 		}
 		ok, err := c.contains(ctx, h, best)

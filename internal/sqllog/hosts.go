@@ -60,6 +60,7 @@ type Selector struct {
 
 	// Set by New.
 	logger  *logrus.Entry
+	nameSQL string
 	known   func() (seen sharedlog.Past, guard int64)
 	changed func()
 
@@ -262,7 +263,7 @@ func (c *comparison) patience(pending map[*hostState]bool, trusted bool) time.Du
 
 // attach makes s select for l.
 func (l *Log) attach(s *Selector) {
-	s.logger = l.Logger
+	s.logger, s.nameSQL = l.Logger, l.SQL.Name
 	s.known = func() (sharedlog.Past, int64) {
 		l.mu.Lock()
 		defer l.mu.Unlock()

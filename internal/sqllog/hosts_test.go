@@ -26,11 +26,12 @@ var (
 	errLogin   = errors.New("access denied")
 )
 
-// fakeHost has one batch for each letter of log, with that letter as its id.
+// fakeHost has one batch for each letter of log, with that letter as its id. "-" is compacted.
 type fakeHost struct {
 	Querier
 	log          string
 	epoch, guard int64 // minus 1
+	name         string
 	peers        int
 	readOnly     bool
 	delay        time.Duration
@@ -48,9 +49,15 @@ func (f scanFunc) Scan(dest ...any) error { f(dest); return nil }
 
 func (h *fakeHost) QueryRow(_ context.Context, _ string, args ...any) Row {
 	return scanFunc(func(dest []any) {
+		if name, ok := dest[0].(*string); ok {
+			*name = h.name
+			return
+		}
 		if len(args) > 0 {
 			p := batchAt(h.log, int(args[0].(int64)))
-			*dest[1].(*[]byte) = p.HeadID()
+			if p.ID[0] != '-' {
+				*dest[1].(*[]byte) = p.HeadID()
+			}
 			return
 		}
 		p := batchAt(h.log, len(h.log))
@@ -127,7 +134,7 @@ func TestSelect(t *testing.T) {
 		"one address answers":           {a: fakeHost{log: "x"}, b: fakeHost{err: errors.Join(errRefused, errLogin)}, seen: "xy", current: "b", want: "cannot tell"},
 		"broken host at the start":      {a: fakeHost{log: "x"}, b: fakeHost{err: errLogin}, want: "a"},
 		"broken host, nothing lost":     {a: fakeHost{log: "x"}, b: fakeHost{err: errLogin}, seen: "x", current: "b", want: "a"},
-		"broken host, new epoch":        {a: fakeHost{log: "z", epoch: 1}, b: fakeHost{err: errLogin}, seen: "x", current: "b", want: "a"},
+		"broken host, new epoch":        {a: fakeHost{log: "z", epoch: 1}, b: fakeHost{err: errLogin}, seen: "x", current: "a", want: "a"},
 		"replica has an unseen batch":   {a: fakeHost{log: "xy", readOnly: true}, b: fakeHost{log: "x"}, seen: "x", current: "a", want: "b"},
 		"replica has diverged":          {a: fakeHost{log: "xyy", readOnly: true}, b: fakeHost{log: "xz"}, want: "b"},
 		"marked by a failover":          {a: fakeHost{log: "x"}, b: fakeHost{log: "x", guard: 1}, want: "b"},
@@ -135,7 +142,18 @@ func TestSelect(t *testing.T) {
 		"diverged from what was seen":   {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz"}, seen: "xz", want: "b"},
 		"diverged by a failover":        {a: fakeHost{log: "xy"}, b: fakeHost{log: "xz", guard: 1}, want: "b"},
 		"diverged at the start":         {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz"}, want: "has diverged"},
-		"new epoch":                     {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1}, seen: "xy", current: "a", want: "b"},
+		"restore":                       {a: fakeHost{log: "xyy", guard: 2}, b: fakeHost{log: "xz", epoch: 1, guard: 1, name: "new"}, seen: "xy", current: "a", want: "b"},
+		"restore, start":                {a: fakeHost{log: "xyy", guard: 2}, b: fakeHost{log: "xz", epoch: 1, guard: 1, name: "new"}, want: "b"},
+		"stray jump":                    {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, seen: "xyy", current: "b", want: "b"},
+		"stray jump, compacted":         {a: fakeHost{log: "---z", epoch: 1, guard: 2}, b: fakeHost{log: "xy", guard: 1}, seen: "xy", current: "b", want: "b"},
+		"stray jump, start":             {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, want: "has diverged"},
+		"stray jump, primary restarts":  {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{err: errRefused}, seen: "xyy", current: "b", want: "waiting for b"},
+		"stray jump, login refused":     {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{err: errLogin}, seen: "xyy", current: "b", want: "cannot tell"},
+		"stray host stopped":            {a: fakeHost{err: errRefused}, b: fakeHost{log: "xyy", guard: 2}, want: "b"},
+		"jump by failover, start":       {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 2}, want: "b"},
+		"jump by failover, reopen":      {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 2}, seen: "xyy", current: "b", want: "b"},
+		"jump by failover, left behind": {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 2}, seen: "xyy", current: "a", want: "has diverged"},
+		"jump not yet replicated":       {a: fakeHost{log: "x"}, b: fakeHost{log: "xz", epoch: 1, guard: 1}, seen: "x", current: "a", want: "b"},
 		"first is silent":               {a: fakeHost{delay: silent}, b: fakeHost{log: "x"}, want: "b"},
 		"no primary":                    {a: fakeHost{err: errRefused}, b: fakeHost{log: "x", readOnly: true}, want: "b: read-only"},
 		"cluster under load":            {a: fakeHost{log: "x", next: "xyz", peers: 2}, b: fakeHost{log: "xy", peers: 2}, want: "a"},

@@ -231,7 +231,7 @@ func (b *backend) logFailure(cause error) {
 		return
 	}
 	if errors.Is(cause, eventlog.ErrLost) {
-		log.Error("the database has lost acknowledged writes, as after a failover to a standby that lagged behind. Clients will list anew; compare important data with other sources. A synchronous standby prevents this")
+		log.Error("the database has lost acknowledged writes, as after a failover to a standby that lagged behind, or after a restore. Clients will list anew; compare important data with other sources. Unless a restore was the cause, a synchronous standby prevents this")
 		return
 	}
 	log.Error("opening the data again; requests wait meanwhile")
