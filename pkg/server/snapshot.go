@@ -31,6 +31,7 @@ type snapshots struct {
 	slot         chan struct{}
 	stallTimeout time.Duration // stallTimeout; tests use another one
 	seconds      prometheus.Histogram
+	failureLog   logLimiter // of snapshots that cannot begin; clients retry at once
 }
 
 func newSnapshots() *snapshots {
@@ -79,7 +80,9 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, out *blobStream) (
 		src, err = g.Store.Export(ctx)
 	}
 	if err != nil {
-		s.log.WithError(err).Warn("cannot begin a snapshot")
+		if s.snapshots.failureLog.allow(1, 10*time.Second) {
+			s.log.WithError(err).Warn("cannot begin a snapshot")
+		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // the log lacks a connection; clients would retry Unavailable
 			return status.Error(codes.FailedPrecondition, "keelson: "+err.Error())
 		}
