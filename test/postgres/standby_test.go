@@ -52,8 +52,8 @@ func startPair(t *testing.T) *pair {
 	s := &streaming{t: t, primary: primary, standby: primary.StartStandby(t), serving: primary}
 	p := &pair{cluster: &cluster{t: t, log: func() []faults.Event { return readLog(t, s.serving) }}, replication: s}
 	for n := range failoverInstances {
-		i := &instance{name: string(rune('a' + n)), proxy: harness.StartProxy(t, primary.Dir)}
-		url := harness.PostgresURL(i.proxy.Dir+","+s.standby.Dir, schema, "target_session_attrs=read-write")
+		i := &instance{name: string(rune('a' + n))}
+		url := harness.PostgresURL(primary.Dir+","+s.standby.Dir, schema, "target_session_attrs=read-write")
 		i.Server = startInstance(t, i.name, url)
 		p.instances = append(p.instances, i)
 	}
