@@ -46,14 +46,23 @@ type streaming struct {
 	serving          *harness.Postgres // the current one of the two
 }
 
-func startPair(t *testing.T) *pair {
+func startPair(t *testing.T) *pair { return startPairVia(t, false) }
+
+// startPairVia can put a proxy before the primary. While that answers for a dead primary,
+// instances do not declare writes lost.
+func startPairVia(t *testing.T, proxied bool) *pair {
 	t.Helper()
 	primary := harness.StartPostgres(t)
 	s := &streaming{t: t, primary: primary, standby: primary.StartStandby(t), serving: primary}
 	p := &pair{cluster: &cluster{t: t, log: func() []faults.Event { return readLog(t, s.serving) }}, replication: s}
 	for n := range failoverInstances {
 		i := &instance{name: string(rune('a' + n))}
-		url := harness.PostgresURL(primary.Dir+","+s.standby.Dir, schema, "target_session_attrs=read-write")
+		dir := primary.Dir
+		if proxied {
+			i.proxy = harness.StartProxy(t, dir)
+			dir = i.proxy.Dir
+		}
+		url := harness.PostgresURL(dir+","+s.standby.Dir, schema, "target_session_attrs=read-write")
 		i.Server = startInstance(t, i.name, url)
 		p.instances = append(p.instances, i)
 	}

@@ -23,7 +23,7 @@ const jump = 1_000_000
 // that they have passed, and the revision is raised for all.
 func TestLateWitness(t *testing.T) {
 	t.Parallel()
-	p := startPair(t)
+	p := startPairVia(t, true)
 	witness, other := p.instances[0], p.instances[1]
 	w, o := witness.client(t), other.client(t)
 	base := putMany(t, w, "both", 20)
