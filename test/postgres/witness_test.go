@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -42,6 +43,10 @@ func TestLateWitness(t *testing.T) {
 	lost := putMany(t, w, "lost", 30)
 	faults.Signal(t, witness.Server, syscall.SIGSTOP)
 	p.failOver()
+	// While a proxy answers for the dead primary, the witness does not give up its writes.
+	if err := os.Remove(witness.proxy.Socket()); err != nil {
+		t.Fatal(err)
+	}
 	// A few more than were lost, so that the same positions get other batches.
 	reused := putMany(t, o, "kept", 50)
 	if reused > lost+jump/2 {
