@@ -108,7 +108,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 			}
 			return os.Remove(filepath.Join(dir, "wal"))
 		}
-		return nil
+		return checkNotCopy(dir, at)
 	}
 	wanted, err := filepath.Abs(filepath.Join(walDir, "wal"))
 	if err != nil || elsewhere && sameFile(at, wanted) {
@@ -134,6 +134,24 @@ func placeWAL(dir, walDir string, id Identity) error {
 		return err
 	}
 	return errors.Join(os.Symlink(wanted, link), durable.Sync(dir))
+}
+
+// checkNotCopy refuses a copy of a data directory that still links to the original's WAL. Starting
+// it would pair the WAL with the copy, and the original could never start again.
+func checkNotCopy(dir, at string) error {
+	inLog, err := readPairing(at)
+	if err != nil || inLog.Data == "" {
+		return err
+	}
+	original := filepath.Join(inLog.Data, raftDir)
+	if its, elsewhere := walOf(original); !elsewhere || !sameFile(its, at) || sameFile(original, dir) {
+		return nil
+	}
+	if err := unused(at); err != nil {
+		return err
+	}
+	return fmt.Errorf("%s is a copy of %s, and links to the same Raft log, %s: copy that log too and name the copy with --wal-dir after you delete the link %s; or, to give up the original, set --wal-dir=%s",
+		filepath.Dir(dir), inLog.Data, at, filepath.Join(dir, "wal"), durable.ShellWord(filepath.Dir(at)))
 }
 
 func sameFile(a, b string) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -199,6 +200,25 @@ func TestWALDirOfNewNode(t *testing.T) {
 		head := appendOne(t, oneNode(data, next), eventlog.Head{})
 		appendOne(t, oneNode(data, next), head)
 	}
+}
+
+// TestCopyOfDataDir: a copy does not take the original's log unasked, and the advice works.
+func TestCopyOfDataDir(t *testing.T) {
+	t.Parallel()
+	dir, fast := t.TempDir(), t.TempDir()
+	head := appendOne(t, oneNode(dir, fast), eventlog.Head{})
+	copied, copiedLog := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "log")
+	must(t, exec.Command("cp", "-a", dir, copied).Run())
+	if _, err := raftlog.Open(t.Context(), oneNode(copied, "")); err == nil || !strings.Contains(err.Error(), "is a copy of") {
+		t.Fatalf("Open of the copy: %v", err)
+	}
+	must(t, exec.Command("cp", "-a", fast, copiedLog).Run(), os.Remove(filepath.Join(copied, "raft", "wal")))
+	appendOne(t, oneNode(copied, copiedLog), head)
+	head = appendOne(t, oneNode(dir, ""), head)
+
+	successor := filepath.Join(t.TempDir(), "data")
+	must(t, exec.Command("cp", "-a", dir, successor).Run())
+	appendOne(t, oneNode(successor, fast), head)
 }
 
 // TestWALInUse: a copy of a data directory leads to the log of the node that it is a copy
