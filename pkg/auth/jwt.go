@@ -192,7 +192,10 @@ func (s *State) Foreign(c Caller) bool {
 		return false
 	}
 	u, ok := s.User(c.User)
-	return c.Revision > s.Revision() || ok && c.Revision >= u.since && c.credential != u.credential()
+	if !ok { // an older token may be a deleted user's, which the check of its rights refuses
+		return c.Revision >= s.Revision()
+	}
+	return c.Revision > s.Revision() || c.Revision >= u.since && c.credential != u.credential()
 }
 
 // Verify returns the caller that a token names.

@@ -24,7 +24,8 @@ const DefaultTokenTTL = 300 * time.Second
 // The number is the position of the login in the log. An instance that has not read
 // that far yet can therefore tell a new token from a wrong one.
 // The log holds only a hash of the letters. After a restart an instance knows no older
-// tokens, since it cannot tell when they were last used.
+// tokens, since it cannot tell when they were last used. A login has no timestamp, so one
+// that is applied late, while catching up, counts as used at that moment.
 type Tokens struct {
 	ttl   time.Duration
 	begun time.Time
