@@ -63,7 +63,11 @@ func (a *alone) adviseRepair(err error) error {
 	if !errors.Is(err, eventlog.ErrCorrupt) || strings.Contains(err.Error(), " run: ") || strings.Contains(err.Error(), "run it again") {
 		return err
 	}
-	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(filepath.Join(a.dir, sqlite.FileName)))
+	path := filepath.Join(a.dir, sqlite.FileName)
+	if emptied(path) {
+		return fmt.Errorf("%w; %s", err, restoreAdvice)
+	}
+	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(path))
 }
 
 // Run implements driver.Backend.

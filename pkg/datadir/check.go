@@ -91,6 +91,8 @@ func (c *checker) advice(kind check.Kind) string {
 		return `keep this data directory, and follow "Conflicting histories" in docs/cluster.md`
 	case c.node:
 		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
+	case kind == KindFile && emptied(c.path):
+		return restoreAdvice
 	case kind == check.KindLease, kind == check.KindAuth:
 		return ""
 	case kind == check.KindValue:
@@ -99,6 +101,18 @@ func (c *checker) advice(kind check.Kind) string {
 		return "to recover what is intact, run: " + repair
 	}
 	return ""
+}
+
+const restoreAdvice = "there is nothing to repair from: restore a backup (docs/restore.md)"
+
+// emptied reports whether the database at path is an empty file, and no WAL has pages of it.
+func emptied(path string) bool {
+	db, err := os.Stat(path)
+	if err != nil || db.Size() > 0 {
+		return false
+	}
+	wal, err := os.Stat(path + "-wal")
+	return errors.Is(err, fs.ErrNotExist) || err == nil && wal.Size() == 0
 }
 
 // database returns the position of the newest record.

@@ -107,7 +107,7 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)
 	case to > at:
-		return fmt.Errorf("%s is the data directory of a cluster node, and its Raft log has %d writes that its database lacks; only the cluster knows which of them were committed: save a snapshot of a running server of the cluster; or, if the majority is lost, start this node with --force-new-cluster and save a snapshot of it; %s", dir, to-at, without)
+		return fmt.Errorf("%s is the data directory of a cluster node, and its Raft log has %d writes that its database lacks; only the cluster knows which of them were committed: save a snapshot of a running server of the cluster; or, if the majority is lost or you cannot log in, stop all nodes, choose the one with the newest data (docs/cluster.md#when-the-majority-is-lost-for-good), start it once with --force-new-cluster, stop it normally when it is ready, and save again with --data-dir, after which the other nodes must not start with their old data; %s", dir, to-at, without)
 	case in.Members > 1 || shared == nil:
 		logger.Warnf("%s belongs to one node of a cluster, and other nodes may have later writes. Before you restore from it, stop all nodes, run keelson check on each, and use the one whose last entry has the largest term and then the largest number; here it is entry %d of term %d", dir, in.Last, in.LastTerm)
 	}

@@ -52,11 +52,12 @@ func TestImportAdvice(t *testing.T) {
 	hasKeys(t, m, "before")
 }
 
-// TestLaggingNodeAdvice saves the writes that a survivor has only in its Raft log.
+// TestLaggingNodeAdvice saves the writes that a survivor has only in its Raft log, without
+// root's password.
 func TestLaggingNodeAdvice(t *testing.T) {
 	t.Parallel()
 	m := newAdvised(t)
-	const node = "keelson --name=a --data-dir=/var/lib/a --listen-peer-urls=unix:///run/p.sock" + onSocket
+	const node = "keelson --name=a --data-dir=/var/lib/a --listen-peer-urls=unix:///run/p.sock --bcrypt-cost=4" + onSocket
 	server := m.Serve(node)
 	m.Run("etcdctl put first 1")
 	check(t, server.Stop())
@@ -64,17 +65,56 @@ func TestLaggingNodeAdvice(t *testing.T) {
 	server = m.Serve(node)
 	m.Run("etcdctl put second 2")
 	m.Run("etcdctl member add b --learner --peer-urls=unix:///run/lost.sock")
+	m.Run("etcdctl user add root:lost && etcdctl user grant-role root root && etcdctl auth enable")
 	check(t, server.Stop())
 	m.Run("keelson snapshot save whole.db --data-dir=/var/lib/a 2>&1 | grep 'other nodes may have later writes'")
+	m.Run("cp -a /var/lib/a /var/lib/member")
+	const restore = "keelson snapshot restore whole.db --data-dir=/var/lib/member --force"
+	for _, step := range []struct {
+		flags string
+		warns bool
+	}{
+		{" --dry-run", true},
+		{" --name=a --initial-cluster=a=unix:///run/p.sock,b=unix:///run/lost.sock", false},
+		{"", true},
+		{"", false}, // a single server by now
+	} {
+		if out := m.Run(restore + step.flags + " 2>&1"); strings.Contains(out, "a separate store") != step.warns {
+			t.Errorf("restore%s: want a warning: %t, got:\n%s", step.flags, step.warns, out)
+		}
+	}
 	m.Run("cp old.db /var/lib/a/keelson.db") // as after a power cut
 
-	advice(t, m, "keelson snapshot save saved.db --data-dir=/var/lib/a", "start this node with --force-new-cluster and save a snapshot")
-	server = m.Serve(node + " --force-new-cluster")
-	m.Run("keelson snapshot save saved.db")
-	check(t, server.Stop())
-	m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/restored")
+	advice(t, m, "keelson snapshot save saved.db --data-dir=/var/lib/a", "once with --force-new-cluster, stop it normally .* save again with --data-dir")
+	check(t, m.Serve(node+" --force-new-cluster").Stop())
+	m.Run("keelson snapshot save saved.db --data-dir=/var/lib/a")
+	m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/restored --without-auth")
 	m.Serve("keelson --data-dir=/var/lib/restored" + onSocket)
 	hasKeys(t, m, "first second")
+}
+
+// TestUnrepairableAdvice follows the advice for two kinds of damage that repair does not fix.
+func TestUnrepairableAdvice(t *testing.T) {
+	t.Parallel()
+	m := newAdvised(t)
+	const dir = " --data-dir=/var/lib/keelson"
+	server := m.Serve("keelson --history-retention=1d" + dir + onSocket)
+	m.Run("etcdctl put a 1 && etcdctl put a 2 && etcdctl put a 3 && etcdctl compact 4 --physical && keelson snapshot save saved.db")
+	check(t, server.Stop())
+
+	segment := strings.Fields(m.Run("cd /var/lib/keelson/history && ls 0*"))[0]
+	m.Run("printf XXXX | dd bs=1 seek=20 conv=notrunc of=/var/lib/keelson/history/" + segment)
+	if out := m.Run("keelson repair" + dir); !regexp.MustCompile("remains: history: segment .*" + segment + ".*move this segment out").MatchString(out) {
+		t.Errorf("repair does not name the segment %s:\n%s", segment, out)
+	}
+	m.Run("mv /var/lib/keelson/history/" + segment + " . && keelson check" + dir)
+
+	m.Run(": > /var/lib/keelson/keelson.db")
+	advice(t, m, "keelson check"+dir, "the file is empty; .*restore a backup")
+	advice(t, m, "keelson"+dir+onSocket, "the file is empty; .*restore a backup")
+	m.Run("mv /var/lib/keelson /var/lib/keelson.before && keelson snapshot restore saved.db" + dir)
+	m.Serve("keelson" + dir + onSocket)
+	hasKeys(t, m, "a")
 }
 
 // TestSaveAndRestoreAdvice corrects the damage for which check advises this in a shared database.

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
@@ -35,6 +36,20 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, revi
 			cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
 		}
 	}
+}
+
+// warnIfMember warns if the data in dir, which is about to become a single server's, belongs to
+// a node with other members. dir is empty for a shared database.
+func warnIfMember(cmd *cobra.Command, dir string) {
+	if dir == "" {
+		return
+	}
+	if _, err := os.Stat(filepath.Join(dir, nodefile.Name)); err != nil { // older releases do not write it
+		if in, err := raftlog.Inspect(dir); err != nil || in.Members <= 1 {
+			return
+		}
+	}
+	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. Without --initial-cluster, the restore makes it a separate store. To keep a cluster, restore on every node with --force, --name and --initial-cluster before you start any of them (docs/restore.md#a-cluster)", dir)
 }
 
 // checkWritable returns an error if the Raft log cannot be created in walDir, which may be empty

@@ -22,8 +22,9 @@ It prints which revisions are lost, or that this is unknown. If any may be lost,
 the revision and marks it as compacted, so that clients list everything again. It changes
 nothing if the data is sound or cannot be repaired. If it is interrupted, run it again.
 
-The exit code is 0 if the data is sound or was repaired, 1 if it cannot be repaired, and 2
-if the command line is wrong.`
+Damage that needs another fix, such as a damaged segment of the history, is listed as
+"remains", with advice. It does not affect the exit code, which is 0 if the database is
+sound or was repaired, 1 if it cannot be repaired, and 2 if the command line is wrong.`
 
 const repairExamples = `  # See what a repair would lose, and then do it
   keelson repair --data-dir=/var/lib/keelson --dry-run
@@ -60,6 +61,9 @@ func newRepair(environ []string) *cobra.Command {
 		})
 		if err != nil {
 			return err
+		}
+		if blobs := at.Data.History(); blobs != nil && report.Raised == 0 { // otherwise the history restarts
+			checkHistory(ctx, blobs, report.Result)
 		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), report)
 		return err

@@ -134,6 +134,9 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	if r.withoutAuth {
 		kept = reset{src}
 	}
+	if r.force && !r.data.Flags.Changed("initial-cluster") {
+		warnIfMember(cmd, to.Directory())
+	}
 	if r.force {
 		warnOfLosses(ctx, cmd, to, src.State().Revision+min(int64(r.bumpRevision), math.MaxInt64-src.State().Revision))
 	}
