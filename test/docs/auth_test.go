@@ -45,6 +45,10 @@ func TestAuthPage(t *testing.T) {
 			t.Errorf("%s: %v, %s", command, err, out)
 		}
 	}
+	m.Run("etcdctl user add root --no-password")
+	m.Run(grant)
+	refused(enable, "no password user")
+	m.Run(page.Take(t, authSwitch, "etcdctl user delete root"))
 	// The mistake that the page warns of does not lock root out.
 	m.Run("etcdctl user add root --interactive=false < /etc/keelson/root-password")
 	m.Run(grant)
