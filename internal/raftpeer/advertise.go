@@ -55,3 +55,13 @@ func (ps *Peers) identity(to uint64) (origin string, known Incarnations) {
 	}
 	return ps.stored(to)
 }
+
+// Advertised returns the node that has made the call of ctx and its addresses. There are none
+// unless the call is meant for node id of this cluster.
+func Advertised(ctx context.Context, cluster, id uint64) (from uint64, addresses []string) {
+	from, err := (&Peers{opt: Options{Cluster: cluster, ID: id}}).check(ctx)
+	if err != nil {
+		return 0, nil
+	}
+	return from, metadata.ValueFromIncomingContext(ctx, headerAddress)
+}

@@ -170,7 +170,8 @@ func (ps *Peers) pump(p *peer, q *queue) {
 			return
 		}
 		code := status.Code(err)
-		if node := ps.local(); code == removedCode && node != nil && node.RefusedBy(p.id) {
+		// A node that is still loading its data hears of its removal again.
+		if node := ps.local(); code == removedCode && ps.serving.Load() && node != nil && node.RefusedBy(p.id) {
 			return // this node was removed, and the leader may never tell it
 		}
 		why := code.String()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -51,7 +52,7 @@ func (ps *Peers) sendSnapshot(p *peer) {
 	}
 	start, err := time.Now(), ErrStuck
 	if !p.stuck.Load() {
-		err = p.writeSnapshot(node, ps.stallTimeout)
+		err = p.writeSnapshot(ps.introduce(p.ctx, p.id), node, ps.stallTimeout)
 	}
 	if errors.Is(err, ErrStuck) || status.Code(err) == codes.ResourceExhausted { // pause, or Raft retries at once
 		if !p.refused.Swap(true) {
@@ -73,8 +74,8 @@ func (ps *Peers) sendSnapshot(p *peer) {
 	logger.WithField("took", time.Since(start).Round(time.Millisecond).String()).Info("sent a snapshot")
 }
 
-func (p *peer) writeSnapshot(node Snapshots, timeout time.Duration) (err error) {
-	ctx, cancel := context.WithCancelCause(p.ctx)
+func (p *peer) writeSnapshot(ctx context.Context, node Snapshots, timeout time.Duration) (err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer stalled.Stop()
@@ -181,6 +182,9 @@ func (ps *Peers) receiveSnapshot(s grpc.ServerStream) error {
 	from, err := ps.check(s.Context())
 	if err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
+	}
+	if err := admit(ps.local(), from, metadata.ValueFromIncomingContext(s.Context(), headerOrigin)); err != nil {
+		return err
 	}
 	err = ps.local().ReadSnapshot(s.Context(), &chunkReader{ServerStream: s, received: &ps.trafficOf(from).received})
 	if errors.Is(err, ErrStuck) || errors.Is(err, durable.ErrRoom) || space.IsFull(err) {

@@ -33,6 +33,7 @@ type Peers struct {
 
 	node       atomic.Pointer[Node]     // set by Attach
 	advertised atomic.Pointer[[]string] // set by Advertise
+	serving    atomic.Bool              // set by Register
 
 	mu      sync.Mutex
 	peers   map[uint64]*peer    // mu
@@ -232,6 +233,7 @@ func ServerOptions() []grpc.ServerOption {
 
 // Register adds the peer service to s. A Node must be attached before s serves.
 func Register(s grpc.ServiceRegistrar, ps *Peers) {
+	ps.serving.Store(true)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: serviceName,
 		HandlerType: (*any)(nil),
@@ -291,14 +293,12 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	}
 	md, _ := metadata.FromIncomingContext(s.Context())
 	origin := md.Get(headerOrigin)
-	if node := ps.local(); node.Removed(from) == nil {
-		if err := node.CheckOrigin(from, origin); err != nil {
-			return status.Error(codes.PermissionDenied, err.Error())
-		}
-		sent := Incarnations{Sender: strings.Join(md.Get(headerSender), ""), Receiver: strings.Join(md.Get(headerReceiver), "")}
-		if err := node.CheckIncarnations(from, sent); err != nil {
-			return status.Error(codes.PermissionDenied, err.Error())
-		}
+	if err := admit(ps.local(), from, origin); err != nil { // a learner may never send a message
+		return err
+	}
+	sent := Incarnations{Sender: strings.Join(md.Get(headerSender), ""), Receiver: strings.Join(md.Get(headerReceiver), "")}
+	if err := ps.local().CheckIncarnations(from, sent); err != nil {
+		return status.Error(codes.PermissionDenied, err.Error())
 	}
 	ps.heard(from, 1)
 	defer func() {
@@ -325,11 +325,8 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 		received += uint64(streamBytes(m))
 		traffic.received.Add(int64(proto.Size(m)))
 		node := ps.local()
-		if err := node.Removed(from); err != nil {
-			return status.Error(removedCode, err.Error())
-		}
-		if err := node.CheckOrigin(from, origin); err != nil { // this node may have learned its own since
-			return status.Error(codes.PermissionDenied, err.Error())
+		if err := admit(node, from, origin); err != nil { // this node may have learned more since
+			return err
 		}
 		if m.GetFrom() != from {
 			return status.Errorf(codes.InvalidArgument, "node %x sent a message in the name of node %x", from, m.GetFrom())
@@ -338,6 +335,20 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 			return status.Error(codes.Unavailable, err.Error())
 		}
 	}
+}
+
+// admit returns the status with which node refuses what node from sends, or nil.
+func admit(node Membership, from uint64, origin []string) error {
+	if err := node.Removed(from); err != nil {
+		return status.Error(removedCode, err.Error())
+	}
+	switch err := node.CheckOrigin(from, origin); {
+	case errors.Is(err, ErrLeftBehind):
+		return status.Error(removedCode, err.Error())
+	case err != nil:
+		return status.Error(codes.PermissionDenied, err.Error())
+	}
+	return nil
 }
 
 // check returns the caller, or an error if the call is not meant for this node.

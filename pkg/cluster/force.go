@@ -55,7 +55,13 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err != nil {
 		return err
 	}
-	found := n.probeAll(ctx, members.Members)
+	var callers []raftlog.Member
+	if len(members.Members)+len(members.Removed) > 1 {
+		listening, cancel := context.WithTimeout(ctx, callersTime)
+		callers = n.callers(listening)
+		cancel()
+	}
+	found := n.probeAll(ctx, slices.Concat(members.Members, callers))
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -74,7 +80,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 			driver.ErrConfig, other)
 	}
 	if up := found.names(probeAnswers); up != "" {
-		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running and will stop; they may have writes that this node lacks, so keep their data directories")
+		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running: stop those that do not exit as removed. They may have writes that this node lacks, so keep their data directories")
 	}
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
@@ -209,6 +215,9 @@ func accepts(ctx context.Context, address string) bool {
 // running returns the evidence that the cluster works without forcing, with advice, or "".
 func (all probes) running(self uint64, own []raftlog.Member) string {
 	if up := all.majority(self, own); up != "" {
+		if !all.list(self) {
+			return fmt.Sprintf("this node was removed from the cluster, which works without it (%s). Leave those nodes running, remove the flag, move this data directory aside, and add the node again with an empty one", up)
+		}
 		return fmt.Sprintf("the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag. If those nodes started with empty directories, see \"Nodes that started empty\" in docs/cluster.md", up)
 	}
 	if up := all.names(probeRejects); up != "" {
@@ -218,6 +227,13 @@ func (all probes) running(self uint64, own []raftlog.Member) string {
 		return fmt.Sprintf("members are running, but TLS fails between them and this node: %s. They may have a majority: fix the TLS error, and remove the flag", up)
 	}
 	return ""
+}
+
+// list reports whether any answer has node id as a member.
+func (all probes) list(id uint64) bool {
+	return slices.ContainsFunc(all, func(p probe) bool {
+		return slices.ContainsFunc(p.members, func(m raftlog.Member) bool { return m.ID == id })
+	})
 }
 
 // majority describes the members that answer if they, with node self, are a majority of the

@@ -1,6 +1,12 @@
 package embed
 
-import "github.com/keelson-io/keelson/pkg/archive"
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/pkg/archive"
+)
 
 // newHistory returns the archive of compacted versions, or nil if there must be none. A server
 // without --history-retention has one too, since the data may already have a history.
@@ -16,6 +22,13 @@ func (b *backend) newHistory() *archive.Archive {
 		Retention: set.HistoryRetention, MaxBytes: set.HistoryMaxBytes, Events: set.HistoryEvents, Logger: b.log,
 		Shared: set.place.Directory() == "",
 		// A forced cluster may continue from older data, with other writes at the same revisions.
-		Replicated: b.node != nil && !set.Cluster.ForceNewCluster,
+		Replicated: b.node != nil && !b.aboutToForce(),
 	})
+}
+
+// aboutToForce reports whether opening the data will obey --force-new-cluster, or else fail.
+// A leftover flag is ignored.
+func (b *backend) aboutToForce() bool {
+	_, err := os.Stat(filepath.Join(b.set.place.Directory(), filepath.FromSlash(nodefile.ForceUsed)))
+	return b.set.Cluster.ForceNewCluster && err != nil
 }

@@ -65,6 +65,10 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err != nil {
 		return err
 	}
+	// Not earlier: after a crash the node would shut out a cluster that it still belongs to.
+	if err := forkOrigin(s.disk.dir); err != nil {
+		return err
+	}
 	// No member is left that it could conflict with.
 	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, retiredFile)), durable.Sync(s.disk.dir))
 }

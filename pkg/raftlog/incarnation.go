@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/keelson-io/keelson/internal/raftpeer"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -29,10 +30,18 @@ func incarnations(dir string, from, to uint64) raftpeer.Incarnations {
 }
 
 // createIncarnation gives node id an incarnation, unless it has one. A damaged one is not
-// replaced: the peers would refuse a node that has lost nothing.
+// replaced, nor is one that is missing from a directory that has met peers: they would refuse
+// a node that has lost nothing.
 func createIncarnation(dir string, id uint64) error {
 	path := incarnationFile(dir, id)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		met, err := durable.Match(dir, "incarnation-*")
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(met, func(file string) bool { return filepath.Ext(file) == "" }) { // not a temporary file
+			return fmt.Errorf("%s is missing", path)
+		}
 		return durable.Write(path, []byte(valueLine(rand.Text())))
 	}
 	if readValue(path) == "" {

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/keelson-io/keelson/internal/raftpeer"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -21,6 +23,28 @@ import (
 // membership change, so a cluster cannot have two. A node that does not apply the log from
 // its beginning takes it from its leader. An unknown origin, as that of an older version,
 // matches any other.
+//
+// Forcing appends forkMark and a random value to the origin. That shuts out all nodes of the old
+// cluster, including members that the forced node has never heard of.
+
+const forkMark = "+"
+
+// founding returns the part of an origin that forcing keeps.
+func founding(origin string) string {
+	first, _, _ := strings.Cut(origin, forkMark)
+	return first
+}
+
+// forkOrigin gives the closed Raft log in dir a new origin.
+func forkOrigin(dir string) error {
+	return durable.Write(filepath.Join(dir, originFile), []byte(valueLine(readOrigin(dir)+forkMark+rand.Text())))
+}
+
+// forkedFrom reports whether forcing has made origin own out of other. A node that was forced
+// without knowing its origin descends from any that was never forced.
+func forkedFrom(own, other string) bool {
+	return strings.HasPrefix(own, other+forkMark) || strings.HasPrefix(own, forkMark) && other == founding(other)
+}
 
 // originFile is separate from the marks, whose checksum older versions must still verify.
 const originFile = "origin"
@@ -37,10 +61,10 @@ func tagRequest(random uint64) uint64 {
 // founded it. If the origin is unknown, it is that ID too, and certain is false.
 func (l *Log) DataID(cluster uint64) (id uint64, certain bool) {
 	origin := localNode{l}.Origin()
-	if request, err := strconv.ParseUint(origin, 16, 64); err != nil || request>>requestTagShift != requestTag {
+	if request, err := strconv.ParseUint(founding(origin), 16, 64); err != nil || request>>requestTagShift != requestTag {
 		return cluster, origin != ""
 	}
-	sum := sha256.Sum256([]byte(formatID(cluster) + " " + origin))
+	sum := sha256.Sum256([]byte(formatID(cluster) + " " + founding(origin)))
 	return binary.BigEndian.Uint64(sum[:]), true
 }
 
@@ -91,10 +115,19 @@ func (l *Log) setOrigin(value string) {
 
 // checkOrigin compares the origin that node from has sent, if any, with this node's.
 func (l *Log) checkOrigin(from uint64, values []string) error {
+	own := l.origin.value.Load()
+	if own != nil && strings.Contains(*own, forkMark) && (len(values) == 0 || values[0] != *own) {
+		switch _, member := l.Members().Member(from); {
+		case member:
+		case len(values) == 0: // it may have just joined, so it must not be stopped
+			return fmt.Errorf("node %x is not a known member of this cluster, which was forced: if it belongs to the old cluster, stop it and keep its data directory", from)
+		case forkedFrom(*own, values[0]):
+			return raftpeer.ErrLeftBehind
+		}
+	}
 	if len(values) == 0 {
 		return nil
 	}
-	own := l.origin.value.Load()
 	if own == nil && !l.origin.derives && l.Status().Leader == from {
 		l.setOrigin(values[0])
 	}

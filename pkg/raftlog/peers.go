@@ -72,7 +72,7 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 // known to have another history than the node in data directory dir.
 func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
 	cluster, origin, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
-	own := readOrigin(filepath.Join(dir, raftDir))
+	own, origin := founding(readOrigin(filepath.Join(dir, raftDir))), founding(origin)
 	return cluster, members, own != "" && origin != "" && own != origin, err
 }
 

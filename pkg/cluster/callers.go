@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/raftpeer"
+	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+const (
+	// callersTime is longer than the pause between a member's attempts to connect.
+	callersTime = 2 * time.Second
+
+	maxCallers = 32
+)
+
+// callers returns the nodes that call this one as a member until ctx ends. That is the only way
+// to find a cluster that has replaced all members that this node knows. The listeners stay open.
+func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
+	var mu sync.Mutex
+	calling := make(map[uint64][]string)
+	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if id, at := raftpeer.Advertised(s.Context(), n.id.Cluster, n.id.Node); len(at) > 0 && len(calling) < maxCallers {
+			calling[id] = at
+		}
+		return status.Error(codes.Unavailable, "this node is starting")
+	}))
+	mux := listen.NewMux(n.log, 0, peerConns)
+	var accepting, serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(mux.GRPC()) })
+	var borrowed []deadlineListener
+	for _, l := range n.listeners {
+		if l, ok := l.(deadlineListener); ok {
+			borrowed = append(borrowed, l)
+			accepting.Go(func() { _ = mux.Serve(untilDeadline{l}, n.certs) })
+		}
+	}
+	<-ctx.Done()
+	for _, l := range borrowed {
+		_ = l.SetDeadline(time.Now())
+	}
+	server.Stop()
+	_ = mux.Close()
+	accepting.Wait()
+	serving.Wait()
+	for _, l := range borrowed {
+		_ = l.SetDeadline(time.Time{})
+	}
+	for id, addresses := range calling {
+		m := raftlog.Member{ID: id}
+		for _, address := range addresses {
+			m.PeerURLs = append(m.PeerURLs, n.urlOf(address))
+		}
+		found = append(found, m)
+	}
+	return found
+}
+
+// urlOf is the reverse of addresses.
+func (n *Node) urlOf(address string) string {
+	scheme := "http"
+	if path, local := strings.CutPrefix(address, "unix:"); local {
+		scheme, address = "unix", path
+	}
+	if n.certs != nil {
+		scheme += "s"
+	}
+	return scheme + "://" + address
+}
+
+type deadlineListener interface {
+	net.Listener
+	SetDeadline(time.Time) error
+}
+
+// untilDeadline is a listener that appears closed after its deadline, and is never really closed.
+type untilDeadline struct{ net.Listener }
+
+func (untilDeadline) Close() error { return nil }
+
+func (l untilDeadline) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil, net.ErrClosed
+	}
+	return conn, err
+}
