@@ -226,8 +226,8 @@ func (p *preparedConn) checkTables(ctx context.Context) error {
 	}
 	err = session{p}.query(ctx, "SELECT 1 FROM information_schema.schemata_extensions WHERE schema_name = DATABASE() AND options LIKE '%READ ONLY=1%'",
 		func([]driver.Value) error { return errReadOnly })
-	if serverError(err) != nil { // the view and the option exist since MySQL 8.0.22
-		return nil
+	if serverError(err) != nil {
+		return nil //nolint:nilerr // the view and the option exist since MySQL 8.0.22
 	}
 	return err
 }
