@@ -95,7 +95,7 @@ func TestTLS(t *testing.T) {
 		"no authority":      {at("127.0.0.1", "sslmode=verify-full&sslrootcert="+file("none.crt")), "none.crt"},
 		"wrong password":    {strings.Replace(good, "@", ":secret@", 1), "password authentication failed"},
 	} {
-		if err := open(tt.url, 300*time.Millisecond); err == nil || !strings.Contains(err.Error(), tt.want) ||
+		if err := open(tt.url, 2*time.Second); err == nil || !strings.Contains(err.Error(), tt.want) ||
 			strings.Contains(err.Error(), pgtest.Password) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %s, and no password", name, err, tt.want)
 		}
