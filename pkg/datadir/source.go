@@ -84,6 +84,9 @@ func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, e
 		return nil, err
 	}
 	if node {
+		if err := raftlog.CheckDatabaseWAL(ctx, dir); err != nil {
+			return nil, err
+		}
 		opt.Synchronous = sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut
 	}
 	return sqlite.Open(ctx, opt)

@@ -1,7 +1,9 @@
 package raftlog_test
 
 import (
+	"bytes"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -311,6 +313,17 @@ func TestOldDatabase(t *testing.T) {
 			t.Errorf("%s with an old database: %v, want ErrCorrupt", name, err)
 		}
 	}
+	// With a damaged WAL, a refusal must leave the files as they are for a repair.
+	wal := damagedWAL(t, old)
+	must(t, os.WriteFile(database, old, 0o600), os.WriteFile(database+"-wal", wal, 0o600))
+	_, err = raftlog.Open(t.Context(), opt)
+	for _, err := range []error{err, raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{ID: 1})} {
+		if left, _ := os.ReadFile(database + "-wal"); !errors.Is(err, eventlog.ErrCorrupt) || !bytes.Equal(left, wal) {
+			t.Errorf("with a damaged WAL: %v; %d of its %d bytes are left", err, len(left), len(wal))
+		}
+	}
+	must(t, os.Remove(database+"-wal"))
+
 	must(t, os.WriteFile(database, right, 0o600)) // as the error advises
 	n := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
 	appendTo(t, n, head, "with the right database")
@@ -632,4 +645,20 @@ func TestReadsOfDeposedLeader(t *testing.T) {
 	if at, err := old.Head(t.Context()); err != nil || at != head.Position {
 		t.Errorf("Head of a node that leads no more: %d, %v, want %d", at, err, head.Position)
 	}
+}
+
+// damagedWAL returns a WAL for database that has several transactions, the first one damaged.
+func damagedWAL(t *testing.T, database []byte) []byte {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "copy.db")
+	must(t, os.WriteFile(path, database, 0o600))
+	db, err := sql.Open("sqlite", path)
+	must(t, err)
+	defer db.Close()
+	_, err = db.Exec("CREATE TABLE x(a); INSERT INTO x VALUES (1); INSERT INTO x VALUES (2)")
+	must(t, err)
+	wal, err := os.ReadFile(path + "-wal")
+	must(t, err)
+	wal[500] ^= 1
+	return wal
 }

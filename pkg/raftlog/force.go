@@ -147,6 +147,9 @@ func (d *disk) everything() (state *raftpb.HardState, entries []*raftpb.Entry, l
 
 // applyAlone writes entries, those of d, to the database, durably, and returns its head.
 func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Entry) (eventlog.Head, error) {
+	if err := CheckDatabaseWAL(ctx, opt.Dir); err != nil {
+		return eventlog.Head{}, err
+	}
 	local, err := sqlite.Open(ctx, sqlite.Options{Dir: opt.Dir, Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, Logger: opt.Logger})
 	if err != nil {
 		return eventlog.Head{}, err

@@ -129,6 +129,9 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 	if err := installSnapshot(opt.Dir, id); err != nil {
 		return nil, err
 	}
+	if err := CheckDatabaseWAL(ctx, opt.Dir); err != nil {
+		return nil, err
+	}
 	local, err := sqlite.Open(ctx, sqlite.Options{
 		Dir:         opt.Dir,
 		Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, // the WAL has them
