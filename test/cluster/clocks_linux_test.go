@@ -44,6 +44,7 @@ func TestClocks(t *testing.T) {
 // numbers.
 var wallClock = map[string]string{
 	"cluster/members.go:UnixNano":           "the id of a new member is to be another one than before",
+	"cluster/stranger.go:Unix":              "a log line is repeated a little earlier or later",
 	"drivers/sqlite/lock.go:UTC":            "for people",
 	"drivers/sqlite/checkpoint.go:UnixNano": "an idle database is checkpointed a little earlier or later",
 	"drivers/sqlite/checkpoint.go:Unix":     "the same",
@@ -59,7 +60,7 @@ var wallClock = map[string]string{
 func TestNoWallClock(t *testing.T) {
 	found := map[string]bool{}
 	root := filepath.Join("..", "..", "pkg")
-	for _, dir := range []string{"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind"} {
+	for _, dir := range []string{"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind", "../internal/raftpeer"} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("there is no source in %s: %v", dir, err)
