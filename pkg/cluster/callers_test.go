@@ -26,7 +26,7 @@ func TestCallers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	dir, err := os.MkdirTemp("", "k") //nolint:usetesting // a socket's path must be short
+	dir, err := os.MkdirTemp("", "k") // a socket's path must be short
 	must(err)
 	defer os.RemoveAll(dir)
 	u, err := listen.ParseURL("unix://" + dir + "/p")

@@ -18,7 +18,7 @@ import (
 func CheckDatabaseWAL(ctx context.Context, dir string) error {
 	db, err := sqlite.Inspect(dir)
 	if err != nil {
-		return nil //nolint:nilerr // opening the database reports it
+		return nil // opening the database reports it
 	}
 	defer db.Close()
 	damage := db.CheckWAL()
@@ -27,7 +27,7 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 	}
 	log, err := Inspect(dir)
 	if err != nil || log.Durable == nil {
-		return nil //nolint:nilerr // opening the Raft log reports it
+		return nil // opening the Raft log reports it
 	}
 	var last eventlog.Record
 	if last.Seq, err = db.Newest(); err == nil {

@@ -267,7 +267,7 @@ func TestWALFlips(t *testing.T) {
 				}
 			}
 			t.Logf("%d bytes, %d in the last transaction, where %d of %d flips are not seen", end, end-begin, unseen, tried)
-			if unseen > tried*10/32 {
+			if !testing.Short() && unseen > tried*10/32 { // a sample is too small for a ratio
 				t.Error("too many are not seen")
 			}
 		})
