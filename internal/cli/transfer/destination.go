@@ -17,7 +17,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
@@ -45,9 +44,7 @@ func warnIfMember(cmd *cobra.Command, dir string) {
 		return
 	}
 	if _, err := os.Stat(filepath.Join(dir, nodefile.Name)); err != nil { // older releases do not write it
-		if in, err := raftlog.Inspect(dir); err != nil || in.Members <= 1 {
-			return
-		}
+		return
 	}
 	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. Without --initial-cluster, the restore makes it a separate store. To keep a cluster, restore on every node with --force, --name and --initial-cluster before you start any of them (docs/restore.md#a-cluster)", dir)
 }
