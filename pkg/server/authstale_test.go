@@ -36,7 +36,7 @@ func succeeds(t testing.TB) func(any, error) {
 }
 
 // lagging has the ways to start two members on one log. The second is not told of writes:
-// it stays behind until a request makes it catch up.
+// it stays behind until a request makes it catch up, or the wake-up of an earlier one does.
 var lagging = map[string]func(*testing.T) (current, behind *member){
 	"instance": func(t *testing.T) (current, behind *member) {
 		disk := new(memlog.Disk)
@@ -133,10 +133,9 @@ func TestStaleRights(t *testing.T) {
 					}
 					current, behind := start(t)
 					caller, lose := l.prepare(t, current, behind, "root")
-					position := behind.store.Position()
 					lose()
 					got := behind.call(caller, name, desc, req)
-					if got == nil && (local[name] || local[kind+name]) && behind.store.Position() == position {
+					if got == nil && (local[name] || local[kind+name]) && behind.fences.Load() == 0 {
 						return
 					}
 					want := current.call(caller, name, desc, req)

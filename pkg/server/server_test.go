@@ -38,6 +38,7 @@ type member struct {
 	lessor *lease.Lessor
 	log    *memlog.Log
 	grpc   *grpc.Server
+	fences atomic.Int64 // how often the server asked the store to catch up
 
 	dialer      func(context.Context, string) (net.Conn, error)
 	conn        *grpc.ClientConn
@@ -68,6 +69,16 @@ type onlyGeneration struct{ Generation }
 func (g onlyGeneration) Serving(context.Context) (Generation, error) { return g.Generation, nil }
 
 func (g onlyGeneration) Newest() Generation { return g.Generation }
+
+type countedFences struct {
+	Store
+	count *atomic.Int64
+}
+
+func (s countedFences) Fence(ctx context.Context) error {
+	s.count.Add(1)
+	return s.Store.Fence(ctx)
+}
 
 // startMember runs a member until the test ends.
 func startMember(t testing.TB, opt memberOptions) *member {
@@ -129,6 +140,7 @@ func startMember(t testing.TB, opt memberOptions) *member {
 	if opt.wrap != nil {
 		data.Store = opt.wrap(m.store)
 	}
+	data.Store = countedFences{data.Store, &m.fences}
 	if opt.lessor != nil {
 		data.Lessor = opt.lessor(m.lessor)
 	}
