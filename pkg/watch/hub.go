@@ -132,6 +132,7 @@ type Hub struct {
 	ring      ring
 	index     index
 	streams   map[*Stream]struct{}
+	following map[*Stream]struct{}         // get a follow-up with the next revision
 	ready     share.Turns[string, *Stream] // to be worked on
 	failed    []*Stream                    // to be worked on after a pause
 	watchers  int
@@ -161,6 +162,7 @@ func New(source Source, opt Options) *Hub {
 		published: current,
 		ring:      ring{maxEvents: opt.RingEvents, maxBytes: opt.RingBytes, floor: current + 1},
 		streams:   map[*Stream]struct{}{},
+		following: map[*Stream]struct{}{},
 	}
 }
 
@@ -267,6 +269,9 @@ func (h *Hub) Publish(revision int64, events []*mvccpb.Event, partial bool) {
 			h.push(w, r)
 		}
 	}
+	for s := range h.following {
+		h.followUp(s)
+	}
 	clear(h.touched)
 	h.touched = h.touched[:0]
 	clear(h.matched[:cap(h.matched)])
@@ -292,6 +297,7 @@ func (h *Hub) push(w *watcher, r *run) {
 		return
 	}
 	if (!w.prevKV || !r.partial) && w.stream.queue.offer(w, r) {
+		w.told = r.last()
 		h.pushed += uint64(len(r.changes))
 		h.markForWake(w.stream)
 		return

@@ -112,6 +112,8 @@ func (m *model) create() {
 		NoPut:         rapid.IntRange(0, 4).Draw(m.t, "noput") == 0,
 		NoDelete:      rapid.IntRange(0, 4).Draw(m.t, "nodelete") == 0,
 		PrevKV:        rapid.Bool().Draw(m.t, "prev"),
+
+		ProgressNotify: rapid.Bool().Draw(m.t, "notify"),
 	}}
 	if w.from = w.req.StartRevision; w.from == 0 {
 		w.from = current + 1
@@ -196,16 +198,21 @@ func (m *model) check(st *modelStream, resp Response) {
 		}
 		st.answers = st.answers[1:]
 	case len(resp.Events) == 0:
-		if resp.WatchID != NoWatch || resp.Revision > m.newest {
+		one := st.watchers[resp.WatchID]
+		if resp.WatchID != NoWatch && (one == nil || !one.live || !one.req.ProgressNotify) || resp.Revision > m.newest {
 			t.Fatalf("%s: wrong", text(resp))
 		}
 		for id, w := range st.watchers {
+			if one != nil && w != one {
+				continue
+			}
 			if ev := m.peek(w); w.live && (resp.Revision < w.req.StartRevision || ev != nil && ev.Kv.ModRevision <= resp.Revision) {
 				t.Fatalf("%s: ahead of watcher %d, which is to see %v", text(resp), id, ev)
 			}
 			if w.seen > resp.Revision {
 				t.Fatalf("%s: watcher %d has seen %d before", text(resp), id, w.seen)
 			}
+			w.seen = resp.Revision
 		}
 	default:
 		m.checkEvents(st.watchers[resp.WatchID], resp)

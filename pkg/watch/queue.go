@@ -101,6 +101,13 @@ func (q *queue) isFull() bool {
 	return q.isFullLocked()
 }
 
+// isBackedUp reports whether the client has left many responses unread.
+func (q *queue) isBackedUp() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.items.len() >= maxControls
+}
+
 // awaitSpace reports whether the queue is full. If so, take reports when space is
 // available.
 func (q *queue) awaitSpace() bool {

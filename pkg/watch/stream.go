@@ -64,6 +64,7 @@ type watcher struct {
 	// Guarded by Hub.mu.
 	state      watcherState
 	next       int64 // the first revision it still accepts
+	told       int64 // the newest revision that was queued for it in sync, as an event or as progress
 	group      *group
 	groupIndex int // in group.watchers
 
@@ -79,6 +80,12 @@ type watcher struct {
 // required is the revision that must be published before w's stream can claim
 // progress.
 func (w *watcher) required() int64 { return max(w.start, w.next-1) }
+
+// canProgress reports whether every event of w up to published is in its stream's queue,
+// and w has reached its start. The caller holds Hub.mu.
+func (w *watcher) canProgress(published int64) bool {
+	return w.state == synced && w.required() <= published
+}
 
 // The memory that a watcher takes besides its keys, and that a stream takes with
 // what gRPC has for it.
@@ -109,6 +116,8 @@ type Stream struct {
 	user     string // who made its first watcher
 	watchers watcherSet
 	behind   backlog
+	followUp followUp
+	told     int64 // the newest progress that was queued for the whole stream
 	closed   bool
 	marked   bool // in Hub.woken
 }
@@ -306,15 +315,18 @@ func (h *Hub) stop(w *watcher) {
 
 // RequestProgress queues one answer for the whole stream behind everything
 // that is queued, if all watchers are in sync and have reached their start;
-// else it does nothing. It reports which.
+// else there is no answer. It reports which. In both cases, watchers that want
+// progress are notified of the revisions of the next 100 ms: see followup.go.
 func (s *Stream) RequestProgress() bool {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.wake()
+	h.startFollowUps(s)
 	if s.watchers.alive == 0 || s.behind.slow > 0 || !s.watchers.reached(h.published) {
 		return false
 	}
+	s.told = h.published
 	s.queue.pushProgressAll(h.published)
 	h.markForWake(s)
 	return true
@@ -329,11 +341,17 @@ func (s *Stream) NotifyProgress() {
 	defer h.mu.Unlock()
 	defer h.wake()
 	for w := range s.watchers.notify {
-		if s.queue.takeIdle(w) && w.state == synced && w.required() <= h.published {
-			s.queue.pushProgress(w, h.published)
-			h.markForWake(s)
+		if s.queue.takeIdle(w) && w.canProgress(h.published) {
+			h.pushProgress(w)
 		}
 	}
+}
+
+// pushProgress queues the published revision for w, which can progress. The caller holds h.mu.
+func (h *Hub) pushProgress(w *watcher) {
+	w.told = h.published
+	w.stream.queue.pushProgress(w, h.published)
+	h.markForWake(w.stream)
 }
 
 // Close ends the stream and all its watchers. Pop then returns nothing.
@@ -346,6 +364,7 @@ func (s *Stream) Close() {
 	}
 	s.closed = true
 	delete(h.streams, s)
+	delete(h.following, s)
 	n := 0
 	for _, w := range s.watchers.byID { // nobody else touches the map now
 		h.remove(w)

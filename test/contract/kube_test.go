@@ -126,7 +126,12 @@ func kubeWatch(e *env) {
 		rev := e.put("/registry/leases/x", "")
 		w.requestProgress()
 		resp := w.next()
-		equal(e, "id of the progress", resp.WatchId, -1)
+		for resp.WatchId != -1 { // the watcher may be notified of the put without a request
+			if len(resp.Events) > 0 || resp.Header.Revision > rev {
+				e.Fatalf("at revision %d: %v", rev, resp)
+			}
+			resp = w.next()
+		}
 		equal(e, "progress", resp.Header.Revision, rev)
 	}
 }

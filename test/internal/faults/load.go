@@ -46,11 +46,12 @@ func StartLoad(t testing.TB, rnd *rand.Rand) *Load {
 
 // Add adds clients that race through one more server, or through several, of which each
 // client uses any. It also watches everything from the first revision on, through the new
-// server, and through all servers in turn.
+// server, and through all servers in turn; and one key with progress notifications.
 func (l *Load) Add(name string, endpoints ...string) {
 	client := func() *clientv3.Client { return NewClient(l.t, endpoints...) }
 	l.servers = append(l.servers, client)
 	l.Watchers.Add(name, client(), 2)
+	l.Watchers.AddCache(name+" for one key", client(), linearizable.KeyName(0), 2)
 	for range perServer {
 		id, c := l.clients, client()
 		l.clients++

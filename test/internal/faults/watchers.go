@@ -3,7 +3,9 @@ package faults
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -14,10 +16,11 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// watcher notes the events of one watch of everything.
+// watcher notes the events of one watch.
 type watcher struct {
 	name  string
 	start int64
+	key   string // empty for all keys
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -64,6 +67,22 @@ func (w *Watchers) AddWanderer(name string, clients []*clientv3.Client, start in
 	w.running.Go(func() { one.wander(w.ctx, clients, rand.New(rand.NewPCG(seeds[0], seeds[1]))) })
 }
 
+// AddCache starts a watch of one key at a revision, which requests progress as a cache of
+// kube-apiserver does. No notification may overtake an event.
+func (w *Watchers) AddCache(name string, c *clientv3.Client, key string, start int64) {
+	one := w.add(name, start)
+	one.key = key
+	w.running.Go(func() { one.follow(w.ctx, c) })
+	w.running.Go(func() {
+		tick := time.NewTicker(100 * time.Millisecond)
+		defer tick.Stop()
+		for w.ctx.Err() == nil {
+			<-tick.C
+			_ = c.RequestProgress(w.ctx) // fails while the server is down
+		}
+	})
+}
+
 func (w *Watchers) add(name string, start int64) *watcher {
 	one := &watcher{name: name, start: start, at: start - 1}
 	w.mu.Lock()
@@ -73,7 +92,11 @@ func (w *Watchers) add(name string, start int64) *watcher {
 }
 
 func (w *watcher) follow(ctx context.Context, c *clientv3.Client) {
-	for resp := range c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(w.start)) {
+	option := clientv3.WithPrefix()
+	if w.key != "" {
+		option = clientv3.WithProgressNotify()
+	}
+	for resp := range c.Watch(ctx, w.key, option, clientv3.WithRev(w.start)) {
 		w.take(ctx, resp)
 	}
 	w.mu.Lock()
@@ -113,6 +136,12 @@ func (w *watcher) take(ctx context.Context, resp clientv3.WatchResponse) {
 			w.err = err
 		}
 		return
+	}
+	if resp.IsProgressNotify() {
+		w.at = max(w.at, resp.Header.Revision)
+	}
+	if len(resp.Events) > 0 && resp.Events[0].Kv.ModRevision <= w.at && w.err == nil {
+		w.err = fmt.Errorf("an event of revision %d came after revision %d", resp.Events[0].Kv.ModRevision, w.at)
 	}
 	for _, ev := range resp.Events {
 		w.events = append(w.events, EventOf(ev))
@@ -159,7 +188,8 @@ func (w *Watchers) Check(log []Event, revision int64) (events int) {
 		case one.err != nil:
 			t.Errorf("the watch on %s from %d: %v", one.name, one.start, one.err)
 		}
-		sameEvents(t, "the watch on "+one.name, upTo(one.events, revision), From(log, one.start))
+		want := slices.DeleteFunc(slices.Clone(From(log, one.start)), func(e Event) bool { return one.key != "" && e.Key != one.key })
+		sameEvents(t, "the watch on "+one.name, upTo(one.events, revision), want)
 		events += len(one.events)
 	}
 	return events
