@@ -28,6 +28,26 @@ func (o Object) BuiltIn() (known bool, dropped int) {
 	return known, table().Dropped[name]
 }
 
+// Removed returns the minor release of Kubernetes that dropped the last version of the object's
+// kind, or 0 if a version remains or the kind is not built in.
+func (o Object) Removed() (minor int) {
+	suffix := " " + o.Kind()
+	for name := range table().Kinds {
+		if strings.HasSuffix(name, suffix) && table().Dropped[name] == 0 {
+			return 0
+		}
+	}
+	for name, dropped := range table().Dropped {
+		if strings.HasSuffix(name, suffix) {
+			minor = max(minor, dropped)
+		}
+	}
+	return minor
+}
+
+// StoredAsYAML reports whether the value was YAML, which kube-apiserver reads only for built-in kinds.
+func (o Object) StoredAsYAML() bool { return o.yaml }
+
 // CheckTypes returns an error if a field of a built-in kind has a type that kube-apiserver
 // rejects, such as text in place of a number, a number that overflows or a malformed quantity.
 // The error names the field, never its value.

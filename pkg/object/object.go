@@ -41,6 +41,7 @@ type Object struct {
 	Unknown []string
 
 	storedAs string // the apiVersion in the store, if Fields has another
+	yaml     bool
 }
 
 // DropUnknown removes the Unknown fields, which no API server would take, and
@@ -98,6 +99,7 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 		o, err = decodeCBOR(value)
 	default:
 		o, err = decodeYAML(value)
+		o.yaml = true
 	}
 	if err != nil {
 		return Object{}, err

@@ -169,9 +169,13 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	switch {
 	case versions != nil && !slices.Contains(versions, o.APIVersion()):
 		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
+	case versions != nil && o.StoredAsYAML():
+		c.found(kindObject, e, "it is stored as YAML, which kube-apiserver cannot read for a custom resource")
 	case versions != nil:
 	case e.resource.Kind != "" && o.Kind() != e.resource.Kind:
 		c.found(kindObject, e, "it is stored as %s, but its key is that of a %s", stored, e.resource.Kind)
+	case dropped != 0 && o.Removed() != 0 && o.Removed() <= cmp.Or(c.minor, assumedMinor):
+		countKey(c.unusual, "are of a kind that Kubernetes has removed; nothing reads them", e.key)
 	case mistyped != nil:
 		c.found(kindObject, e, "it cannot be decoded: %s", mistyped)
 	case dropped != 0 && dropped <= cmp.Or(c.minor, assumedMinor):

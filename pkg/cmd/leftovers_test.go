@@ -1,0 +1,25 @@
+package cmd
+
+import "testing"
+
+func TestCheckObjectsOfRemovedKind(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	check := "check --objects --from=" + s.endpoint
+	s.put("/registry/podsecuritypolicy/open", `{"apiVersion":"policy/v1beta1","kind":"PodSecurityPolicy","metadata":{"name":"open"}}`)
+	prints(t, exitOK, check, "a kind that Kubernetes has removed")
+	s.object("/registry/cronjobs/shop/nightly", "batch/v2alpha1", "CronJob", "", "")
+	prints(t, exitFailed, check, "version: /registry/cronjobs/shop/nightly")
+}
+
+func TestCheckCustomResourceInYAML(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	check := "check --objects --from=" + s.endpoint
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		`,"spec":{"group":"test.io","scope":"Namespaced","names":{"plural":"ships","kind":"Ship"},"versions":[{"name":"v1"}]}`)
+	s.put("/registry/configmaps/shop/a", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: shop}\n")
+	prints(t, exitOK, check, "all is well")
+	s.put("/registry/test.io/ships/shop/a", "apiVersion: test.io/v1\nkind: Ship\nmetadata: {name: a, namespace: shop}\n")
+	prints(t, exitFailed, check, "object: /registry/test.io/ships/shop/a", "stored as YAML")
+}
