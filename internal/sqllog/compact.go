@@ -86,6 +86,9 @@ func (l *Log) reportLoop(ctx context.Context) {
 		if err := l.sizeErr.Swap(nil); err != nil {
 			l.reportJob(ctx, jobs.Size, *err)
 		}
+		if err := l.sweepErr.Swap(nil); err != nil {
+			l.reportJob(ctx, jobs.DeadSessions, *err)
+		}
 		seq := l.Seen().Given.Seq
 		if seq == reportedSeq && !l.Others.Load() && time.Since(reported) < idleReportInterval {
 			return

@@ -185,8 +185,8 @@ func (c *comparison) delayFailback(best *hostState) error {
 	return nil
 }
 
-// isAhead reports whether replica continues the log of primary, or has writes that this log
-// has seen and primary lacks.
+// isAhead reports whether replica continues the log of primary, has writes that this log has
+// seen and primary lacks, or has diverged and may be the real primary.
 func (c *comparison) isAhead(ctx context.Context, replica, primary *hostState) (bool, error) {
 	switch r, p := replica.head, primary.head; {
 	case r.Epoch < p.Epoch:
@@ -198,6 +198,11 @@ func (c *comparison) isAhead(ctx context.Context, replica, primary *hostState) (
 	}
 	if caughtUp, err := c.contains(ctx, primary, replica); caughtUp || err != nil {
 		return false, err
+	}
+	// An old primary usually has a few writes that were never replicated. So the longer log
+	// counts even if it has diverged, unless instances have failed over to the other one.
+	if !c.Replicas && replica.head.Position > primary.head.Position && replica.head.Guard >= primary.head.Guard {
+		return true, nil
 	}
 	return c.contains(ctx, replica, primary)
 }
@@ -238,10 +243,14 @@ func (c *comparison) newest(ctx context.Context, hosts []*hostState) (*hostState
 }
 
 // rank orders hosts with equal data. In a multi-primary cluster the URL's order decides, so
-// that all instances use one node. Otherwise the current host stays.
+// that all instances use one node. Otherwise the current host stays, and a replica comes last:
+// its source would never get the writes.
 func (c *comparison) rank(h *hostState) int {
 	if h.Peers == 0 && h.host == c.current {
 		return 1
+	}
+	if h.Peers == 0 && h.Follows {
+		return -1
 	}
 	return 2 * h.Peers
 }

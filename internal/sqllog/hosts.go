@@ -46,6 +46,9 @@ type Probe struct {
 	// Peers is the size of the host's multi-primary cluster, 0 without one, and negative
 	// while the host is not in sync with it. Of hosts with equal data, the highest wins.
 	Peers int
+
+	// Follows is set if the host replicates from another one although it accepts writes.
+	Follows bool
 }
 
 // Selector decides which host of a URL new connections use. An old primary that comes back,

@@ -105,7 +105,7 @@ func (l *Log) endDeadSessions(ctx context.Context, interval time.Duration) {
 	if len(ended) > 0 {
 		l.Logger.WithField("pids", ended).Warn("ended database sessions that held locks although their clients had stopped responding")
 	}
-	l.reportJob(ctx, jobs.DeadSessions, err)
+	l.sweepErr.Store(&err)
 }
 
 // reportJob leaves an outage to the job jobs.Poll.

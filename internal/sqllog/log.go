@@ -66,6 +66,7 @@ type Log struct {
 	renewals  sharedlog.Calls[sharedlog.Renewals]
 	size      sharedlog.Size
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
+	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
 	turn      chan struct{}                 // see takeTurn
 	reportNow chan struct{}                 // buffered

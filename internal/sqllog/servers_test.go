@@ -118,3 +118,21 @@ func TestReadOnlySchema(t *testing.T) {
 	d.exec(t, "ALTER DATABASE d READ ONLY = 0")
 	sharedtest.AppendPut(t, log, &head, "a")
 }
+
+// TestRedoLog: MySQL without a redo log is refused until the advice is followed.
+func TestRedoLog(t *testing.T) {
+	programsIn(t, mytest.BinEnv)
+	s := mytest.ForTest(t)
+	d := administer(t, "mysql", s.DSN(""))
+	d.exec(t, "ALTER INSTANCE DISABLE INNODB REDO_LOG")
+	opt := mysql.Options{URL: s.URL("d"), Timeout: time.Minute, Logger: sharedtest.Quiet()}
+	_, err := mysql.Open(t.Context(), opt)
+	if !errors.Is(err, mysql.ErrUnsuited) {
+		t.Fatalf("Open: %v", err)
+	}
+	_, advice, _ := strings.Cut(err.Error(), "server's data: ")
+	d.exec(t, advice)
+	log, err := mysql.Open(t.Context(), opt)
+	must(t, err)
+	must(t, log.Close())
+}

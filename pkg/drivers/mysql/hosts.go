@@ -32,7 +32,7 @@ func (c *connector) Probe(ctx context.Context, host string) (*sqllog.Probe, erro
 	return p, nil
 }
 
-// describeHost fills in p.Unwritable and p.Peers.
+// describeHost fills in p.Unwritable, p.Peers and p.Follows.
 func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
 	var writes bool
 	if err := c.QueryRow(ctx, "SELECT "+writable).Scan(&writes); err != nil {
@@ -41,8 +41,16 @@ func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
 	if !writes {
 		p.Unwritable = errReadOnly
 	}
-	if _, galera, err := serverOf(c.my); err != nil || !galera {
+	switch _, galera, err := serverOf(c.my); {
+	case err != nil:
 		return err
+	case !galera && writes:
+		return c.my.Raw(func(raw any) (err error) {
+			p.Follows, err = raw.(*preparedConn).follows(ctx)
+			return err
+		})
+	case !galera:
+		return nil
 	}
 	var name, value string
 	status := make(map[string]string)
@@ -54,6 +62,27 @@ func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
 		p.Peers = -1 // a donor may block for as long as its transfer or backup takes
 	}
 	return err
+}
+
+// follows reports whether the server replicates from another one. MySQL tells only users with
+// the REPLICATION CLIENT privilege, which is optional.
+func (p *preparedConn) follows(ctx context.Context) (running bool, err error) {
+	if p.mariaDB {
+		err = session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Slave_running'", func(row []driver.Value) error {
+			running = isOn(text(row[1]))
+			return nil
+		})
+	} else {
+		const receiver, applier = 10, 11 // the columns Replica_IO_Running and Replica_SQL_Running
+		err = session{p}.query(ctx, "SHOW REPLICA STATUS", func(row []driver.Value) error {
+			running = running || len(row) > applier && text(row[receiver]) == "Yes" && text(row[applier]) == "Yes"
+			return nil
+		})
+	}
+	if serverError(err) != nil {
+		err = nil
+	}
+	return running, err
 }
 
 // probeConnector makes the connection of a probe.

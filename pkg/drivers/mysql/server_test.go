@@ -137,7 +137,7 @@ func TestGalera(t *testing.T) {
 	}
 	defer db.Close()
 	for _, option := range []string{"pc.ignore_quorum", "pc.ignore_sb"} {
-		for _, set := range []string{"true", "false"} {
+		for _, set := range []string{"true", "false", "Y", "N"} {
 			if _, err := db.Exec("SET GLOBAL wsrep_provider_options = '" + option + "=" + set + "'"); err != nil {
 				t.Fatal(err)
 			}
@@ -145,7 +145,7 @@ func TestGalera(t *testing.T) {
 			if err == nil {
 				err = again.Close()
 			}
-			if refused := errors.Is(err, mysql.ErrUnsuited) && strings.Contains(err.Error(), option+"=false"); refused != (set == "true") {
+			if refused := errors.Is(err, mysql.ErrUnsuited) && strings.Contains(err.Error(), option+"=false"); refused != (set == "true" || set == "Y") {
 				t.Errorf("%s=%s: %v", option, set, err)
 			}
 		}

@@ -37,8 +37,10 @@ var watched = []string{
 }
 
 // splitBrain matches options that let a node of a Galera Cluster continue without a
-// majority.
-var splitBrain = regexp.MustCompile(`(?i)(pc\.ignore_(?:quorum|sb)) = (?:true|yes|on|1)\b`)
+// majority. Galera has many words for true, and shows a changed option as it was typed.
+var splitBrain = regexp.MustCompile(`(pc\.ignore_(?:quorum|sb)) = ([^;]*)`)
+
+var galeraFalse = []string{"false", "0", "n", "no", "off", "none", "nope"}
 
 // errSessionStale retires a connection: only new sessions get the server's new defaults.
 var errSessionStale = errors.New("max_allowed_packet or binlog_format has changed")
@@ -155,7 +157,10 @@ func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error
 	}); err != nil {
 		return found, err
 	}
-	if option := splitBrain.FindStringSubmatch(has["wsrep_provider_options"]); option != nil {
+	for _, option := range splitBrain.FindAllStringSubmatch(has["wsrep_provider_options"], -1) {
+		if slices.Contains(galeraFalse, strings.ToLower(strings.TrimSpace(option[2]))) {
+			continue
+		}
 		return found, fmt.Errorf("%w: the Galera Cluster has %s, so both parts of a split cluster would accept writes: SET GLOBAL wsrep_provider_options = '%s=false'",
 			ErrUnsuited, option[0], option[1])
 	}
@@ -167,6 +172,9 @@ func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error
 		return found, errSessionStale
 	}
 	if err := p.checkTables(ctx); err != nil {
+		return found, err
+	}
+	if err := p.checkRedoLog(ctx); err != nil {
 		return found, err
 	}
 	p.globals = has
@@ -232,10 +240,25 @@ func (p *preparedConn) checkTables(ctx context.Context) error {
 	return err
 }
 
+// checkRedoLog refuses a MySQL server whose redo log is disabled, as for a bulk load.
+func (p *preparedConn) checkRedoLog(ctx context.Context) error {
+	if p.mariaDB {
+		return nil
+	}
+	return session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Innodb_redo_log_enabled'", func(row []driver.Value) error {
+		if !isOn(text(row[1])) {
+			return fmt.Errorf("%w: the redo log is disabled, so a crash would destroy the server's data: ALTER INSTANCE ENABLE INNODB REDO_LOG", ErrUnsuited)
+		}
+		return nil
+	})
+}
+
 // risks returns warnings for the settings that may lose data.
 func risks(has map[string]string) (warnings []string) {
 	if value, ok := has["innodb_doublewrite"]; ok && !isOn(value) {
 		warnings = append(warnings, sqllog.PowerCutWarning("innodb_doublewrite=OFF"))
+	} else if value == "DETECT_ONLY" { // a torn page cannot be repaired
+		warnings = append(warnings, sqllog.PowerCutWarning("innodb_doublewrite=DETECT_ONLY"))
 	}
 	if has["innodb_flush_method"] == "nosync" {
 		warnings = append(warnings, sqllog.PowerCutWarning("innodb_flush_method=nosync"))

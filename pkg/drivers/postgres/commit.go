@@ -88,7 +88,7 @@ func noteSessions(pool *pgxpool.Config) {
 			return dial(ctx, network, address)
 		}
 		c.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-			if n.SeverityUnlocalized == "WARNING" || n.Severity == "WARNING" {
+			if castsDoubt(n) {
 				s.warning = n.Message
 			}
 		}
@@ -101,6 +101,13 @@ func noteSessions(pool *pgxpool.Config) {
 		}
 		return nil
 	}
+}
+
+// castsDoubt reports whether n may mean that a commit has not reached the standby. Near
+// wraparound, the server warns in every transaction that writes, long before it refuses any.
+func castsDoubt(n *pgconn.Notice) bool {
+	return (n.SeverityUnlocalized == "WARNING" || n.Severity == "WARNING") &&
+		n.Routine != "GetNewTransactionId" && n.Routine != "GetNewMultiXactId"
 }
 
 // warnedError says that a commit is done, but that a failover may lose it.

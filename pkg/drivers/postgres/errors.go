@@ -89,7 +89,9 @@ func (classifier) Class(err error) sqllog.Class {
 // isBusy reports whether a refusal to connect passes by itself.
 func isBusy(e *pgconn.PgError) bool {
 	if e.Code == codeCannotConnectNow {
-		return e.Detail == "" // only a standby gives details, and it may never accept connections
+		// Such a standby never accepts connections. Other details also come from a primary in
+		// crash recovery.
+		return e.Detail != "Hot standby mode is disabled."
 	}
 	// PgBouncer has one code for all its errors.
 	return e.Code == codeTooManyConnections || strings.HasPrefix(e.Code, classConnection) &&

@@ -1,0 +1,47 @@
+package sqllog_test
+
+import (
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+)
+
+// TestWritableReplica: a replica without read_only is first in the URL, but its source is used.
+func TestWritableReplica(t *testing.T) {
+	start := func(id string) (*mytest.Server, database, string) {
+		port := servertest.FreePort(t)
+		s := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve", "log-bin=b", "sync-binlog=1", "server-id="+id)
+		admin, err := sql.Open("mysql", s.DSN(""))
+		must(t, err)
+		t.Cleanup(func() { _ = admin.Close() })
+		return s, database{admin: admin}, port
+	}
+	s, replica, first := start("1")
+	_, source, second := start("2")
+	change := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %s, SOURCE_USER = '%s', SOURCE_PASSWORD = '%s', GET_SOURCE_PUBLIC_KEY = 1"
+	running := "SELECT 1 FROM performance_schema.replication_connection_status WHERE service_state = 'ON'"
+	if s.IsMariaDB() {
+		change = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %s, MASTER_USER = '%s', MASTER_PASSWORD = '%s'"
+		running = "SELECT 1 FROM information_schema.global_status WHERE variable_name = 'SLAVE_RUNNING' AND variable_value = 'ON'"
+	}
+	replica.exec(t, fmt.Sprintf(change, second, mytest.User, mytest.Password), "START REPLICA")
+	// Once a database has arrived, the replica has left the states in which it connects.
+	source.exec(t, "CREATE DATABASE d")
+	retryUntil(t, func() error {
+		return replica.admin.QueryRow(running + " AND EXISTS (SELECT 1 FROM information_schema.schemata WHERE schema_name = 'd')").Scan(new(int))
+	})
+
+	at := fmt.Sprintf("mysql://%s:%s@127.0.0.1:%s,127.0.0.1:%s/d", mytest.User, mytest.Password, first, second)
+	log, err := mysql.Open(t.Context(), mysql.Options{URL: at, Timeout: time.Minute, Logger: sharedtest.Quiet()})
+	must(t, err)
+	defer log.Close()
+	if err := source.admin.QueryRow("SELECT version FROM d.keelson_version").Scan(new(int)); err != nil {
+		t.Errorf("the source lacks the tables: %v", err)
+	}
+}
