@@ -70,6 +70,7 @@ type origin struct {
 	follows  []backupName // as in its markers, which may not be stored yet
 	checked  bool         // the place was listed
 	restore  backupName   // the newest real backup; zero unless backups are unconfirmed
+	later    backupName   // see lostAgain
 	unmarked bool         // it was logged that markers cannot be written
 }
 
@@ -168,6 +169,7 @@ func (b *Backups) decide(ctx context.Context, backups map[string][]backupName, m
 			newest = lost
 		}
 	}
+	o.later = b.lostAgain(markers, me, newest)
 	b.setRestore(newest)
 }
 
@@ -205,11 +207,17 @@ func (b *Backups) setRestore(newest backupName) {
 }
 
 func (b *Backups) warnOfNewData() {
-	path := strings.TrimSuffix(b.opt.Place.String(), "/") + "/" + b.origin.restore.String()
+	place := strings.TrimSuffix(b.opt.Place.String(), "/") + "/"
+	path := place + b.origin.restore.String()
 	b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(
 		"this server started with new, empty data, but backups of earlier data exist. If a volume is not mounted, mount it and restart. " +
 			"If the data is lost, stop the clients and all servers, then run the restore command, in a cluster each node's own; it discards what was written since. " +
 			"To keep the new data, move the earlier backups out of --snapshot-dir. Until then, new backups get hidden names that end in " + unconfirmedSuffix)
+	if b.origin.later.id != "" {
+		path = place + b.stored(b.origin.later)
+		b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(
+			"the data was lost more than once: this newer, unconfirmed backup has what clients wrote after the earlier loss, but nothing from before it. Look at both backups, and restore the one with the data that you need")
+	}
 }
 
 // mark stores a marker unless it exists.
