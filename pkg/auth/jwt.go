@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto"
+	"crypto/ecdsa"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -150,6 +151,18 @@ func useKeys[S, V any](s *Signer, private, public []byte, parsePrivate func([]by
 	}
 	if s.verify == nil {
 		return errors.New("priv-key=file is missing, or pub-key=file if tokens are made elsewhere")
+	}
+	return nil
+}
+
+// Check returns an error if the key does not suit the sign method, so that no token can be valid.
+func (s *Signer) Check() error {
+	key, isEC := s.verify.(*ecdsa.PublicKey)
+	if method, ok := s.method.(*jwt.SigningMethodECDSA); ok && isEC && key.Params().BitSize != method.CurveBits {
+		return fmt.Errorf("%s needs a key on the curve P-%d, but this one is on %s", method.Alg(), method.CurveBits, key.Params().Name)
+	}
+	if _, err := s.Sign("", 0); err != nil && !errors.Is(err, ErrVerifyOnly) {
+		return fmt.Errorf("priv-key cannot sign with %s: %w", s.method.Alg(), err)
 	}
 	return nil
 }
