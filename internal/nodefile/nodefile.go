@@ -26,6 +26,7 @@ const ForceUsed = "raft/force-new-cluster.used"
 // The contents of the file.
 const (
 	shared    = "This database belongs to a cluster. keelson does not use it without the directory raft.\n"
+	solo      = "This database may lack the newest writes. keelson does not use it without the directory raft.\n"
 	restoring = "The restore of this cluster node has not finished. Run it again.\n"
 )
 
@@ -45,6 +46,9 @@ func Check(dir string, hasRaft bool) error {
 		return ErrRestoring
 	case hasRaft || lacksDatabase(dir):
 		return nil
+	case string(text) == solo:
+		return fmt.Errorf(`%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing: put the directory raft back. If that is lost, keep this data directory, and follow "Rescue the only node" in docs/cluster.md`,
+			eventlog.ErrCorrupt, dir, filepath.Join(dir, "raft", "node.json"))
 	}
 	return fmt.Errorf(`%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes: put the directory raft back. If that is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, rescue its database`,
 		eventlog.ErrCorrupt, dir, filepath.Join(dir, "raft", "node.json"))
@@ -52,11 +56,30 @@ func Check(dir string, hasRaft bool) error {
 
 // Share records that the node in dir has, or has had, other members.
 func Share(dir string) error {
-	path := filepath.Join(dir, Name)
-	if text, _ := os.ReadFile(path); string(text) == shared {
+	if IsShared(dir) {
 		return nil
 	}
-	return durable.Write(path, []byte(shared))
+	return durable.Write(filepath.Join(dir, Name), []byte(shared))
+}
+
+// IsShared reports whether Share was called. Older releases do not call it.
+func IsShared(dir string) bool { return content(dir) == shared }
+
+// Solo records that the only member of a cluster is running in dir, so that its database may lag
+// behind its Raft log. The node removes the file when it stops with a complete database.
+func Solo(dir string) error {
+	if IsShared(dir) || IsSolo(dir) {
+		return nil
+	}
+	return durable.Write(filepath.Join(dir, Name), []byte(solo))
+}
+
+// IsSolo reports whether the file is the one that Solo writes.
+func IsSolo(dir string) bool { return content(dir) == solo }
+
+func content(dir string) string {
+	text, _ := os.ReadFile(filepath.Join(dir, Name)) // Check reports errors
+	return string(text)
 }
 
 // BeginRestore makes Check fail until Share or Remove is called.
@@ -75,7 +98,7 @@ func Remove(dir string) error {
 
 // RemoveStale removes a file that has outlived its database, before a new database is made.
 func RemoveStale(dir string) error {
-	if text, _ := os.ReadFile(filepath.Join(dir, Name)); string(text) != shared || !lacksDatabase(dir) {
+	if !IsShared(dir) && !IsSolo(dir) || !lacksDatabase(dir) {
 		return nil
 	}
 	return Remove(dir)

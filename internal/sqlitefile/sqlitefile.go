@@ -49,8 +49,8 @@ const (
 	AtApplicationID = 68
 )
 
-// ErrMissing means that a file with acknowledged writes is gone. A server still starts,
-// because a copy of the database alone looks the same.
+// ErrMissing means that a file with acknowledged writes is gone. The driver still opens the
+// database, because a copy of the database alone looks the same.
 var ErrMissing = errors.New("the file is missing")
 
 // RepairCommand returns the command that repairs the database at path.

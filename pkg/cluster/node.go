@@ -119,6 +119,9 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	if err := n.checkClaimed(); err != nil {
 		return nil, err
 	}
+	if set.makes && set.tls.TrustedCAFile != "" {
+		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
+	}
 	if set.makes {
 		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, "fixtures", "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
 			return nil, durable.Explain(err, dir)
@@ -227,10 +230,14 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 
 // connect opens connections to the members, and closes those to removed nodes.
 func (n *Node) connect(ms raftlog.Members) {
-	if len(ms.Members)+len(ms.Removed) > 1 {
-		if err := nodefile.Share(n.dir); err != nil {
-			n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")
-		}
+	var err error
+	if known := len(ms.Members) + len(ms.Removed); known > 1 {
+		err = nodefile.Share(n.dir)
+	} else if known == 1 {
+		err = nodefile.Solo(n.dir)
+	}
+	if err != nil {
+		n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")
 	}
 	if self, ok := ms.Member(n.id.Node); ok {
 		n.peers.Advertise(addresses(self.PeerURLs)...)

@@ -232,8 +232,22 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 	if !in.HasOrigin && in.Members > 1 {
 		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster.md`)
 	}
+	if in.Incarnation != nil {
+		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. To get a new incarnation, follow "Replace the damaged node" in docs/cluster.md while the others have a majority`, in.Incarnation)
+	}
+	if in.Forced {
+		c.Note("%s", forcedNote(in))
+	}
 	c.Note("node %x of cluster %x, %d members, entries %d to %d, the last of term %d, committed up to %d",
 		in.Node.Node, in.Node.Cluster, in.Members, in.Mark, in.Last, in.LastTerm, in.Commit)
+}
+
+// forcedNote says how a node of a forced cluster compares with the nodes that were left behind.
+func forcedNote(in *raftlog.Inspection) string {
+	if in.ForcedEntry == 0 {
+		return "this node belongs to a cluster that was forced: compare its last entry only with nodes of that cluster, not with nodes that were left behind"
+	}
+	return fmt.Sprintf("this node was forced at entry %d of term %d: use these numbers, not its last entry, to compare it with nodes that were left behind; they have none of its later writes", in.ForcedEntry, in.ForcedTerm)
 }
 
 // ends compares the end of the database with the end of the Raft log.

@@ -73,14 +73,19 @@ func (p Place) Validate(cfg *driver.Config) error {
 
 // Open implements driver.Location.
 func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
+	node, err := cluster.Is(string(p), cfg)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
+	}
+	if joins := node && cfg.Cluster.InitialClusterState == driver.ClusterStateExisting; !joins { // else the leader sends the data
+		if err := checkLost(ctx, string(p)); err != nil {
+			return nil, err
+		}
+	}
 	if err := nodefile.RemoveStale(string(p)); err != nil {
 		return nil, err
 	}
-	node, err := cluster.Is(string(p), cfg)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
-	case node:
+	if node {
 		return cluster.Open(ctx, string(p), cfg, server)
 	}
 	return newAlone(string(p), cfg, server), nil

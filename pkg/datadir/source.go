@@ -28,7 +28,7 @@ func (p Place) History() archive.Blobs { return archive.InDirectory(string(p)) }
 // Source implements driver.Offline.
 func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
 	dir := string(p)
-	if err := missingFile(dir); err != nil {
+	if _, err := missingFile(dir); err != nil {
 		// Opening the directory would remove the evidence, and the server would not notice.
 		path := filepath.Join(dir, sqlite.FileName)
 		logger.Warnf("%v: the newest writes may be lost; before a server uses this data, run: %s", err, sqlitefile.RepairCommand(path))
@@ -52,24 +52,26 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	return src, nil
 }
 
-// missingFile returns a sqlitefile.ErrMissing if a single server's directory has lost its WAL
-// or its journal. It leaves all other errors to open.
-func missingFile(dir string) error {
+// missingFile returns the file's path and a sqlitefile.ErrMissing if a single server's directory
+// has lost its WAL or its journal. It leaves all other errors to open.
+func missingFile(dir string) (string, error) {
 	if _, node, err := raftlog.Identify(dir); err != nil || node {
-		return nil // open reports it
+		return "", nil // open reports it
 	}
 	in, err := sqlite.Inspect(dir)
 	if err != nil {
-		return nil // open reports it
+		return "", nil // open reports it
 	}
 	defer in.Close()
+	name := sqlite.FileName + "-wal"
 	if err = in.CheckWAL(); err == nil {
+		name = sqlite.JournalName
 		_, err = in.Journal(math.MaxInt64)
 	}
 	if !errors.Is(err, sqlitefile.ErrMissing) {
-		return nil
+		return "", nil
 	}
-	return err
+	return filepath.Join(dir, name), err
 }
 
 func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, error) {
@@ -104,15 +106,17 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	if err == nil {
 		to, err = in.LeadsTo(at)
 	}
-	_, shared := os.Stat(filepath.Join(dir, nodefile.Name)) // members may have joined since the mark
 	const without = "to use the database without these writes, copy " + sqlite.FileName + " and " + sqlite.FileName + "-wal into a directory of their own"
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)
 	case to > at:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its Raft log has %d writes that its database lacks; only the cluster knows which of them were committed: save a snapshot of a running server of the cluster; or, if the majority is lost or you cannot log in, stop all nodes, choose the one with the newest data (docs/cluster.md#when-the-majority-is-lost-for-good), start it once with --force-new-cluster, stop it normally when it is ready, and save again with --data-dir, after which the other nodes must not start with their old data; %s", dir, to-at, without)
-	case in.Members > 1 || shared == nil:
+	case in.Members > 1 || nodefile.IsShared(dir): // members may have joined since the mark
 		logger.Warnf("%s belongs to one node of a cluster, and other nodes may have later writes. Before you restore from it, stop all nodes, run keelson check on each, and use the one whose last entry has the largest term and then the largest number; here it is entry %d of term %d", dir, in.Last, in.LastTerm)
+		if in.Forced {
+			logger.Warn(forcedNote(in))
+		}
 	}
 	return nil
 }

@@ -174,7 +174,7 @@ func TestBackupsOfOtherData(t *testing.T) {
 	if _, all = run(2); len(all) != 2 || filepath.Join(place, all[0]) != again || strings.Contains(all[1], filepath.Base(first)[:24]) {
 		t.Errorf("after a restore: %q", all)
 	}
-	for _, suffix := range []string{"", "-wal", "-shm"} {
+	for _, suffix := range []string{"", "-wal", "-shm", ".lock"} {
 		if err := os.Remove(filepath.Join(dir, sqlite.FileName+suffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}

@@ -87,6 +87,10 @@ func (l *Log) Close() error {
 		err = l.behind.Flush(context.Background())
 		if isFull(err) { // the Raft log has it
 			err = nil
+		} else if err == nil {
+			if err := l.releaseDatabase(); err != nil {
+				l.logger.WithError(err).Warn("cannot record that the database is complete; it still needs its Raft log")
+			}
 		}
 	}
 	return errors.Join(err, l.node.disk.close(), l.local.Close())

@@ -1,12 +1,14 @@
 package raftlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/raft/v3/raftpb"
@@ -16,6 +18,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/writebehind"
 )
+
+// forcedFile has the index and term of the last entry that a forced node had from its old cluster.
+// Its later terms say nothing about the writes of that cluster.
+const forcedFile, forcedFormat = "forced", "%d/%d"
+
+// readForced fills in what dir, that of the Raft log, knows about forcing.
+func (in *Inspection) readForced(dir string) {
+	if _, err := fmt.Sscanf(readValue(filepath.Join(dir, forcedFile)), forcedFormat, &in.ForcedEntry, &in.ForcedTerm); err != nil {
+		in.ForcedEntry, in.ForcedTerm = 0, 0
+	}
+	in.Forced = in.ForcedEntry > 0 || strings.Contains(readOrigin(dir), forkMark)
+}
 
 // ForceNewCluster makes self, the node of opt, which nobody has open, the only member
 // of its cluster, with everything that its Raft log has: the way out if a majority is
@@ -64,6 +78,11 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	})
 	if err != nil {
 		return err
+	}
+	if len(left) > 0 { // forcing the only member again must not hide where it left the old cluster
+		if err := durable.Write(filepath.Join(s.disk.dir, forcedFile), []byte(valueLine(fmt.Sprintf(forcedFormat, last, term)))); err != nil {
+			return err
+		}
 	}
 	// Not earlier: after a crash the node would shut out a cluster that it still belongs to.
 	if err := forkOrigin(s.disk.dir); err != nil {
@@ -147,7 +166,7 @@ func (d *disk) everything() (state *raftpb.HardState, entries []*raftpb.Entry, l
 
 // applyAlone writes entries, those of d, to the database, durably, and returns its head.
 func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Entry) (eventlog.Head, error) {
-	if err := CheckDatabaseWAL(ctx, opt.Dir); err != nil {
+	if err := cmp.Or(checkLostDatabase(opt.Dir), CheckDatabaseWAL(ctx, opt.Dir)); err != nil {
 		return eventlog.Head{}, err
 	}
 	local, err := sqlite.Open(ctx, sqlite.Options{Dir: opt.Dir, Synchronous: sqlite.UnsafeLosesAcknowledgedWritesOnPowerCut, Logger: opt.Logger})

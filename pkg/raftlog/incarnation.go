@@ -29,25 +29,33 @@ func incarnations(dir string, from, to uint64) raftpeer.Incarnations {
 	return raftpeer.Incarnations{Sender: readValue(incarnationFile(dir, from)), Receiver: readValue(incarnationFile(dir, to))}
 }
 
-// createIncarnation gives node id an incarnation, unless it has one. A damaged one is not
-// replaced, nor is one that is missing from a directory that has met peers: they would refuse
-// a node that has lost nothing.
+// createIncarnation gives node id an incarnation if it needs one.
 func createIncarnation(dir string, id uint64) error {
+	if needs, err := needsIncarnation(dir, id); !needs {
+		return err
+	}
+	return durable.Write(incarnationFile(dir, id), []byte(valueLine(rand.Text())))
+}
+
+// needsIncarnation reports whether node id has never had an incarnation. A damaged one is an
+// error, and so is one that is missing from a directory that has met peers: if it were replaced,
+// they would refuse a node that has lost nothing.
+func needsIncarnation(dir string, id uint64) (bool, error) {
 	path := incarnationFile(dir, id)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		met, err := durable.Match(dir, "incarnation-*")
 		if err != nil {
-			return err
+			return false, err
 		}
 		if slices.ContainsFunc(met, func(file string) bool { return filepath.Ext(file) == "" }) { // not a temporary file
-			return fmt.Errorf("%s is missing", path)
+			return false, fmt.Errorf("%s is missing", path)
 		}
-		return durable.Write(path, []byte(valueLine(rand.Text())))
+		return true, nil
 	}
 	if readValue(path) == "" {
-		return fmt.Errorf("%s cannot be read", path)
+		return false, fmt.Errorf("%s cannot be read", path)
 	}
-	return nil
+	return false, nil
 }
 
 // checkIncarnations decides whether this node takes messages from node from, and stops this

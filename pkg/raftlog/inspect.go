@@ -40,6 +40,14 @@ type Inspection struct {
 	// Retired says why the node has stopped for good; nil if it has not.
 	Retired error
 
+	// Forced says that the node's cluster was forced. If this node was the forced one, ForcedEntry
+	// and ForcedTerm are those of its last entry at that time; otherwise they are 0.
+	Forced                  bool
+	ForcedEntry, ForcedTerm uint64
+
+	// Incarnation says why the node has no incarnation and will not get one; else it is nil.
+	Incarnation error
+
 	entries []*raftpb.Entry // after the mark
 }
 
@@ -104,6 +112,8 @@ func Inspect(dir string) (_ *Inspection, err error) {
 		return nil, damaged(err)
 	}
 	in.HasOrigin, in.Retired = readOrigin(d.dir) != "" || mark.GetIndex() == firstIndex, checkRetired(dir)
+	in.readForced(d.dir)
+	_, in.Incarnation = needsIncarnation(d.dir, id.Node)
 	w, err := wal.OpenForRead(zap.NewNop(), d.walDir(), mark)
 	if err != nil {
 		return nil, damaged(err)

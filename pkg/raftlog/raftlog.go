@@ -129,7 +129,7 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 	if err := installSnapshot(opt.Dir, id); err != nil {
 		return nil, err
 	}
-	if err := CheckDatabaseWAL(ctx, opt.Dir); err != nil {
+	if err := cmp.Or(checkLostDatabase(opt.Dir), CheckDatabaseWAL(ctx, opt.Dir)); err != nil {
 		return nil, err
 	}
 	local, err := sqlite.Open(ctx, sqlite.Options{

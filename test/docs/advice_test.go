@@ -70,6 +70,7 @@ func TestLaggingNodeAdvice(t *testing.T) {
 	m.Run("keelson snapshot save whole.db --data-dir=/var/lib/a 2>&1 | grep 'other nodes may have later writes'")
 	m.Run("cp -a /var/lib/a /var/lib/member")
 	const restore = "keelson snapshot restore whole.db --data-dir=/var/lib/member --force"
+	m.Run("keelson import --from=whole.db --to=/var/lib/member --force --dry-run 2>&1 | grep 'a separate store'")
 	for _, step := range []struct {
 		flags string
 		warns bool

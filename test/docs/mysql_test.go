@@ -60,7 +60,9 @@ func TestMySQLPage(t *testing.T) {
 
 	m.Setenv("MYSQL_PWD", "secret")
 	dump := page.Take(t, mysqlBackup, "mariadb-dump")
-	m.Run(dump)
+	_, err = db.Query("CREATE USER dumper IDENTIFIED BY 'secret'; GRANT SELECT, SHOW VIEW ON keelson.* TO dumper")
+	check(t, err)
+	m.Run(strings.Replace(dump, "--user=keelson", "--user=dumper", 1))
 	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.sql.*")))
 	m.Run(`tail -n 1 "$DUMP" | grep '^-- Dump completed'`)
 	m.Run("etcdctl put after 2")

@@ -40,13 +40,10 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, revi
 // warnIfMember warns if the data in dir, which is about to become a single server's, belongs to
 // a node with other members. dir is empty for a shared database.
 func warnIfMember(cmd *cobra.Command, dir string) {
-	if dir == "" {
+	if dir == "" || !nodefile.IsShared(dir) {
 		return
 	}
-	if _, err := os.Stat(filepath.Join(dir, nodefile.Name)); err != nil { // older releases do not write it
-		return
-	}
-	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. Without --initial-cluster, the restore makes it a separate store. To keep a cluster, restore on every node with --force, --name and --initial-cluster before you start any of them (docs/restore.md#a-cluster)", dir)
+	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To keep a cluster, run keelson snapshot restore on every node with --force, --name and --initial-cluster before you start any of them (docs/restore.md#a-cluster)", dir)
 }
 
 // checkWritable returns an error if the Raft log cannot be created in walDir, which may be empty

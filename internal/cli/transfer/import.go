@@ -88,6 +88,7 @@ func newImport(environ []string) *cobra.Command {
 		defer func() { err = errors.Join(err, src.Close()) }()
 		refused = cmp.Or(refused, to.CheckSpace(src.State()))
 		if flags.force {
+			warnIfMember(cmd, to.Directory())
 			warnOfLosses(ctx, cmd, to, src.State().Revision)
 		}
 		if flags.dryRun {

@@ -1,0 +1,33 @@
+package repair_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+)
+
+// TestRefusedWithoutJournal: a server's own directory, unlike a copy of its database, must have
+// its journal and its WAL. The refusal survives a supervisor's restart, and its advice works.
+func TestRefusedWithoutJournal(t *testing.T) {
+	for file, kept := range map[string]int64{journal: 8, wal: 4} {
+		dir := killed(t, 10)
+		must(t, etcddir.Mark(dir))
+		must(t, os.WriteFile(filepath.Join(dir, db+".lock"), nil, 0o600))
+		must(t, os.Remove(filepath.Join(dir, file)))
+		var refusal string
+		for range 2 {
+			s, _, err := start(t, embed.Config{DataDir: dir})
+			if err == nil {
+				must(t, s.Close())
+				t.Fatalf("the server starts without %s", file)
+			}
+			refusal = err.Error()
+			contains(t, refusal, "put the file back")
+		}
+		succeeds(t, advised(t, refusal)...)
+		serves(t, dir, kept, true)
+	}
+}

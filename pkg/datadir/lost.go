@@ -1,0 +1,53 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// checkLost refuses a directory that has lost a file with acknowledged writes, before a start
+// overwrites the evidence. It leaves a node with a Raft log to package raftlog.
+func checkLost(ctx context.Context, dir string) error {
+	if _, node, err := raftlog.Identify(dir); err != nil || node {
+		return err
+	}
+	path := filepath.Join(dir, sqlite.FileName)
+	if absent(path) {
+		if history, _ := archive.InDirectory(dir).List(ctx); len(history) == 0 && !served(dir) {
+			return nil
+		}
+		return fmt.Errorf("%w: %s is missing, but the other files show that the directory has had data: put the database back. If it is lost, or to start empty on purpose, move everything in %s aside; then restore a backup (docs/restore.md), or start again. A cluster member must be replaced instead (docs/cluster.md)",
+			eventlog.ErrCorrupt, path, dir)
+	}
+	if !served(dir) { // a copy of the database alone has no WAL or journal either
+		return nil
+	}
+	// A power cut can leave an empty file without any loss, so that only causes a warning.
+	if file, err := missingFile(dir); err != nil && absent(file) {
+		return fmt.Errorf("%w: a start could lose the newest writes and reuse their revisions: put the file back; if it is lost, run: %s",
+			err, sqlitefile.RepairCommand(path))
+	}
+	return nil
+}
+
+// served reports whether a server has used dir. Removing keelson.db* on purpose also removes the
+// lock file, and a first start that fails early leaves no marker for etcd.
+func served(dir string) bool {
+	return !absent(filepath.Join(dir, sqlite.FileName+".lock")) && !absent(filepath.Join(dir, etcddir.Database)) && !etcddir.Is(dir)
+}
+
+func absent(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}

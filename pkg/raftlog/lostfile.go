@@ -1,0 +1,65 @@
+package raftlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// checkLostDatabase returns an eventlog.ErrCorrupt if the node in dir has no database, and its
+// Raft log cannot rebuild one. Call it before the database is opened, which creates an empty one.
+func checkLostDatabase(dir string) error {
+	path := filepath.Join(dir, sqlite.FileName)
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	in, err := Inspect(dir)
+	if err != nil {
+		return nil // the node is new, or opening the Raft log reports it
+	}
+	if _, err := os.Lstat(path + "-wal"); errors.Is(err, fs.ErrNotExist) && in.beginsEmpty() {
+		return nil
+	}
+	return fmt.Errorf(`%w: %s is missing, and the Raft log cannot replace it: put the database back. If it is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, restore a backup`,
+		eventlog.ErrCorrupt, path)
+}
+
+// beginsEmpty reports whether the entries are known to follow an empty database.
+func (in *Inspection) beginsEmpty() bool {
+	switch {
+	case in.Durable != nil:
+		return *in.Durable == 0
+	case in.Mark == 0, in.Mark == firstIndex && in.Members > 1: // only a node that begins alone can begin with data
+		return true
+	}
+	for _, e := range in.entries {
+		if e.GetType() == raftpb.EntryNormal && len(e.Data) > 0 {
+			batch, err := eventlog.DecodeBatch(e.Data)
+			return err == nil && batch.Base == 0
+		}
+	}
+	return false
+}
+
+// releaseDatabase lets the database of a cluster of one be used without its Raft log, if it has
+// all of that log's writes. Close calls it after a flush, while it still holds the directory's lock.
+func (l *Log) releaseDatabase() error {
+	dir := filepath.Dir(l.node.disk.dir)
+	applied, _ := l.applied.index.now()
+	if last, _ := l.node.disk.mem.LastIndex(); applied < last || !nodefile.IsSolo(dir) {
+		return nil
+	}
+	if err := l.local.Checkpoint(context.Background()); err != nil {
+		return err
+	}
+	return nodefile.Remove(dir)
+}
