@@ -92,6 +92,9 @@ func parseURL(raw string) (*settings, error) {
 	}
 	s.pool.PingTimeout = pingTimeout
 	s.shrinkWhenIdle()
+	if s.pool.HealthCheckPeriod <= 0 { // the pool would panic
+		return nil, fmt.Errorf("%w: pool_health_check_period must be positive", ErrURL)
+	}
 	c := s.pool.ConnConfig
 	s.ambiguous = !named && setsSearchPath(c.RuntimeParams)
 	if c.ValidateConnect == nil {
