@@ -118,6 +118,9 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 		return nil, failures
 	}
 	best, err := c.newest(ctx, primaries)
+	if err == nil {
+		err = c.checkInUse(ctx, best, primaries)
+	}
 	if err != nil || c.trusts(best) {
 		clear(c.doubted)
 		return best, err

@@ -62,10 +62,11 @@ type Selector struct {
 	Replicas          bool          // the caller only reads, so a replica is acceptable
 
 	// Set by New.
-	logger  *logrus.Entry
-	nameSQL string
-	known   func() (seen sharedlog.Past, guard int64)
-	changed func()
+	logger       *logrus.Entry
+	nameSQL      string
+	instancesSQL string
+	known        func() (seen sharedlog.Past, guard int64)
+	changed      func()
 
 	mu        sync.Mutex
 	running   chan struct{} // mu; closed when the round in progress ends; nil if there is none
@@ -266,7 +267,7 @@ func (c *comparison) patience(pending map[*hostState]bool, trusted bool) time.Du
 
 // attach makes s select for l.
 func (l *Log) attach(s *Selector) {
-	s.logger, s.nameSQL = l.Logger, l.SQL.Name
+	s.logger, s.nameSQL, s.instancesSQL = l.Logger, l.SQL.Name, l.SQL.Instances
 	s.known = func() (sharedlog.Past, int64) {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -1,0 +1,36 @@
+package sqllog
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// checkInUse refuses to start on best, or to switch to it, while more instances use another
+// writable host. Instances that start after a failover raise no guard, so until their first
+// write only their reports distinguish the new primary from the old one. A report may have
+// outlived its instance, so it justifies a refusal but not a choice.
+func (c *comparison) checkInUse(ctx context.Context, best *hostState, primaries []*hostState) error {
+	if c.Replicas || c.instancesSQL == "" || best.host == c.current || best.Peers != 0 {
+		return nil
+	}
+	for _, h := range primaries {
+		if h == best || h.Peers != 0 || h.head.Epoch == 0 || h.head.Epoch != best.head.Epoch ||
+			h.head.Guard < best.head.Guard || c.seen.Epoch != 0 && !h.complete {
+			continue
+		}
+		var there, here int
+		if err := h.QueryRow(ctx, c.instancesSQL, sharedlog.ReaderTerm.Seconds()).Scan(&there); err != nil {
+			return err
+		}
+		if err := best.QueryRow(ctx, c.instancesSQL, sharedlog.ReaderTerm.Seconds()).Scan(&here); err != nil {
+			return err
+		}
+		if there > here {
+			return fmt.Errorf("database hosts %v and %v both accept writes, and instances are using %s: stop every host except the real primary",
+				best, h, h.host)
+		}
+	}
+	return nil
+}
