@@ -55,6 +55,7 @@ type SQL struct {
 	Leave         string // instance; deletes its report
 	Prune         string // deletes old reports; empty if Conn.Report does
 	Unsafe        string // -> the ALTERs for tables that are not crash-safe or not replicated; empty if none
+	Unindexed     string // -> one row for each missing primary key or index: the statement that creates it
 	CatchUp       string // returns once the server has applied all commits; empty if it never lags
 }
 

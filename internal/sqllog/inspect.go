@@ -33,6 +33,13 @@ func Check(ctx context.Context, in *Inspector, driver string, progress check.Pro
 		c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "some tables are not crash-safe or not replicated", Advice: "run " + alter})
 	}
 	if err == nil {
+		var create string
+		err = in.q.Each(ctx, in.log.SQL.Unindexed, nil, []any{&create}, func() error {
+			c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "a primary key or index is missing", Advice: "run " + create})
+			return nil
+		})
+	}
+	if err == nil {
 		err = sharedlog.Check(ctx, c, in, RowOverhead)
 	}
 	return &c.Report, errors.Join(err, in.Close())

@@ -30,7 +30,7 @@ const (
 // Check implements datalog.Target.
 func (t target) Check(ctx context.Context) error {
 	c, err := openSnapshot(ctx, t.url)
-	if errors.Is(err, ErrNoData) {
+	if errors.Is(err, ErrNoData) || errors.Is(err, errNoVersion) { // Begin completes the tables, and checks again
 		return nil
 	}
 	if err != nil {

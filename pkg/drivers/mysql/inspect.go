@@ -13,6 +13,9 @@ const (
 	selectNewest = "SELECT COALESCE(MAX(seq), 0) FROM keelson_log"
 )
 
+// errNoVersion: a dump has keelson_version last, so an interrupted restore lacks it.
+var errNoVersion = errors.New("mysql: keelson_log has records, but the table keelson_version is missing or empty, as after an incomplete restore of a dump")
+
 // Inspector shows the rows of a database, whether they are right or wrong, to code that
 // looks for damage. It sees one state of the data, while instances may run. It changes
 // nothing, so a user who may only SELECT is enough, and so is a replica. It is used by
@@ -45,12 +48,28 @@ func openSnapshot(ctx context.Context, url string) (conn, error) {
 		if current, err = version(ctx, c.my); current > 0 {
 			return c, nil
 		}
+		if err == nil {
+			err = checkNoRecords(ctx, c)
+		}
 		c.close()
 	}
 	if err == nil || isCode(err, codeNoDatabase) {
 		err = ErrNoData
 	}
 	return conn{}, errors.Join(fmt.Errorf("inspect %s: %w", set, err), l.Close())
+}
+
+// checkNoRecords returns errNoVersion if a database without a version has records.
+func checkNoRecords(ctx context.Context, c conn) error {
+	var newest int64
+	err := c.my.QueryRowContext(ctx, selectNewest).Scan(&newest)
+	switch {
+	case isCode(err, codeNoTable):
+		return nil
+	case newest > 0:
+		return errNoVersion
+	}
+	return err
 }
 
 func (c conn) closeLog() error {

@@ -92,7 +92,7 @@ func newLog(set *settings, opt Options) *Log {
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: pruneReaders,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
-			Unsafe:  selectNotInnoDB,
+			Unsafe: selectNotInnoDB, Unindexed: selectUnindexed,
 			CatchUp: updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,

@@ -56,6 +56,16 @@ const (
 		"FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
 		"'keelson_lessor', 'keelson_renewal', 'keelson_deadline', 'keelson_reader', 'keelson_name', 'keelson_version', 'keelson_history')"
 
+	// selectUnindexed is sqllog.SQL.Unindexed. Some migration tools omit indexes.
+	selectUnindexed = "SELECT CONCAT('ALTER TABLE `', DATABASE(), '`.', w.name, ' ADD ', IF(w.idx = 'PRIMARY', 'PRIMARY KEY', CONCAT('KEY ', w.idx)), ' (', w.col, ')') " +
+		"FROM (SELECT 'keelson_log' AS name, 'keelson_begins' AS idx, 'begins' AS col UNION ALL SELECT 'keelson_log', 'PRIMARY', 'seq' " +
+		"UNION ALL SELECT 'keelson_kept', 'PRIMARY', 'id' UNION ALL SELECT 'keelson_lessor', 'PRIMARY', 'id' " +
+		"UNION ALL SELECT 'keelson_renewal', 'PRIMARY', 'lease' UNION ALL SELECT 'keelson_deadline', 'PRIMARY', 'lease' " +
+		"UNION ALL SELECT 'keelson_reader', 'PRIMARY', 'instance' UNION ALL SELECT 'keelson_name', 'PRIMARY', 'id' " +
+		"UNION ALL SELECT 'keelson_version', 'PRIMARY', 'id' UNION ALL SELECT 'keelson_history', 'PRIMARY', 'name') w " +
+		"WHERE w.name IN (SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE()) " +
+		"AND (w.name, w.idx) NOT IN (SELECT table_name, index_name FROM information_schema.statistics WHERE table_schema = DATABASE())"
+
 	insertName = "INSERT IGNORE INTO keelson_name VALUES (1, ?)"
 
 	// createLive makes a view that shows the keys to people. Some users have no right to

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,10 @@ import (
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
+
+const selectSubscription = `SELECT quote_ident(subname) FROM pg_subscription s JOIN pg_subscription_rel r ON r.srsubid = s.oid
+	JOIN pg_class t ON t.oid = r.srrelid JOIN pg_namespace n ON n.oid = t.relnamespace
+	WHERE s.subenabled AND t.relname = 'log' AND n.nspname = $1 LIMIT 1`
 
 // selectHost restricts c to the host with the newest data.
 func (s *settings) selectHost(ctx context.Context, c *pgx.ConnConfig) error {
@@ -69,6 +74,10 @@ func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error
 	if err = libpq.Prepare(ctx, c); err == nil {
 		err = c.QueryRow(ctx, "SHOW transaction_read_only").Scan(&readOnly)
 	}
+	var subscription string
+	if err == nil && readOnly == "off" {
+		subscription, err = s.subscription(ctx, c)
+	}
 	if err != nil {
 		disconnect(c)
 		return nil, err
@@ -76,6 +85,22 @@ func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error
 	p := &sqllog.Probe{Querier: conn{c, &Log{set: s}}, Close: func() { disconnect(c) }}
 	if readOnly != "off" {
 		p.Unwritable = errReadOnly
+	} else if subscription != "" {
+		p.Unwritable = fmt.Errorf("the database is a logical replica while its subscription %s is enabled", subscription)
 	}
 	return p, nil
+}
+
+// subscription returns the name of the enabled subscription that fills the log, if any. A
+// subscriber accepts writes, but its publisher never gets them.
+func (s *settings) subscription(ctx context.Context, c *pgx.Conn) (name string, err error) {
+	if isCockroach(c) {
+		return "", nil
+	}
+	err = c.QueryRow(ctx, selectSubscription, s.schema).Scan(&name)
+	const codeNoPrivilege = "42501" // the catalog may be hidden from this role
+	if errors.Is(err, pgx.ErrNoRows) || isCode(err, codeNoPrivilege) {
+		return "", nil
+	}
+	return name, err
 }

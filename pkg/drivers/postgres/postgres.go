@@ -121,7 +121,7 @@ func newLog(set *settings, opt Options) *Log {
 			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
-			Unsafe: selectUnlogged(set.schema),
+			Unsafe: selectUnlogged(set.schema), Unindexed: selectUnindexed(set.schema),
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock

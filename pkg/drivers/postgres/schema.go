@@ -254,3 +254,18 @@ func selectUnlogged(schema string) string {
 		WHERE relname IN ('log', 'head', 'kept', 'lessor', 'renewal', 'reader', 'deadline', 'name', 'version', 'history')
 			AND relpersistence = 'u' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = '` + schema + `')`
 }
+
+// selectUnindexed returns sqllog.SQL.Unindexed. pg_restore creates indexes last, and some
+// migration tools omit them.
+func selectUnindexed(schema string) string {
+	table := `"` + schema + `".`
+	return `SELECT statement FROM (
+			SELECT name, true, 'ALTER TABLE ` + table + `' || name || ' ADD PRIMARY KEY (' || col || ')'
+			FROM (VALUES ('log', 'seq'), ('head', 'id'), ('kept', 'id'), ('lessor', 'id'), ('renewal', 'lease'), ('reader', 'instance'),
+				('deadline', 'lease'), ('name', 'id'), ('version', 'id'), ('history', 'name')) AS keys (name, col)
+			UNION ALL SELECT 'log', false, 'CREATE UNIQUE INDEX ON ` + table + `log (position) WHERE batch IS NOT NULL'
+		) AS wanted (name, is_primary, statement)
+		JOIN pg_class t ON t.relname = wanted.name AND t.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = '` + schema + `')
+		WHERE NOT EXISTS (SELECT 1 FROM pg_index WHERE indrelid = t.oid AND indisunique AND indisvalid AND indisprimary = is_primary)
+		ORDER BY statement`
+}
