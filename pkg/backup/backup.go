@@ -235,7 +235,11 @@ func (b *Backups) first() time.Time {
 
 // recall finds the newest existing backup.
 func (b *Backups) recall(ctx context.Context) {
-	found, err := b.list(ctx)
+	var found []backupName
+	err := b.identify(ctx)
+	if err == nil {
+		found, err = b.list(ctx)
+	}
 	if err != nil {
 		if ctx.Err() == nil && !b.doubted {
 			b.doubted = true
@@ -368,11 +372,8 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 	}
 }
 
-// list returns the backups of this data, the oldest first.
+// list returns the backups of the data that was last identified, the oldest first.
 func (b *Backups) list(ctx context.Context) ([]backupName, error) {
-	if err := b.identify(ctx); err != nil {
-		return nil, err
-	}
 	names, err := b.opt.Place.List(ctx, b.prefix())
 	if err != nil {
 		return nil, err
