@@ -20,8 +20,11 @@ type comparison struct {
 	seen    sharedlog.Past // by the log, before the round
 	guard   int64
 
-	currentFailed bool // the host in use could not be read
+	currentFailed   bool // the host in use could not be read
+	currentIsSource bool // it replicated from no other host when it was last chosen
 }
+
+var errNotPromoted = errors.New("the server is a replica whose writes would never reach the primary: to promote it, stop its replication")
 
 // hostState is what a round knows about a host.
 type hostState struct {
@@ -100,6 +103,9 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 	var primaries, replicas []*hostState
 	var failures error
 	for _, h := range states {
+		if h.err == nil && h.Follows && h.host != c.current && c.currentIsSource {
+			h.Unwritable = cmp.Or(h.Unwritable, errNotPromoted)
+		}
 		switch {
 		case h.err != nil:
 			c.currentFailed = c.currentFailed || h.host == c.current

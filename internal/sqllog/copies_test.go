@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
@@ -66,6 +67,24 @@ func TestMissingVersion(t *testing.T) {
 	target, err := mysql.Place(at).Target(&driver.Config{}, true)
 	must(t, err)
 	must(t, target.Check(t.Context()))
+}
+
+// TestMissingLog: the first tables of a MySQL dump are not served as an empty store.
+func TestMissingLog(t *testing.T) {
+	server, err := databases["mysql"]()
+	if errors.Is(err, servertest.ErrNotInstalled) {
+		t.Skip(err)
+	}
+	must(t, err)
+	d := server.fresh()
+	at := d.url(d.name)
+	withRecord(t, d, at)
+	d.exec(t, "DROP TABLE NAME.keelson_log, NAME.keelson_version")
+	if _, err := mysql.Open(t.Context(), mysql.Options{URL: at, Timeout: time.Minute, Logger: sharedtest.Quiet()}); !errors.Is(err, mysql.ErrUnsuited) {
+		t.Fatalf("Open: %v", err)
+	}
+	d.exec(t, "DROP DATABASE NAME")
+	withRecord(t, d, at)
 }
 
 // TestLogicalSubscriber: a host is not written to until its subscription is disabled.

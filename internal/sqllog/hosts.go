@@ -90,6 +90,7 @@ type failback struct {
 type selection struct {
 	host     string
 	complete bool // the host has everything that the log has seen
+	source   bool // the host replicates from no other
 	began    time.Time
 }
 
@@ -144,7 +145,7 @@ func (s *Selector) join(ctx context.Context, hosts []string) (selection, error) 
 	s.hosts, s.running = hosts, make(chan struct{})
 	s.mu.Unlock()
 
-	next, err := s.round(ctx, hosts, last.host)
+	next, err := s.round(ctx, hosts, last)
 
 	s.mu.Lock()
 	if err == nil {
@@ -160,9 +161,9 @@ func (s *Selector) join(ctx context.Context, hosts []string) (selection, error) 
 	return next, err
 }
 
-func (s *Selector) round(ctx context.Context, hosts []string, current string) (selection, error) {
+func (s *Selector) round(ctx context.Context, hosts []string, last selection) (selection, error) {
 	began := time.Now()
-	c := comparison{Selector: s, current: current}
+	c := comparison{Selector: s, current: last.host, currentIsSource: last.source}
 	if s.known != nil {
 		c.seen, c.guard = s.known()
 	}
@@ -192,7 +193,7 @@ func (s *Selector) round(ctx context.Context, hosts []string, current string) (s
 		return selection{}, err
 	}
 	c.warnOfStale(ctx, best, states)
-	return selection{host: best.host, complete: best.complete, began: began}, nil
+	return selection{host: best.host, complete: best.complete, source: !best.Follows, began: began}, nil
 }
 
 // probeAll returns the state of each host. It stops waiting when the hosts that have not
@@ -288,7 +289,7 @@ func (l *Log) attach(s *Selector) {
 func (s *Selector) inherit(previous *Selector) {
 	previous.mu.Lock()
 	defer previous.mu.Unlock()
-	s.last.host = previous.last.host
+	s.last.host, s.last.source = previous.last.host, previous.last.source
 	if previous.running == nil {
 		s.silence, s.warned, s.doubted = maps.Clone(previous.silence), maps.Clone(previous.warned), maps.Clone(previous.doubted)
 		s.waiting = previous.waiting

@@ -3,6 +3,7 @@ package sqllog_test
 import (
 	"database/sql"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,9 +11,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestWritableReplica: a replica without read_only is first in the URL, but its source is used.
+// While the source is down, the replica is not used until it is promoted.
 func TestWritableReplica(t *testing.T) {
 	start := func(id string) (*mytest.Server, database, string) {
 		port := servertest.FreePort(t)
@@ -23,7 +26,7 @@ func TestWritableReplica(t *testing.T) {
 		return s, database{admin: admin}, port
 	}
 	s, replica, first := start("1")
-	_, source, second := start("2")
+	primary, source, second := start("2")
 	change := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %s, SOURCE_USER = '%s', SOURCE_PASSWORD = '%s', GET_SOURCE_PUBLIC_KEY = 1"
 	running := "SELECT 1 FROM performance_schema.replication_connection_status WHERE service_state = 'ON'"
 	if s.IsMariaDB() {
@@ -42,6 +45,25 @@ func TestWritableReplica(t *testing.T) {
 	must(t, err)
 	defer log.Close()
 	if err := source.admin.QueryRow("SELECT version FROM d.keelson_version").Scan(new(int)); err != nil {
-		t.Errorf("the source lacks the tables: %v", err)
+		t.Fatalf("the source lacks the tables: %v", err)
 	}
+
+	var head eventlog.Head
+	sharedtest.AppendPut(t, log, &head, "a")
+	retryUntil(t, func() error {
+		return replica.admin.QueryRow("SELECT 1 FROM d.keelson_log WHERE seq = 1").Scan(new(int))
+	})
+	must(t, primary.Kill())
+	retryUntil(t, func() error {
+		_, err := log.Head(t.Context())
+		if err == nil {
+			t.Fatal("the log uses the replica")
+		}
+		if !strings.Contains(err.Error(), "stop its replication") {
+			return err
+		}
+		return nil
+	})
+	replica.exec(t, "STOP REPLICA")
+	retryUntil(t, func() error { _, err := log.Head(t.Context()); return err })
 }

@@ -64,18 +64,18 @@ func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
 	return err
 }
 
-// follows reports whether the server replicates from another one. MySQL tells only users with
+// follows reports whether the server replicates from another one, or waits for it. MySQL tells only users with
 // the REPLICATION CLIENT privilege, which is optional.
 func (p *preparedConn) follows(ctx context.Context) (running bool, err error) {
 	if p.mariaDB {
-		err = session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Slave_running'", func(row []driver.Value) error {
-			running = isOn(text(row[1]))
+		err = session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Slaves_running'", func(row []driver.Value) error {
+			running = text(row[1]) != "0"
 			return nil
 		})
 	} else {
-		const receiver, applier = 10, 11 // the columns Replica_IO_Running and Replica_SQL_Running
+		const applier = 11 // the column Replica_SQL_Running
 		err = session{p}.query(ctx, "SHOW REPLICA STATUS", func(row []driver.Value) error {
-			running = running || len(row) > applier && text(row[receiver]) == "Yes" && text(row[applier]) == "Yes"
+			running = running || len(row) > applier && text(row[applier]) == "Yes"
 			return nil
 		})
 	}

@@ -51,6 +51,8 @@ const (
 	selectVersion = "SELECT version FROM keelson_version WHERE id = 1"
 	createVersion = "CREATE TABLE IF NOT EXISTS keelson_version (id INT NOT NULL PRIMARY KEY, version INT NOT NULL) ENGINE=InnoDB"
 	insertVersion = "INSERT INTO keelson_version VALUES (1, ?) ON DUPLICATE KEY UPDATE version = GREATEST(version, VALUES(version))"
+	selectPartial = "SELECT COALESCE(MAX(table_name = 'keelson_kept') > MAX(table_name = 'keelson_log'), FALSE) " +
+		"FROM information_schema.tables WHERE table_schema = DATABASE()"
 
 	selectNotInnoDB = "SELECT COALESCE(GROUP_CONCAT(CONCAT('ALTER TABLE `', table_schema, '`.', table_name, ' ENGINE=InnoDB') SEPARATOR '; '), '') " +
 		"FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
@@ -135,7 +137,21 @@ func (l *Log) migrate(ctx context.Context) error {
 	return l.try(ctx, l.tryHistory)
 }
 
+// checkWholeCopy refuses tables without a log. keelson creates the log first, but a dump loads
+// the tables in alphabetical order.
+func checkWholeCopy(ctx context.Context, c *sql.Conn) error {
+	var partial bool
+	if err := c.QueryRowContext(ctx, selectPartial).Scan(&partial); err != nil || !partial {
+		return err
+	}
+	return fmt.Errorf("%w: the table keelson_log is missing although keelson_kept exists, as after an interrupted restore: "+
+		"load the whole dump, or drop the database to start empty", ErrUnsuited)
+}
+
 func (l *Log) migrateFrom(ctx context.Context, lock *schemaLock, from int) error {
+	if err := lock.run(ctx, checkWholeCopy); err != nil {
+		return err
+	}
 	for i, steps := range migrations[from:] {
 		for _, step := range steps {
 			if err := lock.exec(ctx, step); err != nil {

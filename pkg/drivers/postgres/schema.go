@@ -112,7 +112,7 @@ const tuning = `ALTER TABLE keelson.log SET (
 
 const (
 	selectSchema  = "SELECT count(*) FROM pg_namespace WHERE nspname = $1"
-	selectTable   = "SELECT count(*) FROM information_schema.tables WHERE table_schema = $1 AND table_name = 'version'"
+	selectTable   = "SELECT count(*) FROM pg_tables WHERE schemaname = $1 AND tablename = 'version'"
 	selectVersion = "SELECT version FROM keelson.version"
 	lockSchema    = "SELECT pg_advisory_xact_lock($1)"
 	createSchema  = "CREATE SCHEMA "
