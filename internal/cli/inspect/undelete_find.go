@@ -150,6 +150,9 @@ type deletion struct {
 	created  int64 // the revision at which the deleted object was created
 	exists   bool  // the key was created again
 	previous int64 // where the deletion before this one began
+
+	inGap       bool // it began in a gap between two sources, at revision or later
+	outlivesGap bool // it was still in progress at the end of that gap
 }
 
 // collectWithContents finds a namespace or a definition with everything in it.
@@ -180,6 +183,14 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	if err := u.Live(ctx, within, revision, add); err != nil {
 		return err
 	}
+	if began.inGap {
+		u.notef("the deletion of %s began in a gap of the history, after revision %d; objects created or changed since then may be missing or outdated", t.label, revision)
+	}
+	if began.outlivesGap {
+		if err := u.collectSurvivors(ctx, within, revision); err != nil {
+			return err
+		}
+	}
 	if err := u.collectEarlier(ctx, within, revision, began); err != nil {
 		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
 	}
@@ -191,6 +202,25 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		if c := u.byKey[string(v.Key)]; c != nil {
 			c.exists = true
 		}
+		return nil
+	})
+}
+
+// collectSurvivors adds the objects that were written in the gap after a revision and still
+// existed at its end. They replace their versions from before the gap.
+func (u *undeleter) collectSurvivors(ctx context.Context, within past.Selection, revision int64) error {
+	return u.Versions(ctx, within, func(v *past.Version) error {
+		if v.Deleted || v.Unseen != revision {
+			return nil
+		}
+		if old := u.byKey[string(v.Key)]; old != nil {
+			if old.resource.Kind == "Pod" && old.Created == v.Created && u.deleting(v) {
+				return nil // it would look as if it had finished by itself
+			}
+			delete(u.byKey, string(v.Key))
+			u.candidates = slices.DeleteFunc(u.candidates, func(c *candidate) bool { return c == old })
+		}
+		u.add(v)
 		return nil
 	})
 }
@@ -228,8 +258,9 @@ func (u *undeleter) deletionBegan(ctx context.Context, t target) (began deletion
 		case !v.Deleted && !u.deleting(v):
 			began.exists = true
 		case began.revision != 0 && !began.exists:
+			began.outlivesGap = began.outlivesGap || began.inGap && !v.Deleted && v.Unseen == began.revision-1
 		case v.Unseen != 0: // it began there or later; the objects in between are unknown
-			began = deletion{revision: v.Unseen + 1, created: created, previous: began.revision}
+			began = deletion{revision: v.Unseen + 1, created: created, previous: began.revision, inGap: true, outlivesGap: !v.Deleted}
 		default:
 			began = deletion{revision: v.Revision, time: v.Time, created: created, previous: began.revision}
 		}
