@@ -14,12 +14,16 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 )
 
 // requestTimeout exceeds kube-apiserver's own limit of a minute, so that its error arrives.
 const requestTimeout = 70 * time.Second
+
+// unknownField matches the warning about a field that the API server has dropped.
+var unknownField = regexp.MustCompile(`unknown field \\"(.*?)\\""`)
 
 // ErrNoAnswer means that no response arrived. A write may or may not have taken effect.
 var ErrNoAnswer = errors.New("no answer from the API server")
@@ -54,6 +58,9 @@ type Options struct {
 // Client talks to one API server. It is used by one goroutine.
 type Client struct {
 	Server, Context string
+
+	// Dropped has the fields of the last request that the API server did not know and ignored.
+	Dropped []string
 
 	options Options
 	cluster cluster
@@ -180,6 +187,10 @@ func (c *Client) send(ctx context.Context, method, path string, body any) (answe
 		return nil, fmt.Errorf("%w: %w", ErrNoAnswer, err)
 	}
 	defer resp.Body.Close()
+	c.Dropped = nil
+	for _, field := range unknownField.FindAllStringSubmatch(strings.Join(resp.Header.Values("Warning"), ","), -1) {
+		c.Dropped = append(c.Dropped, field[1])
+	}
 	d := json.NewDecoder(resp.Body)
 	d.UseNumber()
 	err = d.Decode(&answer)

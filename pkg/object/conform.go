@@ -48,6 +48,12 @@ func (o Object) Removed() (minor int) {
 // StoredAsYAML reports whether the value was YAML, which kube-apiserver reads only for built-in kinds.
 func (o Object) StoredAsYAML() bool { return o.yaml }
 
+// StoredAsCBOR reports whether the value was CBOR.
+func (o Object) StoredAsCBOR() bool { return o.cbor }
+
+// StoredCompressed reports whether the value had the frame of Kubernetes' storage compression.
+func (o Object) StoredCompressed() bool { return o.compressed }
+
 // CheckTypes returns an error if a field of a built-in kind has a type that kube-apiserver
 // rejects, such as text in place of a number, a number that overflows or a malformed quantity.
 // The error names the field, never its value.

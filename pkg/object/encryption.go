@@ -68,7 +68,7 @@ func ReadKeys(config []byte) (*Keys, error) {
 	}
 	k := &Keys{byPrefix: make(map[string][]open)}
 	for _, resource := range file.Resources {
-		r := rule{resources: resource.Resources}
+		r := rule{resources: resource.Resources, byPrefix: make(map[string][]open)}
 		for _, p := range resource.Providers {
 			r.identity = r.identity || p.Identity != nil
 			if p.KMS != nil {
@@ -90,6 +90,7 @@ func ReadKeys(config []byte) (*Keys, error) {
 					}
 					prefix := string(encryptedPrefix) + provider.name + ":v1:" + key.Name + ":"
 					k.byPrefix[prefix] = append(k.byPrefix[prefix], open)
+					r.byPrefix[prefix] = append(r.byPrefix[prefix], open)
 					r.prefixes = append(r.prefixes, prefix)
 				}
 			}

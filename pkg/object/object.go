@@ -40,8 +40,10 @@ type Object struct {
 	// Fields that Kubernetes has removed are listed by name, unless they are empty.
 	Unknown []string
 
-	storedAs string // the apiVersion in the store, if Fields has another
-	yaml     bool
+	storedAs   string // the apiVersion in the store, if Fields has another
+	yaml       bool
+	cbor       bool
+	compressed bool
 }
 
 // DropUnknown removes the Unknown fields, which no API server would take, and
@@ -85,7 +87,8 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 	if encrypted(value) {
 		return o, encryptedError(value)
 	}
-	if bytes.HasPrefix(value, compressedMagic) {
+	compressed := bytes.HasPrefix(value, compressedMagic)
+	if compressed {
 		if value, err = decompress(value); err != nil {
 			return o, fmt.Errorf("compression: %w", err)
 		}
@@ -97,6 +100,7 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 		o, err = decodeJSON(value)
 	case bytes.HasPrefix(value, cborMagic):
 		o, err = decodeCBOR(value)
+		o.cbor = true
 	default:
 		o, err = decodeYAML(value)
 		o.yaml = true
@@ -104,6 +108,7 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 	if err != nil {
 		return Object{}, err
 	}
+	o.compressed = compressed
 	asServed(o.Fields)
 	metadata, ok := o.Fields["metadata"].(map[string]any)
 	if !ok && o.Fields["metadata"] != nil {

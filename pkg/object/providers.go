@@ -13,6 +13,7 @@ type rule struct {
 	resources []string // as secrets, deployments.apps, *.apps, *. or *.*
 	prefixes  []string // of the values that its providers read
 	identity  bool     // it reads values that are not encrypted
+	byPrefix  map[string][]open
 }
 
 // Accepts returns an error if a kube-apiserver with this configuration has no provider for a
@@ -34,6 +35,20 @@ func (k *Keys) Accepts(r Resource, value []byte) error {
 		}
 	}
 	return fmt.Errorf("%w, which the encryption configuration does not list for its resource", encryptedError(value))
+}
+
+// For returns only the keys that kube-apiserver uses for a resource.
+func (k *Keys) For(r Resource) *Keys {
+	if k == nil {
+		return nil
+	}
+	own := &Keys{byPrefix: make(map[string][]open), rules: k.rulesFor(r)}
+	for _, rule := range own.rules {
+		for prefix, opens := range rule.byPrefix {
+			own.byPrefix[prefix] = append(own.byPrefix[prefix], opens...)
+		}
+	}
+	return own
 }
 
 // rulesFor returns the rules that have the first pattern that matches the resource.

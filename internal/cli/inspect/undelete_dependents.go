@@ -3,20 +3,26 @@ package inspect
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// collectDependents adds what the garbage collector deleted with custom resources and held
+// workloadData lists the dependents that a workload's controller cannot bring back.
+var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
+
+// collectDependents adds what the garbage collector deleted with custom resources and
 // workloads. Their controllers would replace it with empty volumes, new passwords or another
 // version. A namespace already comes with these objects.
 func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
+	dataOnly := make(map[string]bool) // by UID, the workloads whose controllers recreate the rest
 	for key, c := range u.byKey {
 		namespace := u.parseKey(&c.Version).namespace
 		custom := c.resource.Name != "" && c.resource.Kind == ""
-		if (custom || c.held) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
+		dataOnly[c.uid] = !custom && !c.held && (c.resource.Group == "apps" || c.resource.Group == "batch")
+		if (custom || c.held || dataOnly[c.uid]) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
 			roots[key], namespaces[namespace], since[c.uid] = c, true, math.MaxInt64
 		}
 	}
@@ -53,6 +59,9 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 	for found := true; found; { // dependents have dependents
 		found = false
 		for _, c := range others.candidates {
+			if dataOnly[c.owner] && !slices.Contains(workloadData, c.resource.Kind) {
+				continue
+			}
 			if began, owned := since[c.owner]; owned && c.uid != "" && deleted[c] >= began && u.byKey[string(c.Key)] == nil {
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
 				since[c.uid], found = began, true

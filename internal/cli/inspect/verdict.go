@@ -105,10 +105,14 @@ func (c *objectChecker) add(e *entry) {
 		c.found(kindEncryption, e, "it is %s", err)
 		return
 	}
+	if served && e.err == nil { // another resource's key of the same name may have decrypted it
+		_, e.err = c.all.keys.For(e.resource).Decrypt(e.key, e.Value)
+	}
 	switch {
 	case e.err == nil:
 		c.learn(e)
 		c.judgeDecoded(e)
+		c.judgeForm(e)
 	case errors.Is(e.err, object.ErrWrongKey):
 		c.found(kindEncryption, e, "it is %s", e.err)
 	case errors.Is(e.err, object.ErrEncrypted) && c.all.keys == nil:
@@ -152,6 +156,19 @@ func (c *objectChecker) learn(e *entry) {
 		for _, version := range nested.List(e.object.Fields, "spec", "versions") {
 			c.definitions[r.Prefix] = append(c.definitions[r.Prefix], r.Group+"/"+nested.String(version, "name"))
 		}
+	}
+}
+
+// judgeForm notes the forms that only some kube-apiservers read.
+func (c *objectChecker) judgeForm(e *entry) {
+	const compressedSince = 38
+	switch compressed := e.object.StoredCompressed(); {
+	case compressed && c.minor == 0:
+		countKey(c.unusual, "are compressed; kube-apiserver reads them only in Kubernetes 1.38 and later", e.key)
+	case compressed && c.minor < compressedSince:
+		countKey(c.unchecked, "they are compressed, which needs Kubernetes 1.38 or later, and all kubelets are older", e.key)
+	case e.resource.Kind != "" && e.object.StoredAsCBOR():
+		countKey(c.unusual, "are built-in kinds stored as CBOR, which kube-apiserver does not read by default", e.key)
 	}
 }
 

@@ -64,6 +64,7 @@ type restorer struct {
 	defined    map[string]bool     // group and kind of the run's definitions that exist
 	missing    map[string]string   // by namespace, a claim or Secret that failed
 	planned    []*Object           // what a dry run would have created so far
+	dropped    []string            // the fields that the last write lost, until they are reported
 }
 
 // Run restores the objects, and reports each outcome. A refused object does not stop it. The
@@ -267,6 +268,10 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 func (r *restorer) did(o *Object, change string) {
 	if r.dryRun {
 		change = "would be " + change
+	}
+	if len(r.dropped) > 0 {
+		change += ", but WITHOUT fields that the API server does not know: " + strings.Join(r.dropped, ", ")
+		r.dropped = nil
 	}
 	r.report(o.Title, change)
 }

@@ -60,6 +60,9 @@ func Last(fields map[string]any) Change {
 	return c
 }
 
+// clockSkew is how far the clocks of two API servers are assumed to differ.
+const clockSkew = 5 * time.Second
+
 // Between is the Change from one version to the next one.
 func Between(before, after map[string]any) Change {
 	c := Change{Fields: Compare(before, after)}
@@ -75,6 +78,9 @@ func Between(before, after map[string]any) Change {
 	}
 	if len(c.By) == 0 {
 		c.By, c.At = withinSecond(old, entries(after), c.Fields)
+	}
+	if !c.At.IsZero() && Last(before).At.Sub(c.At) > clockSkew {
+		c.By, c.At = nil, time.Time{} // an old version was written back, with its managedFields
 	}
 	if began := DeletionBegan(after); !began.IsZero() && nested.Map(before, "metadata")["deletionTimestamp"] == nil {
 		c.By, c.At = nil, began // who deletes is noted nowhere

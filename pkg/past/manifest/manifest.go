@@ -59,7 +59,7 @@ type Maker struct {
 	// Warn is told why the manifest that is being made may be refused, or differ in effect.
 	Warn func(text string)
 
-	selecting map[string]bool // services whose endpoints are made by a controller
+	selecting map[string]bool // for each service seen, whether a controller makes its endpoints
 }
 
 // Make returns the manifest of an object, or why it is left out. o stays as it is.
@@ -130,7 +130,10 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 func Customized(o object.Object) bool {
 	metadata := nested.Map(o.Fields, "metadata")
 	return len(nested.Map(metadata, "annotations")) > 0 || len(nested.Map(metadata, "labels")) > 0 ||
-		o.Fields["imagePullSecrets"] != nil || o.Fields["automountServiceAccountToken"] != nil
+		o.Fields["imagePullSecrets"] != nil || o.Fields["automountServiceAccountToken"] != nil ||
+		slices.ContainsFunc(nested.List(o.Fields, "secrets"), func(secret any) bool {
+			return !strings.HasPrefix(nested.String(secret, "name"), o.Name()+"-token-") // Kubernetes added these before 1.24
+		})
 }
 
 // cleanMetadata removes what the API server sets.
@@ -231,7 +234,10 @@ func cleanPod(o object.Object, spec map[string]any) {
 		unmerge(term, "matchLabelKeys", "In")
 		unmerge(term, "mismatchLabelKeys", "NotIn")
 	}
-	keep := func(item any) bool { return !strings.HasPrefix(nested.String(item, "name"), "kube-api-access-") }
+	keep := func(item any) bool {
+		name := nested.String(item, "name")
+		return !strings.HasPrefix(name, "kube-api-access-") || spec["automountServiceAccountToken"] == false
+	}
 	filter(spec, "volumes", keep)
 	for _, container := range slices.Concat(nested.List(spec, "containers"), nested.List(spec, "initContainers")) {
 		filter(nested.Map(container), "volumeMounts", keep)

@@ -60,13 +60,16 @@ var requests = []string{
 // skipReason returns why an object is left out, or "".
 func (m *Maker) skipReason(o object.Object) string {
 	kind, id := BuiltinKind(o), o.Namespace()+"/"+o.Name()
-	if kind == "Service" && len(nested.Map(o.Fields, "spec", "selector")) > 0 && nested.String(o.Fields, "spec", "type") != "ExternalName" {
+	if kind == "Service" {
 		if m.selecting == nil {
 			m.selecting = make(map[string]bool)
 		}
-		m.selecting[id] = true
+		m.selecting[id] = len(nested.Map(o.Fields, "spec", "selector")) > 0 && nested.String(o.Fields, "spec", "type") != "ExternalName"
 	}
 	label := managedByLabel[kind]
+	if _, seen := m.selecting[id]; seen && kind == "Endpoints" {
+		label = nil // the controller's label outlives the service's selector
+	}
 	switch {
 	case slices.Contains(requests, groupOf(o.APIVersion())+"/"+o.Kind()):
 		return Requested

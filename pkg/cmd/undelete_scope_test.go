@@ -1,0 +1,94 @@
+package cmd
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestUndeleteWhatNothingRecreates: these objects only resemble those that the control plane makes.
+func TestUndeleteWhatNothingRecreates(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const owned = `"ownerReferences":[{"apiVersion":"apps/v1","kind":"StatefulSet","name":"db","uid":"db","controller":true}],`
+	for _, o := range [][5]string{
+		{"statefulsets/shop/db", "apps/v1", "StatefulSet", `"uid":"db",`},
+		{"persistentvolumeclaims/shop/data-db-0", "v1", "PersistentVolumeClaim", `"uid":"claim",` + owned},
+		{"serviceaccounts/shop/default", "v1", "ServiceAccount", "", `,"secrets":[{"name":"git"}]`},
+		{"services/specs/shop/outside", "v1", "Service"},
+		{"services/endpoints/shop/outside", "v1", "Endpoints", `"labels":{"endpoints.kubernetes.io/managed-by":"endpoint-controller"},`},
+		{"pods/shop/p", "v1", "Pod", "", `,"spec":{"automountServiceAccountToken":false,"volumes":[{"name":"kube-api-access-vault"}]}`},
+	} {
+		s.object("/registry/"+o[0], o[1], o[2], o[3], o[4])
+		s.remove("/registry/" + o[0])
+	}
+	for names, want := range map[string]string{
+		"sts/db": "name: data-db-0", "sa/default": "name: git", "svc/outside endpoints/outside": "kind: Endpoints", "pod/p": "kube-api-access-vault",
+	} {
+		prints(t, exitOK, "undelete -n shop --from="+s.endpoint+" "+names, want)
+	}
+}
+
+func TestApplyReportsDroppedFields(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
+	s.remove("/registry/configmaps/shop/a")
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			w.Header()["Warning"] = []string{`299 - "unknown field \"spec.a\""`, `299 - "deprecated"`, `299 - "unknown field \"spec.b\""`}
+		} else if strings.HasSuffix(r.URL.Path, "/a") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = w.Write([]byte(`{"resources":[{"name":"configmaps","kind":"ConfigMap","namespaced":true}]}`))
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	for _, flag := range []string{" --dry-run", ""} {
+		prints(t, exitOK, "undelete cm/a -n shop --apply --kubeconfig="+file+" --from="+s.endpoint+flag, "does not know: spec.a, spec.b\n")
+	}
+}
+
+func TestCheckKeyOfAnotherResource(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const key, nonce = "/registry/configmaps/shop/a", "twelve bytes"
+	old, other := []byte("0123456789abcdef"), []byte("fedcba9876543210")
+	block, err := aes.NewCipher(old)
+	must(t, err)
+	gcm, err := cipher.NewGCM(block)
+	must(t, err)
+	s.put(key, "k8s:enc:aesgcm:v1:a:"+nonce+string(gcm.Seal(nil, []byte(nonce), []byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","namespace":"shop"}}`), []byte(key))))
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	for code, own := range map[int][]byte{exitOK: old, exitFailed: other} {
+		const rule = "- {resources: [%s], providers: [{aesgcm: {keys: [{name: a, secret: %q}]}}]}\n"
+		text := fmt.Sprintf("kind: EncryptionConfiguration\nresources:\n"+rule+rule, "secrets", base64.StdEncoding.EncodeToString(old), "configmaps", base64.StdEncoding.EncodeToString(own))
+		must(t, os.WriteFile(file, []byte(text), 0o600))
+		prints(t, code, "check --objects --encryption-provider-config="+file+" --from="+s.endpoint)
+	}
+}
+
+func TestCheckFormsOfOtherServers(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const head, plain = "\x00k8s\x00", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","namespace":"shop"}}`
+	sum := crc32.Checksum([]byte(head+plain), crc32.MakeTable(crc32.Castagnoli))
+	s.put("/registry/configmaps/shop/a", string(binary.LittleEndian.AppendUint32([]byte(head), sum))+plain)
+	s.put("/registry/configmaps/shop/b", "\xd9\xd9\xf7\xa2\x44kind\x49ConfigMap\x4aapiVersion\x42v1")
+	line := "check --objects --from=" + s.endpoint
+	prints(t, exitOK, line, "1.38 and later", "stored as CBOR")
+	for version, code := range map[string]int{"v1.37.0": exitUnchecked, "v1.38.0": exitOK} {
+		s.object("/registry/minions/n", "v1", "Node", "", `,"status":{"nodeInfo":{"kubeletVersion":"`+version+`"}}`)
+		prints(t, code, line)
+	}
+}
