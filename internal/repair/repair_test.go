@@ -233,6 +233,24 @@ func TestUnreadableHistory(t *testing.T) {
 	succeeds(t, "check", "--data-dir="+dir)
 }
 
+// TestCorrectableValue: the first advice of check must not destroy a value that repair can restore.
+func TestCorrectableValue(t *testing.T) {
+	dir := stopped(t)
+	flip(t, dir, db, mark(2), 100, 4)
+	first, _, _ := strings.Cut(fails(t, "check", "--data-dir="+dir), "write or delete")
+	command := advised(t, first)
+	contains(t, succeeds(t, append(command, "--dry-run")...), "corrected: one bit")
+	contains(t, succeeds(t, command...), "nothing is lost")
+	serves(t, dir, 4, false)
+}
+
+// TestBackupsOfDroppedValue: the intact copy of a dropped value is in backups up to the kept revision.
+func TestBackupsOfDroppedValue(t *testing.T) {
+	dir := stopped(t)
+	flip(t, dir, db, mark(2), 0, garbage...)
+	contains(t, succeeds(t, "repair", "--data-dir="+dir), "the key is deleted", "backups: any of them", "copy them all elsewhere")
+}
+
 // TestRewriteDamagedValue follows the advice that needs no repair.
 func TestRewriteDamagedValue(t *testing.T) {
 	dir := stopped(t)
@@ -298,7 +316,11 @@ func TestNode(t *testing.T) {
 	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", script, err, out)
 	}
-	succeeds(t, advised(t, out)...)
+	out = succeeds(t, advised(t, out)...)
+	contains(t, out, "unknown: whether writes after revision 5 are lost", "Raft log")
+	if strings.Contains(out, "nothing is lost") {
+		t.Errorf("the copy cannot show what only the Raft log had:\n%s", out)
+	}
 	serves(t, filepath.Join(dir, "alone"), 4, true)
 }
 

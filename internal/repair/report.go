@@ -70,14 +70,22 @@ func (p *Report) text(limit int) string {
 		line("nothing to repair: revision %d, %d keys", p.Result.Revision, p.Result.Keys)
 		return b.String()
 	}
-	if len(p.Found) > 0 && !p.loses() {
+	switch {
+	case p.loses():
+	case p.Raised > 0: // --bump-revision is for losses that leave no trace, as in the copy of a node's database
+		line("unknown: whether writes after revision %d are lost: these files show no loss, but cannot show writes that only a node's Raft log or a lost file had", p.Kept)
+	default:
 		line("nothing is lost")
 	}
 	line("kept: %d keys and %d leases, as of revision %d", p.Result.Keys, p.Result.Leases, p.Kept)
 	if p.Raised > 0 {
 		line("new revision: %d, marked as compacted, so that clients list everything again", p.Raised)
 		line("history: the retained history, if there is one, restarts at the new revision; keelson log then finds earlier versions only in backups")
-		line("backups: those with a revision after %d may be the only copy of lost writes; move them elsewhere before you start keelson, or they expire like any other", p.Kept)
+		if len(p.Dropped) > 0 { // backups fail on a damaged value, so the intact copies are in older ones
+			line("backups: any of them may have the only intact copy of what is lost; copy them all elsewhere before you start keelson, or they expire as usual")
+		} else {
+			line("backups: those with a revision after %d may be the only copy of lost writes; move them elsewhere before you start keelson, or they expire like any other", p.Kept)
+		}
 		if !p.Result.AuthEnabled { // a lost write may have turned it on
 			line("warning: %s", AuthOff)
 		}

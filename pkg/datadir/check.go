@@ -96,7 +96,8 @@ func (c *checker) advice(kind check.Kind) string {
 	case kind == check.KindLease, kind == check.KindAuth:
 		return ""
 	case kind == check.KindValue:
-		return "reading this version fails, and so do backups: write or delete the key if it is the newest one, and then compact the current revision; or run: " + repair
+		return "reading this version fails, and so do backups; a repair may restore the value, so preview it with --dry-run, and then run: " + repair +
+			"; if it cannot restore the value, you can instead write or delete the key if it is the newest one, and then compact the current revision"
 	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindHeader, kind == check.KindColumn, kind == check.KindBatch:
 		return "to recover what is intact, run: " + repair
 	}
