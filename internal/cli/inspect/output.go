@@ -74,9 +74,15 @@ type documentPrinter struct {
 	listFormat
 	out *bufio.Writer
 	n   int
+
+	lenient    bool  // a description will do in place of an unreadable object
+	unreadable error // the single object was only described, which a script must not take for it
 }
 
 func (d *documentPrinter) add(e *entry) error {
+	if d.one && !d.lenient && e.object.Fields == nil && e.resource.Name != "" {
+		d.unreadable = fmt.Errorf("%s cannot be printed as an object: %w", fullTitle(e), e.err)
+	}
 	o := object.Object{Fields: e.fields()}
 	if !d.one {
 		o = object.List([]object.Object{o})
@@ -111,7 +117,7 @@ func (d *documentPrinter) end() error {
 		end = d.empty + strings.TrimPrefix(end, "\n    ")
 	}
 	_, err := d.out.WriteString(end)
-	return errors.Join(err, d.out.Flush())
+	return errors.Join(err, d.out.Flush(), d.unreadable)
 }
 
 // fields returns the fields of the object, or, for a key without an object, what is known
@@ -141,7 +147,7 @@ type valuePrinter struct{ *outputOptions }
 
 func (p *valuePrinter) add(e *entry) error {
 	if !errors.Is(e.err, object.ErrNotObject) {
-		d := objectFormats["yaml"](p.outputOptions)
+		d := &documentPrinter{outputOptions: p.outputOptions, listFormat: yamlFormat, out: bufio.NewWriter(p.w), lenient: true}
 		return errors.Join(d.add(e), d.end())
 	}
 	value := e.Value

@@ -30,16 +30,20 @@ type volumes struct {
 	liveClaims map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
 }
 
-// readVolumes reads the persistent volumes, and the claims that may still use them.
-func (o *objectReader) readVolumes(ctx context.Context) (*volumes, error) {
+// readVolumes reads the persistent volumes, and the claims that may still use them. It fails if
+// a manifest would unbind one.
+func (u *undeleter) readVolumes(ctx context.Context) (*volumes, error) {
+	if err := u.checkBindings(ctx); err != nil {
+		return nil, err
+	}
 	v := &volumes{byName: make(map[string]volume), liveClaims: make(map[string]bool)}
 	each := func(kind string, fn func(*entry)) error {
-		r, err := o.resource(ctx, kind)
+		r, err := u.resource(ctx, kind)
 		if err != nil {
 			return err
 		}
-		return o.Live(ctx, past.In(past.Prefix(o.prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
-			fn(o.decodeEntry(found))
+		return u.Live(ctx, past.In(past.Prefix(u.prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
+			fn(u.decodeEntry(found))
 			return nil
 		})
 	}
@@ -50,7 +54,7 @@ func (o *objectReader) readVolumes(ctx context.Context) (*volumes, error) {
 			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
 		}
 	})
-	if err == nil && o.live && len(v.byName) > 0 {
+	if err == nil && u.live && len(v.byName) > 0 {
 		err = each("persistentvolumeclaims", func(e *entry) { v.liveClaims[nested.String(e.object.Fields, "metadata", "uid")] = true })
 	}
 	if v.hidden = errors.Is(err, rpctypes.ErrPermissionDenied); v.hidden {
