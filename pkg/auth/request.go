@@ -68,7 +68,8 @@ type Request struct {
 
 // Lasting returns r, which s allows, as the request of a stream. It stays allowed for as
 // long as the caller has the same rights, whatever else changes. A user who is deleted and
-// added again is a different user.
+// added again is a different user. So is root after a new password, because root cannot be
+// deleted if its password has leaked.
 func (s *State) Lasting(r *Request) *Request {
 	if r.internal {
 		return r
@@ -98,7 +99,7 @@ func (s *State) Check(r *Request, leases Leases) error {
 		return ErrOldRevision
 	}
 	if r.hadUser {
-		if u, ok := s.User(r.User); !ok || u.added > r.allowedAt {
+		if u, ok := s.User(r.User); !ok || u.added > r.allowedAt || u.Name == Root && u.since > r.allowedAt {
 			return ErrPermissionDenied
 		}
 	}

@@ -274,6 +274,32 @@ func TestWatchLosesRight(t *testing.T) {
 	}
 }
 
+// TestRootPasswordCancelsWatches: root cannot be deleted, so a new password has to shut out
+// whoever knew the old one.
+func TestRootPasswordCancelsWatches(t *testing.T) {
+	must := succeeds(t)
+	m := startMember(t, memberOptions{})
+	root, _ := m.withUsers(t)
+	watch := func() pb.Watch_WatchClient {
+		stream, err := pb.NewWatchClient(m.conn).Watch(root)
+		must(nil, err)
+		watchFrom(t, stream, "a", 0)
+		return stream
+	}
+	leaked := watch()
+	must(m.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "root", Password: "new"}))
+	root = m.login(t, "root", "new")
+	later := watch()
+	must(m.auth.UserGrantRole(root, &pb.AuthUserGrantRoleRequest{User: "root", Role: "r"}))
+	must(m.kv.Put(root, &pb.PutRequest{Key: []byte("a")}))
+	if resp, err := leaked.Recv(); err != nil || !resp.Canceled || len(resp.Events) > 0 {
+		t.Errorf("with the old password: %v, %v", resp, err)
+	}
+	if resp, err := later.Recv(); err != nil || len(resp.Events) != 1 {
+		t.Errorf("with the new password: %v, %v", resp, err)
+	}
+}
+
 // TestWatchKeepsRight: other changes do not disturb a watch, not even the loss of another
 // watch on its stream.
 func TestWatchKeepsRight(t *testing.T) {
