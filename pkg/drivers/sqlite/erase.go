@@ -44,10 +44,11 @@ var errReader = errors.New("another process is reading the SQLite database, so d
 // erase removes the remains of deleted records from all files. The caller is in exclusive.
 func (l *Log) erase(ctx context.Context) error {
 	if err := l.CheckPages(); errors.Is(err, ErrForeign) {
-		l.logger.WithError(err).Warn("cannot erase deleted values from the pages of this database")
+		return fmt.Errorf("the free space was released, but deleted values cannot be erased: %w", err)
 	} else if err != nil {
 		return l.fail(err)
-	} else if err := l.erasePages(ctx); err != nil {
+	}
+	if err := l.erasePages(ctx); err != nil {
 		return err
 	}
 	if err := l.emptyWAL(ctx); err != nil {

@@ -179,6 +179,23 @@ func TestEraseBesideReader(t *testing.T) {
 	}
 }
 
+// TestEraseForeignPages: Defragment does not claim success for pages that it cannot erase.
+func TestEraseForeignPages(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l := mustOpen(t, dir)
+	succeeds(t, l.Close())
+	shell, err := openConn(l.path, "PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM")
+	succeeds(t, err)
+	succeeds(t, shell.close())
+	l = mustOpen(t, dir)
+	defer l.Close()
+	if err := l.Defragment(t.Context()); !errors.Is(err, ErrForeign) {
+		t.Errorf("Defragment: %v", err)
+	}
+	succeeds(t, l.Err())
+}
+
 // TestEraseSparesDamage: no flipped bit in the header of a page gets a row zeroed.
 func TestEraseSparesDamage(t *testing.T) {
 	t.Parallel()
