@@ -55,7 +55,7 @@ func (n *Node) compareOften(ctx context.Context) {
 var errDamaged = errors.New("the node's data is damaged: its log says where")
 
 // Compare raises the CORRUPT alarm for each node whose data is damaged, or differs from
-// that of most nodes that answer. As in etcd, no node serves keys then until an
+// that of most nodes that answer. As in etcd, all nodes then refuse writes until an
 // operator disarms the alarm. If this node's own data is damaged, it hands over the
 // leadership, and the next leader compares the others. A node that is alone goes on
 // serving what is not damaged.
@@ -156,7 +156,7 @@ func (n *Node) compareFirst(ctx context.Context) error {
 // alarm raises the CORRUPT alarm for node id.
 func (n *Node) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
 	n.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
-		Error("a node's data is damaged, and no node serves keys until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster.md describes, and disarm the alarm")
+		Error("a node's data is damaged, and all nodes refuse writes until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster.md describes, and disarm the alarm")
 	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
 	return err
 }
