@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"slices"
 	"sync"
 
@@ -177,6 +178,7 @@ func (t *Tree) Rows(from, to int64, fn func(*Row) error) error {
 	if first > 0 {
 		above = t.leaves[first-1].max
 	}
+	t.prefetch(t.leaves[first:], to)
 	for _, l := range t.leaves[first:] {
 		if above >= to-1 {
 			break
@@ -187,6 +189,20 @@ func (t *Tree) Rows(from, to int64, fn func(*Row) error) error {
 		above = l.max
 	}
 	return nil
+}
+
+// prefetch requests the leaves with keys below to, if overflow pages are skipped. The kernel
+// does not read ahead across such gaps, and the disk would serve one leaf at a time.
+func (t *Tree) prefetch(leaves []leaf, to int64) {
+	file, ok := t.file.(*os.File)
+	if !ok || !t.SkipValues {
+		return
+	}
+	for i := 1; i < len(leaves) && leaves[i-1].max < to-1; i++ {
+		if leaves[i].page != leaves[i-1].page+1 {
+			prefetch(file, (leaves[i].page-1)*PageSize, PageSize)
+		}
+	}
 }
 
 // leafReader reads leaves for one goroutine.

@@ -1,10 +1,14 @@
 package sqlitefile
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"math"
 	"os"
 	"runtime/debug"
+	"slices"
+	"sort"
 	"sync"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -16,24 +20,64 @@ type Lookup struct {
 	file    *os.File
 	mapping *mapping
 	Root    int64        // of table log; 0 disables lookups. Set it before the first use
-	readers sync.Pool    // of *leafReader
+	readers sync.Pool    // of *valueReader
 	open    sync.RWMutex // readers hold it shared; close holds it alone
 
 	mu         sync.Mutex
 	depth      int              // how far the leaves are below the root; -1 if unknown
-	inner      map[int64][]leaf // the children of inner pages
+	inner      map[int64][]byte // the content of inner pages
 	generation int              // increases with each checkpoint
 }
 
-// innerPages is how many inner pages are cached. Each locates about 500 pages in
-// 8 KiB.
-const innerPages = 1024
+// innerPages is how many inner pages are cached. Each locates about 400 leaves.
+// The upper levels are read first, so they are always among the cached pages.
+const innerPages = 2048
 
 // NewLookup returns a Lookup that finds nothing until Root is set.
 func NewLookup(file *os.File) *Lookup {
-	m := newMapping(file)
-	return &Lookup{file: file, mapping: m, depth: -1, readers: sync.Pool{New: func() any { return &leafReader{file: file, mapping: m, window: 1} }}}
+	p := &Lookup{file: file, mapping: newMapping(file), depth: -1}
+	p.readers.New = func() any {
+		r := &valueReader{disk: diskReader{file: file, mapping: p.mapping}}
+		r.leafReader = leafReader{file: &r.disk, mapping: p.mapping, window: 1}
+		return r
+	}
+	return p
 }
+
+// valueReader looks up values for one goroutine.
+type valueReader struct {
+	leafReader
+	disk  diskReader
+	inner [PageSize]byte // an inner page that is not cached
+}
+
+var errNotCached = errors.New("not in the page cache")
+
+// diskReader lets a number of reads wait for the disk. A later read that misses the page
+// cache only starts the transfer, and fails.
+type diskReader struct {
+	file    *os.File
+	mapping *mapping
+	waits   int  // how many more reads may wait
+	missed  bool // a read has failed in this way
+}
+
+func (d *diskReader) ReadAt(b []byte, at int64) (int, error) {
+	d.waits--
+	n, err := readCached(d.file, b, at)
+	if !errors.Is(err, errNotCached) {
+		return n, err
+	}
+	d.mapping.missed(at)
+	if d.missed = d.waits < 0; d.missed {
+		return 0, err
+	}
+	return d.file.ReadAt(b, at)
+}
+
+// prefetchedPages is how many of the pages of each value are requested in parallel with
+// those of other values.
+const prefetchedPages = 4
 
 // Close waits for readers. Later lookups find nothing.
 func (p *Lookup) Close() {
@@ -52,7 +96,10 @@ func (p *Lookup) Invalidate() {
 }
 
 // Values sets values[i] to the value of record seqs[i], for each i in order, which is sorted
-// by seq. It returns the indexes that it did not find, reusing order.
+// by seq. It returns the indexes that it did not find, in the same order.
+//
+// Values that are not in the page cache take several passes. Each pass requests the next
+// page of all of them, so that the disk serves many reads at once.
 func (p *Lookup) Values(seqs []int64, order []int, values [][]byte, loan *eventlog.Loan) []int {
 	p.open.RLock()
 	defer p.open.RUnlock()
@@ -61,68 +108,85 @@ func (p *Lookup) Values(seqs []int64, order []int, values [][]byte, loan *eventl
 	}
 	p.mapping.tick()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see leafReader.value
-	r, _ := p.readers.Get().(*leafReader)
+	r, _ := p.readers.Get().(*valueReader)
 	defer p.readers.Put(r)
-	r.buf = r.buf[:0] // a checkpoint may have written since it was read
-	left := order[:0]
-	at := branch{max: math.MinInt64}
-	for _, i := range order {
-		seq := seqs[i]
-		if seq > at.max {
-			at = p.branchOf(seq)
+	var left []int
+	for pass := 0; len(order) > 0; pass++ {
+		waits := pass
+		if pass == prefetchedPages || len(order) == 1 {
+			waits = math.MaxInt
 		}
-		if page := at.leafOf(seq); page == 0 || !r.value(page, seq, loan, &values[i]) {
-			left = append(left, i)
+		r.buf = r.buf[:0] // a checkpoint may have written since it was read
+		missed := order[:0]
+		at := branch{max: math.MinInt64}
+		for _, i := range order {
+			seq := seqs[i]
+			if seq > at.max {
+				at = p.branchOf(r, seq)
+			}
+			r.disk.waits, r.disk.missed = waits, false
+			switch page := at.childOf(seq); {
+			case page != 0 && r.value(page, seq, loan, &values[i]):
+			case r.disk.missed:
+				missed = append(missed, i)
+			default:
+				left = append(left, i)
+			}
 		}
+		order = missed
 	}
+	slices.SortFunc(left, func(i, j int) int { return cmp.Compare(seqs[i], seqs[j]) })
 	return left
 }
 
-// branch has the leaves of one inner page. Their keys are at most max.
+// branch is an inner page, which is searched without decoding it. The zero branch has no
+// children.
 type branch struct {
-	leaves []leaf // empty if it was not found
-	at     int    // index in leaves of the last leaf that was asked for
-	max    int64
+	content []byte
+	cells   []byte // the offsets of its cells
+	max     int64  // no key below it is higher
+
+	child    int64 // the result of the last search
+	childMax int64 // no key below child is higher
 }
 
-// leafOf returns the leaf that could have seq, or 0. Callers ask for increasing seqs, so
-// it searches forward in growing steps.
-func (b *branch) leafOf(seq int64) (page int64) {
-	last := len(b.leaves) - 1
-	if last < 0 {
-		return 0
+// childOf returns the page that could have seq, or 0. Callers ask for increasing seqs.
+func (b *branch) childOf(seq int64) (page int64) {
+	if b.content == nil || b.child != 0 && seq <= b.childMax {
+		return b.child
 	}
-	low, high := b.at, b.at
-	for step := 1; high < last && b.leaves[high].max < seq; step *= 2 {
-		low, high = high+1, min(high+step, last)
+	cell := func(i int) (page, key int64) {
+		at := min(int(binary.BigEndian.Uint16(b.cells[2*i:])), PageSize-4)
+		key, _ = varint(b.content[at+4:])
+		return int64(binary.BigEndian.Uint32(b.content[at:])), key
 	}
-	for low < high { // the last leaf has all higher keys
-		if middle := (low + high) / 2; b.leaves[middle].max < seq {
-			low = middle + 1
-		} else {
-			high = middle
-		}
+	n := len(b.cells) / 2
+	if i := sort.Search(n, func(i int) bool { _, key := cell(i); return key >= seq }); i < n {
+		b.child, b.childMax = cell(i)
+	} else { // the last child has all higher keys
+		b.child, b.childMax = int64(binary.BigEndian.Uint32(b.content[8:])), b.max
 	}
-	b.at = low
-	return b.leaves[low].page
+	return b.child
 }
 
-// branchOf returns the branch that could have seq.
-func (p *Lookup) branchOf(seq int64) branch {
+// branchOf returns the lowest branch that could have seq. It is valid until the next call with r.
+func (p *Lookup) branchOf(r *valueReader, seq int64) branch {
 	depth, generation := p.shape()
 	if depth < 0 {
 		return branch{max: seq}
 	}
-	at := branch{leaves: []leaf{{page: p.Root}}, max: math.MaxInt64}
+	at := branch{child: p.Root, childMax: math.MaxInt64, max: math.MaxInt64}
 	for range depth {
-		leaves := p.children(at.leafOf(seq), generation)
-		if len(leaves) == 0 {
+		page := at.childOf(seq)
+		content := p.innerPage(r, page, generation)
+		if content == nil {
 			return branch{max: seq}
 		}
-		if at.at < len(at.leaves)-1 {
-			at.max = at.leaves[at.at].max
+		cells, err := cellOffsets(page, content, innerHeader)
+		if err != nil {
+			return branch{max: seq}
 		}
-		at = branch{leaves: leaves, max: at.max}
+		at = branch{content: content, cells: cells, max: at.childMax}
 	}
 	return at
 }
@@ -141,31 +205,28 @@ func (p *Lookup) shape() (depth, generation int) {
 	return p.depth, p.generation
 }
 
-// children returns the children of an inner page, or none if it cannot be read.
-func (p *Lookup) children(page int64, generation int) []leaf {
+// innerPage returns the content of an inner page, or nil if it cannot be read. It is valid
+// until the next call with r.
+func (p *Lookup) innerPage(r *valueReader, page int64, generation int) []byte {
 	p.mu.Lock()
 	known := p.inner[page]
 	p.mu.Unlock()
 	if known != nil {
 		return known
 	}
-	content, err := readPage(p.file, page)
-	if err != nil {
-		return nil
-	}
-	children, err := innerCells(page, content)
-	if err != nil {
+	content := r.inner[:]
+	if fillPage(p.file, page, content) != nil || content[0] != innerKind {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.generation == generation {
-		if p.inner == nil || len(p.inner) >= innerPages {
-			p.inner = make(map[int64][]leaf)
+	if p.generation == generation && len(p.inner) < innerPages {
+		if p.inner == nil {
+			p.inner = make(map[int64][]byte)
 		}
-		p.inner[page] = children
+		p.inner[page] = slices.Clone(content)
 	}
-	return children
+	return content
 }
 
 // value reads the value of record seq from a leaf. It reports whether the record is there

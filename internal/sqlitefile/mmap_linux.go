@@ -15,8 +15,8 @@ import (
 // use. It is populated by a system call, during which Go runs other goroutines; a page fault
 // would block a processor until the disk responds.
 //
-// Mapped pages count toward the process's memory, so the windows cover at most a third of
-// the file and a quarter of Go's memory limit.
+// The kernel can reclaim mapped pages, but they count as the process's resident memory. So
+// the windows cover at most a quarter of Go's memory limit.
 type mapping struct {
 	file  *os.File
 	began time.Time
@@ -63,9 +63,7 @@ func (m *mapping) tick() {
 	if last == round || !m.round.CompareAndSwap(last, round) {
 		return
 	}
-	if info, err := m.file.Stat(); err == nil {
-		m.limit.Store(min(info.Size()/3, debug.SetMemoryLimit(-1)/4) / mappedWindow)
-	}
+	m.limit.Store(debug.SetMemoryLimit(-1) / 4 / mappedWindow)
 	for i := range m.parts {
 		if part := m.parts[i].Load(); part != nil {
 			m.used.Add(-part.release(round))
@@ -90,6 +88,21 @@ func (m *mapping) page(page int64) []byte {
 		return nil
 	}
 	return part.data[at : at+PageSize : at+PageSize]
+}
+
+// missed notes that the page at an offset was not in the page cache. Its window starts
+// counting again: if the file does not fit into memory, mapped pages are soon evicted, and
+// each fault reads many pages that nobody needs.
+func (m *mapping) missed(at int64) {
+	if at/partSize >= maxParts {
+		return
+	}
+	if part := m.parts[at/partSize].Load(); part != nil && part.data != nil {
+		window := &part.windows[at%partSize/mappedWindow]
+		if reads := window.Load(); reads < firstRound {
+			window.CompareAndSwap(reads, 0)
+		}
+	}
 }
 
 // open reserves the addresses of a part.

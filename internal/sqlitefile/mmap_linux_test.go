@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestMappedMemory: by the kernel's own count, reads all over a file map a third of it.
+// TestMappedMemory: by the kernel's own count, reads all over a file map no more than the limit.
 // The file is written at once, like a copy, so the kernel may cache it in large pieces.
 func TestMappedMemory(t *testing.T) {
 	t.Parallel()
@@ -24,6 +24,15 @@ func TestMappedMemory(t *testing.T) {
 	}
 	m := newMapping(file)
 	defer m.close()
+	m.limit.Store(size / 3 / mappedWindow)
+	for page := range int64(size / PageSize) {
+		if m.page(page); page%100 == 1 {
+			m.missed((page - 1) * PageSize)
+		}
+	}
+	if got := resident(t, file); got != 0 {
+		t.Errorf("%d bytes are mapped although reads miss the page cache", got)
+	}
 	for _, page := range rand.Perm(size / PageSize) {
 		m.page(int64(page))
 	}

@@ -11,4 +11,5 @@ func newMapping(*os.File) *mapping { return nil }
 
 func (m *mapping) tick()             {}
 func (m *mapping) page(int64) []byte { return nil }
+func (m *mapping) missed(int64)      {}
 func (m *mapping) close()            {}

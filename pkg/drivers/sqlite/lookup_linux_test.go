@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -40,6 +42,8 @@ func TestMapping(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
+	succeeds(t, file.Sync())
+	succeeds(t, unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED))
 	p := sqlitefile.NewLookup(file)
 	p.Root = root
 	found := func() int {
@@ -63,7 +67,7 @@ func TestMapping(t *testing.T) {
 		}
 		return n
 	}
-	for range 3 {
+	for range 3 { // the first time, values come from the disk in several passes
 		if n := found(); n != rows {
 			t.Fatalf("%d of %d values are found", n, rows)
 		}
