@@ -190,7 +190,7 @@ func isLargeTxn(r *pb.TxnRequest) bool {
 // reservedResponse carries a response and its reservation to the codec.
 type reservedResponse struct {
 	resp        any
-	pairs       store.Pairs // the pairs of a RangeResponse, which has none itself then
+	pairs       store.Pairs // the pairs of a RangeResponse or a chunk, which has none itself then
 	reservation *reservation
 }
 

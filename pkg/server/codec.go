@@ -41,9 +41,13 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 		v = held.resp
 	}
 	size := sizeOf(v)
-	switch resp, isRange := v.(*pb.RangeResponse); {
-	case isRange && isHeld && held.pairs.Len() > 0:
+	resp, _ := v.(*pb.RangeResponse)
+	chunk, _ := v.(*pb.RangeStreamResponse)
+	switch hasPairs := isHeld && held.pairs.Len() > 0; {
+	case hasPairs && resp != nil:
 		data, size = encodePairs(resp, &held.pairs)
+	case hasPairs && chunk != nil:
+		data, size = encodeChunk(chunk.RangeResponse, &held.pairs)
 	case size < 0:
 		data, err = c.CodecV2.Marshal(v)
 		size = data.Len()

@@ -54,6 +54,14 @@ func encodePairs(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSli
 	return append(data, mem.SliceBuffer(end.buf)), size
 }
 
+// encodeChunk is encodePairs for the RangeStreamResponse that contains resp.
+func encodeChunk(resp *pb.RangeResponse, pairs *store.Pairs) (data mem.BufferSlice, size int) {
+	data, size = encodePairs(resp, pairs)
+	head := encoder{}
+	head.beginMessage(1, size)
+	return slices.Insert(data, 0, mem.Buffer(mem.SliceBuffer(head.buf))), len(head.buf) + size
+}
+
 // copyPairs encodes resp with pairs into one buffer of the given size.
 func copyPairs(resp *pb.RangeResponse, pairs *store.Pairs, size int) mem.BufferSlice {
 	e, data := wholeEncoder(size)

@@ -3,7 +3,9 @@ package server
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,7 +16,11 @@ import (
 
 // startPairs starts a member with several kinds of keys. Each kind has its own prefix.
 func startPairs(t *testing.T) (m *member, prefixes []string) {
-	m = startMember(t, memberOptions{})
+	return startPairsWith(t, memberOptions{})
+}
+
+func startPairsWith(t *testing.T, opt memberOptions) (m *member, prefixes []string) {
+	m = startMember(t, opt)
 	lease, err := m.store.LeaseGrant(t.Context(), 7, 600)
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +87,32 @@ func TestPairs(t *testing.T) {
 			t.Fatalf("%d bytes\n%x, not %d\n%x", len(got), got, len(want), want)
 		}
 	})
+}
+
+// TestStreamedPairs: the merged chunks of a stream equal the answer to a Range, also if the
+// values are in borrowed memory.
+func TestStreamedPairs(t *testing.T) {
+	m, prefixes := startPairsWith(t, memberOptions{cacheBytes: 1})
+	for _, from := range prefixes {
+		for _, limit := range []int64{0, 10, 11, 149} {
+			r := &pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(from[:len(from)-1] + "0"), Limit: limit, KeysOnly: limit == 11}
+			want, err := m.kv.Range(t.Context(), r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			stream, err := m.kv.RangeStream(t.Context(), r)
+			got := &pb.RangeResponse{}
+			for err == nil {
+				var chunk *pb.RangeStreamResponse
+				if chunk, err = stream.Recv(); err == nil {
+					proto.Merge(got, chunk.RangeResponse)
+				}
+			}
+			if !errors.Is(err, io.EOF) || !proto.Equal(got, want) {
+				t.Errorf("%s, limit %d: %d of %d pairs, count %d, more %v: %v", from, limit, len(got.Kvs), len(want.Kvs), got.Count, got.More, err)
+			}
+		}
+	}
 }
 
 // TestPairsParts: a part does not exist before it is sent, and it exists until its last

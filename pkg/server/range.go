@@ -111,11 +111,13 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 	sendUncompressed(ctx)
 	h := &reservation{} // for one chunk at a time
 	defer h.release()
-	err = g.Store.RangeStream(context.WithValue(ctx, reservationKey{}, h), r, func(resp *pb.RangeResponse) error {
+	var pairs store.Pairs
+	err = g.Store.RangeStream(store.WithChunkPairs(context.WithValue(ctx, reservationKey{}, h), &pairs), r, func(resp *pb.RangeResponse) error {
 		if resp.Header != nil {
 			s.fillHeader(resp.Header)
 		}
-		return stream.Send(&pb.RangeStreamResponse{RangeResponse: resp})
+		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
+		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: &reservation{}})
 	})
 	return toStatus(ctx, err)
 }

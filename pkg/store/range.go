@@ -20,6 +20,13 @@ import (
 //	Options.Admit  waits until there is memory for the response
 //	loadValues     takes the values from the cache, or else from the log (values.go)
 func (s *Store) RangePairs(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, pairs Pairs, err error) {
+	return s.rangePairs(ctx, r, (*state).evalRange)
+}
+
+// rangeFunc finds the keys of a range in the index.
+type rangeFunc func(*state, *pb.RangeRequest, valueFunc) (rangeResult, error)
+
+func (s *Store) rangePairs(ctx context.Context, r *pb.RangeRequest, eval rangeFunc) (resp *pb.RangeResponse, pairs Pairs, err error) {
 	err = s.retryOnCompaction(ctx, func(st *state) error {
 		if err := st.check(ctx); err != nil {
 			return err
@@ -30,7 +37,7 @@ func (s *Store) RangePairs(ctx context.Context, r *pb.RangeRequest) (resp *pb.Ra
 				return err
 			}
 		}
-		ranged, err := st.evalRange(r, s.valueReader(ctx))
+		ranged, err := eval(st, r, s.valueReader(ctx))
 		if err != nil {
 			return err
 		}
@@ -104,11 +111,6 @@ func (s *Store) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespons
 			return nil, err
 		}
 	}
-	return s.rangeLocal(ctx, r)
-}
-
-// rangeLocal is Range without the fence.
-func (s *Store) rangeLocal(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp, pairs, err := s.RangePairs(ctx, r)
 	if err != nil {
 		return nil, err

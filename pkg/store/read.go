@@ -63,9 +63,9 @@ func (st *state) ascend(s span, mark int64, fn func(*entry) bool) {
 }
 
 // count returns the number of keys of the span that are alive at main revision rev.
-// Where nothing has changed since rev, it uses the sums in the tree.
+// It takes the current number from the sums in the tree, and corrects it for the keys of
+// the span that have changed since rev.
 func (st *state) count(s span, rev int64) int64 {
-	at := func(e *entry) int { return e.countAt(rev) }
 	switch {
 	case s.single:
 		if e, ok := st.keys.Get(s.from); ok {
@@ -74,10 +74,23 @@ func (st *state) count(s span, rev int64) int64 {
 		return 0
 	case s.empty():
 		return 0
-	case s.unbounded:
-		return int64(st.keys.CountAt(rev, at) - st.keys.CountBeforeAt(s.from, rev, at))
 	}
-	return int64(st.keys.CountBeforeAt(s.to, rev, at) - st.keys.CountBeforeAt(s.from, rev, at))
+	n := st.keys.Count()
+	if !s.unbounded {
+		n = st.keys.CountBefore(s.to)
+	}
+	n -= st.keys.CountBefore(s.from)
+	st.keys.AscendMarked(s.from, rev+1, func(e *entry) bool {
+		if e.last.main <= rev { // saves reading the key, which is elsewhere in memory
+			return true
+		}
+		if !s.contains(e.key) {
+			return false
+		}
+		n += e.countAt(rev) - e.Weight().Count
+		return true
+	})
+	return int64(n)
 }
 
 // readRevision returns the main revision at which a request for revision rev reads.

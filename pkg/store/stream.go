@@ -5,7 +5,6 @@ import (
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // The first chunk of a stream has firstChunk keys. After each chunk this number is
@@ -16,6 +15,14 @@ const (
 	DefaultChunkBytes = 1536 << 10
 )
 
+type chunkPairsKey struct{}
+
+// WithChunkPairs returns a context in which RangeStream leaves the pairs out of its chunks,
+// and stores them in *pairs before it calls send. The caller may release them.
+func WithChunkPairs(ctx context.Context, pairs *Pairs) context.Context {
+	return context.WithValue(ctx, chunkPairsKey{}, pairs)
+}
+
 // RangeStream answers r in chunks, and hands each to send. An error of send ends the
 // stream and is returned. All chunks are of one revision. Only the last one has a
 // header, more and count. Merged, the chunks are what Range would have answered. r must
@@ -23,12 +30,20 @@ const (
 // single chunk: etcd accepts it too, but then returns some keys twice and others not at
 // all. There is no fence.
 func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
+	sendChunk := func(resp *pb.RangeResponse, pairs Pairs) error {
+		if out, ok := ctx.Value(chunkPairsKey{}).(*Pairs); ok {
+			*out = pairs
+		} else {
+			resp.Kvs = pairs.Messages()
+		}
+		return send(resp)
+	}
 	if r.CountOnly || r.SortTarget != pb.RangeRequest_KEY {
-		resp, err := s.rangeLocal(ctx, r)
+		resp, pairs, err := s.RangePairs(ctx, r)
 		if err != nil {
 			return err
 		}
-		return send(resp)
+		return sendChunk(resp, pairs)
 	}
 	left := r.Limit
 	if left <= 0 {
@@ -40,30 +55,48 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 		Limit: min(firstChunk, left),
 	}
 	var header *pb.ResponseHeader
-	total := int64(0)
-	for {
-		resp, err := s.rangeLocal(ctx, chunk)
+	total, revision := int64(0), r.Revision
+	for eval := (*state).evalRange; ; eval = (*state).evalChunk {
+		resp, pairs, err := s.rangePairs(ctx, chunk, eval)
 		if err != nil {
 			return err
 		}
 		if header == nil {
 			header, total = resp.Header, resp.Count
-			if chunk.Revision <= 0 {
-				chunk.Revision = header.Revision
+			if revision <= 0 {
+				revision = header.Revision
 			}
 		}
-		left -= int64(len(resp.Kvs))
-		out := &pb.RangeResponse{Kvs: resp.Kvs}
+		left -= int64(pairs.Len())
+		out := &pb.RangeResponse{}
 		last := !resp.More || left == 0
 		if last {
 			out.Header, out.More, out.Count = header, resp.More, total
 		}
-		if err := send(out); err != nil || last {
+		if err := sendChunk(out, pairs); err != nil || last {
 			return err
 		}
-		chunk.Key = append(append([]byte{}, resp.Kvs[len(resp.Kvs)-1].Key...), 0)
-		chunk.Limit = min(nextChunk(chunk.Limit, proto.Size(resp), s.opt.ChunkBytes), left)
+		// gRPC may still encode the chunk, so its request must not change.
+		need := pairs.need()
+		chunk = &pb.RangeRequest{
+			Key: []byte(pairs.hits[pairs.Len()-1].entry.key + "\x00"), RangeEnd: r.RangeEnd, Revision: revision, KeysOnly: r.KeysOnly,
+			Limit: min(nextChunk(chunk.Limit, int(need.Bytes)+need.Pairs*pairOverhead, s.opt.ChunkBytes), left),
+		}
 	}
+}
+
+// pairOverhead is about the encoded size of a pair without its key and value.
+const pairOverhead = 16
+
+// evalChunk is evalRange for a later chunk of a stream. It does not count the rest of the
+// range, which takes time for every key that has changed since the stream began.
+func (st *state) evalChunk(r *pb.RangeRequest, _ valueFunc) (rangeResult, error) {
+	rev, err := st.readRevision(r.Revision)
+	if err != nil {
+		return rangeResult{}, err
+	}
+	hits, more := st.collect(newSpan(r.Key, r.RangeEnd), rev, r.Limit, r.Limit, r)
+	return rangeResult{r, &pb.RangeResponse{More: more}, hits}, nil
 }
 
 // nextChunk returns how many keys the next chunk should have, if one of limit keys had
