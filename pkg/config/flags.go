@@ -130,7 +130,7 @@ func (c *Config) limitFlags(f *pflag.FlagSet) {
 	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "largest `number` of operations in a transaction")
 	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "largest `number` of streams on one connection")
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; negative is no limit (default: what the control groups allow, or half of the machine's)")
-	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of values cached in memory; others are read from disk when needed (default: a quarter of the data, at least 67108864, less with little memory)")
+	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of values cached in memory; others are read from disk when needed (default: 33554432, less with little memory, and unused values expire)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; further ones wait until there is room; negative is no limit (default 536870912, less with little memory)")
 	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers, which saves CPU time; its own is 50us (default: 1ms with 2 to 4 processors)")
 }

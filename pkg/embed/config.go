@@ -105,7 +105,7 @@ type Config struct {
 	MaxRequestBytes      uint   // --max-request-bytes
 	MaxTxnOps            uint   // --max-txn-ops
 	MaxConcurrentStreams uint32 // --max-concurrent-streams
-	CacheBytes           int64  // --cache-bytes: values kept in memory
+	CacheBytes           int64  // --cache-bytes: values kept in memory; if 0, unused values also expire
 	ResponseBytes        int64  // --response-bytes: of large responses in flight; negative is no bound
 
 	// MemoryBytes is how much memory the server may take (--memory-bytes). Where
@@ -191,6 +191,7 @@ type settings struct {
 	policy         compactor.Policy
 	backup         *backupSettings // nil: none are made
 	memory         memlimit.Parts
+	cacheExpiry    time.Duration
 }
 
 func orDefault[T comparable](v *T, def T) {
@@ -246,8 +247,8 @@ func (c Config) Validate() error {
 // resolve fills the defaults in and parses what is text.
 func (c Config) resolve() (*settings, error) {
 	s := &settings{Config: c, memory: memlimit.Divide(c.MemoryBytes)}
-	if c.CacheBytes != 0 {
-		s.memory.Grown = 0
+	if c.CacheBytes == 0 {
+		s.cacheExpiry = cacheExpiry
 	}
 	s.setDefaults()
 	if c.DataDir == "" {

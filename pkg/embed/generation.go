@@ -54,7 +54,7 @@ func (g *generation) load(ctx context.Context) error {
 	s, err := store.Open(b.jobs.Context(ctx), g.data, store.Options{
 		Logger:         b.log,
 		CacheBytes:     b.set.CacheBytes,
-		CacheGrown:     b.set.memory.Grown,
+		CacheExpiry:    b.set.cacheExpiry,
 		QueueBytes:     b.set.memory.Queue,
 		PrevBytes:      b.set.memory.Previous,
 		QuotaBytes:     b.set.QuotaBackendBytes,

@@ -2,6 +2,7 @@ package embed
 
 import (
 	"math"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/share"
@@ -22,6 +23,10 @@ func newResponseBudget(set *settings) *server.ResponseBudget {
 // at most half of the garbage collector's limit, so that others can still connect when one
 // leaks them.
 func newConnectionBudget(set *settings) *share.Room { return share.NewRoom(set.memory.Collector) }
+
+// cacheExpiry empties the default cache after at most 90 s without requests, so that the
+// memory is returned within two minutes.
+const cacheExpiry = 45 * time.Second
 
 // leaseBytes is roughly the memory that a lease takes.
 const leaseBytes = 1 << 10

@@ -3,6 +3,7 @@ package embed
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/memlimit"
 )
@@ -16,18 +17,19 @@ func TestMemoryBytes(t *testing.T) {
 	for _, c := range []struct {
 		cfg               Config
 		values, responses int64
-		grown             int64 // to which the values may grow
+		expiry            time.Duration
 	}{
-		{Config{}, DefaultCacheBytes, DefaultResponseBytes, DefaultCacheBytes},
-		{Config{MemoryBytes: limit}, parts.Values, parts.Responses, parts.Grown},
+		{Config{}, DefaultCacheBytes, DefaultResponseBytes, cacheExpiry},
+		{Config{MemoryBytes: limit}, parts.Values, parts.Responses, cacheExpiry},
+		{Config{MemoryBytes: 12 << 30}, 32 << 20, DefaultResponseBytes, cacheExpiry},
 		{Config{MemoryBytes: limit, CacheBytes: DefaultCacheBytes, ResponseBytes: -1}, DefaultCacheBytes, -1, 0},
 	} {
 		set, err := c.cfg.resolve()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if set.CacheBytes != c.values || set.ResponseBytes != c.responses || set.memory.Grown != c.grown {
-			t.Errorf("%d MiB: %d to %d bytes of values and %d of responses", c.cfg.MemoryBytes>>20, set.CacheBytes, set.memory.Grown, set.ResponseBytes)
+		if set.CacheBytes != c.values || set.ResponseBytes != c.responses || set.cacheExpiry != c.expiry {
+			t.Errorf("%d MiB: %d bytes of values that expire after %s, and %d of responses", c.cfg.MemoryBytes>>20, set.CacheBytes, set.cacheExpiry, set.ResponseBytes)
 		}
 	}
 	if err := (Config{MemoryBytes: 256}).Validate(); err == nil {

@@ -12,7 +12,7 @@ type Parts struct {
 	Collector int64
 
 	Values    int64 // the store's value cache
-	Grown     int64 // the size to which that cache may grow with the data
+	Grown     int64 // equal to Values: the cache does not grow with the data
 	Queue     int64 // writes that wait for the log
 	Previous  int64 // previous values for the events of one batch
 	Requests  int64 // large requests in flight
@@ -35,6 +35,10 @@ const (
 	// outside is the memory that the garbage collector does not see, in addition to a
 	// sixteenth of the limit. The executable accounts for more than half of it.
 	outside = 40 * mib
+
+	// values is the size of the value cache if a limit is known. Other values come from
+	// the page cache or the database server, whose memory the kernel can reclaim.
+	values = 32 * mib
 )
 
 // full are the budgets without a memory limit.
@@ -51,7 +55,7 @@ var full = Parts{
 	Replies:   512 * mib,
 	Events:    128 * mib,
 	Stream:    4 * mib,
-	Recent:    16 * mib,
+	Recent:    8 * mib,
 }
 
 // Divide returns the budgets for a limit; zero or less means no limit. The budgets are not
@@ -75,8 +79,8 @@ func divide(limit int64, addressBits int) Parts {
 	free := max(limit-limit/16-outside, limit/4)
 	return Parts{
 		Collector: free,
-		Values:    min(free/8, full.Values),
-		Grown:     free / 8,
+		Values:    min(free/8, values),
+		Grown:     min(free/8, values),
 		Queue:     min(free/16, full.Queue),
 		Previous:  min(free/32, full.Previous),
 		Requests:  min(free/8, full.Requests),

@@ -2,8 +2,11 @@ package store
 
 import (
 	"bytes"
+	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // valueCache keeps values in memory, up to a number of bytes. It uses the CLOCK
@@ -38,12 +41,13 @@ func (s *cacheSlot) set(v *cachedValue) {
 	s.value.Store(v)
 }
 
-// cachedValue does not change, except for used and at.
+// cachedValue does not change, except for at, used and idle.
 type cachedValue struct {
 	seq   int64
 	value []byte
 	at    int // index in the clock; guarded by valueCache.mu
 	used  atomic.Bool
+	idle  bool // expire has seen it, and the hand has not found it used since; guarded by valueCache.mu
 }
 
 var removedValue = &cachedValue{seq: -1}
@@ -159,7 +163,9 @@ func (c *valueCache) evict(value []byte, insist bool) bool {
 		c.hand++
 		if !v.used.Swap(false) {
 			c.remove(v) // the newest value takes its place, and stays for a round
-		} else if !insist {
+			continue
+		}
+		if v.idle = false; !insist {
 			return false
 		}
 	}
@@ -215,6 +221,36 @@ func (c *valueCache) remove(v *cachedValue) {
 	c.clock[v.at], last.at = last, v.at
 	c.clock[len(c.clock)-1] = nil
 	c.clock = c.clock[:len(c.clock)-1]
+}
+
+// expireEvery calls expire at an interval until ctx ends. An interval of 0 means never.
+func (c *valueCache) expireEvery(ctx context.Context, interval time.Duration) {
+	for tick := time.Tick(interval); ; {
+		select {
+		case <-tick:
+			c.expire()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// expire removes the values that were neither read nor added since its last call.
+func (c *valueCache) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := len(c.clock)
+	for i := before - 1; i >= 0; i-- { // backwards, since remove moves the last value
+		if v := c.clock[i]; !v.used.Swap(false) && v.idle {
+			c.remove(v)
+		} else {
+			v.idle = true
+		}
+	}
+	if len(c.clock) < before/2 {
+		c.clock = slices.Clone(c.clock)
+		c.rehash()
+	}
 }
 
 // full reports whether the cache can hardly take a value without removing others.

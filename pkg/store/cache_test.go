@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"pgregory.net/rapid"
@@ -205,4 +206,32 @@ func TestCacheGrows(t *testing.T) {
 			t.Errorf("with %d bytes of data the cache has room for %d, want %d to %d", f.Size().InUse, limit, c.least, c.most)
 		}
 	}
+}
+
+// TestCacheExpires: a value stays for as long as it is read between any two sweeps.
+func TestCacheExpires(t *testing.T) {
+	c := newValueCache(1 << 30)
+	for seq := range int64(5000) {
+		c.put(seq, []byte("value"))
+	}
+	c.expire()
+	if len(c.clock) != 5000 {
+		t.Fatalf("%d of 5000 new values are left", len(c.clock))
+	}
+	for range 3 {
+		c.get(7)
+		c.expire()
+		if !c.has(7) || c.size() != cacheCost([]byte("value")) || len(*c.table.Load()) != initialSlots {
+			t.Fatalf("the used value is cached: %v; %d bytes in %d slots", c.has(7), c.size(), len(*c.table.Load()))
+		}
+	}
+	if c.expire(); c.size() != 0 {
+		t.Errorf("%d bytes are left after an interval without reads", c.size())
+	}
+}
+
+func TestIdleStoreEmptiesItsCache(t *testing.T) {
+	f := open(t, &memlog.Disk{}, Options{CacheExpiry: time.Millisecond})
+	f.put("k", "value")
+	testaid.Eventually(t, "the cache is empty", func() bool { return f.CachedBytes() == 0 })
 }

@@ -42,6 +42,9 @@ type Options struct {
 	// quarter of what the log holds. The bound does not grow if CacheGrown is less than
 	// CacheBytes.
 	CacheGrown int64
+	// CacheExpiry is how often values that were neither read nor written for that long
+	// leave the cache; 0 means never.
+	CacheExpiry time.Duration
 	// QueueBytes bounds the memory of the writes in the queue and in the present batch.
 	// PrevBytes bounds the previous values in the events of one batch. 0 means 128 MiB and
 	// 64 MiB.
@@ -225,6 +228,10 @@ func (s *Store) Run(ctx context.Context, listener Listener) error {
 	})
 	g.Go(func() error {
 		s.prefetchLoop(background)
+		return nil
+	})
+	g.Go(func() error {
+		s.values.cache.expireEvery(background, s.opt.CacheExpiry)
 		return nil
 	})
 	g.Go(func() error {
@@ -441,10 +448,7 @@ func (s *Store) Size() eventlog.Size { return s.log.Size() }
 // Keys returns the number of living keys.
 func (s *Store) Keys() int { return s.current().keys.Count() }
 
-// sizeCache lets the value cache grow with the data, up to a quarter of it. So keelson
-// takes less memory than etcd, which maps its whole file. The cache takes twice its
-// size, since the garbage collector lets the heap grow that far, and the log keeps other
-// records and a part of its file in memory.
+// sizeCache applies Options.CacheGrown.
 func (s *Store) sizeCache() {
 	s.values.cache.limit.Store(max(s.opt.CacheBytes, min(s.log.Size().InUse/4, s.opt.CacheGrown)))
 }

@@ -39,7 +39,7 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
 		"limit": inMiB(limit.Bytes), "from": limit.Source, "collector": inMiB(collector),
-		"values": inMiB(cmp.Or(s.CacheBytes, parts.Grown)), "requests": inMiB(parts.Requests),
+		"values": inMiB(cmp.Or(s.CacheBytes, parts.Values)), "requests": inMiB(parts.Requests),
 		"responses": inMiB(cmp.Or(s.ResponseBytes, parts.Responses)), "watchers": inMiB(parts.Events),
 	}).Info("the memory limit, and its parts")
 }

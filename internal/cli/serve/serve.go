@@ -53,6 +53,7 @@ func Run(ctx context.Context, c *config.Config) error {
 	applyTimerSlack(log, c.TimerSlack)
 	limitMemory(log, &c.Server)
 	defer background(func(done <-chan struct{}) { watchMemoryPressure(log, done) })()
+	defer background(manageHeap)()
 	// A signal may interrupt the start. Afterwards only Close stops the server.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
