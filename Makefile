@@ -102,6 +102,17 @@ test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, wit
 test-servers: ## test servers that Debian does not package: MySQL, Group Replication and versions that are too old
 	go test -tags servers -count=1 -timeout 20m ./internal/sqllog
 
+MINIO_VERSION = 2025.01.20
+KEELSON_MINIO ?= $(KEELSON_CACHE)/minio-$(MINIO_VERSION)/bin/minio
+
+.PHONY: test-minio
+test-minio: $(KEELSON_MINIO) ## test the continuous backup on a real MinIO, with a failure at each step; needs micromamba or KEELSON_MINIO
+	KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 20m -run MinIO ./internal/continuous
+
+$(KEELSON_CACHE)/minio-%/bin/minio:
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_MINIO to a minio program" >&2; exit 1; }
+	micromamba create -y -q -p $(KEELSON_CACHE)/minio-$* -c conda-forge 'minio-server=$*'
+
 .PHONY: race
 race: ## run the other packages with the race detector
 	go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))

@@ -92,6 +92,10 @@ func VerifyPath(ctx context.Context, cmd *cobra.Command, path string) (*etcdfile
 
 // verifyFile is VerifyPath for an open file. name is for people.
 func verifyFile(ctx context.Context, cmd *cobra.Command, name string, file *os.File) (*etcdfile.Reader, error) {
+	file, err := decrypted(cmd, file)
+	if err != nil {
+		return nil, err
+	}
 	p := StartByteProgress(cmd.ErrOrStderr(), "verifying "+name)
 	defer p.End()
 	return etcdfile.OpenFile(ctx, file, etcdfile.OpenOptions{Report: p.Update})

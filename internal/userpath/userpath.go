@@ -51,7 +51,7 @@ func takesPaths(f *pflag.Flag) bool {
 		return false
 	}
 	switch f.Name[strings.LastIndex(f.Name, "-")+1:] {
-	case "dir", "file", "urls", "outputs", "datastore", "from", "to", "config", "cacert", "cert":
+	case "backup", "dir", "file", "urls", "outputs", "datastore", "from", "to", "config", "cacert", "cert":
 		return true
 	}
 	return false

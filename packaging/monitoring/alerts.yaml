@@ -121,6 +121,38 @@ groups:
           summary: "keelson on {{ $labels.instance }} started with new, empty data, but backups of earlier data exist"
           runbook: "Do not delete any backup. If a volume is not mounted or a setting is wrong, stop keelson, fix that, and start it again. If other nodes still have the data, replace this node. If all data is lost, stop the clients and all servers, and run the restore command from the warning `started with new, empty data`; it discards what was written since. To keep the new data instead, move the earlier backups out of --snapshot-dir. See docs/backup.md."
 
+      - alert: KeelsonContinuousBackupLags
+        expr: keelson_continuous_backup_lag_seconds > 300
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup of {{ $labels.instance }} lacks the changes of the last {{ $value | humanizeDuration }}"
+          runbook: "Fix the cause that `the continuous backup fails` names in the log. Shipping then catches up without a restart."
+
+      - alert: KeelsonContinuousBackupConflict
+        expr: keelson_continuous_backup_conflict > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not backed up: its continuous backup belongs to other data"
+          runbook: "Do not delete the backup: this server may have lost its data. Follow the error `NOT backed up` in the log. See docs/continuous-backup.md."
+
+      - alert: KeelsonContinuousBackupIncomplete
+        expr: keelson_continuous_backup_active - keelson_continuous_backup_restorable > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup of {{ $labels.instance }} has no full copy, so its newest changes cannot be restored"
+          runbook: "If the log has no error about the continuous backup, the upload is still running. Otherwise fix the cause that it names."
+
+      - alert: KeelsonContinuousBackupUnverified
+        expr: (time() - keelson_continuous_backup_last_check_timestamp_seconds) * keelson_continuous_backup_active > 2 * 86400
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "No recent test restore of the continuous backup of {{ $labels.instance }} has passed"
+          runbook: "Fix the cause that `maintenance of the continuous backup failed` names in the log. Until then, run `keelson snapshot save`, each time with a new file name."
+
       - alert: KeelsonCertificateExpires
         expr: keelson_certificate_expiration_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/jobs"
+	codec "github.com/keelson-io/keelson/internal/segment"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -151,7 +152,7 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		for i := range records {
 			r := &records[i]
 			if delete(missing, r.Seq); wanted(r, events) {
-				payload = appendRecord(payload, r)
+				payload = codec.Append(payload, r)
 			}
 		}
 		if len(seqs) == 0 { // before a segment says that this compaction was kept
@@ -226,10 +227,7 @@ func (a *Archive) verify(ctx context.Context, missing map[int64]bool, compacted 
 
 // put adds a segment.
 func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) error {
-	data, err := seal(payload)
-	if err != nil {
-		return err
-	}
+	data := codec.Seal(payload)
 	if a.opt.Shared { // a server whose wait for the lock timed out may have added one
 		if _, err := a.look(ctx); err != nil {
 			return err
@@ -240,7 +238,8 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 		s.number, s.after = s.number+1, max(s.after, a.base)
 	}
 	s.through = max(s.after, compacted)
-	if err = a.flush(ctx); err == nil {
+	err := a.flush(ctx)
+	if err == nil {
 		err = a.write(ctx, s.name(), data)
 	}
 	switch {

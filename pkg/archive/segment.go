@@ -4,31 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
-	"github.com/klauspost/compress/zstd"
-
+	codec "github.com/keelson-io/keelson/internal/segment"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// A segment is
-//
-//	format(1 byte)=1 records, compressed by zstd checksum(4)
-//
-// The checksum is CRC-32 (Castagnoli), big-endian, over what is before it. A record is its
-// seq as a varint, and the rest as eventlog.AppendRecord encodes it. Everything else is in
-// the name.
-
-const (
-	segmentFormat = 1
-
-	// segmentBytes is about how much a segment has before it is compressed.
-	segmentBytes = 4 << 20
-)
+// segmentBytes is about how much a segment has before it is compressed. Package segment has the
+// format of its content; everything else is in the name.
+const segmentBytes = 4 << 20
 
 // segment is what the name of a segment says.
 type segment struct {
@@ -101,38 +87,6 @@ func chain(segments []segment) []segment {
 	return segments[first:]
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// seal makes a segment of encoded records.
-func seal(payload []byte) ([]byte, error) {
-	w, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
-	if err != nil {
-		return nil, err
-	}
-	data := w.EncodeAll(payload, []byte{segmentFormat})
-	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli)), w.Close()
-}
-
-// unseal returns the records of a segment, which are appended to dst.
-func unseal(r *zstd.Decoder, data, dst []byte) ([]byte, error) {
-	end := len(data) - 4
-	if end < 1 || binary.BigEndian.Uint32(data[end:]) != crc32.Checksum(data[:end], castagnoli) {
-		return nil, fmt.Errorf("%w: the checksum does not match", eventlog.ErrCorrupt)
-	}
-	if data[0] != segmentFormat {
-		return nil, fmt.Errorf("it has format %d, and this keelson reads format %d: use a newer keelson", data[0], segmentFormat)
-	}
-	payload, err := r.DecodeAll(data[1:end], dst)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
-	}
-	return payload, nil
-}
-
-func appendRecord(dst []byte, r *eventlog.Record) []byte {
-	return eventlog.AppendRecord(binary.AppendVarint(dst, r.Seq), r)
-}
-
 // noise are the keys of Kubernetes that change most, and are hardly asked for later.
 var noise = [][]byte{[]byte("/registry/events/"), []byte("/registry/leases/"), []byte("/registry/masterleases/")}
 
@@ -194,18 +148,13 @@ func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) err
 	if len(v.segments) == 0 {
 		return nil
 	}
-	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))
-	if err != nil {
-		return err
-	}
-	defer decoder.Close()
 	var payload []byte
 	for _, s := range v.segments {
 		data, err := v.get(ctx, s)
 		if err != nil {
 			return err
 		}
-		payload, err = unseal(decoder, data, payload[:0])
+		payload, err = codec.Unseal(data, payload[:0])
 		if errors.Is(err, eventlog.ErrCorrupt) {
 			err = &DamagedError{s, err}
 		}
@@ -213,8 +162,7 @@ func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) err
 			return fmt.Errorf("the history: %w", err)
 		}
 		for rest := payload; len(rest) > 0; {
-			seq, n := binary.Varint(rest)
-			r, after, err := eventlog.DecodeRecord(seq, rest[max(n, 0):])
+			r, after, err := codec.Next(rest)
 			if err != nil {
 				return &DamagedError{s, err}
 			}

@@ -18,10 +18,12 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
@@ -35,6 +37,7 @@ type S3Options struct {
 	CAFile    string        // for the server's certificate; empty: the system's CAs
 	PathStyle bool          // the bucket is in the path, not in the host's name
 	Patience  time.Duration // how long to wait for a server that does nothing; 0: a minute
+	SSE       string        // server-side encryption: AES256, aws:kms or aws:kms:KEY-ID; empty: the bucket's default
 }
 
 const (
@@ -67,6 +70,8 @@ type S3 struct {
 	region         string
 	lookup         minio.BucketLookupType
 	transport      *http.Transport
+	sse            encrypt.ServerSide
+	cached         *atomic.Pointer[cachedClient]
 }
 
 // NewS3 checks opt without asking the server. The error is ErrUsage.
@@ -79,7 +84,10 @@ func NewS3(opt S3Options) (*S3, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
 	}
-	s := &S3{bucket: u.Host, prefix: strings.Trim(u.Path, "/")}
+	s := &S3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"), cached: new(atomic.Pointer[cachedClient])}
+	if s.sse, err = parseSSE(opt.SSE); err != nil {
+		return nil, err
+	}
 	s.region = cmp.Or(opt.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	if opt.PathStyle {
 		s.lookup = minio.BucketLookupPath
@@ -210,20 +218,25 @@ func outlast(ctx context.Context) (longer context.Context, end context.CancelFun
 // called, or soon after ctx has ended.
 func (s *S3) client(ctx context.Context) (c *minio.Client, end context.CancelFunc, err error) {
 	requests, end := outlast(ctx)
-	transport := &ending{s.transport, requests}
+	if c, err = s.login(ctx, &ending{s.transport, requests}); err != nil {
+		end()
+	}
+	return c, end, err
+}
+
+// login returns a client with the first credentials found.
+func (s *S3) login(ctx context.Context, transport http.RoundTripper) (*minio.Client, error) {
 	var errs []error
 	for _, p := range s.providers() {
 		value, err := p.RetrieveWithCredContext(&credentials.CredContext{Client: http.DefaultClient, Context: ctx})
 		if err == nil && value.AccessKeyID != "" && value.SecretAccessKey != "" {
-			c, err := s.connect(credentials.New(p), transport)
-			return c, end, err
+			return s.connect(credentials.New(p), transport)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, explainProvider(p, err))
 		}
 	}
-	end()
-	return nil, nil, errors.Join(append([]error{
+	return nil, errors.Join(append([]error{
 		fmt.Errorf("%s: no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE", s),
 	}, errs...)...)
 }
@@ -260,7 +273,7 @@ func (s *S3) Try(ctx context.Context) error {
 	}
 	defer end()
 	object := s.object(tryObject)
-	_, err = c.PutObject(ctx, s.bucket, object, strings.NewReader("keelson\n"), 8, minio.PutObjectOptions{SendContentMd5: true})
+	_, err = c.PutObject(ctx, s.bucket, object, strings.NewReader("keelson\n"), 8, s.putOptions())
 	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
 		// Without the right to remove objects, there may be no right to replace them
 		// either. An object that remains from an earlier Try then says nothing about new
@@ -358,9 +371,7 @@ func (s *S3) upload(ctx context.Context, c *minio.Client, file, name string) ([]
 		return nil, err
 	}
 	sum := sha256.New()
-	_, err = c.PutObject(ctx, s.bucket, s.object(name), &hashing{f, sum}, info.Size(), minio.PutObjectOptions{
-		ContentType: "application/octet-stream", SendContentMd5: true,
-	})
+	_, err = c.PutObject(ctx, s.bucket, s.object(name), &hashing{f, sum}, info.Size(), s.putOptions())
 	if err != nil {
 		return nil, s.explain("upload", err)
 	}

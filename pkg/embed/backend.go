@@ -39,6 +39,9 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
+	// Of the newest generation; nil without a continuous backup. It belongs to keep while that runs.
+	shipping *shipping
+
 	jobs        *jobs.Monitor
 	commits     *commitMetrics
 	compactions *compactionMetrics
@@ -115,6 +118,7 @@ func (b *backend) load(ctx context.Context) error {
 	if err := g.load(ctx); err != nil {
 		return err
 	}
+	b.tap(g)
 	access := g.store.Auth()
 	if users, _ := access.Accounts(); users > 0 && !access.Enabled() {
 		b.log.Warn("there are users, but authentication is off, so every client may do everything: see etcdctl auth status and etcdctl auth enable in docs/auth.md")
@@ -164,6 +168,7 @@ func (b *backend) run(ready func(bool), failed func(error)) {
 	workers, endWorkers := context.WithCancel(b.jobs.Context(context.Background()))
 	b.endKeeping, b.endWorkers = endKeeping, endWorkers
 	b.newest().run()
+	b.shipping.start(b.newest())
 	b.keeping.Go(func() error {
 		failed(b.keep(keeping, ready))
 		return nil
@@ -212,7 +217,9 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 			b.enter(driver.Ended, g)
 			return err
 		}
+		b.tap(next)
 		next.run()
+		b.shipping.start(next)
 		b.reopened.Add(1)
 		b.enter(driver.Serving, next)
 		ready(true)
@@ -242,6 +249,7 @@ func (b *backend) logFailure(cause error) {
 // or with an error that will not go away.
 func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration) (*generation, error) {
 	g.endWatches()
+	b.shipping.stop()
 	_ = g.stop() // why it failed is known
 	said := ""
 	for {
@@ -317,6 +325,7 @@ func (b *backend) stop() error {
 	var err error
 	if b.endWorkers != nil {
 		b.settle()
+		b.shipping.stop()
 		b.endWorkers()
 		err = b.workers.Wait()
 	}

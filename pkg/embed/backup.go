@@ -36,21 +36,36 @@ type BackupConfig struct {
 	S3Region    string // --snapshot-s3-region
 	S3CAFile    string // --snapshot-s3-ca-file
 	S3PathStyle bool   // --snapshot-s3-path-style
+	S3SSE       string // --snapshot-s3-sse: AES256, aws:kms or aws:kms:KEY-ID
+
+	Continuous             string        // --continuous-backup: a directory or s3://bucket/prefix; empty is off
+	ContinuousInterval     time.Duration // --continuous-backup-interval
+	ContinuousLazyInterval time.Duration // --continuous-backup-lazy-interval
+	ContinuousRetention    time.Duration // --continuous-backup-retention
+	RestoreIfEmpty         bool          // --restore-if-empty
+
+	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
+	IdentityFile string // --backup-identity-file: age private keys
+
+	parsed *parsedBackup // set by resolve, in its copy
 }
 
 // backupSettings is a BackupConfig that was understood.
 type backupSettings struct {
 	schedule    backup.Schedule
 	retention   backup.Retention
-	destination backup.Place
+	destination encryptingPlace
 	dir         string // of files that are being made
 	insecure    bool   // the place is reached without TLS
 }
 
 func (s *settings) resolveBackup() error {
+	if err := s.resolveContinuous(); err != nil {
+		return err
+	}
 	c := s.Backup
 	if c.Schedule == "" {
-		if c.Dir != "" || c.Retention != DefaultSnapshotRetention || c.S3Endpoint != "" || c.S3Region != "" || c.S3CAFile != "" || c.S3PathStyle {
+		if c.Dir != "" || c.Retention != DefaultSnapshotRetention || c.strayS3() {
 			return errors.New("--snapshot-dir, --snapshot-retention and --snapshot-s3-… need --snapshot-schedule, such as @daily")
 		}
 		return nil
@@ -66,12 +81,12 @@ func (s *settings) resolveBackup() error {
 	b.dir = filepath.Join(s.DataDir, "snapshots")
 	switch {
 	case strings.HasPrefix(c.Dir, backup.S3Scheme):
-		place, err := backup.NewS3(backup.S3Options{URL: c.Dir, Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, PathStyle: c.S3PathStyle})
+		place, err := backup.NewS3(c.s3Options(c.Dir))
 		if err != nil {
 			return flagError("--snapshot-dir and --snapshot-s3-…", err)
 		}
-		b.destination, b.insecure = place, !place.Secure()
-	case c.S3Endpoint != "" || c.S3Region != "" || c.S3CAFile != "" || c.S3PathStyle:
+		b.destination.Place, b.insecure = place, !place.Secure() && !s.Backup.parsed.keys.Encrypts()
+	case c.strayS3():
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")
 	case strings.Contains(c.Dir, "://"):
 		return fmt.Errorf("--snapshot-dir: use a directory or %sbucket/prefix", backup.S3Scheme)
@@ -83,7 +98,11 @@ func (s *settings) resolveBackup() error {
 				return fmt.Errorf("--snapshot-dir: %w", err)
 			}
 		}
-		b.destination = backup.Directory(b.dir)
+		b.destination.Place = backup.Directory(b.dir)
+	}
+	b.destination.keys, b.destination.dir, b.destination.encrypted = s.Backup.parsed.keys, b.dir, make(map[string]bool)
+	if s.Backup.parsed.keys.Encrypts() {
+		b.dir = filepath.Join(s.DataDir, "snapshots")
 	}
 	s.backup = &b
 	return nil
@@ -115,6 +134,11 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 	if set.insecure {
 		b.log.WithField("place", set.destination.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 	}
+	origin := b.origin()
+	origin.Restore = func(file string) string {
+		dir, name := filepath.Split(file)
+		return b.set.restoreCommand(dir + set.destination.stored(name))
+	}
 	return &backups{
 		done: make(chan struct{}),
 		scheduler: backup.New(backup.Options{
@@ -125,7 +149,7 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 			Size:    func() int64 { return b.newest().store.Size().InUse },
 			Mine:    b.isBackupLeader,
 			Doubt:   b.retentionHold,
-			Origin:  b.origin(),
+			Origin:  origin,
 			Reserve: space.Spare(set.dir),
 			Metrics: backup.NewMetrics(registry),
 			Log:     b.log,

@@ -152,6 +152,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
+	if err := s.set.restoreIfEmpty(ctx); err != nil {
+		return err
+	}
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
 	// The data first: its lock says whether a socket in the data directory
@@ -172,6 +175,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	if err := s.backend.load(ctx); err != nil {
+		return err
+	}
+	if err := s.backend.refuseEmpty(ctx); err != nil {
 		return err
 	}
 	s.logIfEmpty()

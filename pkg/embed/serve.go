@@ -34,6 +34,9 @@ func (s *Server) build() error {
 	set := s.set
 	registry := newRegistry(s.backend)
 	registry.MustRegister(expiryCollector{s})
+	if c := set.Backup.parsed; c.bucket != nil {
+		registry.MustRegister(c.metrics.Collectors()...)
+	}
 	var err error
 	if s.backups, err = newBackups(s.backend, registry); err != nil {
 		return err
@@ -161,6 +164,7 @@ func (s *Server) shutdown() error {
 	_ = s.mux.Close()
 	_ = s.metricsMux.Close()
 	s.serving.Wait()
+	s.backend.shipping.flush()
 	if !s.backups.wait() {
 		s.log.WithField("after", backupStopTimeout.String()).Warn("a backup does not finish; the server stops without it")
 	}

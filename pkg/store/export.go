@@ -34,6 +34,10 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newExport(scan, st), nil
+}
+
+func newExport(scan eventlog.Scan, st *state) *Export {
 	e := &Export{scan: scan, state: mvcc.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
 	st.leases.Ascend("", func(g grant) bool {
 		e.state.Leases = append(e.state.Leases, mvcc.Lease{ID: g.lease.id(), TTL: g.ttl})
@@ -43,7 +47,7 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 		e.state.Alarms = append(e.state.Alarms, mvcc.Alarm{Member: a.member, Alarm: a.alarm})
 	}
 	e.list(st)
-	return e, nil
+	return e
 }
 
 // scan opens a scan of the log, and returns the state whose records the scan shows.

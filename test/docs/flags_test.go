@@ -39,6 +39,8 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/web.md":        {"test/docs/web_test.go", "TestWebPage"},
 	"docs/undelete.md":   {"test/docs/undelete_test.go", "TestUndeletePage"},
 
+	"docs/continuous-backup.md": {"pkg/cmd/continuous_test.go", "TestContinuousBackupPage"},
+
 	"docs/kubernetes/managed-postgres.md": {"test/docs/kubernetes_test.go", "TestManagedPostgresPage"},
 	"docs/kubernetes/k3s.md":              {"test/docs/kubernetes_test.go", "TestK3sPage"},
 	"docs/kubernetes/kind.md":             {"test/packages/kubernetes_test.go", "TestKindPage"},

@@ -163,6 +163,27 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonBackupUnconfirmed", alertstate="firing", severity="critical", instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
 
+  - name: a continuous backup that is refused, and a server that does not ship
+    interval: 1m
+    input_series:
+      - {series: 'keelson_continuous_backup_active{instance="a"}', values: '1x130'}
+      - {series: 'keelson_continuous_backup_active{instance="b"}', values: '0x130'}
+      - {series: 'keelson_continuous_backup_restorable{instance="a"}', values: '0x130'}
+      - {series: 'keelson_continuous_backup_restorable{instance="b"}', values: '0x130'}
+      - {series: 'keelson_continuous_backup_last_check_timestamp_seconds{instance="a"}', values: '-200000x130'}
+      - {series: 'keelson_continuous_backup_last_check_timestamp_seconds{instance="b"}', values: '-200000x130'}
+      - {series: 'keelson_continuous_backup_lag_seconds{instance="a"}', values: '0+60x130'}
+      - {series: 'keelson_continuous_backup_conflict{instance="a"}', values: '0x5 1x125'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 125m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupLags", alertstate="firing", severity="critical", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupConflict", alertstate="firing", severity="critical", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupIncomplete", alertstate="firing", severity="critical", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupUnverified", alertstate="firing", severity="warning", instance="a"}', value: 1}
+
   - name: certificates; the test begins at second 0
     interval: 1m
     input_series:

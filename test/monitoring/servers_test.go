@@ -35,7 +35,8 @@ func startServers(t *testing.T) (metrics []string) {
 	for _, peer := range peers {
 		name, url, _ := strings.Cut(peer, "=")
 		servers = append(servers, server("--name="+name, "--listen-peer-urls="+url, "--initial-advertise-peer-urls="+url,
-			"--initial-cluster", strings.Join(peers, ","), "--snapshot-schedule=@daily", "--snapshot-dir="+filepath.Join(dir, "backups")))
+			"--initial-cluster", strings.Join(peers, ","), "--snapshot-schedule=@daily", "--snapshot-dir="+filepath.Join(dir, "backups"),
+			"--continuous-backup="+filepath.Join(dir, "log")))
 	}
 	pki := harness.NewPKI(t, dir)
 	onPostgres := server("--datastore", harness.StartPostgres(t).URL("keelson"), "--cert-file="+pki.ServerCert, "--key-file="+pki.ServerKey,

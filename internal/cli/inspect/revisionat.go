@@ -3,47 +3,18 @@ package inspect
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nested"
-	"github.com/keelson-io/keelson/internal/units"
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// timeFormats describes the values of --at.
-const timeFormats = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04:05Z, or how long ago, such as 10m or 1d"
+const timeFormats = cli.TimeFormats
 
-// parseTime parses the value of --at. A time of day means its latest occurrence.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	text = strings.TrimSpace(text)
-	dated := strings.Replace(text, "T", " ", 1)
-	for _, clock := range []string{"15:04:05", "15:04"} {
-		if t, err := time.Parse(clock, text); err == nil {
-			day := now.Day()
-			if time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()).After(now) {
-				day--
-			}
-			return time.Date(now.Year(), now.Month(), day, t.Hour(), t.Minute(), t.Second(), 0, now.Location()), nil
-		}
-		for _, zone := range []string{"", "Z07:00", " Z07:00", " -0700"} {
-			if t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, dated, now.Location()); err == nil {
-				return t, nil
-			}
-		}
-	}
-	if t, err := time.ParseInLocation(time.DateOnly, text, now.Location()); err == nil {
-		return t, nil
-	}
-	if ago, err := units.ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, timeFormats)
-}
+var parseTime = cli.ParseTime
 
 // revisionFlags select a past state by its revision or its time.
 type revisionFlags struct {

@@ -38,6 +38,10 @@ It restores all data, or changes nothing.
 FILE may be s3://bucket/prefix/name. The AWS variables supply the credentials and the
 endpoint (AWS_ENDPOINT_URL_S3).
 
+FILE may also be a directory or an S3 prefix. From a continuous backup, restore takes the
+newest state, or the one that --at or --revision selects, and always raises the revision.
+From scheduled snapshots, it takes the newest one.
+
 Name the target as for the server: with --data-dir, --datastore, --config-file, or the
 server's variables. Existing data is replaced only with --force, and a data directory
 that a server uses is never replaced.
@@ -68,7 +72,10 @@ const restoreExamples = `  # Into a new data directory; clients of kube-apiserve
 const statusHelp = `Status reads all of FILE and shows what is in it. Hash, revision, total keys, total size
 and version are the values that etcdutl prints. After etcdutl's --bump-revision, etcdutl
 counts one more key. The hash depends only on the content, not on who wrote the file.
-Status also verifies the checksum at the end of the file.`
+Status also verifies the checksum at the end of the file.
+
+For the directory or S3 prefix of a continuous backup, status lists the timelines and the
+window that each can restore. It reads only their ends; restore --dry-run checks the rest.`
 
 const statusExamples = `  keelson snapshot status backup.db
   keelson snapshot status backup.db -w json`

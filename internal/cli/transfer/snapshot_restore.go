@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/repair"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -28,6 +29,10 @@ type restoreCommand struct {
 	withoutAuth   bool
 	bumpRevision  uint64
 	markCompacted bool
+
+	selection  selection
+	query      continuous.Query
+	continuous *continuous.Backup // nil for a snapshot
 }
 
 func newRestore(environ []string) *cobra.Command {
@@ -50,15 +55,15 @@ func newRestore(environ []string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			from, err := cli.ParseLocation(args[0]) // for etcd's data directory, this is the file in it
-			if err != nil {
-				return err
-			}
-			if from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
-				return config.Usagef("%s is not a file in etcd's format: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import", from)
-			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
+			if r.query, err = r.selection.query(cmd); err != nil {
+				return err
+			}
+			var from cli.Location
+			if r.continuous, from, err = locate(ctx, cmd, args[0], r.query); err != nil {
+				return err
+			}
 			return r.run(ctx, cmd, from, to, target)
 		},
 	}
@@ -71,6 +76,8 @@ func newRestore(environ []string) *cobra.Command {
 	f.BoolVar(&r.withoutAuth, "without-auth", false, "leave out users and roles: everybody who reaches the server may do everything")
 	f.Uint64Var(&r.bumpRevision, "bump-revision", 0, "raise the revision by this `number`, so that clients that have seen later revisions list again; needs --mark-compacted")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "compact everything before the raised revision; needs --bump-revision")
+	r.selection.addFlags(cmd)
+	f.AddFlag(r.data.Flags.Lookup(cli.IdentityFlag))
 	for _, name := range clusterFlagNames {
 		f.AddFlag(r.data.Flags.Lookup(name))
 	}
@@ -109,28 +116,28 @@ func (r *restoreCommand) check() error {
 }
 
 func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to cli.Location, target datalog.Target) (err error) {
-	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
 	walDir := ""
 	if r.data.Flags.Changed("initial-cluster") {
 		walDir = r.data.Config.Server.Cluster.WALDir
 	}
-	refused := cmp.Or(to.CheckSink(ctx, sink), checkWritable(walDir)) // before reading the file, which may be large
+	refused := cmp.Or(to.CheckSink(ctx, datalog.NewSink(target, datalog.Options{})), checkWritable(walDir)) // before reading the file, which may be large
 	if refused != nil && !r.dryRun {
 		return refused
-	}
-	count, verb := newTally(sink), "restoring"
-	if r.dryRun {
-		count.to, verb = sink.DryRun(), "checking"
 	}
 	src, err := r.open(ctx, cmd, from, to)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
+	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
+	count, verb := newTally(sink), "restoring"
+	if r.dryRun {
+		count.to, verb = sink.DryRun(), "checking"
+	}
 	if refused = cmp.Or(refused, to.CheckSpace(src.State())); refused != nil && !r.dryRun {
 		return refused
 	}
-	var kept snapshot.Source = src
+	kept := src
 	if r.withoutAuth {
 		kept = reset{src}
 	}
@@ -175,8 +182,11 @@ func (r reset) State() snapshot.State {
 	return state
 }
 
-// open opens the snapshot in a file or in S3, and verifies it.
-func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (*etcdfile.Reader, error) {
+// open opens and verifies the data. With an error, the result may be a typed nil.
+func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (snapshot.Source, error) {
+	if r.continuous != nil {
+		return r.readContinuous(ctx, cmd, to)
+	}
 	if from.Kind == cli.KindFile {
 		return cli.OpenFile(ctx, cmd, from.Address, r.skipHashCheck)
 	}

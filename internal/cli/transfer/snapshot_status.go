@@ -1,18 +1,22 @@
 package transfer
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
 // fileStatus is the result of keelson snapshot status: the values that etcdutl prints,
@@ -43,7 +47,16 @@ func newStatus() *cobra.Command {
 			if !ok {
 				return config.Usagef("--write-out %s: use simple, fields, json or table", format)
 			}
-			s, err := readStatus(cmd, args[0])
+			ctx, stop := cli.Interruptible(cmd)
+			defer stop()
+			found, err := cli.FindBackups(ctx, cmd, args[0])
+			if found.Continuous != nil {
+				return printTimelines(ctx, cmd, found.Continuous, format)
+			}
+			if err != nil {
+				return err
+			}
+			s, err := readStatus(ctx, cmd, args[0], found.Snapshots)
 			if err != nil {
 				return err
 			}
@@ -51,13 +64,26 @@ func newStatus() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple, fields, json or table")
+	cmd.Flags().String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
 	return cmd
 }
 
-func readStatus(cmd *cobra.Command, file string) (s *fileStatus, err error) {
-	ctx, stop := cli.Interruptible(cmd)
-	defer stop()
-	src, err := cli.VerifyPath(ctx, cmd, file)
+// readStatus reads file, or the newest of the snapshots in it.
+func readStatus(ctx context.Context, cmd *cobra.Command, file string, snapshots []string) (s *fileStatus, err error) {
+	if len(snapshots) > 0 {
+		if file, err = newestSnapshot(snapshots, time.Time{}); err != nil {
+			return nil, err
+		}
+		cli.Notef(cmd, "the newest snapshot is %s", file)
+	}
+	var src *etcdfile.Reader
+	if strings.HasPrefix(file, backup.S3Scheme) {
+		var fetched snapshot.Source
+		fetched, err = new(cli.AccessFlags).OpenS3(ctx, cmd, cli.Location{Kind: cli.KindS3, Address: file})
+		src, _ = fetched.(*etcdfile.Reader) // nil after an error
+	} else {
+		src, err = cli.VerifyPath(ctx, cmd, file)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,121 @@
+// Package agekey loads age keys, and encrypts and decrypts backups with them.
+package agekey
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+)
+
+// Magic begins every file that age has encrypted.
+const Magic = "age-encryption.org/"
+
+// Suffix ends the names of encrypted snapshots.
+const Suffix = ".age"
+
+// ErrNoKey: the data is encrypted, and no available private key opens it.
+var ErrNoKey = errors.New("it is encrypted, and no private key fits: set --backup-identity-file to a file with the age key that was in use when it was written")
+
+// Keys are the keys of backups. The zero value encrypts nothing.
+type Keys struct {
+	recipients []age.Recipient
+	identities []age.Identity
+
+	// Fingerprint identifies the set of public keys. It is empty if there are none.
+	Fingerprint string
+}
+
+// Load reads keys. encryptTo lists public keys or files of them, separated by commas. Either
+// argument may be empty. Errors never contain a key.
+func Load(encryptTo, identityFile string) (k Keys, err error) {
+	var names []string
+	for item := range strings.FieldsFuncSeq(encryptTo, func(r rune) bool { return r == ',' }) {
+		found, err := parseRecipients(strings.TrimSpace(item))
+		if err != nil {
+			return k, fmt.Errorf("--backup-encrypt-to: %w", err)
+		}
+		for _, r := range found {
+			k.recipients, names = append(k.recipients, r), append(names, fmt.Sprint(r))
+		}
+	}
+	if encryptTo != "" {
+		if _, err := age.Encrypt(io.Discard, k.recipients...); err != nil {
+			return k, fmt.Errorf("--backup-encrypt-to: %w", err)
+		}
+		slices.Sort(names)
+		k.Fingerprint = fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(names, ","))))
+	}
+	if identityFile == "" {
+		return k, nil
+	}
+	if isPrivate(identityFile) {
+		return k, errors.New("--backup-identity-file takes the path of a file, not the key itself")
+	}
+	text, err := os.ReadFile(identityFile)
+	if err != nil {
+		return k, fmt.Errorf("--backup-identity-file: %w", err)
+	}
+	if k.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
+		return k, fmt.Errorf("--backup-identity-file: %s is not a file of private keys as age-keygen writes it", identityFile)
+	}
+	return k, nil
+}
+
+func isPrivate(text string) bool { return strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") }
+
+func parseRecipients(item string) ([]age.Recipient, error) {
+	text := []byte(item)
+	if !isPrivate(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
+		var err error
+		if text, err = os.ReadFile(item); err != nil {
+			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)
+		}
+	}
+	if isPrivate(string(text)) {
+		return nil, errors.New("this is a private key: use its public key (age1…), which age-keygen -y prints")
+	}
+	return age.ParseRecipients(bytes.NewReader(text))
+}
+
+// Encrypts reports whether there are public keys.
+func (k Keys) Encrypts() bool { return len(k.recipients) > 0 }
+
+// Encrypt copies src to dst, encrypted to all public keys.
+func (k Keys) Encrypt(dst io.Writer, src io.Reader) error {
+	w, err := age.Encrypt(dst, k.recipients...)
+	if err != nil {
+		return err
+	}
+	if _, err := io.Copy(w, src); err != nil {
+		return err
+	}
+	return w.Close()
+}
+
+// Decrypt copies src to dst, decrypted. The error is ErrNoKey if no private key fits.
+func (k Keys) Decrypt(dst io.Writer, src io.Reader) error {
+	if len(k.identities) == 0 {
+		return ErrNoKey
+	}
+	r, err := age.Decrypt(src, k.identities...)
+	if noMatch := (*age.NoIdentityMatchError)(nil); errors.As(err, &noMatch) {
+		return ErrNoKey
+	}
+	if err == nil {
+		_, err = io.Copy(dst, r)
+	}
+	return err
+}
+
+// CanDecrypt reports whether the private keys open what Encrypt writes.
+func (k Keys) CanDecrypt() bool {
+	var sealed bytes.Buffer
+	return k.Encrypt(&sealed, strings.NewReader("")) == nil && k.Decrypt(io.Discard, &sealed) == nil
+}

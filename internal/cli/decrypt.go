@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// IdentityFlag names the file with the private keys of encrypted backups.
+const IdentityFlag = "backup-identity-file"
+
+// Keys returns the private keys that cmd's IdentityFlag names, or else its variable.
+func Keys(cmd *cobra.Command) (agekey.Keys, error) {
+	file := os.Getenv(config.EnvPrefix + "BACKUP_IDENTITY_FILE")
+	if f := cmd.Flags().Lookup(IdentityFlag); f != nil && f.Value.String() != "" {
+		file = f.Value.String()
+	}
+	keys, err := agekey.Load("", file)
+	if err != nil {
+		return keys, config.Usagef("%s", err)
+	}
+	return keys, nil
+}
+
+// decrypted returns file, or closes it and returns a temporary decrypted copy.
+func decrypted(cmd *cobra.Command, file *os.File) (*os.File, error) {
+	if !hasMagic(file, []byte(agekey.Magic)) {
+		return file, nil
+	}
+	defer func() { _ = file.Close() }() // only read from here on
+	keys, err := Keys(cmd)
+	if err != nil {
+		return nil, err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	plain, err := snapshot.Aside{}.File(info.Size())
+	if err != nil {
+		return nil, err
+	}
+	if err := keys.Decrypt(plain, bufio.NewReader(io.NewSectionReader(file, 0, info.Size()))); err != nil {
+		return nil, errors.Join(err, plain.Close())
+	}
+	return plain, nil
+}

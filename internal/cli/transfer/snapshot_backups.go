@@ -1,0 +1,146 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// selection selects a state among backups.
+type selection struct {
+	at                 string
+	revision, timeline int64
+}
+
+func (s *selection) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&s.at, "at", "", "restore the state at this `time`, or the last scheduled snapshot before it: "+cli.TimeFormats)
+	f.Int64Var(&s.revision, "revision", 0, "restore the state at this `revision` of a continuous backup")
+	f.Int64Var(&s.timeline, "timeline", 0, "restore from the timeline with this `number` (default: the newest one that has the state)")
+}
+
+func (s *selection) query(cmd *cobra.Command) (q continuous.Query, err error) {
+	q.Revision, q.Timeline = s.revision, s.timeline
+	switch typed := cmd.Flags().Changed; {
+	case typed("at") && typed("revision"):
+		return q, config.Usagef("use --at or --revision, not both")
+	case typed("revision") && s.revision < 1, typed("timeline") && s.timeline < 1:
+		return q, config.Usagef("--revision and --timeline take a positive number, which keelson snapshot status shows")
+	case typed("at"):
+		if q.At, err = cli.ParseTime(s.at, time.Now()); err == nil && q.At.After(time.Now()) {
+			err = config.Usagef("--at %s is in the future: check the time zone, or leave out --at for the newest state", q.At.Format(time.RFC3339))
+		}
+	}
+	return q, err
+}
+
+// locate resolves the argument of restore to a continuous backup, or else to one snapshot.
+func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) (*continuous.Backup, cli.Location, error) {
+	found, err := cli.FindBackups(ctx, cmd, text)
+	selects := q != continuous.Query{}
+	switch {
+	case err != nil && (selects || !errors.Is(err, cli.ErrUnlisted)):
+		return nil, cli.Location{}, err
+	case found.Continuous != nil:
+		return found.Continuous, cli.Location{Address: text}, nil
+	case len(found.Snapshots) > 0 && q.Revision == 0 && q.Timeline == 0:
+		if text, err = newestSnapshot(found.Snapshots, q.At); err != nil {
+			return nil, cli.Location{}, err
+		}
+	case selects:
+		return nil, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state", text)
+	}
+	from, err := cli.ParseLocation(text) // for etcd's data directory, this is the file in it
+	if err == nil && from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
+		err = config.Usagef("%s is not a file in etcd's format: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import", from)
+	}
+	return nil, from, err
+}
+
+// newestSnapshot returns the scheduled snapshot with the highest revision that is not after at,
+// which may be zero. It does not choose among different datastores.
+func newestSnapshot(files []string, at time.Time) (newest string, err error) {
+	var owner string
+	var best continuous.Moment
+	for _, file := range files {
+		id, revision, made, _ := backup.ParseName(strings.TrimSuffix(path.Base(file), agekey.Suffix))
+		switch {
+		case !at.IsZero() && made.After(at):
+		case owner != "" && id != owner:
+			return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot", min(id, owner), max(id, owner))
+		case cmp.Or(cmp.Compare(revision, best.Revision), made.Compare(best.Time)) > 0:
+			newest, owner, best = file, id, continuous.Moment{Revision: revision, Time: made}
+		}
+	}
+	if newest == "" {
+		return "", fmt.Errorf("there is no snapshot from %s or earlier", at.Format(time.RFC3339))
+	}
+	return newest, nil
+}
+
+// readContinuous returns the selected state, and adds the automatic bump to the revision.
+func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, to cli.Location) (snapshot.Source, error) {
+	defer waiting.For(ctx, "reading the backup: it is large, or its storage is slow").End()
+	r.query.Aside = to.TempDir()
+	src, err := r.continuous.Read(ctx, r.query)
+	if err != nil {
+		return nil, fmt.Errorf("nothing was changed: %w", err)
+	}
+	members, _ := r.data.Config.Server.Cluster.Members() // target has checked them
+	raised, err := r.continuous.RaisedRevision(ctx, r.data.Flags.Changed("initial-cluster") && len(members) > 1)
+	if err != nil {
+		return nil, errors.Join(err, src.Close())
+	}
+	for _, warning := range src.Warnings {
+		cli.Warnf(cmd, "%s", warning)
+	}
+	revision := src.State().Revision
+	r.bumpRevision += uint64(raised - revision)
+	cli.Printf(cmd, "selected timeline %d, revision %d, from %s", src.Timeline, revision, src.Time.Format(time.RFC3339))
+	return src, nil
+}
+
+// printTimelines is keelson snapshot status for a continuous backup.
+func printTimelines(ctx context.Context, cmd *cobra.Command, b *continuous.Backup, format string) error {
+	timelines, err := b.Timelines(ctx)
+	if err != nil {
+		return err
+	}
+	var problems []error
+	table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	rows := "TIMELINE\tFROM\tREVISION\tTO\tREVISION\tFULL COPIES\tSIZE\tENCRYPTED\tBEGAN WITH\n"
+	for _, t := range timelines {
+		window := "-\t-\t-\t-"
+		if len(t.FullCopies) > 0 {
+			from := t.FullCopies[0]
+			window = fmt.Sprintf("%s\t%d\t%s\t%d", from.Time.Format(time.RFC3339), from.Revision, t.Newest.Time.Format(time.RFC3339), t.Newest.Revision)
+		}
+		rows += fmt.Sprintf("%d\t%s\t%d\t%s\t%t\t%s\n", t.Number, window, len(t.FullCopies), humanize.Bytes(uint64(t.Bytes)), t.Encrypted, t.Reason)
+		if t.Problem != "" {
+			problems = append(problems, fmt.Errorf("timeline %d: %s", t.Number, t.Problem))
+		}
+	}
+	if format == "json" {
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(timelines)
+	} else if _, err = table.Write([]byte(rows)); err == nil {
+		err = table.Flush()
+	}
+	return errors.Join(append(problems, err)...)
+}

@@ -1,0 +1,137 @@
+package continuous
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/sirupsen/logrus"
+)
+
+// errConflict: the bucket belongs to another server's data.
+var errConflict = errors.New("this server's data is NOT backed up")
+
+// attach finds where shipping continues. It claims the bucket, and begins a timeline if necessary.
+func (s *Shipper) attach(ctx context.Context) error {
+	if !s.probed {
+		if err := probe(ctx, s.Bucket); err != nil {
+			return err
+		}
+		s.probed = true
+	}
+	b := &Backup{bucket: s.Bucket}
+	newest, reason, err := s.survey(ctx, b)
+	if err != nil {
+		return err
+	}
+	if s.writer == 0 || b.writer != s.writer {
+		name := fmt.Sprintf(writerName, b.writer+1)
+		claim := frame{header: header{ID: rand.Text(), Name: name, Server: s.Server, Time: s.Now().Unix()}}
+		if err := create(ctx, s.Bucket, name, claim.encode()); err != nil {
+			return err
+		}
+		s.writer, s.fenced = b.writer+1, false
+		// The previous writer may have added objects until now.
+		if newest, reason, err = s.survey(ctx, b); err != nil {
+			return err
+		}
+	}
+	if reason != "" {
+		if newest, err = s.fork(ctx, newest.Number+1, reason); err != nil {
+			return err
+		}
+	}
+	s.tip, s.gap = newest.tip, false
+	s.tip.ID = newest.start.ID
+	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, shipped: s.tip.End.Position})
+	return nil
+}
+
+// survey compares the data with the newest timeline. It returns the reason to begin another one,
+// or errConflict if the data must stay out of the bucket.
+func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reason string, err error) {
+	if err := b.list(ctx); err != nil {
+		return newest, "", err
+	}
+	if b.newest() != nil {
+		if newest, err = b.describe(ctx, b.newest()); err != nil {
+			return newest, "", err
+		}
+	}
+	// After this, the store has everything that an earlier leader can have shipped.
+	if err := s.Store.Fence(ctx); err != nil {
+		return newest, "", err
+	}
+	if s.name, err = s.Name(ctx); err != nil || b.newest() == nil {
+		return newest, reasonFirst, err
+	}
+	tip := newest.tip.End
+	ours := tip
+	if tip != s.tip.End {
+		if ours, err = s.Tap.pointAt(ctx, tip.Position); err != nil {
+			return newest, "", err
+		}
+	}
+	continues := ours == tip && (tip.Batch != "" || newest.start.ID == s.tip.ID && s.tip.ID != "")
+	compacted := ours.Batch == "" && tip.Position <= s.Store.Position() || tip.Batch == "" && tip.Position > 0
+	sameData := newest.tip.Data == s.name
+	s.fenced = s.fenced || s.writer != 0 && b.writer > s.writer
+	switch revision, _ := s.Store.Revision(); {
+	case continues && newest.Problem == "" && !s.gap:
+		return newest, "", nil
+	case s.fenced && !continues && (!s.Shared || !sameData || !compacted):
+		claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)) // only for the message
+		return newest, "", fmt.Errorf("%w: another server (%s) has taken over the backup with other data: give each datastore its own --continuous-backup", errConflict, claim.Server)
+	case revision >= newest.Newest.Revision+restoreJump/2:
+		return newest, reasonRestored, nil
+	case newest.Problem != "" && (sameData || continues):
+		return newest, reasonDamaged, nil
+	case newest.Problem == "" && newest.Newest.Revision <= 1: // there is nothing to protect
+		return newest, reasonFirst, nil
+	case continues, sameData && compacted:
+		return newest, reasonGap, nil
+	case sameData && revision > 1:
+		return newest, reasonDiverged, nil
+	}
+	return newest, "", fmt.Errorf("%w: the backup has other data, up to revision %d. If that data was lost here, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision)
+}
+
+// fork begins a timeline at the current position.
+func (s *Shipper) fork(ctx context.Context, number int64, reason string) (Timeline, error) {
+	start, err := s.Tap.pointAt(ctx, s.Store.Position())
+	if err != nil {
+		return Timeline{}, err
+	}
+	revision, _ := s.Store.Revision()
+	h := header{
+		ID: rand.Text(), Name: fmt.Sprintf(timelineName, number), Data: s.name, End: start, Revision: revision,
+		Time: s.Now().Unix(), Reason: reason, Keys: s.Keys.Fingerprint,
+	}
+	if err := create(ctx, s.Bucket, h.Name, frame{header: h}.encode()); err != nil {
+		return Timeline{}, err
+	}
+	level := logrus.WarnLevel
+	if reason == reasonFirst || reason == reasonRestored {
+		level = logrus.InfoLevel
+	}
+	s.Log.WithFields(logrus.Fields{"timeline": number, "revision": revision, "reason": reason}).Log(level, "the continuous backup begins a new timeline")
+	s.uploaded = time.Time{}
+	return Timeline{Number: number, start: h, tip: h}, nil
+}
+
+var errSuperseded = errors.New("another server has claimed the backup")
+
+// checkFence returns errSuperseded if a later writer exists.
+func checkFence(ctx context.Context, b Bucket, writer int64) error {
+	switch _, err := b.Get(ctx, fmt.Sprintf(writerName, writer+1)); {
+	case err == nil:
+		return errSuperseded
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	default:
+		return err
+	}
+}

@@ -1,0 +1,16 @@
+// Package continuous ships the log to a bucket, and reads it back. docs/continuous-backup.md
+// describes the format.
+//
+//	store ─▶ Tap (recent batches) ─▶ Shipper ─▶ log objects ─▶ keeper: merges, removes, proves
+//	  └────────── ExportLive ──────▶ keeper ──▶ full copies
+//
+// A timeline is one unbroken chain of batches. Any of its full copies, plus the chain after that
+// copy's position, gives a later state. Restored data, data that has diverged from the chain, and
+// a gap each begin a new timeline.
+//
+// Objects are created conditionally and never replaced. A server claims the next writer number
+// before it ships, and looks for a later one after each upload. Claims are never deleted.
+//
+// Invariant: an object is deleted only after its replacement is stored, and a full copy is
+// deleted before the chain that follows it. So every prefix of the steps leaves a valid backup.
+package continuous

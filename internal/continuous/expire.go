@@ -1,0 +1,138 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// removeLeftovers deletes what interrupted uploads, merges and removals have left.
+func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) error {
+	var names []string
+	for _, t := range b.timelines {
+		names = append(names, t.covered...)
+		for c, attached := range t.attached {
+			if c.writer <= p.writer && !slices.Contains(t.fulls, c) {
+				names = append(names, attached...)
+			}
+		}
+	}
+	for name := range b.sizes {
+		var began int64
+		if _, err := fmt.Sscanf(name, tempName, &began); err == nil && time.Since(time.Unix(began, 0)) > time.Hour {
+			names = append(names, name)
+		}
+	}
+	return k.remove(ctx, names)
+}
+
+// expired returns the objects that no state after cutoff needs, in a safe order of deletion. The
+// two newest full copies always stay, since the clock may be wrong.
+func (l listing) expired(cutoff time.Time) (names []string) {
+	kept, covered := 0, false // covered: a kept full copy is older than cutoff
+	for _, t := range slices.Backward(l.timelines) {
+		keep := len(t.fulls)
+		for ; keep > 0 && (!covered || kept < 2); kept++ {
+			keep--
+			covered = covered || t.fulls[keep].time <= cutoff.Unix()
+		}
+		for _, c := range t.fulls[:keep] {
+			names = append(append(names, c.name()), t.attached[c]...)
+		}
+		log := t.log
+		if keep < len(t.fulls) {
+			log = log[:len(log)-len(t.after(eventlog.Position(t.fulls[keep].position)))]
+		} else if !covered {
+			continue
+		}
+		for _, o := range log {
+			if t != l.newest() || o != t.log[len(t.log)-1] { // the next writer continues from the last one
+				names = append(names, o.name)
+			}
+		}
+	}
+	return names
+}
+
+// expireAndProve runs once for each full copy: it removes what has expired, and proves the rest.
+func (k *keeper) expireAndProve(ctx context.Context, b *Backup, p *progress) error {
+	t, err := k.look(ctx, b, p)
+	if err != nil || len(t.fulls) == 0 {
+		return err
+	}
+	for _, c := range t.fulls {
+		if _, ok := b.sizes[c.name()+provenSuffix]; ok {
+			k.Metrics.verified(c.time, provenSuffix)
+		} else if _, ok := b.sizes[c.name()+checkedSuffix]; ok {
+			k.Metrics.verified(c.time, checkedSuffix)
+		} else if c == t.fulls[len(t.fulls)-1] && c != k.disproved {
+			removeErr := k.remove(ctx, b.expired(k.Now().Add(-k.Retention)))
+			if t, err = k.look(ctx, b, p); err == nil {
+				err = k.prove(ctx, b, t, c)
+			}
+			return errors.Join(removeErr, err)
+		}
+	}
+	return nil
+}
+
+// prove restores the previous full copy and the log up to c, and compares the result with the hash
+// that the live data had there. Without a previous copy, it restores c.
+func (k *keeper) prove(ctx context.Context, b *Backup, t *objects, c fullCopy) error {
+	base, suffix := c, provenSuffix
+	if i := slices.Index(t.fulls, c); i > 0 && t.fulls[i-1].position < c.position {
+		base = t.fulls[i-1]
+	}
+	err := k.compare(ctx, b, t, base, c)
+	if errors.Is(err, agekey.ErrNoKey) {
+		suffix = checkedSuffix
+		err = b.checkChain(ctx, t, base)
+	}
+	if errors.Is(err, errDamaged) {
+		k.disproved = c
+	}
+	if err == nil {
+		err = create(ctx, k.Bucket, c.name()+suffix, frame{header: header{Name: c.name() + suffix, Time: c.time}}.encode())
+	}
+	if err != nil {
+		return fmt.Errorf("test restore: %w", err)
+	}
+	k.Metrics.verified(c.time, suffix)
+	return nil
+}
+
+func (k *keeper) compare(ctx context.Context, b *Backup, t *objects, base, c fullCopy) error {
+	manifest, err := b.named(ctx, c.name())
+	if err != nil {
+		return err
+	}
+	q := Query{Aside: k.Aside, position: eventlog.Position(c.position)}
+	if c.position == 0 {
+		q.Revision = c.revision
+	}
+	src, err := b.load(ctx, t, base, q)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	hash, err := digest(ctx, src, func(*eventlog.Record) error { return nil })
+	if err == nil && hash != manifest.Hash {
+		return damaged(base.name(), "it restores to hash %08x at revision %d, but the live data had %08x", hash, c.revision, manifest.Hash)
+	}
+	return err
+}
+
+// checkChain verifies the checksums and the order of a full copy and the log after it.
+func (b *Backup) checkChain(ctx context.Context, t *objects, base fullCopy) error {
+	ignore := func(string, frame) error { return nil }
+	manifest, err := b.readCopy(ctx, base, ignore)
+	if err != nil {
+		return err
+	}
+	return b.chain(ctx, t, manifest.ID, eventlog.Position(base.position), ignore)
+}

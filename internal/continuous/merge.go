@@ -1,0 +1,89 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// smallBytes is the size below which a log object is worth merging.
+const smallBytes = 256 << 10
+
+// run is consecutive log objects that become one.
+type run struct {
+	names      []string
+	data       []byte
+	first, end point
+}
+
+// merge concatenates small log objects. It returns the position before which it found the chain
+// damaged, or 0. Objects beyond what p has shipped are left alone: the shipper has not seen them,
+// and must collide with them.
+func (k *keeper) merge(ctx context.Context, b *Backup, t *objects, p *progress) (broken eventlog.Position, err error) {
+	var r run
+	var end eventlog.Position // of the previous object; 0 if unknown
+	if len(t.log) == 0 && len(t.fulls) > 0 {
+		end = eventlog.Position(t.fulls[len(t.fulls)-1].position)
+	}
+	for i, o := range t.log {
+		if o.first > p.shipped {
+			break
+		}
+		if (i == 0 || end != 0) && o.first > end+1 {
+			broken = o.first - 1
+		}
+		var frames []frame
+		if end = o.last; o.last == 0 && o.size < smallBytes {
+			frames, err = b.frames(ctx, o.name)
+			switch {
+			case err != nil && !errors.Is(err, errDamaged):
+				return broken, err
+			case err != nil || len(frames) != 1 || frames[0].ID != p.id || frames[0].After.Position+1 != o.first:
+				if frames, broken = nil, p.shipped; i+1 < len(t.log) {
+					broken = t.log[i+1].first - 1
+				}
+			default:
+				end = frames[0].End.Position
+			}
+		}
+		if len(frames) == 0 || frames[0].After != r.end || len(r.data) >= frameBytes {
+			if err := k.replace(ctx, t, &r); err != nil {
+				return broken, err
+			}
+		}
+		if len(frames) > 0 {
+			if len(r.names) == 0 {
+				r.first = frames[0].After
+			}
+			r.names, r.data, r.end = append(r.names, o.name), append(r.data, frames[0].encode()...), frames[0].End
+		}
+	}
+	if end != 0 && end < p.shipped {
+		broken = p.shipped
+	}
+	return broken, k.replace(ctx, t, &r)
+}
+
+// replace stores a run as one object, deletes its pieces, and empties it.
+func (k *keeper) replace(ctx context.Context, t *objects, r *run) error {
+	if len(r.names) == 0 {
+		return nil
+	}
+	defer func() { *r = run{} }()
+	if err := createVerified(ctx, k.Bucket, fmt.Sprintf(mergedName, t.number, r.first.Position+1, r.end.Position), r.data); err != nil {
+		return err
+	}
+	return k.remove(ctx, r.names)
+}
+
+// remove deletes objects in order, and stops at the first failure.
+func (k *keeper) remove(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if err := k.Bucket.Delete(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,107 @@
+package continuous
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Metrics are the metrics of a server's continuous backup. They outlive a Shipper.
+type Metrics struct {
+	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
+
+	active, conflict, restorable, timeline, revision, proven, checked prometheus.Gauge
+	failures, requests, bytes                                         prometheus.Counter
+
+	collectors []prometheus.Collector
+}
+
+// NewMetrics returns metrics that are not registered yet.
+func NewMetrics() *Metrics {
+	const prefix = "keelson_continuous_backup_"
+	m := &Metrics{}
+	gauge := func(name, help string) prometheus.Gauge {
+		g := prometheus.NewGauge(prometheus.GaugeOpts{Name: prefix + name, Help: help})
+		m.collectors = append(m.collectors, g)
+		return g
+	}
+	counter := func(name, help string) prometheus.Counter {
+		c := prometheus.NewCounter(prometheus.CounterOpts{Name: prefix + name, Help: help})
+		m.collectors = append(m.collectors, c)
+		return c
+	}
+	m.active = gauge("active", "1 if this server is the one that ships the log.")
+	m.conflict = gauge("conflict", "1 if this server does not ship because the backup has other data.")
+	m.restorable = gauge("restorable", "1 if the current timeline has a full copy.")
+	m.timeline = gauge("timeline", "The timeline that this server ships to.")
+	m.revision = gauge("revision", "The newest revision that this server has shipped.")
+	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest state that a test restore reproduced with the hash of the live data; 0 is never.")
+	m.checked = gauge("last_check_timestamp_seconds", "The same, but also counts checks of checksums and order without a private key.")
+	m.failures = counter("failures_total", "Failed attempts to ship, copy, merge, remove or prove.")
+	m.requests = counter("requests_total", "Calls to the directory or bucket.")
+	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the directory or bucket.")
+	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not shipped.",
+	}, func() float64 {
+		if oldest := m.oldest.Load(); oldest != nil {
+			return time.Since(*oldest).Seconds()
+		}
+		return 0
+	}))
+	return m
+}
+
+// Collectors returns the metrics for a registry.
+func (m *Metrics) Collectors() []prometheus.Collector { return m.collectors }
+
+func (m *Metrics) behind(since time.Time) { m.oldest.CompareAndSwap(nil, &since) }
+func (m *Metrics) caughtUp()              { m.oldest.Store(nil) }
+
+func (m *Metrics) setActive(active bool) {
+	if m.active.Set(truth(active)); !active {
+		m.conflict.Set(0)
+		m.caughtUp()
+	}
+}
+
+func (m *Metrics) verified(at int64, suffix string) {
+	if m.checked.Set(float64(at)); suffix == provenSuffix {
+		m.proven.Set(float64(at))
+	}
+}
+
+func truth(v bool) float64 {
+	if v {
+		return 1
+	}
+	return 0
+}
+
+// counted counts the calls to a bucket.
+type counted struct {
+	Bucket
+	m *Metrics
+}
+
+func (c counted) Create(ctx context.Context, name string, data []byte) error {
+	c.m.requests.Inc()
+	c.m.bytes.Add(float64(len(data)))
+	return c.Bucket.Create(ctx, name, data)
+}
+
+func (c counted) Get(ctx context.Context, name string) ([]byte, error) {
+	c.m.requests.Inc()
+	return c.Bucket.Get(ctx, name)
+}
+
+func (c counted) Sizes(ctx context.Context) (map[string]int64, error) {
+	c.m.requests.Inc()
+	return c.Bucket.Sizes(ctx)
+}
+
+func (c counted) Delete(ctx context.Context, name string) error {
+	c.m.requests.Inc()
+	return c.Bucket.Delete(ctx, name)
+}

@@ -1,0 +1,142 @@
+package continuous
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// The names of objects. A log object is named by its start alone, so that two writers collide.
+const (
+	writerName   = "writer-%08d"
+	timelineName = "timeline-%08d"
+	logName      = "t%08d-log-%016d"
+	mergedName   = "t%08d-merged-%016d-%016d"
+	fullName     = "t%08d-full-%016d-r%d-%d-w%d-p%d" // the manifest; the rest are suffixes of it
+
+	partSuffix    = ".%d"
+	provenSuffix  = ".proven"  // restoring gave the hash of the live data
+	checkedSuffix = ".checked" // checksums and chain were verified, without a private key
+)
+
+// scan parses a name that format has produced from these numbers.
+func scan(name, format string, numbers ...*int64) bool {
+	pointers, values := make([]any, len(numbers)), make([]any, len(numbers))
+	for i, n := range numbers {
+		pointers[i] = n
+	}
+	if _, err := fmt.Sscanf(name, format, pointers...); err != nil {
+		return false
+	}
+	for i, n := range numbers {
+		values[i] = max(*n, 0)
+	}
+	return fmt.Sprintf(format, values...) == name
+}
+
+// logObject is a piece of a chain.
+type logObject struct {
+	name        string
+	first, last eventlog.Position // last is 0 unless the object is merged
+	size        int64
+}
+
+// fullCopy is a copy of the live data at a position.
+type fullCopy struct {
+	timeline, position, revision, time, writer, parts int64
+}
+
+func (f fullCopy) name() string {
+	return fmt.Sprintf(fullName, f.timeline, f.position, f.revision, f.time, f.writer, f.parts)
+}
+
+func (f fullCopy) part(i int64) string { return f.name() + fmt.Sprintf(partSuffix, i) }
+
+// objects are the objects of one timeline.
+type objects struct {
+	number   int64
+	fulls    []fullCopy            // those with a manifest, the oldest first
+	attached map[fullCopy][]string // parts and markers, also without a manifest
+	log      []logObject           // in order
+	covered  []string              // log objects that a merged one has replaced
+	bytes    int64
+}
+
+// listing is what the names in a bucket say.
+type listing struct {
+	sizes     map[string]int64
+	writer    int64      // the newest claim
+	timelines []*objects // in order
+}
+
+func parseListing(sizes map[string]int64) listing {
+	l := listing{sizes: sizes}
+	byNumber := make(map[int64]*objects)
+	timeline := func(n, size int64) *objects {
+		if byNumber[n] == nil {
+			byNumber[n] = &objects{number: n, attached: make(map[fullCopy][]string)}
+		}
+		byNumber[n].bytes += size
+		return byNumber[n]
+	}
+	for name, size := range sizes {
+		var n, first, last int64
+		var f fullCopy
+		switch base, _, isAttached := strings.Cut(name, "."); {
+		case scan(name, logName, &n, &first), scan(name, mergedName, &n, &first, &last):
+			t := timeline(n, size)
+			t.log = append(t.log, logObject{name, eventlog.Position(first), eventlog.Position(last), size})
+		case scan(base, fullName, &f.timeline, &f.position, &f.revision, &f.time, &f.writer, &f.parts):
+			if t := timeline(f.timeline, size); isAttached {
+				t.attached[f] = append(t.attached[f], name)
+			} else {
+				t.fulls = append(t.fulls, f)
+			}
+		case scan(name, timelineName, &n):
+			timeline(n, 0)
+		case scan(name, writerName, &n):
+			l.writer = max(l.writer, n)
+		}
+	}
+	for _, n := range slices.Sorted(maps.Keys(byNumber)) {
+		byNumber[n].sort()
+		l.timelines = append(l.timelines, byNumber[n])
+	}
+	return l
+}
+
+func (t *objects) sort() {
+	slices.SortFunc(t.fulls, func(a, b fullCopy) int {
+		return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.writer, b.writer), cmp.Compare(a.time, b.time))
+	})
+	slices.SortFunc(t.log, func(a, b logObject) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(b.last, a.last)) })
+	var merged eventlog.Position
+	t.log = slices.DeleteFunc(t.log, func(o logObject) bool {
+		covered := max(o.first, o.last) <= merged
+		if merged = max(merged, o.last); covered {
+			t.covered = append(t.covered, o.name)
+		}
+		return covered
+	})
+}
+
+// after returns the log objects that may have batches after a position.
+func (t *objects) after(position eventlog.Position) []logObject {
+	log := t.log
+	for len(log) > 1 && log[1].first <= position+1 || len(log) > 0 && log[0].last != 0 && log[0].last <= position {
+		log = log[1:]
+	}
+	return log
+}
+
+// newest returns the last timeline, or nil.
+func (l listing) newest() *objects {
+	if len(l.timelines) == 0 {
+		return nil
+	}
+	return l.timelines[len(l.timelines)-1]
+}

@@ -1,0 +1,121 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// Query selects a state. The zero value is the newest one.
+type Query struct {
+	Timeline int64     // 0: the newest one that has the state
+	Revision int64     // the state at this revision
+	At       time.Time // the state at the end of this second
+
+	// History adds every version from Since on. Reading begins at the newest full copy that is not
+	// after the non-zero fields of Since, or at the oldest one.
+	History bool
+	Since   Moment
+
+	Aside snapshot.Aside // for the downloaded segments
+
+	position eventlog.Position // the state at this position, for proofs
+}
+
+// before reports whether a full copy can be the base of the state.
+func (q Query) before(f fullCopy) bool {
+	return (q.Revision == 0 || f.revision <= q.Revision) && (q.At.IsZero() || f.time <= q.At.Unix())
+}
+
+// bases returns the full copies that can be used, the best first.
+func (q Query) bases(t *objects) []fullCopy {
+	fulls := slices.DeleteFunc(slices.Clone(t.fulls), func(f fullCopy) bool { return !q.before(f) })
+	since := Query{Revision: q.Since.Revision, At: q.Since.Time}
+	for q.History && len(fulls) > 1 && (q.Since == Moment{} || !since.before(fulls[len(fulls)-1])) {
+		fulls = fulls[:len(fulls)-1]
+	}
+	slices.Reverse(fulls)
+	return fulls
+}
+
+// Read downloads and verifies the objects that q needs. Errors about damage name the last
+// revision that can be restored.
+func (b *Backup) Read(ctx context.Context, q Query) (src *Source, err error) {
+	err = b.consistently(ctx, func() error {
+		src, err = b.read(ctx, q)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", b.bucket, err)
+	}
+	return src, nil
+}
+
+func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
+	var warnings []string
+	newest := q.Revision == 0 && q.At.IsZero()
+	for i, t := range slices.Backward(b.timelines) {
+		bases := q.bases(t)
+		if q.Timeline != 0 && t.number != q.Timeline {
+			continue
+		}
+		if len(bases) == 0 {
+			if newest && len(t.log) > 0 {
+				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
+			}
+			continue
+		}
+		src, err := b.readTimeline(ctx, t, bases, q)
+		if err != nil {
+			return nil, err
+		}
+		src.Warnings = append(warnings, src.Warnings...)
+		if src.state.Revision < q.Revision && !src.reached {
+			_ = src.Close() // a temporary file
+			continue
+		}
+		if !q.At.IsZero() && !src.reached && q.Timeline == 0 && i+1 < len(b.timelines) {
+			if err := b.checkGap(ctx, src, b.timelines[i+1], q.At); err != nil {
+				return nil, errors.Join(err, src.Close())
+			}
+		}
+		return src, nil
+	}
+	if newest && q.Timeline == 0 {
+		return nil, errors.New("the backup has no complete full copy, so nothing can be restored")
+	}
+	return nil, errors.New("that state is outside the restorable window, which keelson snapshot status shows")
+}
+
+// checkGap refuses a time after the end of src if the server is known to have had later changes.
+func (b *Backup) checkGap(ctx context.Context, src *Source, next *objects, at time.Time) error {
+	start, err := b.named(ctx, fmt.Sprintf(timelineName, next.number))
+	if err == nil && (start.Reason == reasonGap || start.Reason == reasonDamaged) && at.After(src.Time) {
+		return fmt.Errorf("the backup has a gap at that time, before timeline %d: %s; %s", next.number, start.Reason, src.lastRestorable())
+	}
+	return err
+}
+
+// readTimeline falls back to an older full copy if one is damaged.
+func (b *Backup) readTimeline(ctx context.Context, t *objects, bases []fullCopy, q Query) (*Source, error) {
+	var warnings []string
+	for i := 0; ; i++ {
+		src, err := b.load(ctx, t, bases[i], q)
+		if err == nil {
+			src.Warnings = warnings
+			return src, nil
+		}
+		if !errors.Is(err, errBadCopy) {
+			return nil, err
+		}
+		if i == len(bases)-1 {
+			return nil, fmt.Errorf("%w; timeline %d has no earlier full copy, so none of its revisions up to that state can be restored", err, t.number)
+		}
+		warnings = append(warnings, err.Error()+"; an earlier one and the log were used instead")
+	}
+}

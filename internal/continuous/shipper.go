@@ -1,0 +1,242 @@
+package continuous
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/segment"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// Options configure a Shipper.
+type Options struct {
+	Bucket Bucket
+	Keys   agekey.Keys
+
+	Interval     time.Duration // between uploads of urgent changes
+	LazyInterval time.Duration // how long the other changes may wait
+	Retention    time.Duration
+
+	Store  *store.Store
+	Tap    *Tap                                  // the log of Store
+	Name   func(context.Context) (string, error) // driver.Log.Name
+	Leads  func() (bool, error)                  // whether this server ships now
+	Shared bool                                  // other servers have the same log
+	Server string                                // names this server to one that it supersedes
+
+	Aside   snapshot.Aside   // for full copies and proofs
+	Now     func() time.Time // the clock of the records
+	Metrics *Metrics
+	Log     *logrus.Entry
+}
+
+// progress is how far a timeline is shipped. A published one never changes.
+type progress struct {
+	timeline int64
+	id       string
+	writer   int64
+	shipped  eventlog.Position
+	next     chan struct{} // closed when a newer one is published
+}
+
+// Shipper ships the log of one store.
+type Shipper struct {
+	Options
+
+	progress   atomic.Pointer[progress] // timeline 0 before the first attach
+	wanted     atomic.Int64             // a position that the keeper waits for
+	restorable atomic.Int64             // the newest timeline known to have a full copy
+	reattach   atomic.Bool              // the keeper has found that the bucket changed
+	keep       chan struct{}            // wakes the keeper; 1 buffered
+
+	// The rest belongs to the goroutine of Run.
+	attached bool
+	probed   bool
+	writer   int64 // this server's claim; 0 if it has none
+	fenced   bool  // a later claim exists, so only a timeline with this data may be continued
+	gap      bool  // the batches after tip are compacted
+	name     string
+	tip      header // of the last frame
+	uploaded time.Time
+}
+
+// NewShipper returns a Shipper, which Run starts.
+func NewShipper(opt Options) *Shipper {
+	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
+	opt.Bucket = counted{opt.Bucket, opt.Metrics}
+	s := &Shipper{Options: opt, keep: make(chan struct{}, 1)}
+	s.progress.Store(&progress{next: make(chan struct{})})
+	return s
+}
+
+func (s *Shipper) publish(p *progress) {
+	p.next = make(chan struct{})
+	old := s.progress.Swap(p)
+	if close(old.next); old.timeline != p.timeline || old.writer != p.writer || old.id != p.id {
+		s.Metrics.restorable.Set(0)
+		s.restorable.Store(0)
+		signal(s.keep)
+	}
+	s.Metrics.timeline.Set(float64(p.timeline))
+}
+
+const (
+	maxPause    = 30 * time.Second // between attempts to ship
+	logInterval = time.Minute      // between messages about a lasting failure
+	finalTries  = 3
+)
+
+// Run ships until ctx ends. Once finish is closed, it ships what is left and returns whether the
+// backup has everything that this server was responsible for.
+func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete bool) {
+	var keeping sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	defer keeping.Wait()
+	defer cancel()
+	keeping.Go(func() { (&keeper{Shipper: s}).run(ctx) })
+	tick := min(s.Interval, time.Second)
+	var logged time.Time
+	for failures, final, woken := 0, false, false; ; {
+		leads, err := s.step(ctx, final, woken)
+		pause, wake := tick, s.Tap.wake
+		switch {
+		case ctx.Err() != nil:
+			return false
+		case err == nil && final && (!leads || s.restorable.Load() == s.progress.Load().timeline):
+			return true
+		case err == nil:
+			if !logged.IsZero() {
+				s.Log.Info("the continuous backup has stopped failing")
+			}
+			failures, logged = 0, time.Time{}
+		default:
+			s.Metrics.failures.Inc()
+			// One failure is normal after a change of leader.
+			if failures++; failures > 1 && time.Since(logged) >= logInterval {
+				s.Log.WithError(err).Error("the continuous backup fails; retrying")
+				logged = time.Now()
+			}
+			if final && failures >= finalTries {
+				return false
+			}
+			pause, wake = min(tick<<min(failures-1, 20), maxPause), nil
+		}
+		if final {
+			pause = 20 * time.Millisecond
+		}
+		woken = false
+		select {
+		case <-time.After(pause):
+		case <-wake:
+			woken = true
+		case <-finish:
+			final, finish, failures = true, nil, 0
+		case <-ctx.Done():
+		}
+	}
+}
+
+// step ships what is due. flush ships everything, and woken does not wait for Interval.
+func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err error) {
+	leads, _ = s.Leads() // without a leader nobody writes
+	s.Metrics.setActive(leads)
+	if !leads {
+		s.resign(ctx)
+		return false, nil
+	}
+	if s.reattach.Swap(false) || !s.attached {
+		s.Metrics.behind(time.Now())
+		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
+			s.Metrics.conflict.Set(truth(err != nil))
+		}
+	}
+	if err == nil {
+		err = s.ship(ctx, flush, woken)
+	}
+	s.attached = err == nil
+	return true, err
+}
+
+// resign ships what is left, in case no other server takes over, and gives up the claim.
+func (s *Shipper) resign(ctx context.Context) {
+	if s.attached && checkFence(ctx, s.Bucket, s.writer) == nil {
+		_ = s.ship(ctx, true, true) // otherwise the next leader ships it
+	}
+	if s.writer != 0 {
+		s.attached, s.writer, s.fenced, s.gap = false, 0, false, false
+		s.publish(&progress{})
+	}
+	s.Metrics.setActive(false)
+}
+
+func (s *Shipper) ship(ctx context.Context, flush, woken bool) error {
+	head := s.Store.Position()
+	if head > s.tip.End.Position {
+		urgent, since := s.Tap.pending(s.tip.End.Position)
+		s.Metrics.behind(since)
+		due := urgent && (woken || time.Since(s.uploaded) >= s.Interval) || time.Since(since) >= s.LazyInterval
+		if !due && !flush && s.wanted.Load() <= int64(s.tip.End.Position) {
+			return nil
+		}
+	}
+	for s.tip.End.Position < head {
+		if err := s.upload(ctx); err != nil {
+			s.gap = s.gap || errors.Is(err, eventlog.ErrCompacted)
+			return err
+		}
+	}
+	s.Metrics.caughtUp()
+	return nil
+}
+
+// upload ships one frame.
+func (s *Shipper) upload(ctx context.Context) error {
+	h := header{ID: s.tip.ID, Data: s.name, After: s.tip.End, End: s.tip.End, Revision: s.tip.Revision, Times: make(map[eventlog.Position]int64)}
+	var payload []byte
+	for head := s.Store.Position(); len(payload) < frameBytes && h.End.Position < head; {
+		batches, err := s.Tap.read(ctx, h.End.Position, frameBytes-len(payload))
+		if err != nil || len(batches) == 0 {
+			return cmp.Or(err, fmt.Errorf("the log ends at position %d, before its head", h.End.Position))
+		}
+		for _, b := range batches {
+			payload, h.Revision = append(payload, b.payload...), max(h.Revision, b.revision)
+			if b.urgent && !b.timed && !b.seen.IsZero() {
+				h.Times[b.position] = s.Now().Add(-time.Since(b.seen)).Unix()
+			}
+		}
+		h.End = batches[len(batches)-1].end()
+	}
+	h.Time, s.uploaded = s.Now().Unix(), time.Now()
+	data, err := seal(h, segment.Seal(payload), s.Keys)
+	if err != nil {
+		return err
+	}
+	p := *s.progress.Load()
+	if err := create(ctx, s.Bucket, fmt.Sprintf(logName, p.timeline, h.After.Position+1), data); err != nil {
+		return err
+	}
+	// The name may have been free only because a later writer has merged its object.
+	if err := checkFence(ctx, s.Bucket, s.writer); err != nil {
+		return err
+	}
+	s.tip, p.shipped = h, h.End.Position
+	s.publish(&p)
+	s.Tap.release(p.shipped)
+	s.Metrics.caughtUp()
+	if s.Store.Position() > p.shipped {
+		_, since := s.Tap.pending(p.shipped)
+		s.Metrics.behind(since)
+	}
+	s.Metrics.revision.Set(float64(h.Revision))
+	return nil
+}

@@ -1,0 +1,226 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+var (
+	errBadCopy = errors.New("a full copy cannot be used")
+	errReached = errors.New("the selected state is reached") // ends a replay
+)
+
+// Source is a snapshot.Source with a state of a backup. It has only the live keys, unless the
+// query asked for history. Records have their times.
+type Source struct {
+	Timeline int64
+	Time     time.Time // of the last change, or of the full copy
+	Warnings []string  // for the operator
+
+	query   Query
+	base    fullCopy
+	spool   *spool // the parts of base, then the segments of the log
+	state   snapshot.State
+	changed map[string]int64 // the seq of the last change of each key in the log; nil for history
+
+	position eventlog.Position // of the last record that belongs to the state
+	seq      int64
+	reached  bool // the replay stopped at the selected state, and not at the end of the chain
+}
+
+// load reads a full copy, and replays the log on it.
+func (b *Backup) load(ctx context.Context, t *objects, base fullCopy, q Query) (_ *Source, err error) {
+	s := &Source{Timeline: t.number, Time: time.Unix(base.time, 0), query: q, base: base, position: eventlog.Position(base.position)}
+	if !q.History {
+		s.changed = make(map[string]int64)
+	}
+	if s.spool, err = newSpool(q.Aside, b.bytes(t, base)); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_ = s.Close() // a temporary file
+		}
+	}()
+	p := newReplay(base.revision)
+	id, err := s.loadCopy(ctx, b, p)
+	if errors.Is(err, errDamaged) {
+		return nil, fmt.Errorf("%w: %w", errBadCopy, err)
+	} else if err != nil {
+		return nil, err
+	}
+	if err = s.endBatch(p); err == nil {
+		err = s.loadLog(ctx, b, t, id, p)
+	}
+	s.state, s.reached = p.result(), errors.Is(err, errReached)
+	if s.state.Compacted = s.state.Revision; q.History {
+		s.state.Compacted = base.revision
+	}
+	if last := t.fulls[len(t.fulls)-1]; err == nil && int64(s.position) < last.position {
+		err = damaged(last.name(), "the batches %d to %d before it are missing", s.position+1, last.position)
+	}
+	switch {
+	case err == nil || s.reached:
+		return s, nil
+	case errors.Is(err, errDamaged):
+		return nil, fmt.Errorf("%w; %s", err, s.lastRestorable())
+	}
+	return nil, err
+}
+
+// bytes returns the stored size of a full copy and the log after it.
+func (b *Backup) bytes(t *objects, base fullCopy) (n int64) {
+	for _, name := range t.attached[base] {
+		n += b.sizes[name]
+	}
+	for _, o := range t.after(eventlog.Position(base.position)) {
+		n += o.size
+	}
+	return n
+}
+
+func (s *Source) lastRestorable() string {
+	return fmt.Sprintf("the last revision before it that can be restored is %d, from %s: use keelson snapshot restore with --timeline=%d --revision=%[1]d",
+		s.state.Revision, s.Time.Format(time.RFC3339), s.Timeline)
+}
+
+// readCopy calls fn with the manifest and then the parts of a full copy. It returns the manifest.
+func (b *Backup) readCopy(ctx context.Context, c fullCopy, fn func(name string, f frame) error) (manifest frame, err error) {
+	if manifest, err = b.named(ctx, c.name()); err != nil {
+		return manifest, err
+	}
+	switch start, err := b.named(ctx, fmt.Sprintf(timelineName, c.timeline)); {
+	case err == nil && start.ID != manifest.ID:
+		return manifest, damaged(c.name(), "it belongs to another backup")
+	case err != nil && !errors.Is(err, errDamaged): // a restore does not need that object
+		return manifest, err
+	}
+	if err := fn(c.name(), manifest); err != nil {
+		return manifest, err
+	}
+	var parts []string
+	for i := range c.parts {
+		parts = append(parts, c.part(i))
+	}
+	var read int64
+	return manifest, b.fetch(ctx, parts, func(name string, f frame) error {
+		if f.ID != manifest.ID || f.Name != name || name != c.part(read) {
+			return damaged(name, "it has the content of another object")
+		}
+		read++
+		return fn(name, f)
+	})
+}
+
+// loadCopy returns the ID of the timeline.
+func (s *Source) loadCopy(ctx context.Context, b *Backup, p *replay) (string, error) {
+	manifest, err := b.readCopy(ctx, s.base, func(name string, f frame) error {
+		data, err := f.segment(name, b.keys)
+		switch {
+		case err != nil:
+			return err
+		case name == s.base.name():
+			return new(decoder).each(name, data, p.apply)
+		}
+		return s.spool.add(data)
+	})
+	return manifest.ID, err
+}
+
+func (s *Source) loadLog(ctx context.Context, b *Backup, t *objects, id string, p *replay) error {
+	var d decoder
+	return b.chain(ctx, t, id, s.position, func(name string, f frame) error {
+		data, err := f.segment(name, b.keys)
+		if err == nil {
+			err = s.spool.add(data)
+		}
+		if err != nil {
+			return err
+		}
+		err = d.each(name, data, func(r *eventlog.Record) error {
+			switch {
+			case int64(r.Position) <= s.base.position:
+				return nil
+			case r.Position > s.position+1 || s.seq != 0 && r.Seq != s.seq+1:
+				return damaged(name, "its records are out of order")
+			}
+			return s.add(p, r, max(r.Time, f.Times[r.Position]))
+		})
+		if err != nil {
+			return err
+		}
+		if s.position != f.End.Position {
+			return damaged(name, "its last records are missing")
+		}
+		return s.endBatch(p)
+	})
+}
+
+// add applies a record of the log, unless it is after the selected state. written is 0 if unknown.
+func (s *Source) add(p *replay, r *eventlog.Record, written int64) error {
+	if r.Position > s.position {
+		if err := s.endBatch(p); err != nil {
+			return err
+		}
+	}
+	if q := s.query; q.Revision != 0 && r.Revision.Main > q.Revision || !q.At.IsZero() && written > q.At.Unix() {
+		return errReached
+	}
+	s.position, s.seq = r.Position, r.Seq
+	if written != 0 {
+		s.Time = time.Unix(written, 0)
+	}
+	if isVersion(r) && s.changed != nil {
+		s.changed[string(r.Key)] = r.Seq
+	}
+	return p.apply(r)
+}
+
+func (s *Source) endBatch(p *replay) error {
+	p.endBatch()
+	if q := s.query; q.Revision != 0 && p.state.Revision >= q.Revision || q.position != 0 && s.position >= q.position {
+		return errReached
+	}
+	return nil
+}
+
+func isVersion(r *eventlog.Record) bool {
+	return r.Kind == eventlog.KindPut || r.Kind == eventlog.KindDelete
+}
+
+// State implements snapshot.Source.
+func (s *Source) State() snapshot.State { return s.state }
+
+// Records implements snapshot.Source.
+func (s *Source) Records(ctx context.Context, fn func(*eventlog.Record) error) error {
+	var d decoder
+	for i := range s.spool.ends {
+		data, err := s.spool.get(i)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		inLog := int64(i) >= s.base.parts
+		err = d.each("a downloaded segment", data, func(r *eventlog.Record) error {
+			switch {
+			case inLog && (!isVersion(r) || int64(r.Position) <= s.base.position || r.Seq > s.seq):
+				return nil
+			case s.changed != nil && (s.changed[string(r.Key)] != r.Seq || r.Kind == eventlog.KindDelete): // a full copy has no seqs
+				return nil
+			}
+			r.Seq, r.Position = 0, 0
+			return fn(r)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close implements snapshot.Source.
+func (s *Source) Close() error { return s.spool.file.Close() }

@@ -1,0 +1,73 @@
+// Package segment is the compressed form of records that the retained history and continuous
+// backups share:
+//
+//	format(1 byte)=1 records, compressed by zstd checksum(4)
+//
+// The checksum is CRC-32 (Castagnoli), big-endian, over the bytes before it. A record is its seq
+// as a varint, and the rest as eventlog.AppendRecord encodes it.
+package segment
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const format = 1
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// With a concurrency of 1 these own no goroutines, so the garbage collector can drop them.
+// Their constructors fail only for invalid options.
+var (
+	encoders = sync.Pool{New: func() any {
+		w, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+		return w
+	}}
+	decoders = sync.Pool{New: func() any {
+		r, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(2<<30))
+		return r
+	}}
+)
+
+// Append appends the encoding of r to a payload.
+func Append(payload []byte, r *eventlog.Record) []byte {
+	return eventlog.AppendRecord(binary.AppendVarint(payload, r.Seq), r)
+}
+
+// Next decodes the first record of a payload. Its key and value alias the payload.
+func Next(payload []byte) (r eventlog.Record, rest []byte, err error) {
+	seq, n := binary.Varint(payload)
+	return eventlog.DecodeRecord(seq, payload[max(n, 0):])
+}
+
+// Seal makes a segment of a payload.
+func Seal(payload []byte) []byte {
+	w := encoders.Get().(*zstd.Encoder)
+	defer encoders.Put(w)
+	data := w.EncodeAll(payload, []byte{format})
+	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
+}
+
+// Unseal appends the payload of a segment to dst. Damage is eventlog.ErrCorrupt.
+func Unseal(data, dst []byte) ([]byte, error) {
+	end := len(data) - 4
+	if end < 1 || binary.BigEndian.Uint32(data[end:]) != crc32.Checksum(data[:end], castagnoli) {
+		return nil, fmt.Errorf("%w: the checksum does not match", eventlog.ErrCorrupt)
+	}
+	if data[0] != format {
+		return nil, fmt.Errorf("it has format %d, and this keelson reads format %d: use a newer keelson", data[0], format)
+	}
+	r := decoders.Get().(*zstd.Decoder)
+	defer decoders.Put(r)
+	payload, err := r.DecodeAll(data[1:end], dst)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
+	}
+	return payload, nil
+}

@@ -1,0 +1,118 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
+)
+
+// clientLifetime is how long the calls in this file reuse credentials. They are too frequent to
+// ask a metadata service each time.
+const clientLifetime = 5 * time.Minute
+
+type cachedClient struct {
+	*minio.Client
+	created time.Time
+}
+
+// call runs f with a recent client. After a failure the credentials are read again.
+func (s *S3) call(ctx context.Context, what string, f func(*minio.Client) error) error {
+	c := s.cached.Load()
+	if c == nil || time.Since(c.created) > clientLifetime {
+		client, err := s.login(ctx, s.transport)
+		if err != nil {
+			return err
+		}
+		c = &cachedClient{client, time.Now()}
+		s.cached.Store(c)
+	}
+	err := f(c.Client)
+	switch response := minio.ToErrorResponse(err); {
+	case err == nil:
+	case response.Code == "NoSuchKey":
+		err = fs.ErrNotExist
+	case response.StatusCode == http.StatusPreconditionFailed:
+		err = fs.ErrExist
+	default:
+		s.cached.Store(nil)
+	}
+	return s.explain(what, err)
+}
+
+// Create stores an object with If-None-Match. The error is fs.ErrExist if the server refuses to
+// replace one. Create, Get, Sizes and Delete are safe for concurrent use.
+func (s *S3) Create(ctx context.Context, name string, data []byte) error {
+	return s.call(ctx, "create "+name, func(c *minio.Client) error {
+		opt := s.putOptions()
+		opt.DisableMultipart = true
+		opt.SetMatchETagExcept("*")
+		_, err := c.PutObject(ctx, s.bucket, s.object(name), bytes.NewReader(data), int64(len(data)), opt)
+		return err
+	})
+}
+
+// Get returns an object. The error is fs.ErrNotExist if the bucket exists and the object does not.
+func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
+	var data bytes.Buffer
+	err := s.call(ctx, "read "+name, func(c *minio.Client) error {
+		body, info, _, err := minio.Core{Client: c}.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		data.Grow(int(min(max(info.Size, 0), 16<<20)) + bytes.MinRead)
+		_, err = io.Copy(&data, body)
+		return err
+	})
+	return data.Bytes(), err
+}
+
+// Sizes returns the size of each object by name, without those in subdirectories.
+func (s *S3) Sizes(ctx context.Context) (map[string]int64, error) {
+	sizes := make(map[string]int64)
+	return sizes, s.call(ctx, "list", func(c *minio.Client) error {
+		for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.start("")}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			if name := strings.TrimPrefix(object.Key, s.start("")); !strings.Contains(name, "/") {
+				sizes[name] = object.Size
+			}
+		}
+		return ctx.Err()
+	})
+}
+
+// Delete is Remove for frequent calls.
+func (s *S3) Delete(ctx context.Context, name string) error {
+	return s.call(ctx, "remove "+name, func(c *minio.Client) error {
+		return c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{})
+	})
+}
+
+func (s *S3) putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, ServerSideEncryption: s.sse}
+}
+
+// parseSSE parses S3Options.SSE.
+func parseSSE(text string) (encrypt.ServerSide, error) {
+	switch key, withKey := strings.CutPrefix(text, "aws:kms:"); {
+	case text == "":
+		return nil, nil
+	case strings.EqualFold(text, "AES256"):
+		return encrypt.NewSSE(), nil
+	case text == "aws:kms":
+		return encrypt.NewSSEKMS("", nil)
+	case withKey && key != "":
+		return encrypt.NewSSEKMS(key, nil)
+	}
+	return nil, fmt.Errorf("%w: server-side encryption %q is unknown: use AES256, aws:kms or aws:kms:KEY-ID", ErrUsage, text)
+}

@@ -1,0 +1,84 @@
+package embed
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/space"
+)
+
+// encryptingPlace encrypts scheduled snapshots if there are public keys. It hides the suffix of
+// encrypted ones, so that the retention counts both kinds.
+type encryptingPlace struct {
+	backup.Place
+	keys      agekey.Keys
+	dir       string          // for the encrypted file before it is kept
+	encrypted map[string]bool // by the name without the suffix
+}
+
+func (p encryptingPlace) stored(name string) string {
+	if p.encrypted[name] {
+		return name + agekey.Suffix
+	}
+	return name
+}
+
+// List implements backup.Place.
+func (p encryptingPlace) List(ctx context.Context, prefix string) ([]string, error) {
+	names, err := p.Place.List(ctx, prefix)
+	for i := range names {
+		if name, ok := strings.CutSuffix(names[i], agekey.Suffix); ok {
+			names[i], p.encrypted[name] = name, true
+		}
+	}
+	return names, err
+}
+
+// Keep implements backup.Place.
+func (p encryptingPlace) Keep(ctx context.Context, path, name string) error {
+	if !p.keys.Encrypts() || !strings.HasSuffix(path, ".db") { // markers have no data
+		return p.Place.Keep(ctx, path, name)
+	}
+	plain, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	// The snapshot was written to the data directory, and only its encrypted form may leave it.
+	_ = durable.ClearWork(p.dir) // what a killed server has left
+	work, err := durable.NewWork(p.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = work.Remove() }() // or the next backup does
+	info, err := plain.Stat()
+	if err == nil {
+		err = durable.CheckRoom(work.Dir, info.Size(), space.Spare(work.Dir))
+	}
+	if err != nil {
+		return err
+	}
+	sealed, err := os.CreateTemp(work.Dir, "")
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(p.keys.Encrypt(sealed, plain), sealed.Close()); err != nil {
+		return err
+	}
+	p.encrypted[name] = true
+	return p.Place.Keep(ctx, sealed.Name(), p.stored(name))
+}
+
+// Remove implements backup.Place.
+func (p encryptingPlace) Remove(ctx context.Context, name string) error {
+	err := p.Place.Remove(ctx, p.stored(name))
+	if err == nil {
+		delete(p.encrypted, name)
+	}
+	return err
+}

@@ -1,0 +1,251 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+)
+
+// The defaults of the continuous backup.
+const (
+	DefaultContinuousInterval     = time.Second
+	DefaultContinuousLazyInterval = time.Minute
+	DefaultContinuousRetention    = 7 * 24 * time.Hour
+)
+
+// parsedBackup has the keys of all backups, and the destination of the continuous one.
+type parsedBackup struct {
+	keys    agekey.Keys
+	bucket  continuous.Bucket // nil without a continuous backup
+	metrics *continuous.Metrics
+}
+
+func (c *BackupConfig) s3Options(url string) backup.S3Options {
+	return backup.S3Options{URL: url, Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, PathStyle: c.S3PathStyle, SSE: c.S3SSE}
+}
+
+// strayS3 reports whether S3 settings exist although the continuous backup does not use them.
+func (c *BackupConfig) strayS3() bool {
+	return c.s3Options("") != backup.S3Options{} && !strings.HasPrefix(c.Continuous, backup.S3Scheme)
+}
+
+func (s *settings) resolveContinuous() (err error) {
+	c := &s.Backup
+	orDefault(&c.ContinuousInterval, DefaultContinuousInterval)
+	orDefault(&c.ContinuousLazyInterval, DefaultContinuousLazyInterval)
+	orDefault(&c.ContinuousRetention, DefaultContinuousRetention)
+	c.parsed = &parsedBackup{}
+	if c.parsed.keys, err = agekey.Load(c.EncryptTo, c.IdentityFile); err != nil {
+		return err
+	}
+	members, _ := s.Cluster.Members() // validateData has checked them
+	switch {
+	case c.EncryptTo != "" && c.Continuous == "" && c.Schedule == "":
+		return errors.New("--backup-encrypt-to needs --continuous-backup or --snapshot-schedule")
+	case c.RestoreIfEmpty && c.Continuous == "":
+		return errors.New("--restore-if-empty needs --continuous-backup")
+	case c.Continuous == "":
+		return nil
+	case c.ContinuousInterval < 10*time.Millisecond || c.ContinuousLazyInterval < 0:
+		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
+	case c.ContinuousRetention < time.Hour:
+		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", c.ContinuousRetention)
+	case c.RestoreIfEmpty && (len(members) > 1 || s.Cluster.DiscoverySRV != "" || s.Cluster.InitialClusterState == ClusterStateExisting):
+		return errors.New("--restore-if-empty is not for the nodes of a cluster, since an empty node must get its data from the others: remove the flag")
+	case c.RestoreIfEmpty && c.parsed.keys.Encrypts() && !c.parsed.keys.CanDecrypt():
+		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")
+	}
+	bucket, err := continuous.NewBucket(c.Continuous, c.s3Options(""))
+	if err != nil {
+		return flagError("--continuous-backup", err)
+	}
+	c.parsed.bucket, c.parsed.metrics = bucket, continuous.NewMetrics()
+	return nil
+}
+
+// restoreIfEmpty restores the continuous backup if the datastore has no data.
+func (s *settings) restoreIfEmpty(ctx context.Context) error {
+	if !s.Backup.RestoreIfEmpty {
+		return nil
+	}
+	target, err := s.place.Target(&s.data, false)
+	if err == nil {
+		err = target.Check(ctx)
+	}
+	if errors.Is(err, datalog.ErrExists) || errors.Is(err, datalog.ErrInUse) {
+		return nil // refuseEmpty looks again
+	}
+	if err == nil {
+		err = s.restore(ctx, target)
+	}
+	if err != nil && !errors.Is(err, datalog.ErrExists) { // else another instance was faster
+		return fmt.Errorf("--restore-if-empty: %w", err)
+	}
+	return nil
+}
+
+func (s *settings) restore(ctx context.Context, target datalog.Target) (err error) {
+	log, began := s.Logger.WithField("backup", s.Backup.parsed.bucket.String()), time.Now()
+	log.Info("there is no data; reading the continuous backup")
+	b, err := s.backupWithData(ctx)
+	if b == nil {
+		return err
+	}
+	src, err := b.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, src.Close()) }()
+	raised, err := b.RaisedRevision(ctx, false)
+	if err != nil {
+		return err
+	}
+	for _, warning := range src.Warnings {
+		log.Warn(warning)
+	}
+	revision := src.State().Revision
+	if _, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{BumpRevision: raised - revision}), src, nil); err != nil {
+		return err
+	}
+	log.WithFields(logrus.Fields{
+		"timeline": src.Timeline, "revision": revision, "raised": raised, "written": src.Time.Format(time.RFC3339),
+		"took": time.Since(began).Round(time.Millisecond).String(),
+	}).Info("restored the continuous backup")
+	return nil
+}
+
+// backupWithData returns nil if the location can be read and nothing was ever backed up to it.
+func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, error) {
+	b, err := continuous.Open(ctx, s.Backup.parsed.bucket, s.Backup.parsed.keys)
+	switch {
+	case errors.Is(err, continuous.ErrNoBackup):
+		return nil, nil
+	case errors.Is(err, os.ErrNotExist):
+		return nil, fmt.Errorf("%w: mount the volume that has the backup, or create the directory if this is the first start", err)
+	case err != nil:
+		return nil, err
+	}
+	timelines, err := b.Timelines(ctx)
+	for _, t := range timelines {
+		if t.Newest.Revision > 1 || t.Problem != "" {
+			return b, err
+		}
+	}
+	return nil, err
+}
+
+// refuseEmpty keeps --restore-if-empty from serving an empty database that already existed.
+func (b *backend) refuseEmpty(ctx context.Context) error {
+	if !b.set.Backup.RestoreIfEmpty || b.node != nil || b.newest().store.Position() > 0 {
+		return nil
+	}
+	found, err := b.set.backupWithData(ctx)
+	if found != nil {
+		err = fmt.Errorf("%s has a database without data, and the backup has data: stop all its servers, and run keelson snapshot restore with --force", b.set.place)
+	}
+	if err != nil {
+		return fmt.Errorf("--restore-if-empty: %w", err)
+	}
+	return nil
+}
+
+// shipping is the continuous backup of a generation. Its methods do nothing on nil.
+type shipping struct {
+	tap          *continuous.Tap
+	cancel       context.CancelFunc // nil before start
+	finish, done chan struct{}
+}
+
+// tapBytes is the memory for batches that are not shipped yet.
+const tapBytes = 16 << 20
+
+// tap prepares the shipping of a generation that is loaded, and does not serve yet.
+func (b *backend) tap(g *generation) {
+	set := b.set
+	if set.Backup.parsed.bucket == nil {
+		return
+	}
+	limit := int64(tapBytes)
+	if set.MemoryBytes > 0 {
+		limit = min(limit, set.MemoryBytes/32)
+	}
+	b.shipping = &shipping{tap: continuous.NewTap(g.data, int(limit)), finish: make(chan struct{}), done: make(chan struct{})}
+	g.store.Intercept(b.shipping.tap)
+}
+
+func (s *shipping) start(g *generation) {
+	if s == nil {
+		return
+	}
+	b, set := g.backend, g.backend.set
+	opt := continuous.Options{
+		Bucket: set.Backup.parsed.bucket, Keys: set.Backup.parsed.keys, Metrics: set.Backup.parsed.metrics, Log: b.log,
+		Interval: set.Backup.ContinuousInterval, LazyInterval: set.Backup.ContinuousLazyInterval, Retention: set.Backup.ContinuousRetention,
+		Store: g.store, Tap: s.tap, Name: g.data.Name, Leads: g.data.Leads, Shared: b.node != nil || sharedOf(g.data) != nil,
+		Aside: snapshot.Aside{Beside: set.place.Directory()}, Now: set.Now,
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	host, _ := os.Hostname()
+	opt.Server = set.Name + " on " + cmp.Or(host, "an unknown host")
+	switch bucket := opt.Bucket.(type) {
+	case *backup.S3:
+		if !bucket.Secure() && !set.Backup.parsed.keys.Encrypts() {
+			b.log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
+		}
+	case continuous.Directory:
+		if rel, err := filepath.Rel(set.DataDir, string(bucket)); err == nil && filepath.IsLocal(rel) {
+			b.log.Warn("the continuous backup is inside the data directory, and would be lost with it")
+		}
+	}
+	var ctx context.Context
+	ctx, s.cancel = context.WithCancel(context.Background())
+	go func() {
+		defer close(s.done)
+		complete := continuous.NewShipper(opt).Run(ctx, s.finish)
+		select {
+		case <-s.finish:
+			if !complete {
+				b.log.Error("the server stops, and the continuous backup lacks its newest changes")
+			}
+		default:
+		}
+	}()
+}
+
+// flush ships what is left, for a limited time.
+func (s *shipping) flush() {
+	if s != nil && s.cancel != nil {
+		close(s.finish)
+		s.await(backupStopTimeout)
+	}
+}
+
+// stop does not wait long, since a call to a network file system cannot be canceled.
+func (s *shipping) stop() {
+	if s != nil && s.cancel != nil {
+		s.cancel()
+		s.await(2 * time.Second)
+	}
+}
+
+func (s *shipping) await(limit time.Duration) {
+	select {
+	case <-s.done:
+	case <-time.After(limit):
+	}
+}
