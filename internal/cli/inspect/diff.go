@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -117,14 +118,30 @@ func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *object
 	if err := flags.access.Complete(cmd.Flags(), environ); err != nil {
 		return err
 	}
+	var states [2]continuous.Moment
+	for i := range states {
+		if states[i], err = moment(m.revision[i], m.at[i]); err != nil {
+			return err
+		}
+	}
+	m.twoLocations, flags.window = m.to != "", between(states[0], states[1])
+	if m.twoLocations {
+		flags.window = cmp.Or(between(states[0], states[0]), onlyNewest)
+	}
 	from, err := flags.sources(ctx, cmd, environ)
 	if err != nil {
 		return err
 	}
-	var to cli.Location
-	if m.twoLocations = m.to != ""; m.twoLocations {
+	var to source
+	if m.twoLocations {
 		cli.WarnIfPassword(cmd, m.to, "PGPASSWORD")
-		if to, err = cli.ParseLocation(m.to); err != nil {
+		found, err := timelinesAt(ctx, cmd, m.to, cmp.Or(between(states[1], states[1]), onlyNewest))
+		if found != nil {
+			to = found[0]
+		} else if err == nil {
+			to.Location, err = cli.ParseLocation(m.to)
+		}
+		if err != nil {
 			return err
 		}
 		flags.access.TwoServers = to.Kind == cli.KindServer && slices.ContainsFunc(from, func(f source) bool { return f.Kind == cli.KindServer })

@@ -89,7 +89,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		if _, ok := objectFormats[format]; !ok {
 			return config.Usagef("--output %s: use yaml, json, name or wide", format)
 		}
-		all, err := flags.open(ctx, cmd, environ, *moment != revisionFlags{})
+		all, err := moment.open(ctx, cmd, flags, environ, false)
 		if err != nil {
 			return err
 		}

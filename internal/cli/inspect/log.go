@@ -54,15 +54,15 @@ func newLog(environ []string) *cobra.Command {
 	flags := addObjectFlags(cmd)
 	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
 	noStatus := cmd.Flags().Bool("no-status", false, "leave out what was changed in status")
-	sinceText := cmd.Flags().String("since", "", "leave out changes before this `time`: "+timeFormats)
+	cmd.Flags().StringVar(&flags.since, "since", "", "leave out changes before this `time`: "+timeFormats)
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		write, ok := logFormats[*format]
 		if !ok {
 			return config.Usagef("--output %s: use wide or json", *format)
 		}
-		since, err := parseTime(cmp.Or(*sinceText, "0s"), time.Now())
+		since, err := flags.sinceTime()
 		if err != nil {
-			return config.Usagef("--since %q: write a time such as %s", *sinceText, timeFormats)
+			return err
 		}
 		all, err := flags.open(ctx, cmd, environ, true)
 		if err != nil {
@@ -91,7 +91,7 @@ func newLog(environ []string) *cobra.Command {
 		}
 		slices.SortStableFunc(lines, func(a, b *logLine) int { return cmp.Compare(a.Revision, b.Revision) })
 		stored := len(lines)
-		if *sinceText != "" {
+		if flags.since != "" {
 			lines = linesSince(lines, since)
 		}
 		if err := write(cmd.OutOrStdout(), lines); err != nil {
@@ -102,7 +102,7 @@ func newLog(environ []string) *cobra.Command {
 		if stored == 0 {
 			return fmt.Errorf("no versions found in revisions %d to %d of %s", compacted, newest, all.location)
 		}
-		if compacted > 0 {
+		if compacted > 0 && (len(all.timelines) == 0 || flags.since == "" && compacted > 1) {
 			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
 		}
 		return nil

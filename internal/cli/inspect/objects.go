@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -38,6 +39,10 @@ type objectFlags struct {
 	encryption    string
 	showSecrets   bool
 	storedOnly    bool // leave out the retained history and older backups
+
+	window   continuous.Query // the part of a continuous backup that the command needs; zero: all
+	timeline int64
+	since    string
 
 	arguments func() []string // returns the arguments of the command
 	noticed   sync.Map        // the notices that were printed
@@ -64,9 +69,11 @@ func addSourceFlags(cmd *cobra.Command) *objectFlags {
 	o := &objectFlags{access: cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true, Unpack: true}} // the command only reads
 	f := cmd.Flags()
 	f.SortFlags, o.arguments = false, f.Args
-	f.StringArrayVar(&o.from, "from", nil, "`place` to read: a server, data directory, database or backup, or a directory of backups; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
+	f.StringArrayVar(&o.from, "from", nil, "`place` to read: a server, data directory, database, snapshot or continuous backup, or a directory of snapshots; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
 	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; without the flag it is detected if /registry has no objects")
 	f.StringVar(&o.encryption, "encryption-provider-config", "", "kube-apiserver's `file` with its encryption keys")
+	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")
+	f.String(cli.IdentityFlag, "", "`file` with the private keys of encrypted backups; or KEELSON_BACKUP_IDENTITY_FILE")
 	o.access.Add(f)
 	return o
 }
@@ -89,7 +96,8 @@ type objectReader struct {
 	location    cli.Location
 	from        []string // the sources as given on the command line
 	joined      bool
-	live        bool // servers use the data: what exists there exists now
+	timelines   []*timeline // those of continuous backups that were read
+	live        bool        // servers use the data: what exists there exists now
 	flags       *objectFlags
 	prefix      string // prefix of the keys, with a slash at its end
 	keys        *object.Keys
@@ -115,6 +123,15 @@ func (o *objectFlags) open(ctx context.Context, cmd *cobra.Command, environ []st
 	if err := o.access.Complete(cmd.Flags(), environ); err != nil {
 		return nil, err
 	}
+	since, err := o.sinceTime()
+	switch {
+	case err != nil:
+		return nil, err
+	case !history:
+		o.window = onlyNewest
+	case !since.IsZero() && o.window == continuous.Query{}:
+		o.window.Since.Time = since.Add(-time.Second) // a full copy from that second may hide changes
+	}
 	from, err := o.sources(ctx, cmd, environ)
 	if err != nil {
 		return nil, err
@@ -123,12 +140,12 @@ func (o *objectFlags) open(ctx context.Context, cmd *cobra.Command, environ []st
 }
 
 // openLocation opens one source.
-func (o *objectFlags) openLocation(ctx context.Context, cmd *cobra.Command, at cli.Location, second bool) (*objectReader, error) {
-	all, err := o.prepare(at)
+func (o *objectFlags) openLocation(ctx context.Context, cmd *cobra.Command, from source, second bool) (*objectReader, error) {
+	all, err := o.prepare(from.Location)
 	if err != nil {
 		return nil, err
 	}
-	all.Reader, err = all.openReader(ctx, cmd, at, second)
+	all.Reader, err = all.openReader(ctx, cmd, from, second)
 	if err != nil && len(o.from) == 0 && !errors.Is(err, remote.ErrNoLeader) {
 		err = fmt.Errorf("%w; to read another server, a data directory or a backup, use --from", err)
 	}
@@ -158,7 +175,11 @@ func (o *objectFlags) prepare(at cli.Location) (*objectReader, error) {
 }
 
 // openReader opens the Reader of one source.
-func (o *objectReader) openReader(ctx context.Context, cmd *cobra.Command, at cli.Location, second bool) (past.Reader, error) {
+func (o *objectReader) openReader(ctx context.Context, cmd *cobra.Command, from source, second bool) (past.Reader, error) {
+	if from.timeline != nil {
+		return o.openTimeline(ctx, cmd, from)
+	}
+	at := from.Location
 	if at.Kind == cli.KindServer {
 		return o.openServer(ctx, cmd, at, second)
 	}

@@ -29,6 +29,16 @@ func addRevisionFlags(cmd *cobra.Command) *revisionFlags {
 	return m
 }
 
+// open opens the sources. Without a selected state, history says whether old versions are needed.
+func (m *revisionFlags) open(ctx context.Context, cmd *cobra.Command, flags *objectFlags, environ []string, history bool) (*objectReader, error) {
+	state, err := moment(m.revision, m.at)
+	if err != nil {
+		return nil, err
+	}
+	flags.window = between(state, state)
+	return flags.open(ctx, cmd, environ, history || *m != revisionFlags{})
+}
+
 // resolve returns the selected revision; 0 if none is.
 func (m *revisionFlags) resolve(ctx context.Context, cmd *cobra.Command, all *objectReader) (int64, error) {
 	if m.at == "" {
@@ -84,7 +94,7 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 		}
 		return nil
 	})
-	if err == nil && newest == 0 {
+	if newest = max(newest, o.copiedBy(until)); err == nil && newest == 0 {
 		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), compacted)
 	}
 	return newest, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -27,8 +28,9 @@ import (
 // source is a location from which objects are read.
 type source struct {
 	cli.Location
-	given      string // as given on the command line: the directory of a backup, or a pattern
-	discovered bool   // found by keelson, in a directory or with a pattern
+	given      string    // as given on the command line: the directory of a backup, or a pattern
+	discovered bool      // found by keelson, in a directory or with a pattern
+	timeline   *timeline // nil unless it is a continuous backup
 
 	// What is known about a backup before it is opened.
 	id       string
@@ -37,10 +39,24 @@ type source struct {
 	exact    bool      // taken is the exact time: later revisions did not exist yet
 }
 
-// sources returns the sources that the flags or variables name, with each backup in a
-// directory as a separate source.
-func (o *objectFlags) sources(ctx context.Context, cmd *cobra.Command, environ []string) ([]source, error) {
-	texts := o.from
+// name distinguishes the timelines of a continuous backup.
+func (s source) name() string {
+	if s.timeline == nil || s.timeline.Number == 0 {
+		return s.String()
+	}
+	return fmt.Sprintf("timeline %d of %s", s.timeline.Number, s)
+}
+
+// sources returns the sources that the flags or variables name, with each snapshot in a
+// directory and each timeline as a separate source.
+func (o *objectFlags) sources(ctx context.Context, cmd *cobra.Command, environ []string) (all []source, err error) {
+	defer func() {
+		if err == nil && o.timeline != 0 && !slices.ContainsFunc(all, func(s source) bool { return s.timeline != nil }) {
+			err = config.Usagef("--timeline needs --from with a continuous backup")
+		}
+	}()
+	texts, window := o.from, o.window
+	window.Timeline = o.timeline
 	if len(texts) == 0 {
 		if text := cli.LookupEnviron(environ, config.EnvPrefix+"FROM"); text != "" {
 			texts = []string{text}
@@ -52,12 +68,14 @@ func (o *objectFlags) sources(ctx context.Context, cmd *cobra.Command, environ [
 			return []source{{Location: at, given: at.String(), exact: true}}, nil
 		}
 	}
-	var all []source
 	for _, text := range texts {
 		if len(o.from) > 0 {
 			cli.WarnIfPassword(cmd, text, config.EnvPrefix+"FROM")
 		}
-		found, err := backupsAt(ctx, text)
+		found, err := timelinesAt(ctx, cmd, text, window)
+		if err == nil && found == nil {
+			found, err = backupsAt(ctx, text)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -148,10 +166,10 @@ func backupsAt(ctx context.Context, text string) ([]source, error) {
 	return all, nil
 }
 
-// withoutCompression removes the extension of a compressed file. It includes formats that keelson
-// cannot unpack, so that such backups are reported and not overlooked.
+// withoutCompression removes the extension of a compressed or encrypted file. It includes formats
+// that keelson cannot unpack, so that such backups are reported and not overlooked.
 func withoutCompression(name string) string {
-	if ext := path.Ext(name); slices.Contains([]string{".zip", ".gz", ".tgz", ".zst", ".xz", ".bz2"}, ext) {
+	if ext := path.Ext(name); slices.Contains([]string{".zip", ".gz", ".tgz", ".zst", ".xz", ".bz2", agekey.Suffix}, ext) {
 		return strings.TrimSuffix(name, ext)
 	}
 	return name
@@ -220,7 +238,7 @@ func backupsInS3(ctx context.Context, text string) ([]source, error) {
 // openSources opens all sources as one history, or only the newest if history is false.
 func (o *objectFlags) openSources(ctx context.Context, cmd *cobra.Command, from []source, history bool) (all *objectReader, err error) {
 	if newest, ok := newestOf(from); len(from) == 1 || ok && !history || o.storedOnly {
-		all, err = o.openLocation(ctx, cmd, newest.Location, false)
+		all, err = o.openLocation(ctx, cmd, newest, false)
 	} else {
 		all, err = o.join(ctx, cmd, from)
 	}
@@ -247,20 +265,24 @@ func (o *objectFlags) join(ctx context.Context, cmd *cobra.Command, from []sourc
 	}
 	all.from, all.joined = names, true
 	var parts []past.Part
-	found := make(map[string]bool)
+	found := make(map[string]source)
 	for _, f := range from {
-		name := f.String()
-		found[name] = f.discovered
+		name := f.name()
+		found[name] = f
 		parts = append(parts, past.Part{
 			Name: name, ID: f.id, Revision: f.revision, Taken: f.taken, Exact: f.exact,
-			Open: func(ctx context.Context) (past.Reader, error) { return all.openReader(ctx, cmd, f.Location, false) },
+			Open: func(ctx context.Context) (past.Reader, error) { return all.openReader(ctx, cmd, f, false) },
 		})
 	}
 	all.Reader, err = past.Join(ctx, parts, snapshot.Aside{}, func(p *past.Part, why error) error {
+		f := found[p.Name]
+		all.timelines = slices.DeleteFunc(all.timelines, func(t *timeline) bool { return t == f.timeline })
 		switch {
+		case errors.Is(why, past.ErrOtherHistory) && f.timeline != nil:
+			cli.Warnf(cmd, "%s was left out: %s; to read it, use the backup alone with --timeline=%d", p.Name, escape(why.Error()), f.timeline.Number)
 		case errors.Is(why, past.ErrOtherHistory):
 			cli.Warnf(cmd, "%s was left out: %s: it is from another cluster, or from before a restore; to read it, use it alone with --from", p.Name, escape(why.Error()))
-		case found[p.Name]:
+		case f.discovered:
 			cli.Warnf(cmd, "%s was left out: %s", p.Name, escape(why.Error()))
 		default:
 			return why

@@ -78,6 +78,7 @@ func newUndelete(environ []string) *cobra.Command {
 	}
 	flags := addObjectFlags(cmd)
 	moment := addRevisionFlags(cmd)
+	flags.addSinceFlag(cmd)
 	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
 	apply := addApplyFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -96,7 +97,7 @@ func newUndelete(environ []string) *cobra.Command {
 		}
 		u.applying = client != nil
 		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-			if u.objectReader, err = flags.open(ctx, cmd, environ, true); err != nil {
+			if u.objectReader, err = moment.open(ctx, cmd, flags, environ, true); err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, u.Close()) }()

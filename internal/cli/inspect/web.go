@@ -56,6 +56,7 @@ func newWeb(environ []string) *cobra.Command {
 	}
 	flags := addSourceFlags(cmd)
 	cmd.Flags().BoolVar(&flags.showSecrets, "show-secrets", false, "show the values of Secrets")
+	flags.addSinceFlag(cmd)
 	listen := cmd.Flags().String("listen", "127.0.0.1:8379", "`address` of the page; port 0 selects a free port")
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		host, _, err := net.SplitHostPort(*listen)
@@ -149,6 +150,8 @@ func (s *webSource) open(ctx context.Context, environ []string) error {
 func (s *webSource) origin() string {
 	at, started := s.reader.location, formatTime(time.Now())
 	switch {
+	case len(s.reader.timelines) > 0 && len(s.reader.from) == 1:
+		return "a continuous backup, read at " + started
 	case s.reader.joined:
 		return "the history of several sources, read at " + started
 	case s.reader.live:
@@ -333,7 +336,7 @@ func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 			for _, from := range s.reader.from {
 				command += " --from=" + shellquote.Word(from)
 			}
-		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify":
+		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag:
 			command += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
 		}
 	})

@@ -1,0 +1,155 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// onlyNewest is the window of a command that needs no history.
+var onlyNewest = continuous.Query{Since: continuous.Moment{Revision: math.MaxInt64}}
+
+// moment returns the state that a time or else a revision selects. It is zero without either.
+func moment(revision int64, at string) (m continuous.Moment, err error) {
+	if at == "" {
+		return continuous.Moment{Revision: revision}, nil
+	}
+	m.Time, err = parseTime(at, time.Now())
+	return m, err
+}
+
+// between returns the window that has two states. A zero a is the oldest, and a zero b the newest.
+func between(a, b continuous.Moment) continuous.Query {
+	switch {
+	case b == continuous.Moment{}:
+	case a.Revision != 0 && !b.Time.IsZero(): // their order is unknown
+		return continuous.Query{Since: continuous.Moment{Revision: a.Revision, Time: b.Time}}
+	case b.Revision != 0 && !a.Time.IsZero():
+		return between(b, a)
+	case a.Revision > b.Revision || a.Time.After(b.Time):
+		a, b = b, a
+	}
+	return continuous.Query{Since: a, Revision: b.Revision, At: b.Time}
+}
+
+// addSinceFlag adds --since to a command that would otherwise fetch a whole continuous backup.
+func (o *objectFlags) addSinceFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.since, "since", "", "fetch a continuous backup only from the last full copy before this `time`: "+timeFormats)
+}
+
+// sinceTime parses --since. It returns zero without the flag.
+func (o *objectFlags) sinceTime() (time.Time, error) {
+	m, err := moment(0, o.since)
+	if err != nil {
+		err = config.Usagef("--since %q: write a time such as %s", o.since, timeFormats)
+	}
+	return m.Time, err
+}
+
+// timeline is the part of a continuous backup that a command needs.
+type timeline struct {
+	continuous.Timeline
+	backup *continuous.Backup
+	query  continuous.Query
+}
+
+// timelinesAt returns the sources that cover the window q, or nil if text names no continuous
+// backup. The first has the end of the window.
+func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) ([]source, error) {
+	if strings.HasPrefix(text, backup.S3Scheme) && isPattern(text) {
+		return nil, nil
+	}
+	found, err := cli.FindBackups(ctx, cmd, text)
+	if errors.Is(err, cli.ErrUnlisted) {
+		return nil, nil // it may be a single object
+	}
+	if err != nil || found.Continuous == nil {
+		return nil, err
+	}
+	wait := waitForBackup(ctx, text)
+	timelines, err := found.Continuous.Timelines(ctx)
+	if wait.End(); err != nil {
+		return nil, err
+	}
+	one := source{Location: cli.Location{Kind: cli.KindFile, Address: text}, given: text, exact: q == onlyNewest}
+	var all []source
+	covered := false
+	for _, t := range slices.Backward(timelines) {
+		switch {
+		case covered, len(t.FullCopies) == 0, q.Timeline != 0 && t.Number != q.Timeline:
+			continue
+		case len(all) > 0: // an earlier timeline is read to its end, and may be left out
+			one.discovered, one.timeline = true, &timeline{t, found.Continuous, continuous.Query{Timeline: t.Number, Since: q.Since}}
+		case t.Newest.Revision < q.Revision || !beginsBy(t, continuous.Moment{Revision: q.Revision, Time: q.At}):
+			continue
+		default:
+			one.timeline = &timeline{t, found.Continuous, q}
+		}
+		one.taken, covered = t.Newest.Time, q.Since != continuous.Moment{} && beginsBy(t, q.Since)
+		all = append(all, one)
+	}
+	if len(all) == 0 { // reading says why; other sources may have the state
+		one.discovered, one.taken, one.timeline = true, time.Unix(0, 0), &timeline{backup: found.Continuous, query: q}
+		all = append(all, one)
+	}
+	if len(found.Snapshots) == 0 || q.Timeline != 0 {
+		return all, nil
+	}
+	snapshots, err := backupsAt(ctx, text)
+	copies := all[len(all)-1].timeline.FullCopies
+	return append(all, slices.DeleteFunc(withoutEmpty(snapshots), func(s source) bool { // the timelines have these states
+		return !s.taken.After(all[0].taken) && len(copies) > 0 && (covered || !s.taken.Before(copies[0].Time))
+	})...), err
+}
+
+// beginsBy reports whether the first full copy of t is not after the non-zero fields of m.
+func beginsBy(t continuous.Timeline, m continuous.Moment) bool {
+	first := t.FullCopies[0]
+	return (m.Revision == 0 || first.Revision <= m.Revision) && (m.Time.IsZero() || !first.Time.After(m.Time))
+}
+
+func waitForBackup(ctx context.Context, name string) *waiting.Wait {
+	return waiting.For(ctx, name+": the backup is large, or its storage is slow")
+}
+
+// openTimeline downloads the needed part of a timeline.
+func (o *objectReader) openTimeline(ctx context.Context, cmd *cobra.Command, from source) (past.Reader, error) {
+	defer waitForBackup(ctx, from.Address).End()
+	q := from.timeline.query
+	q.History = !o.flags.storedOnly
+	src, err := from.timeline.backup.Read(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, warning := range src.Warnings {
+		cli.Warnf(cmd, "%s", warning)
+	}
+	o.timelines = append(o.timelines, from.timeline)
+	return showProgress(cmd.ErrOrStderr(), from.Location, src), nil
+}
+
+// copiedBy returns the revision of the last full copy that is not after a time, or 0. Nothing may
+// have been written between the two.
+func (o *objectReader) copiedBy(until time.Time) (revision int64) {
+	newest, compacted := o.Revisions()
+	for _, t := range o.timelines {
+		for _, m := range t.FullCopies {
+			if !m.Time.After(until) && m.Revision >= compacted && m.Revision <= newest {
+				revision = max(revision, m.Revision)
+			}
+		}
+	}
+	return revision
+}
