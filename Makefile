@@ -24,13 +24,15 @@ FUZZTIME ?= 20000x
 
 # The workloads of make bench.
 BENCH_QUICK ?= put1,put200,create200,update1,update200,get200,list,list-pages,count,watch100,keepalive200
-# The workloads of make bench-basic, which bench-main leaves out.
-BENCH_BASIC ?= put1,create1,update1,delete1,watch100,put200,create200,update200,get200
-# The workloads of make bench-postgres.
-BENCH_POSTGRES ?= create200,update200,update1,list,list-pages,count
+# The workloads of the published tables: one server, three nodes, and a database server.
+BENCH_SINGLE ?= get200,list-pages,list-stream,create200,update1,update200,watch100,cold-lists
+BENCH_CLUSTER ?= get200,list-stream,create200,update1,update200,watch100
+BENCH_POSTGRES ?= get200,list-pages,list-stream,create200,update1,update200,watch100
+# The store of make bench-large: 20 GiB of values, and 3 GiB of memory.
+BENCH_LARGE ?= -keys 5242880 -memory 3072
 # A directory on the disk to be measured; PostgreSQL's user must have access to it.
 BENCH_DIR ?= /var/tmp/keelson-bench
-BENCH_FLAGS ?= -dir $(BENCH_DIR) -rounds 3 -duration 2s
+BENCH_FLAGS ?= -dir $(BENCH_DIR) -rounds 3 -duration 1s
 
 .DEFAULT_GOAL := help
 
@@ -271,39 +273,38 @@ test-apiserver: ## test a real kube-apiserver and kubectl on keelson
 
 .PHONY: bench
 bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -workloads '$(BENCH_QUICK)' -out results-quick.json
+	cd bench && go run . run $(BENCH_FLAGS) -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The report also shows failed systems, so a failure does not stop it.
 .PHONY: bench-all
-bench-all: bench-prepare ## measure everything, and write the tables into bench/README.md (two hours)
-	-$(MAKE) bench-basic
-	-$(MAKE) bench-main
-	-$(MAKE) bench-cold
+bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md (13 minutes)
+	-$(MAKE) bench-single
 	-$(MAKE) bench-cluster
 	-$(MAKE) bench-postgres
-	-$(MAKE) bench-edge
+	-$(MAKE) bench-memory
+	-$(MAKE) bench-scale
 	$(MAKE) bench-report
 
 .PHONY: bench-prepare
-bench-prepare: ## load the data for the other benchmarks
-	cd bench && go run . prepare -dir $(BENCH_DIR)
-	cd bench && go run . prepare -dir $(BENCH_DIR) -systems '*-pg*' -workloads '$(BENCH_POSTGRES)'
+bench-prepare: ## build the systems and load the data for bench-all
+	cd bench && go run . prepare -dir $(BENCH_DIR) -systems etcd,keelson -workloads '$(BENCH_SINGLE)'
+	cd bench && go run . prepare -dir $(BENCH_DIR) -systems kine-pg -workloads '$(BENCH_POSTGRES)'
 
-.PHONY: bench-basic
-bench-basic: ## compare writes, gets and watches with etcd and kine (5 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems etcd,kine,keelson,floor -workloads $(BENCH_BASIC) -out results-basic.json
+.PHONY: bench-single
+bench-single: ## compare one server with etcd (3 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -systems etcd,etcd-slack,keelson -workloads '$(BENCH_SINGLE)' -out results-single.json
 
-comma := ,
+.PHONY: bench-memory
+bench-memory: ## compare memory under load and after two idle minutes (3 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -systems 'etcd,keelson,*-cluster,*-pg' -workloads rest -out results-memory.json
 
-.PHONY: bench-main
-bench-main: ## compare most other workloads with etcd and kine (35 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -workloads '*,-edge,-cold-*,-$(subst $(comma),$(comma)-,$(BENCH_BASIC))' -budget 33m -out results.json
+.PHONY: bench-scale
+bench-scale: ## find the largest Kubernetes cluster that keelson and etcd serve with a p99 of 100 ms (2 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -duration 3s -systems etcd,etcd-slack,keelson -workloads cluster-scale -out results-scale.json
 
-.PHONY: bench-cold
-bench-cold: ## compare reads of data that is not in memory with etcd and kine: alone, on three nodes, on PostgreSQL (20 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -rounds 5 -systems etcd,kine,keelson -workloads 'cold-*' -out results-cold.json
-	cd bench && go run . run $(BENCH_FLAGS) -rounds 5 -systems '*-cluster' -workloads 'get200,cold-*' -out results-cold-cluster.json
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads 'cold-*' -out results-cold-postgres.json
+.PHONY: bench-large
+bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 27 GB of disk
+	cd bench && go run . grow -dir $(BENCH_DIR) -size 4096 -random $(BENCH_LARGE)
 
 .PHONY: bench-apiserver
 bench-apiserver: ## compare the CPU time below a real kube-apiserver with etcd's (3 minutes)
@@ -314,20 +315,20 @@ bench-edge: ## measure the writes of an idle cluster (10 minutes)
 	cd bench && go run . run -dir $(BENCH_DIR) -workloads edge -rounds 1 -out results-edge.json
 
 .PHONY: bench-postgres
-bench-postgres: ## compare keelson with kine on PostgreSQL (10 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg*,floor' -workloads '$(BENCH_POSTGRES)' -budget 9m -out results-postgres.json
+bench-postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' -out results-postgres.json
 
 .PHONY: bench-mysql
 bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json
 
 .PHONY: bench-cluster
-bench-cluster: ## compare three nodes with three nodes of etcd (20 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster' -workloads '*,-get200,-cold-*' -budget 18m -out results-cluster.json
+bench-cluster: ## compare three nodes with three nodes of etcd (3 minutes)
+	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster*' -workloads '$(BENCH_CLUSTER)' -out results-cluster.json
 
 .PHONY: bench-report
-bench-report: ## write tables and plots of all measurements into bench/README.md
-	cd bench && go run . report $(notdir $(wildcard $(addprefix bench/results,.json -basic.json -cold.json -edge.json -cluster.json -cold-cluster.json -postgres.json -cold-postgres.json)))
+bench-report: ## write the tables and plots of bench-all into bench/README.md
+	cd bench && go run . report $(patsubst %,results-%.json,single cluster postgres memory scale)
 
 .PHONY: clean
 clean: ## remove everything that was built

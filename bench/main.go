@@ -32,8 +32,8 @@ const usage = `bench compares keelson with etcd and kine.
   go run . report results.json…
                                write tables and plots into README.md, and all
                                figures into results.md
-  go run . grow [flags]          measure a store of many small keys: load, start,
-                               list, compact, back up
+  go run . grow [flags]          measure a large store: load, start, list, compact,
+                               back up, join
   go run . list                  describe the workloads and systems
 
 Each server is its own process on the same disk and listens on a unix socket (a
@@ -99,8 +99,8 @@ func command(args []string) error {
 type settings struct {
 	workloads, systems, out, dir, profiles string
 	rounds                                 int
-	window, edge, budget                   time.Duration
-	merge, patient                         bool
+	window, edge, idle, budget             time.Duration
+	patient                                bool
 }
 
 func runFlags() (*flag.FlagSet, *settings) {
@@ -111,10 +111,10 @@ func runFlags() (*flag.FlagSet, *settings) {
 	flags.IntVar(&s.rounds, "rounds", 5, "how often each workload is measured on each system")
 	flags.DurationVar(&s.window, "duration", 3*time.Second, "how long each measurement takes")
 	flags.DurationVar(&s.edge, "edge", 10*time.Minute, "duration of the workload edge; 24h is a whole day")
+	flags.DurationVar(&s.idle, "idle", 2*time.Minute, "how long the workload rest stays idle")
 	flags.DurationVar(&s.budget, "budget", 0, "limit for the whole run: a late run measures fewer rounds, then fewer workloads")
 	flags.BoolVar(&s.patient, "patient", false, "also measure kine with a million keys, which takes hours")
 	flags.StringVar(&s.out, "out", "results.json", "`file` for the results")
-	flags.BoolVar(&s.merge, "merge", false, "keep workloads in the file that this run does not measure")
 	flags.StringVar(&s.dir, "dir", filepath.Join(cacheDir(), "bench"), "`directory` for the data, on the disk to be measured; its path must be short")
 	flags.StringVar(&s.profiles, "profiles", "", "`directory` for CPU profiles of etcd and keelson in each workload; they cost a little")
 	flags.Usage = func() {
@@ -141,11 +141,6 @@ func measure(args []string) error {
 		return err
 	}
 	results := &report.Results{}
-	if s.merge {
-		if results, err = report.Read(s.out); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
 	results.Started, results.Rounds, results.Window = time.Now().UTC(), s.rounds, s.window.String()
 	results.Command = "go run . run " + strings.Join(args, " ")
 	if s.profiles != "" {
@@ -179,7 +174,7 @@ func options(name string, args []string) (run.Options, *settings, error) {
 		return run.Options{}, nil, fmt.Errorf("%s takes no arguments other than flags; -rounds must be at least 1, and -duration at least 100ms", name)
 	}
 	return run.Options{
-		Systems: chosen, Workloads: specs, Rounds: s.rounds, Window: s.window, Edge: s.edge,
+		Systems: chosen, Workloads: specs, Rounds: s.rounds, Window: s.window, Edge: s.edge, Idle: s.idle,
 		Budget: s.budget, Patient: s.patient,
 		Dir: s.dir, Out: s.out, Profiles: s.profiles, Cache: cacheDir(),
 		Log: func(format string, args ...any) {
@@ -211,8 +206,8 @@ func serveFloor(args []string) error {
 }
 
 func table(args []string) error {
-	groups, err := readAll(args)
-	for _, results := range groups {
+	runs, err := readAll(args)
+	for _, results := range runs {
 		err = errors.Join(err, results.Table(os.Stdout, 3))
 	}
 	return err
@@ -225,11 +220,11 @@ func plots(args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	groups, err := readAll(flags.Args())
+	runs, err := readAll(flags.Args())
 	if err != nil {
 		return err
 	}
-	_, err = groups[0].Plots(*dir, *format)
+	_, err = runs[0].Plots(*dir, *format)
 	return err
 }
 
@@ -248,7 +243,7 @@ func writeReport(args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	groups, err := readAll(flags.Args())
+	runs, err := readAll(flags.Args())
 	if err != nil {
 		return err
 	}
@@ -261,12 +256,19 @@ func writeReport(args []string) error {
 	if !ok || !ended {
 		return fmt.Errorf("%s has no lines %q and %q", *readme, tablesBegin, tablesEnd)
 	}
+	plots := filepath.Join(filepath.Dir(*readme), "plots")
+	stale, _ := filepath.Glob(filepath.Join(plots, "*.svg")) // the pattern is valid
+	for _, file := range stale {
+		if err := os.Remove(file); err != nil {
+			return err
+		}
+	}
 	var overview, full strings.Builder
 	full.WriteString("# All figures\n\n`go run . report` writes this file; [README.md](README.md) says how they are measured.\n\n")
-	for _, results := range groups {
+	for _, results := range runs {
 		fmt.Fprintf(&overview, "### %s\n\n", results.Title())
 		results.Overview(&overview)
-		drawn, err := results.Plots(filepath.Join(filepath.Dir(*readme), "plots"), "svg")
+		drawn, err := results.Plots(plots, "svg")
 		if err != nil {
 			return err
 		}
@@ -290,8 +292,7 @@ func writeReport(args []string) error {
 	return os.WriteFile(*readme, []byte(before+tablesBegin+"\n"+overview.String()+tablesEnd+after), 0o644)
 }
 
-// readAll reads results files and merges those that can be compared. Later files replace
-// earlier ones.
+// readAll reads results files. They are never merged: all rows of a table come from one run.
 func readAll(paths []string) ([]*report.Results, error) {
 	if len(paths) == 0 {
 		return nil, errors.New("no results file is given; name at least one")
@@ -304,7 +305,7 @@ func readAll(paths []string) ([]*report.Results, error) {
 		}
 		all = append(all, results)
 	}
-	return report.Group(all), nil
+	return all, nil
 }
 
 func list(out io.Writer) error {

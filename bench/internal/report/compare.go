@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -140,31 +139,16 @@ func behind(w *Workload, ours, theirs string) (where []string) {
 	return where
 }
 
-// Group merges results whose systems are compared with the same baseline. For the same
-// workload, later results replace earlier ones.
-func Group(all []*Results) []*Results {
-	var groups []*Results
-	for _, r := range all {
-		i := slices.IndexFunc(groups, func(g *Results) bool { return g.bases() == r.bases() })
-		if i < 0 {
-			groups = append(groups, r)
-			continue
-		}
-		groups[i].Command += "\n" + r.Command
-		if r.Machine.CPU != groups[i].Machine.CPU {
-			groups[i].Command += "  # on " + r.Machine.CPU
-		}
-		groups[i].Merge(r)
-	}
-	return groups
-}
-
 // Title returns a heading that tells these results from others.
 func (r *Results) Title() string {
-	switch r.bases() {
-	case Baseline:
-		return "Beside " + Baseline
-	case clusterBaseline:
+	switch only := len(r.Workloads) == 1; {
+	case only && r.workload(Rest) != nil:
+		return "Memory under load and at rest"
+	case only && r.workload(Scale) != nil:
+		return "The largest cluster"
+	case r.bases() == Baseline:
+		return "One server"
+	case r.bases() == clusterBaseline:
 		return "Three nodes"
 	default:
 		return "On PostgreSQL"

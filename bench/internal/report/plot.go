@@ -39,6 +39,9 @@ type Plot struct{ File, Title string }
 // Plots writes plots in the format svg or png to dir, as far as the results have the
 // figures.
 func (r *Results) Plots(dir, format string) ([]Plot, error) {
+	if len(r.Workloads) < 2 || r.bases() != Baseline { // other results would replace these plots
+		return nil, nil
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}

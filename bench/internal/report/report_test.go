@@ -172,6 +172,9 @@ func TestOverview(t *testing.T) {
 	}{
 		{example(), "| workload | etcd | throughput |"},
 		{example(), "| `put200` put | 1,000/s, 500 µs of CPU | 1.90× |"},
+		{slackExample(), "| 1.90× (1.52×) | 1.00× (1.00×) | 0.53× (0.66×) | 30 / 40 MiB | 20 / 60 MiB |"},
+		{single(Rest, map[string]float64{"idle_anonymous_mib": 7, "idle_mapped_mib": 9}), "| `keelson` | 30.0 MiB | 7.00 MiB | 20.0 MiB | 9.00 MiB |"},
+		{single(Scale, map[string]float64{"nodes": 12000}), "| `keelson` | 12,000 | 1,900 | 200 µs |"},
 		{postgresExample(), "| `create200` create | kine-pg3: 500/s, 1.00 ms of CPU | 4.00× |"},
 	} {
 		var b strings.Builder
@@ -180,6 +183,24 @@ func TestOverview(t *testing.T) {
 			t.Errorf("want %q without a list and growth:\n%s", c.want, text)
 		}
 	}
+}
+
+func slackExample() *Results {
+	r := example()
+	r.Systems = append(r.Systems, System{Name: "etcd-slack", Base: "etcd"})
+	put := r.Workloads[0].Systems
+	put["etcd-slack"] = &Series{Windows: windows(1250)}
+	put["etcd"].Windows[0].Anonymous, put["etcd"].Windows[0].Mapped = 40<<20, 60<<20
+	put["keelson"].Windows[0].Anonymous, put["keelson"].Windows[0].Mapped = 30<<20, 20<<20
+	return r
+}
+
+// single returns results with one workload, in which keelson has these further figures.
+func single(name string, extra map[string]float64) *Results {
+	r := slackExample()
+	r.Workloads = r.Workloads[:1]
+	r.Workloads[0].Name, r.Workloads[0].Systems["keelson"].Windows[0].Extra = name, extra
+	return r
 }
 
 // On PostgreSQL, keelson is compared with kine, and several instances with one.
@@ -210,26 +231,6 @@ func postgresExample() *Results {
 	}
 }
 
-// Workloads with the same name, but different baselines, are different.
-func TestGroup(t *testing.T) {
-	edge := example()
-	edge.Command, edge.Machine.CPU = "edge", "another"
-	edge.Workloads = []*Workload{{Name: "edge"}}
-	edge.Systems = append(edge.Systems, System{Name: "more"})
-	main := example()
-	main.Command = "main"
-	groups := Group([]*Results{main, postgresExample(), edge})
-	if len(groups) != 2 {
-		t.Fatalf("%d groups", len(groups))
-	}
-	if g := groups[0]; len(g.Workloads) != 6 || len(g.Systems) != 4 || g.Command != "main\nedge  # on another" || g.Title() != "Beside etcd" {
-		t.Errorf("%+v", g)
-	}
-	if g := groups[1]; len(g.Workloads) != 2 || len(g.Systems) != 5 || g.Title() != "On PostgreSQL" {
-		t.Errorf("%+v", g)
-	}
-}
-
 func TestPlots(t *testing.T) {
 	dir := t.TempDir()
 	drawn, err := example().Plots(dir, "svg")
@@ -246,19 +247,6 @@ func TestPlots(t *testing.T) {
 	b, err = os.ReadFile(filepath.Join(dir, "keys-count-p50.svg"))
 	if err != nil || !strings.Contains(string(b), ">10k<") {
 		t.Errorf("keys-count-p50.svg does not show 10k: %v", err)
-	}
-}
-
-func TestMergeKeepsWhatIsNotReplaced(t *testing.T) {
-	r := example()
-	later := time.Date(2040, 1, 2, 3, 4, 5, 0, time.UTC)
-	r.Merge(&Results{Workloads: []*Workload{{Name: "sget1", Doc: "new"}, {Name: "more"}}, Ended: later})
-	var overview strings.Builder
-	if r.Overview(&overview); !strings.Contains(overview.String(), " to 2040-01-02. Medians") {
-		t.Errorf("the overview does not tell the last day:\n%s", &overview)
-	}
-	if n := len(r.Workloads); n != 6 || r.Workloads[2].Doc != "new" || r.Workloads[5].Name != "more" {
-		t.Errorf("%d workloads; the third is %+v", n, r.Workloads[2])
 	}
 }
 

@@ -74,7 +74,8 @@ type Window struct {
 	ClientCPU float64            `json:"client_cpu_s,omitempty"`
 	Written   int64              `json:"written"`
 	RSS       int64              `json:"rss"`
-	PeakRSS   int64              `json:"peak_rss"`
+	Anonymous int64              `json:"peak_anonymous"`
+	Mapped    int64              `json:"peak_mapped"`
 	WAL       int64              `json:"wal_max,omitempty"` // the largest SQLite WAL file that was seen
 	Extra     map[string]float64 `json:"extra,omitempty"`
 }
@@ -129,24 +130,4 @@ func (r *Results) Write(path string) error {
 		return err
 	}
 	return os.Rename(path+".tmp", path)
-}
-
-// Merge adds the workloads and systems of another run. Its workloads replace those with
-// the same name.
-func (r *Results) Merge(other *Results) {
-	for _, w := range other.Workloads {
-		if i := slices.IndexFunc(r.Workloads, func(have *Workload) bool { return have.Name == w.Name }); i >= 0 {
-			r.Workloads[i] = w
-		} else {
-			r.Workloads = append(r.Workloads, w)
-		}
-	}
-	for _, s := range other.Systems {
-		if !slices.ContainsFunc(r.Systems, func(have System) bool { return have.Name == s.Name }) {
-			r.Systems = append(r.Systems, s)
-		}
-	}
-	if other.Ended.After(r.Ended) {
-		r.Ended = other.Ended
-	}
 }

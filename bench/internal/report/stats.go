@@ -23,10 +23,11 @@ var (
 	P99        = Metric{Name: "p99", Key: "p99", value: func(w Window) float64 { return w.P99 }}
 	CPUPerOp   = Metric{Name: "CPU/op", Key: "cpu", value: func(w Window) float64 { return w.CPU * 1e6 / float64(w.Ops) }}
 	ClientCPU  = Metric{Name: "client CPU/op", Key: "client_cpu", value: clientCPU}
-	PeakRSS    = Metric{Name: "peak RSS", Key: "rss", value: func(w Window) float64 { return float64(w.PeakRSS) / (1 << 20) }}
+	Anonymous  = Metric{Name: "anonymous memory", Key: "anonymous_mib", value: func(w Window) float64 { return float64(w.Anonymous) / (1 << 20) }}
+	Mapped     = Metric{Name: "mapped memory", Key: "mapped_mib", value: func(w Window) float64 { return float64(w.Mapped) / (1 << 20) }}
 	Written    = Metric{Name: "written/op", Key: "written", value: func(w Window) float64 { return float64(w.Written) / float64(w.Ops) }}
 
-	Metrics = []Metric{Throughput, P50, P99, CPUPerOp, ClientCPU, PeakRSS, Written}
+	Metrics = []Metric{Throughput, P50, P99, CPUPerOp, ClientCPU, Anonymous, Mapped, Written}
 )
 
 // clientCPU is missing in older results.

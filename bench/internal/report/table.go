@@ -133,10 +133,7 @@ func (r *Results) head(b *strings.Builder) {
 	fmt.Fprintf(b, "%s, %d alternating rounds of %s unless stated otherwise; %s. "+
 		"Medians, and ratios to %s with the smallest and the largest round.\n\n",
 		r.Started.Format("2006-01-02 15:04 UTC"), r.Rounds, r.Window, r.Machine.quiet(), r.bases())
-	for command := range strings.Lines(r.Command) {
-		fmt.Fprintf(b, "    %s\n", strings.TrimSpace(command))
-	}
-	b.WriteString("\n")
+	fmt.Fprintf(b, "    %s\n\n", r.Command)
 	if r.Machine.busy() {
 		b.WriteString("**The machine was busy with other work: absolute figures and latencies say little here.** " +
 			"CPU time and bytes per operation are less affected.\n\n")
@@ -230,7 +227,7 @@ func (m Metric) Format(v float64) string {
 	switch m.Key {
 	case P50.Key, P99.Key, CPUPerOp.Key, ClientCPU.Key:
 		return Time(v)
-	case PeakRSS.Key, RSS.Key, wal.Key:
+	case RSS.Key, wal.Key:
 		return Bytes(v * (1 << 20))
 	case Written.Key:
 		return Bytes(v)

@@ -40,10 +40,11 @@ func targets() []target {
 	both(1.4, 0.6, "get200")
 	both(1.8, 0.2, "list")
 	both(2, 0.25, "list-pages")
+	both(2, 1.0/3, "list-stream")
 	both(8, 0.05, "count")
 	for _, system := range []string{measured, "keelson-cluster"} {
 		for _, w := range []string{"cold-get200", "cold-list", "cold-pages", "cold-lists", "cold-watch", "cold-start"} {
-			all = append(all, target{system, w, Throughput, 1.5, true}, target{system, w, CPUPerOp, 0.5, true}, target{system, w, PeakRSS, 1, true})
+			all = append(all, target{system, w, Throughput, 1.5, true}, target{system, w, CPUPerOp, 0.5, true}, target{system, w, Anonymous, 1, true})
 		}
 	}
 	all = append(all, target{measured, "watch100", Throughput, 49_500, false})
@@ -53,6 +54,9 @@ func targets() []target {
 	both(1.1, 0.9, "keepalive200")
 	ratio("start@20k", RSS, 0.8)
 	ratio("start@1m", RSS, 0.8)
+	for _, w := range []string{"get200", "list-pages", "list-stream", "create200", "update1", "update200", "watch100"} {
+		ratio(w, Anonymous, 1)
+	}
 	ratio("update1", Written, 1)
 	ratio("update200", Written, 1)
 	all = append(all,
@@ -80,7 +84,8 @@ func clusterTargets() (all []target) {
 		}
 	}
 	ratio(Throughput, 1.2, "put200", "create200", "update200")
-	ratio(Throughput, 1, "put1", "list")
+	ratio(Throughput, 1.3, "put1", "update1")
+	ratio(Throughput, 1, "list")
 	ratio(Throughput, 1.5, "get1", "get200")
 	ratio(P50, 1, "watch100")
 	ratio(P99, 1, "watch100")
@@ -88,7 +93,7 @@ func clusterTargets() (all []target) {
 	ratio(P99, 1, "failover")
 	ratio(P50, 1, "catch-up")
 	ratio(Extra("writes_p99_us"), 1, "catch-up")
-	ratio(PeakRSS, 1, "put200", "get200", "catch-up")
+	ratio(Anonymous, 1, "put200", "get200", "catch-up")
 	ratio(Extra("ready_s"), 1, "start@20k")
 	return all
 }

@@ -34,6 +34,7 @@ type Options struct {
 	Rounds    int
 	Window    time.Duration
 	Edge      time.Duration // length of a window in which the systems run in parallel
+	Idle      time.Duration // how long the workload rest stays idle
 	Budget    time.Duration // a late run measures fewer rounds, then fewer workloads; 0: no limit
 	Patient   bool          // measure systems with more data than they are made for
 	Dir       string        // on the disk to be measured
@@ -131,7 +132,7 @@ func (r *Runner) all(ctx context.Context) error {
 		failed += r.tell(spec, w)
 		r.Log("%d/%d %-16s %s (%.0f s; %.0f min gone, about %.0f to go)", i+1, len(r.Workloads), spec.Name, report.Summary(w, r.results.Systems),
 			time.Since(began).Seconds(), time.Since(plan.began).Minutes(), plan.remaining().Minutes())
-		r.results.Merge(&report.Results{Workloads: []*report.Workload{w}})
+		r.results.Workloads = append(r.results.Workloads, w)
 		r.results.Ended = time.Now().UTC()
 		if err := r.results.Write(r.Out); err != nil {
 			return err

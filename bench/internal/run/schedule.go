@@ -82,7 +82,10 @@ func (r *Runner) times(spec workload.Spec) (rounds int, window time.Duration) {
 	if spec.Scale > 0 {
 		window = time.Duration(float64(window) * spec.Scale)
 	}
-	if spec.Parallel {
+	switch {
+	case spec.Idle:
+		window = r.Idle
+	case spec.Parallel:
 		window = r.Edge
 	}
 	return rounds, window

@@ -50,6 +50,10 @@ func (s *session) close() {
 // open connects to the system's server.
 func (s *session) open(ctx context.Context, spec workload.Spec, srv *systems.Server) (err error) {
 	s.env = &workload.Env{Dial: srv.Client, Bulk: srv.Bulk, Forgets: srv.Forgets, Nodes: srv}
+	s.env.CPU = func() (server, client time.Duration) {
+		u, _ := srv.Usage() // measure reports the error
+		return u.CPU, ownCPU()
+	}
 	s.runner, err = spec.Open(ctx, s.env)
 	return err
 }
@@ -119,26 +123,25 @@ func (r *Runner) measure(ctx context.Context, spec workload.Spec, s *session, sr
 	} else if err := srv.ResetPeak(); err != nil {
 		return err
 	}
-	wal := watchWAL(srv.Dir)
+	wal, memory := watchWAL(srv.Dir), srv.WatchMemory()
 	profiled := r.profile(ctx, spec, srv, d)
 	ours := ownCPU()
 	measured, err := s.runner.Run(ctx, d)
 	ours = ownCPU() - ours
 	profiled()
+	time.Sleep(settle)
+	largestWAL, peak := wal(), memory()
 	if err != nil {
-		wal()
 		return err
 	}
-	time.Sleep(settle)
 	after, err := srv.Usage()
 	if err != nil {
-		wal()
 		return err
 	}
 	result := report.Window{
 		Ops: measured.Ops, Seconds: measured.Elapsed.Seconds(),
 		CPU: (after.CPU - before.CPU).Seconds(), Written: after.Written - before.Written,
-		RSS: after.RSS, PeakRSS: after.PeakRSS, WAL: wal(), Extra: measured.Extra,
+		RSS: after.RSS, Anonymous: peak.Anonymous, Mapped: peak.Mapped, WAL: largestWAL, Extra: measured.Extra,
 	}
 	if !spec.Parallel {
 		result.ClientCPU = ours.Seconds()
@@ -148,6 +151,10 @@ func (r *Runner) measure(ctx context.Context, spec workload.Spec, s *session, sr
 	}
 	if srv.Nodes > 0 {
 		result.Extra["largest_rss_mib"] = float64(after.Largest) / (1 << 20)
+	}
+	if spec.Idle {
+		left := srv.Memory()
+		result.Extra["idle_anonymous_mib"], result.Extra["idle_mapped_mib"] = float64(left.Anonymous)/(1<<20), float64(left.Mapped)/(1<<20)
 	}
 	result.SetLatencies(measured.Latencies)
 	if spec.Restart {

@@ -32,7 +32,8 @@ const (
 
 // onClusters lists the workloads for clusters.
 var onClusters = []string{
-	"get1", "get200", "sget200", "list", "put1", "put200", "create200", "update200", "watch100", "start@20k", "failover", "catch-up",
+	"get1", "get200", "sget200", "list", "list-pages", "list-stream", "put1", "put200", "create200", "update1", "update200", "watch100",
+	"start@20k", "failover", "catch-up", "rest",
 	"cold-get200", "cold-list", "cold-pages", "cold-lists", "cold-watch", "cold-start",
 }
 
@@ -107,6 +108,7 @@ func (s *Server) KillNode(i int) error {
 	p.killed.Store(true)
 	s.gone.CPU += u.CPU
 	s.gone.Written += u.Written
+	s.gone.Read += u.Read
 	err = p.cmd.Process.Signal(syscall.SIGKILL)
 	<-p.done
 	return err
@@ -125,6 +127,8 @@ func (s *Server) StartNode(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
+	s.replacing.Lock()
 	s.processes[i] = p
+	s.replacing.Unlock()
 	return p.waitReady(ctx)
 }

@@ -26,6 +26,7 @@ func processClock(pid int) int32 { return int32(^pid<<3 | 2) }
 type Usage struct {
 	CPU     time.Duration // user and system time of all threads
 	Written int64         // bytes that it has caused to be written to the disk
+	Read    int64         // bytes that it has read from the disk
 	RSS     int64         // bytes in memory now
 	PeakRSS int64         // highest RSS since the start or ResetPeak
 	Largest int64         // the largest PeakRSS if there are several processes
@@ -63,7 +64,7 @@ func readUsage(pid int, children bool) (Usage, error) {
 	if err != nil {
 		return u, err
 	}
-	u.Written = io["write_bytes"]
+	u.Written, u.Read = io["write_bytes"], io["read_bytes"]
 	u.RSS = status["VmRSS"] << 10
 	u.PeakRSS = status["VmHWM"] << 10
 	return u, nil

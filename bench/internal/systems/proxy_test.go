@@ -5,12 +5,26 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/iotest"
+	"testing/synctest"
 	"time"
 )
 
-// An answer arrives later by the delay, and so do ten answers that are sent together, not
-// by ten times the delay.
+// Ten answers that are sent together arrive later by the delay, not by ten times the delay.
+func TestDelaysOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		var got strings.Builder
+		copyLater(&got, iotest.OneByteReader(strings.NewReader("0123456789")), time.Second)
+		if took := time.Since(began); took != time.Second || got.String() != "0123456789" {
+			t.Errorf("%q arrived after %s", &got, took)
+		}
+	})
+}
+
+// An answer arrives later by the delay.
 func TestProxyDelaysAnswers(t *testing.T) {
 	const delay = 50 * time.Millisecond
 	target := t.TempDir()
@@ -45,7 +59,6 @@ func TestProxyDelaysAnswers(t *testing.T) {
 		if _, err := conn.Write([]byte("request ")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Millisecond) // so that they are read one by one
 	}
 	answers := make([]byte, 80)
 	if _, err := io.ReadFull(conn, answers[:8]); err != nil {
@@ -56,9 +69,6 @@ func TestProxyDelaysAnswers(t *testing.T) {
 	}
 	if _, err := io.ReadFull(conn, answers[8:]); err != nil {
 		t.Fatal(err)
-	}
-	if took := time.Since(began); took > 5*delay {
-		t.Errorf("ten answers took %s", took)
 	}
 	if string(answers[72:]) != "request " {
 		t.Errorf("the last answer is %q", answers[72:])

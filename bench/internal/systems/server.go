@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 )
 
 // Server is a running system with one or several processes.
@@ -30,6 +32,7 @@ type Server struct {
 	pprof     bool
 	places    []place // of the processes
 	processes []*process
+	replacing sync.Mutex    // guards processes while StartNode and Memory may overlap
 	ended     chan struct{} // closed when a process has ended unexpectedly
 	end       sync.Once
 	dialed    atomic.Int64 // spreads the clients over the processes
@@ -157,7 +160,14 @@ func (s *Server) startProcess(p place) (*process, error) {
 	if s.pprof && s.Pprof {
 		args = append(args, "--enable-pprof")
 	}
-	started := &process{cmd: exec.Command(s.program, args...), endpoint: "unix://" + p.socket, done: make(chan struct{})}
+	cmd, group := exec.Command(s.program, args...), ""
+	if s.Limit > 0 {
+		if group, err = newMemoryGroup(s.Limit); err != nil {
+			return nil, err
+		}
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, s.program}, args...)...)
+	}
+	started := &process{cmd: cmd, endpoint: "unix://" + p.socket, done: make(chan struct{})}
 	if p.node != nil {
 		started.endpoint = p.node.client
 	} else {
@@ -166,17 +176,31 @@ func (s *Server) startProcess(p place) (*process, error) {
 	started.cmd.Dir = p.data // kine's default database is relative to the working directory
 	started.cmd.Stdout, started.cmd.Stderr = log, log
 	started.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := started.cmd.Start(); err != nil {
+	if err := startWithSlack(cmd, s.slack); err != nil {
+		_ = os.Remove(group)
 		return nil, err
 	}
 	go func() {
 		_ = started.cmd.Wait()
+		_ = os.Remove(group) // there may be none
 		close(started.done)
 		if !started.killed.Load() {
 			s.end.Do(func() { close(s.ended) })
 		}
 	}()
 	return started, nil
+}
+
+// startWithSlack starts cmd with a timer slack, which it inherits from the starting thread.
+// 0 keeps the default.
+func startWithSlack(cmd *exec.Cmd, slack time.Duration) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0); err != nil {
+		return os.NewSyscallError("prctl", err)
+	}
+	defer func() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) }()
+	return cmd.Start()
 }
 
 // dial connects to the address for clients.
@@ -188,8 +212,8 @@ func (p *process) dial(ctx context.Context) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", strings.TrimPrefix(p.endpoint, "http://"))
 }
 
-// longestStart is long enough for kine to VACUUM some gigabytes.
-const longestStart = 5 * time.Minute
+// longestStart is long enough for kine to VACUUM some gigabytes, and for a node to receive tens of them.
+const longestStart = 15 * time.Minute
 
 // probePause is the pause between probes of a server that listens, but does not answer
 // yet since it waits for others or for data.
@@ -289,8 +313,8 @@ func (s *Server) Usage() (Usage, error) {
 		}
 		total.CPU += u.CPU
 		total.Written += u.Written
+		total.Read += u.Read
 		total.RSS += u.RSS
-		total.PeakRSS += u.PeakRSS
 		total.Largest = max(total.Largest, u.PeakRSS)
 	}
 	if s.database == nil {
@@ -302,7 +326,7 @@ func (s *Server) Usage() (Usage, error) {
 	return total, err
 }
 
-// ResetPeak sets Usage.PeakRSS to the current memory.
+// ResetPeak sets Usage.Largest to the current memory.
 func (s *Server) ResetPeak() error {
 	for _, p := range s.processes {
 		if err := ResetPeak(p.cmd.Process.Pid); err != nil {

@@ -30,8 +30,11 @@ type System struct {
 	Most int
 	// Nodes is the number of nodes of a cluster, each its own process; 0: no cluster.
 	Nodes int
+	// Limit is the memory of each process in bytes, including the page cache; 0: no limit.
+	Limit int64
 
 	program string
+	slack   time.Duration // timer slack to inherit; 0: the kernel's default
 	// only lists the workloads for the system; empty: all.
 	only []string
 	// postgres has the settings for a system on PostgreSQL, or is nil.
@@ -63,7 +66,7 @@ const DataFile = "data.json"
 
 // quota is for the systems that have one. A million revisions of 1 KiB exceed etcd's
 // default of 2 GiB.
-const quota = 16 << 30
+const quota = 64 << 30
 
 // kine's own default parameters (kine pkg/drivers/sqlite), except for the synchronous
 // mode.
@@ -73,7 +76,7 @@ const kineFullDSN = "?_journal_mode=WAL&_busy_timeout=30000&_synchronous=FULL&_t
 // whole file (VACUUM) at each start, 5 KiB per key.
 const kineMost = 200_000
 
-var systems = slices.Concat(onFiles, clusters, postgresSystems("pg", "", 1, 0), postgresSystems("pg3", ", three instances", 3, 0),
+var systems = slices.Concat(withSlack(onFiles), withSlack(clusters), postgresSystems("pg", "", 1, 0), postgresSystems("pg3", ", three instances", 3, 0),
 	postgresSystems("pg-1ms", ", 1 ms away", 1, time.Millisecond), postgresSystems("pg-5ms", ", 5 ms away", 1, 5*time.Millisecond), onMariaDB)
 
 var onFiles = []System{
@@ -119,6 +122,17 @@ var onFiles = []System{
 			return []string{"floor", "-data", filepath.Join(p.data, DataFile), "-socket", p.socket}
 		},
 	},
+}
+
+// withSlack adds a copy of the first system, which is etcd, with keelson's default timer slack.
+func withSlack(list []System) []System {
+	s := list[0]
+	s.Name, s.Base, s.Doc = s.Name+"-slack", s.Name, s.Name+" with a timer slack of 1 ms, as keelson sets for itself"
+	s.slack = time.Millisecond
+	if s.Nodes > 0 {
+		s.port += 20000
+	}
+	return slices.Insert(slices.Clone(list), 1, s)
 }
 
 // clientArgs returns the flags that both etcd and keelson have.
@@ -190,8 +204,11 @@ func (s System) Measures(workload string) bool {
 }
 
 // Loader returns the system that loads data for this one: the fastest one with the same
-// file format.
+// file format. The data of a cluster contains its addresses, so each cluster loads its own.
 func (s System) Loader() System {
+	if s.Nodes > 0 {
+		return s
+	}
 	i := slices.IndexFunc(systems, func(other System) bool {
 		return other.program == s.program && (other.postgres == nil) == (s.postgres == nil) && other.mariadb == s.mariadb && other.Nodes == s.Nodes
 	})

@@ -2,8 +2,11 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,25 +53,36 @@ func (o *object) live(ctx context.Context, c *clientv3.Client, value string) err
 // The requests of a cluster of 1,000 nodes in one second.
 const (
 	clusterNodes = 1000
-	clusterPods  = 5000
+	podsPerNode  = 5
 
 	leaseUpdates  = 100 // each node renews its lease every 10 s
 	podWrites     = 60  // 10 pods come and go, 6 writes each
 	eventCreates  = 30
 	singleGets    = 25
 	statusUpdates = 3 // each node reports its status every 5 minutes
-	podPages      = 1
-	podCounts     = 1
-	clusterRate   = leaseUpdates + podWrites + eventCreates + singleGets + statusUpdates + podPages + podCounts
+
+	// These do not grow with the nodes: kube-apiserver serves most lists from its cache.
+	podPages  = 1
+	podCounts = 1
 
 	// kube-apiserver watches each resource once.
 	clusterResources = 60
 )
 
+// clusterMix returns the requests of one second, shuffled. nodes is a multiple of clusterNodes.
+func clusterMix(nodes int) []byte {
+	perThousand := strings.Repeat("l", leaseUpdates) + strings.Repeat("p", podWrites) + strings.Repeat("e", eventCreates) +
+		strings.Repeat("g", singleGets) + strings.Repeat("s", statusUpdates)
+	kinds := []byte(strings.Repeat(perThousand, nodes/clusterNodes) + strings.Repeat("L", podPages) + strings.Repeat("c", podCounts))
+	rand.New(rand.NewPCG(1, 2)).Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+	return kinds
+}
+
+func clusterRate(nodes int) int { return len(clusterMix(nodes)) }
+
 // cluster sends this mix of requests.
 type cluster struct {
 	env         *Env
-	kinds       []byte // the operations of a second, shuffled
 	leases      []*object
 	nodes       []*object
 	pods        chan *object // pods that no request writes at the moment
@@ -78,64 +92,26 @@ type cluster struct {
 }
 
 func openCluster(ctx context.Context, e *Env) (Runner, error) {
-	if err := e.connect(max(e.Clients, clusterResources)); err != nil {
+	c, err := newCluster(ctx, e, clusterNodes)
+	if err != nil {
 		return nil, err
 	}
-	c := &cluster{env: e, pods: make(chan *object, clusterPods)}
-	for kind, n := range map[byte]int{'l': leaseUpdates, 'p': podWrites, 'e': eventCreates, 'g': singleGets, 's': statusUpdates, 'L': podPages, 'c': podCounts} {
-		for range n {
-			c.kinds = append(c.kinds, kind)
-		}
-	}
-	rand.New(rand.NewPCG(1, 2)).Shuffle(len(c.kinds), func(i, j int) { c.kinds[i], c.kinds[j] = c.kinds[j], c.kinds[i] })
-	if err := c.fill(ctx); err != nil {
+	return &runner{run: c.run, check: c.check}, c.grow(ctx, clusterNodes)
+}
+
+// newCluster returns a cluster without nodes that can grow to most nodes. It starts the
+// watches of kube-apiserver, which ask for no previous values since Kubernetes 1.38.
+func newCluster(ctx context.Context, e *Env, most int) (*cluster, error) {
+	if err := e.connect(clusterResources); err != nil {
 		return nil, err
 	}
-	return &runner{run: c.run, check: func(ctx context.Context) error {
-		return e.expectCount(ctx, "/registry/events/", int(c.events.Load()))
-	}}, nil
-}
-
-// fill creates the initial objects of the cluster and the watches of kube-apiserver.
-func (c *cluster) fill(ctx context.Context) error {
-	for i := range clusterNodes {
-		c.leases = append(c.leases, &object{key: fmt.Sprintf("/registry/leases/kube-node-lease/node-%04d", i)})
-		c.nodes = append(c.nodes, &object{key: fmt.Sprintf("/registry/minions/node-%04d", i)})
-	}
-	pods := make([]*object, clusterPods)
-	err := c.env.each(ctx, clusterPods, func(ctx context.Context, client *clientv3.Client, i int) error {
-		pods[i] = &object{key: fmt.Sprintf("/registry/pods/namespace-%02d/pod-%05d", i%50, i)}
-		for range i % (podSteps + 1) {
-			if err := pods[i].live(ctx, client, value(2*kib)); err != nil {
-				return err
-			}
-		}
-		if i >= clusterNodes {
-			return nil
-		}
-		if err := c.nodes[i].put(ctx, client, value(8*kib)); err != nil {
-			return err
-		}
-		return c.leases[i].put(ctx, client, stamped(kib/2))
-	})
+	lease, err := e.client(0).Grant(ctx, leaseTTL)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, pod := range pods {
-		c.pods <- pod
-	}
-	lease, err := c.env.client(0).Grant(ctx, leaseTTL)
-	if err != nil {
-		return err
-	}
-	c.eventLease = lease.ID
-	return c.watch(ctx)
-}
-
-func (c *cluster) watch(ctx context.Context) (err error) {
-	options := []clientv3.OpOption{clientv3.WithPrevKV(), clientv3.WithProgressNotify()}
-	if c.leaseEvents, err = c.env.watch(ctx, 1, "/registry/leases/", options...); err != nil {
-		return err
+	c := &cluster{env: e, pods: make(chan *object, most*podsPerNode), eventLease: lease.ID}
+	if c.leaseEvents, err = e.watch(ctx, 1, "/registry/leases/", clientv3.WithProgressNotify()); err != nil {
+		return nil, err
 	}
 	busy := []string{"/registry/pods/", "/registry/events/", "/registry/minions/"}
 	for i := range clusterResources - 1 {
@@ -143,17 +119,64 @@ func (c *cluster) watch(ctx context.Context) (err error) {
 		if i < len(busy) {
 			resource = busy[i]
 		}
-		if _, err := c.env.watch(ctx, 1, resource, options...); err != nil {
-			return err
+		if _, err := e.watch(ctx, 1, resource, clientv3.WithProgressNotify()); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return c, nil
+}
+
+func (c *cluster) check(ctx context.Context) error {
+	return c.env.expectCount(ctx, "/registry/events/", int(c.events.Load()))
+}
+
+// grow adds nodes with their leases and pods. The pods are at all steps of their lives.
+func (c *cluster) grow(ctx context.Context, nodes int) error {
+	had := len(c.nodes)
+	var pods []*object
+	for i := had; i < nodes; i++ {
+		c.leases = append(c.leases, &object{key: fmt.Sprintf("/registry/leases/kube-node-lease/node-%06d", i)})
+		c.nodes = append(c.nodes, &object{key: fmt.Sprintf("/registry/minions/node-%06d", i)})
+	}
+	for i := had * podsPerNode; i < nodes*podsPerNode; i++ {
+		pod := &object{key: fmt.Sprintf("/registry/pods/namespace-%02d/pod-%07d", i%50, i), step: i % (podSteps + 1)}
+		if c.pods <- pod; pod.step > 0 {
+			pods = append(pods, pod)
+		}
+	}
+	if err := errors.Join(c.create(ctx, pods, 2*kib), c.create(ctx, c.nodes[had:], 8*kib), c.create(ctx, c.leases[had:], kib/2)); err != nil {
+		return err
+	}
+	_, err := c.leaseEvents.wait(ctx, nodes-had)
+	return err
+}
+
+// create stores new objects, many in a transaction if the server accepts that.
+func (c *cluster) create(ctx context.Context, objects []*object, size int) error {
+	if !c.env.Bulk {
+		return c.env.each(ctx, len(objects), func(ctx context.Context, client *clientv3.Client, i int) error {
+			return objects[i].put(ctx, client, stamped(size))
+		})
+	}
+	groups := slices.Collect(slices.Chunk(objects, bulkPuts/4))
+	return c.env.each(ctx, len(groups), func(ctx context.Context, client *clientv3.Client, i int) error {
+		var puts []clientv3.Op
+		for _, o := range groups[i] {
+			puts = append(puts, clientv3.OpPut(o.key, stamped(size)))
+		}
+		revision, err := succeeded(client.Txn(ctx).Then(puts...).Commit())
+		for _, o := range groups[i] {
+			o.revision = revision
+		}
+		return err
+	})
 }
 
 func (c *cluster) run(ctx context.Context, d time.Duration) (Measured, error) {
 	var renewed atomic.Int64
-	m, err := pacedLoop(ctx, c.env.Clients, c.env.Rate, d, func(ctx context.Context, i int) error {
-		kind := c.kinds[i%len(c.kinds)]
+	kinds := clusterMix(len(c.nodes))
+	m, err := pacedLoop(ctx, c.env.Clients, len(kinds), d, func(ctx context.Context, i int) error {
+		kind := kinds[i%len(kinds)]
 		if kind == 'l' {
 			renewed.Add(1)
 		}
@@ -170,9 +193,9 @@ func (c *cluster) run(ctx context.Context, d time.Duration) (Measured, error) {
 func (c *cluster) do(ctx context.Context, client *clientv3.Client, kind byte) error {
 	switch kind {
 	case 'l':
-		return c.leases[rand.IntN(clusterNodes)].put(ctx, client, stamped(kib/2))
+		return c.leases[rand.IntN(len(c.leases))].put(ctx, client, stamped(kib/2))
 	case 's':
-		return c.nodes[rand.IntN(clusterNodes)].put(ctx, client, value(8*kib))
+		return c.nodes[rand.IntN(len(c.nodes))].put(ctx, client, value(8*kib))
 	case 'p':
 		pod := <-c.pods
 		defer func() { c.pods <- pod }()
@@ -181,11 +204,10 @@ func (c *cluster) do(ctx context.Context, client *clientv3.Client, kind byte) er
 		name := fmt.Sprintf("/registry/events/namespace-%02d/pod.%016x", rand.IntN(50), c.events.Add(1))
 		_, err := succeeded(createTxn(ctx, client, name, value(kib), clientv3.WithLease(c.eventLease)))
 		return err
-	case 'g':
-		name := c.nodes[rand.IntN(clusterNodes)].key
-		resp, err := client.Get(ctx, name)
-		if err == nil && len(resp.Kvs) != 1 {
-			err = fmt.Errorf("%s does not exist", name)
+	case 'g': // Kubernetes 1.38 asks only for the revision, and then reads its cache
+		resp, err := client.Get(ctx, "/registry/minions")
+		if err == nil && len(resp.Kvs) != 0 {
+			err = errors.New("a get of the bare prefix found a key")
 		}
 		return err
 	case 'L':
@@ -196,7 +218,7 @@ func (c *cluster) do(ctx context.Context, client *clientv3.Client, kind byte) er
 		return err
 	default:
 		resp, err := client.Get(ctx, "/registry/minions/", clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err == nil && resp.Count != clusterNodes {
+		if err == nil && resp.Count != int64(len(c.nodes)) {
 			err = fmt.Errorf("the count of nodes is %d", resp.Count)
 		}
 		return err

@@ -217,6 +217,20 @@ func openCatchUp(ctx context.Context, e *Env) (Runner, error) {
 	}, nil
 }
 
+// ReplaceFollower replaces a follower by a node without data, and returns how long that node
+// took to answer a linearizable read.
+func (e *Env) ReplaceFollower(ctx context.Context) (time.Duration, error) {
+	leader, err := e.leader(ctx)
+	if err != nil {
+		return 0, err
+	}
+	m, err := e.join(ctx, leader, (leader+1)%e.Nodes.Processes(), time.Second)
+	if err != nil {
+		return 0, err
+	}
+	return m.Latencies[0], nil
+}
+
 // join replaces node number joining by a new one without data.
 func (e *Env) join(ctx context.Context, leader, joining int, d time.Duration) (Measured, error) {
 	m := Measured{Ops: 1, Extra: map[string]float64{}}

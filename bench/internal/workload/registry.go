@@ -52,7 +52,7 @@ var base = []Spec{
 	{Name: "lease-grant200", Doc: "lease grant, 200 clients", Unit: "grant", Clients: 200, Data: dataEmpty, open: openLeaseGrant},
 	{Name: "keepalive200", Doc: "lease keepalive, 200 clients, one stream each", Unit: "keepalive", Clients: 200, Data: dataEmpty, open: openKeepAlive},
 	{Name: "keepalive-once200", Doc: "lease keepalive, 200 clients, a stream for each keepalive (KeepAliveOnce)", Unit: "keepalive", Clients: 200, Data: dataEmpty, open: openKeepAliveOnce},
-	{Name: "cluster", Doc: "requests of a cluster of 1,000 nodes: lease renewals, pod churn, events, gets, lists, 60 watches", Unit: "request", Clients: 20, Rate: clusterRate, Data: dataEmpty, Scale: 3, open: openCluster},
+	{Name: "cluster", Doc: "requests of a cluster of 1,000 nodes: lease renewals, pod churn, events, gets, lists, 60 watches", Unit: "request", Clients: 20, Rate: clusterRate(clusterNodes), Data: dataEmpty, Scale: 3, open: openCluster},
 	{Name: "count", Doc: "count over 100,000 keys", Unit: "count", Clients: 1, Data: keys(100_000), Shared: true, open: read(count)},
 }
 
@@ -98,6 +98,14 @@ var long = []Spec{
 	},
 	compaction("compact@100k", 100_000),
 	compaction("compact", 1_000_000),
+	{
+		Name: report.Scale, Doc: "the workload `cluster` with more and more nodes, until p99 exceeds 100 ms", Unit: "request", Clients: 1000,
+		Data: dataEmpty, Fresh: true, Rounds: 1, Limit: 10 * time.Minute, Beyond: 40 * time.Second, open: openScale,
+	},
+	{
+		Name: report.Rest, Doc: "200 clients create 50,000 keys and update each once, one lists them in pages, then nothing happens", Unit: "write", Clients: 200,
+		Data: dataEmpty, Fresh: true, Parallel: true, Idle: true, Rounds: 1, Limit: 10 * time.Minute, Beyond: time.Minute, open: openRest,
+	},
 	{
 		Name: "edge", Doc: "an idle Kubernetes of one node, in real time", Unit: "write", Clients: 1,
 		Data: dataEmpty, Parallel: true, Rounds: 1, open: openEdge,

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -150,6 +152,25 @@ func save(ctx context.Context, e *Env, client int) error {
 		return fmt.Errorf("the snapshot has %d bytes; it should have at least %d, and end with a hash after whole sectors", size, least)
 	}
 	return nil
+}
+
+// PutsDuring overwrites random keys until work returns. It returns their rate per second and
+// their p99 in microseconds.
+func (e *Env) PutsDuring(ctx context.Context, work func(context.Context) error) (rate, p99 float64, err error) {
+	if err := e.connect(e.Clients); err != nil {
+		return 0, 0, err
+	}
+	var done atomic.Bool
+	m, _, err := background(ctx, func(ctx context.Context) (Measured, error) {
+		return closedLoop(ctx, e.Clients, math.MaxInt64, func(ctx context.Context, client int) (bool, error) {
+			_, err := e.client(client).Put(ctx, key(e.own(client)), value(e.Data.Size))
+			return !done.Load(), err
+		})
+	}, func(ctx context.Context) (Measured, error) {
+		defer done.Store(true)
+		return Measured{}, work(ctx)
+	})
+	return float64(m.Ops) / m.Elapsed.Seconds(), p99us(m.Latencies), err
 }
 
 // besideUpdates updates keys, first alone and then until work ends. The figures are named

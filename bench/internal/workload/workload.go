@@ -38,8 +38,10 @@ type Spec struct {
 	Fresh bool
 	// Restart: every round restarts the server, and the start is measured, too.
 	Restart bool
-	// Parallel: the systems run at the same time, since only bytes matter.
+	// Parallel: the systems run at the same time, since only bytes and memory matter.
 	Parallel bool
+	// Idle: its window is a period without requests, after which memory is measured again.
+	Idle bool
 	// Nodes: it stops and starts nodes, so it needs a cluster.
 	Nodes  bool
 	Scale  float64 // length of its windows relative to others; 0: the same
@@ -82,6 +84,8 @@ type Env struct {
 	// checked.
 	Forgets bool
 	Nodes   Nodes // of a cluster
+	// CPU returns the CPU time that the server and this process have used so far.
+	CPU func() (server, client time.Duration)
 
 	clients []*clientv3.Client
 }
