@@ -257,7 +257,7 @@ func (m *comparison) describe(a, b *entry) (string, error) {
 	m.first.decodeForDiff(a)
 	m.second.decodeForDiff(b)
 	one := cmp.Or(b, a)
-	if !m.first.selects(one) {
+	if (a == nil || !m.first.selectedBefore(one, a.Value)) && !m.first.selects(one) {
 		return "", nil
 	}
 	m.first.maskDifference(a, b)

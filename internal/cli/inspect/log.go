@@ -82,7 +82,7 @@ func newLog(environ []string) *cobra.Command {
 			if *noStatus && !line.dropStatus() {
 				return nil
 			}
-			if all.selects(e) {
+			if all.selectedBefore(e, e.Before) || all.selects(e) {
 				lines = append(lines, line)
 			}
 			return nil
@@ -237,6 +237,7 @@ func (o *objectReader) changeOf(e *entry) (c change.Change) {
 	case e.Deleted || now.Fields == nil:
 	case e.Created == e.Revision:
 		c = change.Created(now.Fields)
+	case beforeErr != nil && len(e.Before) > 0: // a repair, whose managedFields may be those of an old version
 	case beforeErr != nil:
 		c = change.Last(now.Fields)
 	default:

@@ -80,6 +80,15 @@ func (o *objectReader) selects(e *entry) bool {
 	return false
 }
 
+// selectedBefore reports whether the selector matched the value that an entry replaced.
+func (o *objectReader) selectedBefore(e *entry, value []byte) bool {
+	if len(o.labels) == 0 {
+		return false
+	}
+	before, err := o.decodeUnmasked(e.key, value, e.Revision)
+	return err == nil && o.labels.matches(before)
+}
+
 func (o *objectReader) warnUnmatched(cmd *cobra.Command) {
 	if len(o.unmatched) > 0 {
 		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.unmatched))

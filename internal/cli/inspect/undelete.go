@@ -80,6 +80,7 @@ func newUndelete(environ []string) *cobra.Command {
 	moment := addRevisionFlags(cmd)
 	flags.addSinceFlag(cmd)
 	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
+	noContents := cmd.Flags().Bool("no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
 	apply := addApplyFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		for _, name := range *include {
@@ -95,7 +96,7 @@ func newUndelete(environ []string) *cobra.Command {
 		u.Include = func(reason string) bool {
 			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all")
 		}
-		u.applying = client != nil
+		u.applying, u.noContents = client != nil, *noContents
 		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 			if u.objectReader, err = moment.open(ctx, cmd, flags, environ, true); err != nil {
 				return err
@@ -131,6 +132,7 @@ type undeleter struct {
 	definitions map[string]object.Object // by key
 	current     *entry                   // the object whose manifest is being made
 	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
+	noContents  bool
 
 	skipped    map[string]map[string][]string // names, by reason and kind
 	unreadable []string

@@ -122,25 +122,27 @@ func (u *undeleter) besidesAll(revision int64) (more targets) {
 // contents selects a namespace or a custom resource definition with everything it contains;
 // nil if t is another object.
 func (u *undeleter) contents(t target) *past.Selection {
-	if !t.single() {
+	e := u.parseKey(&past.Version{Key: []byte(t.From)})
+	if !t.single() || u.noContents || !hasContents(e.resource) {
 		return nil
 	}
-	e := u.parseKey(&past.Version{Key: []byte(t.From)})
 	all := targets{t}
-	switch e.resource.Group + "/" + e.resource.Name {
-	case "/namespaces":
+	if e.resource.Name == "namespaces" {
 		all = append(all, target{Range: past.Prefix(u.prefix), match: func(key []byte) bool {
 			return u.parseKey(&past.Version{Key: key}).namespace == e.name
 		}})
 		all = append(all, u.openShift(e.name)...)
-	case "apiextensions.k8s.io/customresourcedefinitions":
+	} else {
 		plural, group, _ := strings.Cut(e.name, ".")
 		all = append(all, target{Range: past.Prefix(u.prefix + group + "/" + plural + "/")})
-	default:
-		return nil
 	}
 	s := all.selection()
 	return &s
+}
+
+// hasContents reports whether deleting an object of the resource deletes the objects in it.
+func hasContents(r object.Resource) bool {
+	return r.Group == "" && r.Name == "namespaces" || r.Group == "apiextensions.k8s.io" && r.Name == "customresourcedefinitions"
 }
 
 // deletion is the last deletion of a key.

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -324,10 +325,20 @@ func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 	if e.namespace != "" {
 		command += " -n " + shellquote.Word(e.namespace)
 	}
-	if e.Deleted && shown > 0 && shown != last {
-		e = versions[shown-1]
-	}
-	if shown != last {
+	container := hasContents(e.resource)
+	emptied := container && (e.Deleted || s.reader.classify(e).Terminating)
+	switch {
+	case shown == last:
+	case emptied: // its last versions are from a time when the contents were already gone
+		for shown > 0 && s.reader.classify(versions[shown-1]).Terminating {
+			shown--
+		}
+		if shown > 0 {
+			command += fmt.Sprintf(" --revision=%d", cmp.Or(versions[shown].Unseen, versions[shown].Revision-1))
+		}
+	case e.Deleted && shown > 0:
+		command += fmt.Sprintf(" --revision=%d", versions[shown-1].Revision)
+	default:
 		command += fmt.Sprintf(" --revision=%d", e.Revision)
 	}
 	s.cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -340,10 +351,12 @@ func (s *webSource) undeleteCommand(versions []*entry, shown int) string {
 			command += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
 		}
 	})
-	if versions[last].Deleted || !s.live {
+	if versions[last].Deleted || !s.live || emptied {
 		return command + " --apply"
 	}
-	if e.resource.Name == "secrets" || e.resource.Name == "namespaces" {
+	if container { // kubectl replace would overwrite everything in it
+		command += " --no-contents"
+	} else if e.resource.Name == "secrets" {
 		command += " --show-secrets"
 	}
 	return command + " | kubectl replace -f -"

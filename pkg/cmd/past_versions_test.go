@@ -1,0 +1,60 @@
+package cmd
+
+import (
+	"fmt"
+	"regexp"
+	"testing"
+)
+
+// TestWebContainerCommands follows the page's commands for a namespace and a definition.
+func TestWebContainerCommands(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const ns, app, crd = "/registry/namespaces/shop", "/registry/configmaps/shop/app", "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io"
+	const terminating = `"deletionTimestamp":"2026-01-02T03:04:05Z",`
+	s.object(app, "v1", "ConfigMap", "", "") // 2
+	s.object("/registry/test.io/ships/bank/argo", "test.io/v1", "Ship", "", "")
+	s.object(ns, "v1", "Namespace", "", "") // 4
+	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
+	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", `"labels":{"a":"b"},`, definition)
+	s.object(ns, "v1", "Namespace", terminating, `,"spec":{"finalizers":["kubernetes"]}`)
+	s.remove(app)
+	s.object(ns, "v1", "Namespace", terminating, "") // 9
+	s.remove(ns)
+	s.object(ns, "v1", "Namespace", "", "")
+	page := visit(t, s.endpoint)
+	for _, tt := range []struct {
+		key               string
+		revision, objects int
+		ending            string
+	}{{ns, 4, 1, "| kubectl replace"}, {crd, 5, 1, "| kubectl replace"}, {ns, 9, 2, "--apply"}, {ns, 10, 2, "--apply"}} {
+		text := page.get(fmt.Sprintf("/object?key=%s&revision=%d", tt.key, tt.revision))
+		found := regexp.MustCompile(`keelson (undelete .*) ` + regexp.QuoteMeta(tt.ending)).FindStringSubmatch(text)
+		if found == nil {
+			t.Fatalf("revision %d has no command with %s:\n%s", tt.revision, tt.ending, text)
+		}
+		prints(t, exitOK, found[1], fmt.Sprint("objects printed: ", tt.objects))
+	}
+}
+
+func TestRemovedLabelIsAChange(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", `"labels":{"app":"web"},`, "") // 2
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
+	prints(t, exitFailed, "diff -n shop -l app=web --revision=2 --from="+s.endpoint, "app: web")
+	prints(t, exitOK, "log -n shop -l app=web --from="+s.endpoint, "metadata.labels")
+}
+
+// TestLogOfRepair: an old version that is written back does not lend its time to the write.
+func TestLogOfRepair(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const key = "/registry/configmaps/shop/a"
+	s.object(key, "v1", "ConfigMap", managed("one", "01"), `,"data":{"0":"1"}`) // 2
+	s.object(key, "v1", "ConfigMap", managed("two", "30"), `,"data":{"0":"2"}`)
+	s.object(key, "v1", "ConfigMap", managed("one", "01"), `,"data":{"0":"1"}`) // 4
+	s.put(key, "damaged")
+	s.object(key, "v1", "ConfigMap", managed("one", "01"), `,"data":{"0":"1"}`) // 6
+	prints(t, exitOK, "log -n shop -o json --from="+s.endpoint, `{"revision":4,"namespace"`, `{"revision":6,"namespace"`)
+}
