@@ -72,13 +72,14 @@ linters:
             - pkg: github.com/keelson-io/keelson/internal/kube
         layer-transport:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services,
-            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
+            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/raftlog
             - pkg: github.com/keelson-io/keelson/internal/raftpeer
             - pkg: github.com/keelson-io/keelson/pkg/listen
             - pkg: github.com/keelson-io/keelson/pkg/historypb
             - pkg: github.com/keelson-io/keelson/pkg/backup
+            - pkg: github.com/keelson-io/keelson/internal/continuous
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/etcdfile
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/kine
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/remote
@@ -115,10 +116,11 @@ linters:
             - pkg: github.com/keelson-io/keelson/internal/mvcc
         layer-log-contract:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services, *transport, *drivers, *driver-contract, *data-model,
-            &log-contract "!${base-path}/{pkg/eventlog,internal/clusterid}/**"]
+            &log-contract "!${base-path}/{pkg/eventlog,internal/clusterid,internal/segment}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/eventlog
             - pkg: github.com/keelson-io/keelson/internal/clusterid
+            - pkg: github.com/keelson-io/keelson/internal/segment
         grpc-codes:
           files:
             - *source

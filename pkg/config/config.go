@@ -88,7 +88,6 @@ type Group struct {
 func New() *Config {
 	c := &Config{Server: embed.DefaultConfig(), Log: defaultLog(), compat: compatFlags(), gates: gatesValue{}, origins: map[string]string{}}
 	c.defineFlags()
-	c.continuousFlags(c.group("Continuous backup and encryption"))
 	return c
 }
 

@@ -27,6 +27,7 @@ func (c *Config) defineFlags() {
 	c.limitFlags(c.group("Limits"))
 	c.compactionFlags(c.group("Compaction"))
 	c.backupFlags(c.group("Backups"))
+	c.continuousFlags(c.group("Continuous backup and encryption"))
 	c.diagnosticFlags(c.group("Logging and diagnostics"))
 	for _, g := range c.groups {
 		units.AllowInFlags(g.Flags)
@@ -153,6 +154,18 @@ func (c *Config) backupFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION, or the region that the server reports)")
 	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` of the S3 server's certificate (default: the system's CAs)")
 	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket into the path of URLs, not into the host name")
+}
+
+func (c *Config) continuousFlags(f *pflag.FlagSet) {
+	b := &c.Server.Backup
+	f.StringVar(&b.Continuous, "continuous-backup", "", "`place` to ship every change to: a directory, or s3://bucket/prefix with the --snapshot-s3 flags (default none)")
+	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is shipped")
+	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that leases and Kubernetes' Events and Leases may wait")
+	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "`time` for which past states can be restored")
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "without data, restore the continuous backup before serving; fail if it cannot be read")
+	f.StringVar(&b.EncryptTo, "backup-encrypt-to", "", "age public `keys` (age1…), or files of them, separated by commas: encrypt the continuous backup and scheduled snapshots")
+	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the age private keys that decrypt backups")
+	f.StringVar(&b.S3SSE, "snapshot-s3-sse", "", "`kind` of server-side encryption to request: AES256, aws:kms or aws:kms:KEY-ID (default: the bucket's setting)")
 }
 
 func (c *Config) diagnosticFlags(f *pflag.FlagSet) {

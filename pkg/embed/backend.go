@@ -118,7 +118,6 @@ func (b *backend) load(ctx context.Context) error {
 	if err := g.load(ctx); err != nil {
 		return err
 	}
-	b.tap(g)
 	access := g.store.Auth()
 	if users, _ := access.Accounts(); users > 0 && !access.Enabled() {
 		b.log.Warn("there are users, but authentication is off, so every client may do everything: see etcdctl auth status and etcdctl auth enable in docs/auth.md")
@@ -217,7 +216,6 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 			b.enter(driver.Ended, g)
 			return err
 		}
-		b.tap(next)
 		next.run()
 		b.shipping.start(next)
 		b.reopened.Add(1)

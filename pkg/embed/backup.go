@@ -46,8 +46,6 @@ type BackupConfig struct {
 
 	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
 	IdentityFile string // --backup-identity-file: age private keys
-
-	parsed *parsedBackup // set by resolve, in its copy
 }
 
 // backupSettings is a BackupConfig that was understood.
@@ -85,7 +83,7 @@ func (s *settings) resolveBackup() error {
 		if err != nil {
 			return flagError("--snapshot-dir and --snapshot-s3-…", err)
 		}
-		b.destination.Place, b.insecure = place, !place.Secure() && !s.Backup.parsed.keys.Encrypts()
+		b.destination.Place, b.insecure = place, !place.Secure() && !s.backupKeys.Encrypts()
 	case c.strayS3():
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")
 	case strings.Contains(c.Dir, "://"):
@@ -100,8 +98,8 @@ func (s *settings) resolveBackup() error {
 		}
 		b.destination.Place = backup.Directory(b.dir)
 	}
-	b.destination.keys, b.destination.dir, b.destination.encrypted = s.Backup.parsed.keys, b.dir, make(map[string]bool)
-	if s.Backup.parsed.keys.Encrypts() {
+	b.destination.keys, b.destination.dir, b.destination.encrypted = s.backupKeys, b.dir, make(map[string]bool)
+	if s.backupKeys.Encrypts() {
 		b.dir = filepath.Join(s.DataDir, "snapshots")
 	}
 	s.backup = &b

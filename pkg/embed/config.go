@@ -14,6 +14,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -190,6 +191,8 @@ type settings struct {
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
 	policy         compactor.Policy
 	backup         *backupSettings // nil: none are made
+	backupKeys     agekey.Keys
+	continuous     continuousSettings
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration
 }
@@ -217,6 +220,9 @@ func (c *Config) setDefaults() {
 	orDefault(&c.AutoCompactionMode, compactor.ModePeriodic)
 	orDefault(&c.AutoCompactionRetention, "0")
 	orDefault(&c.Backup.Retention, DefaultSnapshotRetention)
+	orDefault(&c.Backup.ContinuousInterval, DefaultContinuousInterval)
+	orDefault(&c.Backup.ContinuousLazyInterval, DefaultContinuousLazyInterval)
+	orDefault(&c.Backup.ContinuousRetention, DefaultContinuousRetention)
 	orDefault(&c.HistoryMaxBytes, DefaultHistoryBytes)
 	orDefault(&c.WatchProgressNotifyInterval, DefaultProgressInterval)
 	orDefault(&c.QuotaBackendBytes, DefaultQuotaBytes)

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -26,9 +27,7 @@ const (
 	DefaultContinuousRetention    = 7 * 24 * time.Hour
 )
 
-// parsedBackup has the keys of all backups, and the destination of the continuous one.
-type parsedBackup struct {
-	keys    agekey.Keys
+type continuousSettings struct {
 	bucket  continuous.Bucket // nil without a continuous backup
 	metrics *continuous.Metrics
 }
@@ -44,11 +43,7 @@ func (c *BackupConfig) strayS3() bool {
 
 func (s *settings) resolveContinuous() (err error) {
 	c := &s.Backup
-	orDefault(&c.ContinuousInterval, DefaultContinuousInterval)
-	orDefault(&c.ContinuousLazyInterval, DefaultContinuousLazyInterval)
-	orDefault(&c.ContinuousRetention, DefaultContinuousRetention)
-	c.parsed = &parsedBackup{}
-	if c.parsed.keys, err = agekey.Load(c.EncryptTo, c.IdentityFile); err != nil {
+	if s.backupKeys, err = agekey.Load(c.EncryptTo, c.IdentityFile); err != nil {
 		return err
 	}
 	members, _ := s.Cluster.Members() // validateData has checked them
@@ -65,14 +60,14 @@ func (s *settings) resolveContinuous() (err error) {
 		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", c.ContinuousRetention)
 	case c.RestoreIfEmpty && (len(members) > 1 || s.Cluster.DiscoverySRV != "" || s.Cluster.InitialClusterState == ClusterStateExisting):
 		return errors.New("--restore-if-empty is not for the nodes of a cluster, since an empty node must get its data from the others: remove the flag")
-	case c.RestoreIfEmpty && c.parsed.keys.Encrypts() && !c.parsed.keys.CanDecrypt():
+	case c.RestoreIfEmpty && s.backupKeys.Encrypts() && !s.backupKeys.CanDecrypt():
 		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")
 	}
 	bucket, err := continuous.NewBucket(c.Continuous, c.s3Options(""))
 	if err != nil {
 		return flagError("--continuous-backup", err)
 	}
-	c.parsed.bucket, c.parsed.metrics = bucket, continuous.NewMetrics()
+	s.continuous.bucket, s.continuous.metrics = bucket, continuous.NewMetrics()
 	return nil
 }
 
@@ -98,7 +93,7 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 }
 
 func (s *settings) restore(ctx context.Context, target datalog.Target) (err error) {
-	log, began := s.Logger.WithField("backup", s.Backup.parsed.bucket.String()), time.Now()
+	log, began := s.Logger.WithField("backup", s.continuous.bucket.String()), time.Now()
 	log.Info("there is no data; reading the continuous backup")
 	b, err := s.backupWithData(ctx)
 	if b == nil {
@@ -129,7 +124,7 @@ func (s *settings) restore(ctx context.Context, target datalog.Target) (err erro
 
 // backupWithData returns nil if the location can be read and nothing was ever backed up to it.
 func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, error) {
-	b, err := continuous.Open(ctx, s.Backup.parsed.bucket, s.Backup.parsed.keys)
+	b, err := continuous.Open(ctx, s.continuous.bucket, s.backupKeys)
 	switch {
 	case errors.Is(err, continuous.ErrNoBackup):
 		return nil, nil
@@ -172,18 +167,18 @@ type shipping struct {
 // tapBytes is the memory for batches that are not shipped yet.
 const tapBytes = 16 << 20
 
-// tap prepares the shipping of a generation that is loaded, and does not serve yet.
-func (b *backend) tap(g *generation) {
+// tapped prepares the shipping of a new generation, and returns the log for its store.
+func (b *backend) tapped(log eventlog.Log) eventlog.Log {
 	set := b.set
-	if set.Backup.parsed.bucket == nil {
-		return
+	if set.continuous.bucket == nil {
+		return log
 	}
 	limit := int64(tapBytes)
 	if set.MemoryBytes > 0 {
 		limit = min(limit, set.MemoryBytes/32)
 	}
-	b.shipping = &shipping{tap: continuous.NewTap(g.data, int(limit)), finish: make(chan struct{}), done: make(chan struct{})}
-	g.store.Intercept(b.shipping.tap)
+	b.shipping = &shipping{tap: continuous.NewTap(log, int(limit)), finish: make(chan struct{}), done: make(chan struct{})}
+	return b.shipping.tap
 }
 
 func (s *shipping) start(g *generation) {
@@ -192,7 +187,7 @@ func (s *shipping) start(g *generation) {
 	}
 	b, set := g.backend, g.backend.set
 	opt := continuous.Options{
-		Bucket: set.Backup.parsed.bucket, Keys: set.Backup.parsed.keys, Metrics: set.Backup.parsed.metrics, Log: b.log,
+		Bucket: set.continuous.bucket, Keys: set.backupKeys, Metrics: set.continuous.metrics, Log: b.log,
 		Interval: set.Backup.ContinuousInterval, LazyInterval: set.Backup.ContinuousLazyInterval, Retention: set.Backup.ContinuousRetention,
 		Store: g.store, Tap: s.tap, Name: g.data.Name, Leads: g.data.Leads, Shared: b.node != nil || sharedOf(g.data) != nil,
 		Aside: snapshot.Aside{Beside: set.place.Directory()}, Now: set.Now,
@@ -204,7 +199,7 @@ func (s *shipping) start(g *generation) {
 	opt.Server = set.Name + " on " + cmp.Or(host, "an unknown host")
 	switch bucket := opt.Bucket.(type) {
 	case *backup.S3:
-		if !bucket.Secure() && !set.Backup.parsed.keys.Encrypts() {
+		if !bucket.Secure() && !set.backupKeys.Encrypts() {
 			b.log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 		}
 	case continuous.Directory:

@@ -51,7 +51,7 @@ func (g *generation) load(ctx context.Context) error {
 	b := g.backend
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
-	s, err := store.Open(b.jobs.Context(ctx), g.data, store.Options{
+	s, err := store.Open(b.jobs.Context(ctx), b.tapped(g.data), store.Options{
 		Logger:         b.log,
 		CacheBytes:     b.set.CacheBytes,
 		CacheExpiry:    b.set.cacheExpiry,

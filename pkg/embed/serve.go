@@ -34,7 +34,7 @@ func (s *Server) build() error {
 	set := s.set
 	registry := newRegistry(s.backend)
 	registry.MustRegister(expiryCollector{s})
-	if c := set.Backup.parsed; c.bucket != nil {
+	if c := set.continuous; c.bucket != nil {
 		registry.MustRegister(c.metrics.Collectors()...)
 	}
 	var err error

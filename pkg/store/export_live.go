@@ -6,10 +6,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// Intercept makes the store append to and follow wrapper, which must pass all calls on to the log
-// that was opened. Call it directly after Open.
-func (s *Store) Intercept(wrapper eventlog.Log) { s.log = wrapper }
-
 // ExportLive is Export as if the data were compacted at its current revision. It also returns the
 // position of the exported state, from which the log continues it.
 func (s *Store) ExportLive(ctx context.Context) (*Export, eventlog.Position, error) {
