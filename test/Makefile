@@ -4,6 +4,7 @@
 #   KEELSON_BINARY=path                      this keelson program
 #   KEELSON_TEST_DATASTORE=postgres, =mysql  a keelson on its own PostgreSQL or MariaDB
 #   KEELSON_TEST_DATASTORE=cluster           a cluster of three keelsons
+#   KEELSON_TEST_KUBERNETES=1.36, =1.37      the programs of this Kubernetes instead of the newest
 
 export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 
@@ -21,7 +22,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: all
-all: harness contract gateway etcdctl upstream differential crash sqlite transfer docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
+all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
 
 .PHONY: tools
 tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 10 minutes the first time)
@@ -47,7 +48,11 @@ etcdctl: ## compare the output of etcdctl with etcd and with keelson (1 minute)
 
 .PHONY: upstream
 upstream: ## run etcd's own client-level and end-to-end tests against keelson (10 minutes)
-	$(GOTEST) -timeout 40m -v ./upstream
+	$(GOTEST) -timeout 40m -skip KubernetesStorage -v ./upstream
+
+.PHONY: storage
+storage: ## run Kubernetes' storage correctness test against keelson (2 minutes; the first time also the build)
+	$(GOTEST) -timeout 60m -run KubernetesStorage -v ./upstream
 
 .PHONY: differential
 differential: ## send random requests and watches to etcd and to keelson, and compare the answers (2 minutes)

@@ -38,6 +38,8 @@ func TestAPIServer(t *testing.T) {
 		{"watch from a resource version", watchFrom},
 		{"paged lists", pagedLists},
 		{"consistent lists", consistentLists},
+		{"consistent gets", consistentGets},
+		{"streamed lists", streamedLists},
 		{"events vanish", eventsVanish},
 		{"kill -9 of the backend", killBackend},
 		{"apiserver restart", apiserverRestart},

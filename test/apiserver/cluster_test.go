@@ -148,6 +148,14 @@ func (c *cluster) stored(t *testing.T, prefix string) []string {
 	return strings.Fields(string(out))
 }
 
+// release returns the release of Kubernetes whose programs the tests run.
+func release(t testing.TB) harness.KubeRelease {
+	t.Helper()
+	r, err := harness.Kube()
+	check(t, err)
+	return r
+}
+
 func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

@@ -84,7 +84,7 @@ kind: ClusterConfiguration
 kubernetesVersion: %s
 certificatesDir: %s
 etcd: {local: {dataDir: %s/data, peerCertSANs: [192.0.2.1, 192.0.2.2, 192.0.2.3]}}
-`, address, name, harness.KubeVersion, n.pki(""), n.dir), 0o600))
+`, address, name, release(t).Version, n.pki(""), n.dir), 0o600))
 	n.kubeadm("init", "phase", "certs", "all")
 	return n
 }

@@ -34,6 +34,15 @@ resources:
   providers: [{secretbox: {keys: [{name: one, secret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=}]}}, {identity: {}}]
 `
 
+// storedVersions names the version for kinds that have gained v1 since 1.36. They are still
+// stored in the older version, and keelson prints that one.
+var storedVersions = strings.NewReplacer(
+	"clustertrustbundles.", "clustertrustbundles.v1beta1.",
+	"podcertificaterequests.", "podcertificaterequests.v1beta1.",
+	"devicetaintrules.", "devicetaintrules.v1beta2.",
+	"storageversionmigrations.", "storageversionmigrations.v1beta1.",
+)
+
 // TestObjects: keelson get prints objects of all kinds exactly like kubectl get, which
 // reads them from kube-apiserver.
 func TestObjects(t *testing.T) {
@@ -86,10 +95,11 @@ func TestObjects(t *testing.T) {
 		}
 	}
 	for format, separator := range map[string]string{"yaml": "\n- ", "json": "\n        {\n"} {
-		get := []string{"get", strings.Join(types, ","), "-A", "-o", format}
+		all := strings.Join(types, ",")
 		var different []string
 		for range 5 { // events expire meanwhile
-			got, want := objects(keelson(get...), separator), objects(c.kubectl(t, "", get...), separator)
+			got, want := objects(keelson("get", all, "-A", "-o", format), separator),
+				objects(c.kubectl(t, "", "get", storedVersions.Replace(all), "-A", "-o", format), separator)
 			if len(want) < len(types) {
 				t.Fatalf("kubectl prints %d objects of %d types", len(want), len(types))
 			}
@@ -179,9 +189,14 @@ func (c *cluster) createStubs(t *testing.T, namespace string) []string {
 // kube-apiserver into this test.
 func readStubs(t *testing.T, namespace string) map[schema.GroupVersionResource]string {
 	t.Helper()
-	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes").Output()
+	download, err := release(t).Go(t.Context(), "mod", "download", "-json", "k8s.io/kubernetes")
 	check(t, err)
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(strings.TrimSpace(string(dir)), "test/integration/etcd/data.go"), nil, 0)
+	out, err := download.Output()
+	check(t, err)
+	var module struct{ Dir string }
+	err = json.Unmarshal(out, &module)
+	check(t, err)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(module.Dir, "test/integration/etcd/data.go"), nil, 0)
 	check(t, err)
 	names := map[string]string{"namespace": namespace, "image": "example.com/image:1"}
 	var text func(ast.Expr) string

@@ -232,7 +232,8 @@ func (c *cluster) listShop(t *testing.T) (map[string]*unstructured.Unstructured,
 			if err != nil {
 				return nil, err
 			}
-			if len(found.Items) == 0 && r.Kind != "Lease" && r.Kind != "Event" { // compareObjects checks that these were there
+			// compareObjects checks that the first two were there. Only kubelets create the third.
+			if len(found.Items) == 0 && !slices.Contains([]string{"Lease", "Event", "PodCertificateRequest"}, r.Kind) {
 				return nil, fmt.Errorf("the namespace has no %s", r.Kind)
 			}
 			for _, o := range found.Items {

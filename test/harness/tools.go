@@ -18,8 +18,8 @@ import (
 // require the same versions. The names of cached files contain them.
 const (
 	EtcdVersion = "v3.7.3"
-	KubeVersion = "v1.36.3"
-	KineVersion = "v0.16.4"
+	KubeVersion = "v1.38.0-rc.0" // the newest; see KubeReleases
+	KineVersion = "v0.17.8"
 )
 
 const rootModule = "module github.com/keelson-io/keelson\n"
@@ -33,33 +33,21 @@ type tool struct {
 	env     []string
 }
 
-var kubeLdflags = "-s -w" +
-	" -X k8s.io/component-base/version.gitVersion=" + KubeVersion +
-	" -X k8s.io/component-base/version.gitMajor=1" +
-	" -X k8s.io/component-base/version.gitMinor=36" +
-	" -X k8s.io/component-base/version.gitTreeState=clean" +
-	" -X k8s.io/client-go/pkg/version.gitVersion=" + KubeVersion
-
 var tools = map[string]tool{
-	"etcd":           {"test/tools/etcd", "go.etcd.io/etcd/server/v3", EtcdVersion, "-s -w", nil},
-	"etcdctl":        {"test/tools/etcd", "go.etcd.io/etcd/etcdctl/v3", EtcdVersion, "-s -w", nil},
-	"etcdutl":        {"test/tools/etcd", "go.etcd.io/etcd/etcdutl/v3", EtcdVersion, "-s -w", nil},
-	"kube-apiserver": {"test/apiserver", "k8s.io/kubernetes/cmd/kube-apiserver", KubeVersion, kubeLdflags, nil},
-	"kubeadm":        {"test/apiserver", "k8s.io/kubernetes/cmd/kubeadm", KubeVersion, kubeLdflags, nil},
-	"kubectl":        {"test/apiserver", "k8s.io/kubernetes/cmd/kubectl", KubeVersion, kubeLdflags, nil},
-
-	"kube-controller-manager": {"test/apiserver", "k8s.io/kubernetes/cmd/kube-controller-manager", KubeVersion, kubeLdflags, nil},
+	"etcd":    {"test/tools/etcd", "go.etcd.io/etcd/server/v3", EtcdVersion, "-s -w", nil},
+	"etcdctl": {"test/tools/etcd", "go.etcd.io/etcd/etcdctl/v3", EtcdVersion, "-s -w", nil},
+	"etcdutl": {"test/tools/etcd", "go.etcd.io/etcd/etcdutl/v3", EtcdVersion, "-s -w", nil},
 
 	// Built like kine's own releases. Without cgo it would have another SQLite.
 	"kine": {"bench/tools/kine", "github.com/k3s-io/kine", KineVersion, "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1"}},
 }
 
 // ToolNames returns the programs that BuildTool can build, in order.
-func ToolNames() []string { return slices.Sorted(maps.Keys(tools)) }
+func ToolNames() []string { return append(slices.Sorted(maps.Keys(tools)), kubePrograms...) }
 
 // Tool returns the path of the named program (etcd, etcdctl, etcdutl, kube-apiserver,
 // kube-controller-manager, kubeadm, kubectl, kine). It builds the program from its Go module
-// if the cache does not have it yet.
+// if the cache does not have it yet. Kubernetes' programs are those of [Kube].
 func Tool(t testing.TB, name string) string {
 	t.Helper()
 	path, err := BuildTool(name)
@@ -71,10 +59,22 @@ func Tool(t testing.TB, name string) string {
 
 // BuildTool is Tool for callers that are not tests.
 func BuildTool(name string) (string, error) {
+	if slices.Contains(kubePrograms, name) {
+		release, err := Kube()
+		if err != nil {
+			return "", err
+		}
+		return release.Build(name)
+	}
 	spec, ok := tools[name]
 	if !ok {
 		return "", fmt.Errorf("no tool is called %q", name)
 	}
+	return spec.build(name)
+}
+
+// build returns the path of the program in the cache, and builds it if it is missing.
+func (spec tool) build(name string) (string, error) {
 	bin, err := binDir()
 	if err != nil {
 		return "", err

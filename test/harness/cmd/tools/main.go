@@ -1,5 +1,5 @@
 // Command tools builds every program that the tests run into the cache, so that tests do
-// not take longer the first time.
+// not take longer the first time. With arguments, it builds only those programs.
 package main
 
 import (
@@ -18,7 +18,11 @@ func main() {
 }
 
 func run() error {
-	for _, name := range harness.ToolNames() {
+	names := os.Args[1:]
+	if len(names) == 0 {
+		names = harness.ToolNames()
+	}
+	for _, name := range names {
 		began := time.Now()
 		path, err := harness.BuildTool(name)
 		if err != nil {

@@ -1,0 +1,98 @@
+package harness
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// KubeRelease is a release of Kubernetes whose programs the tests can build.
+type KubeRelease struct {
+	Version   string
+	module    string // directory of the module that requires it
+	toolchain string // if it needs a newer Go than keelson does
+}
+
+// KubeReleases are the supported releases, newest first.
+var KubeReleases = []KubeRelease{
+	{KubeVersion, "test/tools/kubernetes-1.38", "go1.27.3"},
+	{"v1.37.3", "test/tools/kubernetes-1.37", ""},
+	{"v1.36.3", "test/apiserver", ""}, // the tests use its libraries, which compile with keelson's Go
+}
+
+var kubePrograms = []string{"kube-apiserver", "kube-controller-manager", "kubeadm", "kubectl"}
+
+// Kube returns the release that KEELSON_TEST_KUBERNETES names, or else the newest.
+func Kube() (KubeRelease, error) {
+	if name := os.Getenv("KEELSON_TEST_KUBERNETES"); name != "" {
+		return FindKube(name)
+	}
+	return KubeReleases[0], nil
+}
+
+// FindKube returns the release with a name such as 1.37.
+func FindKube(name string) (KubeRelease, error) {
+	var names []string
+	for _, r := range KubeReleases {
+		if r.Name() == name {
+			return r, nil
+		}
+		names = append(names, r.Name())
+	}
+	return KubeRelease{}, fmt.Errorf("no release of Kubernetes is called %q; the tests know %s", name, strings.Join(names, ", "))
+}
+
+// Name returns the version without its patch level, such as 1.37.
+func (r KubeRelease) Name() string { return fmt.Sprint("1.", r.Minor()) }
+
+// Minor returns the minor version, such as 37.
+func (r KubeRelease) Minor() int {
+	minor, _ := strconv.Atoi(strings.Split(r.Version, ".")[1]) // the versions are constants
+	return minor
+}
+
+// KineFlags returns the flags that kube-apiserver needs on kine. With ConsistentGetFromCache,
+// its updates and deletes have no else branch, and kine refuses such transactions.
+func (r KubeRelease) KineFlags() []string {
+	if r.Minor() < 38 {
+		return nil
+	}
+	return []string{"--feature-gates=ConsistentGetFromCache=false"}
+}
+
+// Build returns the path of one of the release's programs, and builds it unless it is in the cache.
+func (r KubeRelease) Build(program string) (string, error) {
+	ldflags := "-s -w" +
+		" -X k8s.io/component-base/version.gitVersion=" + r.Version +
+		" -X k8s.io/component-base/version.gitMajor=1" +
+		" -X k8s.io/component-base/version.gitMinor=" + strconv.Itoa(r.Minor()) +
+		" -X k8s.io/component-base/version.gitTreeState=clean" +
+		" -X k8s.io/client-go/pkg/version.gitVersion=" + r.Version
+	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, ldflags, r.env()}.build(program)
+}
+
+// Go returns a go command in the module that requires the release.
+func (r KubeRelease) Go(ctx context.Context, args ...string) (*exec.Cmd, error) {
+	root, err := Root()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = filepath.Join(root, r.module)
+	cmd.Env = append(append(os.Environ(), "GOWORK=off"), r.env()...)
+	return cmd, nil
+}
+
+// env returns the variables for go. Builds with the same ones share compiled packages.
+func (r KubeRelease) env() []string {
+	// The build takes minutes, so the compiler skips debug information and collects garbage less often.
+	env := []string{"CGO_ENABLED=0", "GOGC=400", "GOMEMLIMIT=3GiB", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -gcflags=all=-dwarf=false"}
+	if r.toolchain != "" {
+		env = append(env, "GOTOOLCHAIN="+r.toolchain) // go downloads it like a module
+	}
+	return env
+}
