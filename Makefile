@@ -310,6 +310,11 @@ bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 27 GB of d
 bench-apiserver: ## compare the CPU time below a real kube-apiserver with etcd's (3 minutes)
 	cd test/apiserver && go test -run '^$$' -bench Backend -benchtime 3x .
 
+.PHONY: bench-kube
+bench-kube: ## compare consistent reads and kubectl commands through real kube-apiservers (8 minutes); bench/README.md
+	cd bench && go run ./kube -readme README.md -versions 1.36,1.37,1.38 reads
+	cd bench && go run ./kube -readme README.md tasks
+
 .PHONY: bench-edge
 bench-edge: ## measure the writes of an idle cluster (10 minutes)
 	cd bench && go run . run -dir $(BENCH_DIR) -workloads edge -rounds 1 -out results-edge.json

@@ -12,7 +12,7 @@ import (
 // Versions of the systems with which keelson is compared.
 const (
 	EtcdVersion = harness.EtcdVersion
-	KineVersion = "v0.16.4"
+	KineVersion = harness.KineVersion
 )
 
 // Build returns the program of a system. It builds the program unless it is in the cache.

@@ -9,6 +9,5 @@
 // Each system on PostgreSQL gets its own database server. Some have several processes, or
 // a proxy that delays the database's answers.
 //
-// kine has its own module, since kine 0.16.4 does not compile with the API of etcd 3.7,
-// which the client here uses.
+// kine has its own module, so that it has exactly the dependencies of its release.
 package systems

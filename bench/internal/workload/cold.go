@@ -19,9 +19,6 @@ func listResource(limit int64) func(ctx context.Context, e *Env, client int) err
 	}
 }
 
-// startPage is the size of the pages with which kube-apiserver fills its caches.
-const startPage = 10_000
-
 // openListAll lets each client list every resource once, as kube-apiservers do when their
 // store is back. Each has its own connection and its own order.
 func openListAll(_ context.Context, e *Env) (Runner, error) {
@@ -36,7 +33,7 @@ func openListAll(_ context.Context, e *Env) (Runner, error) {
 				return false, nil
 			}
 			left[client] = mine[1:]
-			return true, list(ctx, e.client(client), resource(mine[0]), startPage, e.Data.perResource())
+			return true, streamList(ctx, e.client(client), resource(mine[0]), e.Data.perResource())
 		})
 	}}, e.connect(e.Clients * clientsPerConnection)
 }
@@ -45,7 +42,7 @@ func openListAll(_ context.Context, e *Env) (Runner, error) {
 const pastRevisions = 50_000
 
 // openPast watches a random resource from the past, until the watch has caught up. Like
-// kube-apiserver, it asks for previous values.
+// the caches of kube-apiserver 1.38, it asks for no previous values.
 func openPast(ctx context.Context, e *Env) (Runner, error) {
 	if err := e.connect(e.Clients); err != nil {
 		return nil, err
@@ -70,13 +67,13 @@ func openPast(ctx context.Context, e *Env) (Runner, error) {
 func watchPast(ctx context.Context, c *clientv3.Client, prefix string, from, to int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for resp := range c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(from), clientv3.WithPrevKV()) {
+	for resp := range c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(from)) {
 		if err := resp.Err(); err != nil {
 			return err
 		}
 		for _, event := range resp.Events {
 			kv := event.Kv
-			if kv.ModRevision < from || len(kv.Value) == 0 || len(event.PrevKv.GetValue()) != len(kv.Value) {
+			if kv.ModRevision < from || len(kv.Value) == 0 {
 				return fmt.Errorf("the event of %s at revision %d is out of order or incomplete", kv.Key, kv.ModRevision)
 			}
 			from = kv.ModRevision + 1

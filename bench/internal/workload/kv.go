@@ -39,8 +39,7 @@ func (e *Env) own(client int) int {
 	return client + e.Clients*rand.IntN(e.Data.Keys/e.Clients)
 }
 
-// errPutLost describes a bug of kine 0.16.4: its put compares the revision of the key
-// with that of the whole store, and answers success if they differ.
+// errPutLost keeps a system out of the tables that only pretends to put, as kine 0.16 did.
 var errPutLost = errors.New("not supported: a put of an existing key is acknowledged and has no effect")
 
 func (e *Env) tryPut(ctx context.Context) error {
@@ -107,7 +106,8 @@ func (e *Env) checkWritten(ctx context.Context, last []string) error {
 	return e.expectCount(ctx, prefix, e.Data.Keys)
 }
 
-// The transactions below are those of kube-apiserver's etcd3 storage.
+// The transactions below are those of kube-apiserver's etcd3 storage. Since 1.38 it omits the
+// else branches, which never run here, and which kine requires.
 
 func createTxn(ctx context.Context, c *clientv3.Client, key, value string, opts ...clientv3.OpOption) (*clientv3.TxnResponse, error) {
 	return c.Txn(ctx).
@@ -300,7 +300,12 @@ func listWhole(ctx context.Context, e *Env, client int) error {
 }
 
 func listStream(ctx context.Context, e *Env, client int) error {
-	stream, err := e.client(client).GetStream(ctx, prefix, clientv3.WithPrefix())
+	return streamList(ctx, e.client(client), prefix, e.Data.Keys)
+}
+
+// streamList reads the keys with a prefix through RangeStream, as kube-apiserver does since 1.37.
+func streamList(ctx context.Context, c *clientv3.Client, prefix string, want int) error {
+	stream, err := c.GetStream(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
 		return err
 	}
@@ -311,8 +316,8 @@ func listStream(ctx context.Context, e *Env, client int) error {
 		}
 		n += len(part.Kvs)
 	}
-	if n != e.Data.Keys {
-		return fmt.Errorf("streamed list returned %d keys; there are %d", n, e.Data.Keys)
+	if n != want {
+		return fmt.Errorf("streamed list returned %d keys; there are %d", n, want)
 	}
 	return nil
 }
