@@ -16,7 +16,7 @@ import (
 // would block a processor until the disk responds.
 //
 // The kernel can reclaim mapped pages, but they count as the process's resident memory. So
-// the windows cover at most a quarter of Go's memory limit.
+// the windows cover at most a quarter of what Go's memory limit has above smallLimit.
 type mapping struct {
 	file  *os.File
 	began time.Time
@@ -40,6 +40,9 @@ const (
 	// before the window is mapped: a quarter of them, since the rest may be on the disk.
 	firstRound = mappedWindow / PageSize / 4
 	roundTime  = time.Minute
+
+	// Up to smallLimit nothing is mapped: the heap and the executable need all the memory.
+	smallLimit = 128 << 20
 )
 
 // mappedPart is a part of the file.
@@ -63,7 +66,7 @@ func (m *mapping) tick() {
 	if last == round || !m.round.CompareAndSwap(last, round) {
 		return
 	}
-	m.limit.Store(debug.SetMemoryLimit(-1) / 4 / mappedWindow)
+	m.limit.Store((debug.SetMemoryLimit(-1) - smallLimit) / 4 / mappedWindow)
 	for i := range m.parts {
 		if part := m.parts[i].Load(); part != nil {
 			m.used.Add(-part.release(round))
