@@ -240,10 +240,10 @@ func openEdge(ctx context.Context, e *Env) (Runner, error) {
 		return nil, err
 	}
 	c := e.client(0)
-	names := []string{"leader-0", "leader-1", "leader-2", "node-lease", "apiserver-lease", "pod", "node"}
+	names := []string{"leases/leader-0", "leases/leader-1", "leases/leader-2", "leases/node", "leases/apiserver", "pods/pod", "minions/node"}
 	objects := make([]*object, len(names))
 	for i, name := range names {
-		objects[i] = &object{key: "/registry/edge/" + name}
+		objects[i] = &object{key: "/registry/" + name} // the continuous backup ships leases later
 	}
 	writes := func(second int) (due []*object) {
 		if second%2 == 0 {

@@ -1,0 +1,109 @@
+// Command backup measures keelson's continuous backup, beside Litestream on kine. README.md
+// describes the measurements.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keelson-io/keelson/bench/internal/systems"
+)
+
+// bench has the settings of a run.
+type bench struct {
+	dir, minio, litestream string
+	rounds, mib, changes   int
+	window, edge           time.Duration
+
+	setups []setup
+	dirs   int // paths that newDir has returned
+}
+
+var measurements = map[string]func(*bench, context.Context) error{
+	"cost": (*bench).cost, "loss": (*bench).loss, "traffic": (*bench).traffic, "restore": (*bench).restore,
+}
+
+func main() {
+	b := new(bench)
+	flag.StringVar(&b.dir, "dir", os.TempDir(), "`directory` on the disk to be measured; its path must be short")
+	flag.StringVar(&b.minio, "minio", "minio", "MinIO's `program`, for loss and traffic")
+	flag.StringVar(&b.litestream, "litestream", "", "Litestream's `program`; without it only keelson is measured")
+	flag.IntVar(&b.rounds, "rounds", 5, "rounds of cost and loss")
+	flag.DurationVar(&b.window, "duration", 3*time.Second, "length of a round of cost")
+	flag.DurationVar(&b.edge, "edge", 15*time.Minute+10*time.Second, "length of traffic; keelson merges objects every 15 minutes")
+	flag.IntVar(&b.mib, "mib", 1024, "size of the data for restore")
+	flag.IntVar(&b.changes, "changes", 155_808, "writes after the full copy for restore; the default is a day of the workload edge")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := b.run(ctx, flag.Args())
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "backup:", err)
+		os.Exit(1)
+	}
+}
+
+func (b *bench) run(ctx context.Context, names []string) (err error) {
+	if len(names) == 0 || b.rounds < 1 || slices.ContainsFunc(names, func(name string) bool { return measurements[name] == nil }) {
+		return errors.New("name one or more of cost, loss, traffic and restore, with -rounds of at least 1")
+	}
+	debug.SetGCPercent(400) // leaves more CPU time to the servers
+	if b.dir, err = os.MkdirTemp(b.dir, "backup"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+	if err := b.add("keelson", ""); err != nil {
+		return err
+	}
+	if b.litestream != "" {
+		if err := b.add("kine", b.litestream); err != nil {
+			return err
+		}
+	}
+	for _, name := range names {
+		if err := measurements[name](b, ctx); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (b *bench) add(name, litestream string) error {
+	found, err := systems.Find([]string{name})
+	if err != nil {
+		return err
+	}
+	program, err := found[0].Build(cacheDir(), b.dir)
+	if litestream != "" {
+		name += " with Litestream"
+	}
+	b.setups = append(b.setups, setup{name: name, system: found[0], program: program, litestream: litestream})
+	return err
+}
+
+func cacheDir() string {
+	if dir := os.Getenv("KEELSON_CACHE"); dir != "" {
+		return dir
+	}
+	return os.ExpandEnv("$HOME/.cache/keelson")
+}
+
+// heading begins a Markdown table.
+func heading(title string, columns ...string) {
+	fmt.Printf("\n### %s\n\n| system | %s |\n|---|%s\n", title, strings.Join(columns, " | "), strings.Repeat("---:|", len(columns)))
+}
+
+// spread formats the median and the range of values.
+func spread(format string, values []float64) string {
+	slices.Sort(values)
+	n := len(values)
+	return fmt.Sprintf(format+" ("+format+" to "+format+")", (values[(n-1)/2]+values[n/2])/2, values[0], values[n-1])
+}

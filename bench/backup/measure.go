@@ -1,0 +1,293 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/bench/internal/workload"
+)
+
+// newDir returns an unused path.
+func (b *bench) newDir() string {
+	b.dirs++
+	return filepath.Join(b.dir, fmt.Sprint(b.dirs))
+}
+
+// settle is how long a backup gets to ship the end of a round. Both ship once a second.
+const settle = 1200 * time.Millisecond
+
+// cost compares each server with and without its backup, in alternating rounds.
+func (b *bench) cost(ctx context.Context) error {
+	heading("Cost at 200 writers", "updates/s without", "CPU per update without", "throughput with backup", "CPU with backup")
+	for _, s := range b.setups {
+		if err := b.costOf(ctx, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *bench) costOf(ctx context.Context, s setup) error {
+	var servers [2]*server
+	var runners [2]workload.Runner
+	for i, to := range []string{"", b.newDir()} {
+		srv, err := s.start(ctx, b.newDir(), to)
+		if err != nil {
+			return err
+		}
+		defer func() { srv.kill(); _, _ = os.RemoveAll(srv.Dir), os.RemoveAll(to) }() // run removes what is left
+		if runners[i], err = srv.open(ctx, "update200"); err != nil {
+			return err
+		}
+		if _, _, err := srv.round(ctx, runners[i], time.Second); err != nil { // warms up
+			return err
+		}
+		servers[i] = srv
+	}
+	var rates, cpus, rateRatios, cpuRatios []float64
+	for round := range b.rounds {
+		var rate, cpu [2]float64
+		for turn := range 2 {
+			i := (round + turn) % 2
+			var err error
+			if rate[i], cpu[i], err = servers[i].round(ctx, runners[i], b.window); err != nil {
+				return err
+			}
+		}
+		rates, cpus = append(rates, rate[0]), append(cpus, cpu[0])
+		rateRatios, cpuRatios = append(rateRatios, rate[1]/rate[0]), append(cpuRatios, cpu[1]/cpu[0])
+	}
+	fmt.Printf("| %s | %s | %s | %s | %s |\n", s.name, spread("%.0f", rates), spread("%.0f µs", cpus), spread("%.2f×", rateRatios), spread("%.2f×", cpuRatios))
+	return errors.Join(runners[0].Check(ctx), runners[1].Check(ctx))
+}
+
+// round returns operations per second, and microseconds of CPU time per operation.
+func (s *server) round(ctx context.Context, r workload.Runner, d time.Duration) (rate, cpu float64, err error) {
+	if err := r.Prepare(ctx); err != nil {
+		return 0, 0, err
+	}
+	before, err := s.cpu()
+	if err != nil {
+		return 0, 0, err
+	}
+	m, err := r.Run(ctx, d)
+	if err = errors.Join(err, pause(ctx, settle)); err != nil {
+		return 0, 0, err
+	}
+	after, err := s.cpu()
+	return float64(m.Ops) / m.Elapsed.Seconds(), float64((after - before).Microseconds()) / float64(m.Ops), err
+}
+
+// loss kills a server while a client writes, deletes its data, and looks at what a restore has.
+func (b *bench) loss(ctx context.Context) error {
+	store, err := b.startStorage(ctx)
+	if err != nil {
+		return err
+	}
+	defer store.stop()
+	heading("Loss after kill -9 and deletion of the directory, at up to 100 writes/s", "acknowledged writes lost", "age of the oldest of them")
+	for _, s := range b.setups {
+		var writes, ages []float64
+		for range b.rounds {
+			dir := b.newDir()
+			to, _, err := store.location(filepath.Base(dir))
+			if err != nil {
+				return err
+			}
+			lost, age, err := s.lose(ctx, dir, to)
+			if err != nil {
+				return err
+			}
+			writes, ages = append(writes, float64(lost)), append(ages, age.Seconds())
+		}
+		fmt.Printf("| %s | %s | %s |\n", s.name, spread("%.0f", writes), spread("%.2f s", ages))
+	}
+	return nil
+}
+
+func (s setup) lose(ctx context.Context, dir, to string) (lost int, age time.Duration, err error) {
+	srv, err := s.start(ctx, dir, to)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer srv.kill()
+	c, err := srv.Client()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { _ = c.Close() }()
+	var acked []time.Time
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for stop := time.Now().Add(2*time.Second + rand.N(time.Second)); time.Now().Before(stop); { // a random phase of the interval
+		<-tick.C
+		if _, err := write(ctx, c, workload.Key(len(acked)), 1024, 0); err != nil {
+			return 0, 0, err
+		}
+		acked = append(acked, time.Now())
+	}
+	killed := time.Now()
+	srv.kill()
+	if err := os.RemoveAll(filepath.Join(dir, "data")); err != nil {
+		return 0, 0, err
+	}
+	if _, err := s.restore(ctx, dir, to); err != nil {
+		return 0, 0, err
+	}
+	kept, _, err := s.count(ctx, dir, "/registry/pods/")
+	if err != nil || kept == len(acked) {
+		return 0, 0, err
+	}
+	return len(acked) - kept, killed.Sub(acked[kept]), nil
+}
+
+// write writes a key as kube-apiserver does, which kine requires.
+func write(ctx context.Context, c *clientv3.Client, key string, size int, revision int64) (int64, error) {
+	resp, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).
+		Then(clientv3.OpPut(key, workload.Value(size))).Else(clientv3.OpGet(key)).Commit()
+	if err != nil {
+		return 0, err
+	}
+	if !resp.Succeeded {
+		return 0, fmt.Errorf("%s is not at revision %d", key, revision)
+	}
+	return resp.Header.Revision, nil
+}
+
+// count starts a server on restored data. It returns the number of keys with a prefix, and the time of the start.
+func (s setup) count(ctx context.Context, dir, prefix string) (int, time.Duration, error) {
+	srv, err := s.start(ctx, dir, "")
+	if err != nil {
+		return 0, 0, err
+	}
+	defer srv.kill()
+	c, err := srv.Client()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { _ = c.Close() }()
+	resp, err := c.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil {
+		return 0, 0, err
+	}
+	return int(resp.Count), srv.Ready, nil
+}
+
+// traffic runs the workload edge on all setups at once, and scales their requests to a day.
+func (b *bench) traffic(ctx context.Context) error {
+	store, err := b.startStorage(ctx)
+	if err != nil {
+		return err
+	}
+	defer store.stop()
+	lazy := b.setups[0]
+	lazy.name, lazy.system = "keelson, `--continuous-backup-interval=1m`", lazy.system.With("--continuous-backup-interval=1m")
+	setups := slices.Insert(slices.Clone(b.setups), 1, lazy)
+	rows := make([]string, len(setups))
+	var runs []func() error
+	for i, s := range setups {
+		dir := b.newDir()
+		to, c, err := store.location(filepath.Base(dir))
+		if err != nil {
+			return err
+		}
+		srv, err := s.start(ctx, dir, to)
+		if err != nil {
+			return err
+		}
+		defer srv.kill()
+		runner, err := srv.open(ctx, "edge")
+		if err != nil {
+			return err
+		}
+		runs = append(runs, func() error {
+			writes, others, bytes := c.writes.Load(), c.others.Load(), c.bytes.Load()
+			m, err := runner.Run(ctx, b.edge)
+			daily := func(n int64) float64 { return float64(n) * 24 / m.Elapsed.Hours() }
+			writes, others, bytes = c.writes.Load()-writes, c.others.Load()-others, c.bytes.Load()-bytes
+			rows[i] = fmt.Sprintf("| %s | %.0f | %.0f | %.0f MB |\n", s.name, daily(writes+others), daily(writes), daily(bytes)/1e6)
+			return err
+		})
+	}
+	var group errgroup.Group
+	for _, run := range runs {
+		group.Go(run)
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	heading("Traffic per day of `edge`, from "+b.edge.String(), "requests", "PUT, POST and LIST among them", "bodies sent and received")
+	for _, row := range rows {
+		fmt.Print(row)
+	}
+	return nil
+}
+
+// restore restores a full copy and the changes after it. Only keelson is measured, since kine
+// needs minutes to load that much.
+func (b *bench) restore(ctx context.Context) error {
+	s, dir, to, data := b.setups[0], b.newDir(), b.newDir(), workload.Data{Keys: b.mib * 256, Size: 4096}
+	srv, err := s.start(ctx, dir, "")
+	if err != nil {
+		return err
+	}
+	err = workload.Load(ctx, srv.env, data)
+	if srv.kill(); err != nil {
+		return err
+	}
+	if srv, err = s.start(ctx, dir, to); err != nil {
+		return err
+	}
+	defer srv.kill()
+	if err := srv.change(ctx, b.changes); err != nil {
+		return err
+	}
+	srv.Stop() // ships the rest
+	if err := os.RemoveAll(filepath.Join(dir, "data")); err != nil {
+		return err
+	}
+	began := time.Now()
+	peak, err := s.restore(ctx, dir, to)
+	if err != nil {
+		return err
+	}
+	took := time.Since(began)
+	keys, ready, err := s.count(ctx, dir, "/registry/")
+	if want := data.Keys + min(changers, b.changes); err != nil || keys != want {
+		return errors.Join(err, fmt.Errorf("%d of %d keys were restored", keys, want))
+	}
+	heading(fmt.Sprintf("Restore of %d MiB and %d changes", b.mib, b.changes), "time", "peak memory", "the next start")
+	fmt.Printf("| %s | %.1f s | %d MiB | %.1f s |\n", s.name, took.Seconds(), peak>>20, ready.Seconds())
+	return errors.Join(os.RemoveAll(dir), os.RemoveAll(to))
+}
+
+const changers = 200
+
+// change renews leases n times in all, with the average size of the writes of the workload edge.
+func (s *server) change(ctx context.Context, n int) error {
+	c, err := s.Client()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	group, ctx := errgroup.WithContext(ctx)
+	for w := range changers {
+		group.Go(func() (err error) {
+			var revision int64
+			for i := w; i < n && err == nil; i += changers {
+				revision, err = write(ctx, c, fmt.Sprint("/registry/leases/kube-system/", w), 612, revision)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
