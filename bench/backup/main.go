@@ -20,9 +20,9 @@ import (
 
 // bench has the settings of a run.
 type bench struct {
-	dir, minio, litestream string
-	rounds, mib, changes   int
-	window, edge           time.Duration
+	dir, minio, litestream     string
+	rounds, keys, mib, changes int
+	window, edge               time.Duration
 
 	setups []setup
 	dirs   int // paths that newDir has returned
@@ -38,6 +38,7 @@ func main() {
 	flag.StringVar(&b.minio, "minio", "minio", "MinIO's `program`, for loss and traffic")
 	flag.StringVar(&b.litestream, "litestream", "", "Litestream's `program`; without it only keelson is measured")
 	flag.IntVar(&b.rounds, "rounds", 5, "rounds of cost and loss")
+	flag.IntVar(&b.keys, "keys", 20_000, "keys that cost updates; at least 200")
 	flag.DurationVar(&b.window, "duration", 3*time.Second, "length of a round of cost")
 	flag.DurationVar(&b.edge, "edge", 15*time.Minute+10*time.Second, "length of traffic; keelson merges objects every 15 minutes")
 	flag.IntVar(&b.mib, "mib", 1024, "size of the data for restore")
@@ -52,8 +53,8 @@ func main() {
 }
 
 func (b *bench) run(ctx context.Context, names []string) (err error) {
-	if len(names) == 0 || b.rounds < 1 || slices.ContainsFunc(names, func(name string) bool { return measurements[name] == nil }) {
-		return errors.New("name one or more of cost, loss, traffic and restore, with -rounds of at least 1")
+	if len(names) == 0 || b.rounds < 1 || b.keys < 200 || slices.ContainsFunc(names, func(name string) bool { return measurements[name] == nil }) {
+		return errors.New("name one or more of cost, loss, traffic and restore, with at least 1 round and 200 keys")
 	}
 	debug.SetGCPercent(400) // leaves more CPU time to the servers
 	if b.dir, err = os.MkdirTemp(b.dir, "backup"); err != nil {

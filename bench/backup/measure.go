@@ -37,54 +37,66 @@ func (b *bench) cost(ctx context.Context) error {
 }
 
 func (b *bench) costOf(ctx context.Context, s setup) error {
-	var servers [2]*server
-	var runners [2]workload.Runner
+	var sides [2]*side
 	for i, to := range []string{"", b.newDir()} {
 		srv, err := s.start(ctx, b.newDir(), to)
 		if err != nil {
 			return err
 		}
-		defer func() { srv.kill(); _, _ = os.RemoveAll(srv.Dir), os.RemoveAll(to) }() // run removes what is left
-		if runners[i], err = srv.open(ctx, "update200"); err != nil {
+		defer func() {
+			srv.kill()
+			_, _ = os.RemoveAll(srv.Dir), os.RemoveAll(to) // run removes what is left
+		}()
+		runner, err := srv.open(ctx, "update200", b.keys)
+		if err != nil {
 			return err
 		}
-		if _, _, err := srv.round(ctx, runners[i], time.Second); err != nil { // warms up
+		warm := &side{server: srv, runner: runner}
+		if err := warm.round(ctx, time.Second); err != nil {
 			return err
 		}
-		servers[i] = srv
+		sides[i] = &side{server: srv, runner: runner}
+		if sides[i].cpuBefore, err = srv.cpu(); err != nil {
+			return err
+		}
 	}
-	var rates, cpus, rateRatios, cpuRatios []float64
+	var ratios []float64
 	for round := range b.rounds {
-		var rate, cpu [2]float64
 		for turn := range 2 {
-			i := (round + turn) % 2
-			var err error
-			if rate[i], cpu[i], err = servers[i].round(ctx, runners[i], b.window); err != nil {
+			if err := sides[(round+turn)%2].round(ctx, b.window); err != nil {
 				return err
 			}
 		}
-		rates, cpus = append(rates, rate[0]), append(cpus, cpu[0])
-		rateRatios, cpuRatios = append(rateRatios, rate[1]/rate[0]), append(cpuRatios, cpu[1]/cpu[0])
+		ratios = append(ratios, sides[1].rates[round]/sides[0].rates[round])
 	}
-	fmt.Printf("| %s | %s | %s | %s | %s |\n", s.name, spread("%.0f", rates), spread("%.0f µs", cpus), spread("%.2f×", rateRatios), spread("%.2f×", cpuRatios))
-	return errors.Join(runners[0].Check(ctx), runners[1].Check(ctx))
+	var micros [2]float64 // over all rounds, so that full copies and merges count
+	for i, side := range sides {
+		cpu, err := side.cpu()
+		if err = errors.Join(err, side.runner.Check(ctx)); err != nil {
+			return err
+		}
+		micros[i] = float64((cpu - side.cpuBefore).Microseconds()) / float64(side.ops)
+	}
+	fmt.Printf("| %s | %s | %.0f µs | %s | %.2f× |\n", s.name, spread("%.0f", sides[0].rates), micros[0], spread("%.2f×", ratios), micros[1]/micros[0])
+	return nil
 }
 
-// round returns operations per second, and microseconds of CPU time per operation.
-func (s *server) round(ctx context.Context, r workload.Runner, d time.Duration) (rate, cpu float64, err error) {
-	if err := r.Prepare(ctx); err != nil {
-		return 0, 0, err
+// side is one of two servers that are compared.
+type side struct {
+	*server
+	runner    workload.Runner
+	cpuBefore time.Duration
+	ops       int
+	rates     []float64 // operations per second, by round
+}
+
+func (s *side) round(ctx context.Context, d time.Duration) error {
+	if err := s.runner.Prepare(ctx); err != nil {
+		return err
 	}
-	before, err := s.cpu()
-	if err != nil {
-		return 0, 0, err
-	}
-	m, err := r.Run(ctx, d)
-	if err = errors.Join(err, pause(ctx, settle)); err != nil {
-		return 0, 0, err
-	}
-	after, err := s.cpu()
-	return float64(m.Ops) / m.Elapsed.Seconds(), float64((after - before).Microseconds()) / float64(m.Ops), err
+	m, err := s.runner.Run(ctx, d)
+	s.ops, s.rates = s.ops+m.Ops, append(s.rates, float64(m.Ops)/m.Elapsed.Seconds())
+	return errors.Join(err, pause(ctx, settle))
 }
 
 // loss kills a server while a client writes, deletes its data, and looks at what a restore has.
@@ -205,7 +217,7 @@ func (b *bench) traffic(ctx context.Context) error {
 			return err
 		}
 		defer srv.kill()
-		runner, err := srv.open(ctx, "edge")
+		runner, err := srv.open(ctx, "edge", 0)
 		if err != nil {
 			return err
 		}

@@ -125,12 +125,13 @@ func (s *server) kill() {
 	s.env.Close()
 }
 
-// open loads the data of a workload, and connects it.
-func (s *server) open(ctx context.Context, name string) (workload.Runner, error) {
+// open loads keys for a workload, and connects it.
+func (s *server) open(ctx context.Context, name string, keys int) (workload.Runner, error) {
 	specs, err := workload.Find([]string{name})
 	if err != nil {
 		return nil, err
 	}
+	specs[0].Data.Keys = keys
 	if err := workload.Load(ctx, s.env, specs[0].Data); err != nil {
 		return nil, err
 	}
