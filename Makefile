@@ -319,6 +319,22 @@ bench-kube: ## compare consistent reads and kubectl commands through real kube-a
 bench-edge: ## measure the writes of an idle cluster (10 minutes)
 	cd bench && go run . run -dir $(BENCH_DIR) -workloads edge -rounds 1 -out results-edge.json
 
+LITESTREAM_VERSION = 0.5.10
+KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/litestream
+BENCH_BACKUP = mkdir -p $(BENCH_DIR) && cd bench && go run ./backup -dir $(BENCH_DIR) -minio $(KEELSON_MINIO) -litestream $(KEELSON_LITESTREAM)
+
+.PHONY: bench-backup
+bench-backup: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## measure the cost, loss and restore of the continuous backup, beside Litestream (5 minutes)
+	$(BENCH_BACKUP) cost loss restore
+
+.PHONY: bench-backup-traffic
+bench-backup-traffic: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## count the continuous backup's requests and bytes for an idle cluster (16 minutes)
+	$(BENCH_BACKUP) traffic
+
+$(KEELSON_CACHE)/litestream-%/bin/litestream:
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_LITESTREAM to a litestream program" >&2; exit 1; }
+	micromamba create -y -q -p $(KEELSON_CACHE)/litestream-$* -c conda-forge 'litestream=$*'
+
 .PHONY: bench-postgres
 bench-postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' -out results-postgres.json
