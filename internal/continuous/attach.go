@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,6 +17,15 @@ var errConflict = errors.New("this server's data is NOT backed up")
 
 // attach finds where shipping continues. It claims the bucket, and begins a timeline if necessary.
 func (s *Shipper) attach(ctx context.Context) error {
+	s.detached = cmp.Or(s.detached, s.Now().Unix())
+	if s.writer != 0 {
+		if err := checkClaim(ctx, s.Bucket, s.writer, s.claim); errors.Is(err, errDamaged) {
+			s.Log.WithError(err).Warn("the location of the continuous backup was replaced or emptied; attaching again")
+			s.writer = 0
+		} else if err != nil {
+			return err
+		}
+	}
 	if !s.probed {
 		if err := probe(ctx, s.Bucket); err != nil {
 			return err
@@ -33,7 +43,10 @@ func (s *Shipper) attach(ctx context.Context) error {
 		if err := create(ctx, s.Bucket, name, claim.encode()); err != nil {
 			return err
 		}
-		s.writer, s.fenced = b.writer+1, false
+		s.writer, s.claim, s.fenced = b.writer+1, claim.ID, false
+		if newest.tip.Keys != "" && !s.Keys.Encrypts() {
+			s.Log.Warn("the continuous backup was encrypted, but --backup-encrypt-to is not set: all data is now uploaded unencrypted")
+		}
 		// The previous writer may have added objects until now.
 		if newest, reason, err = s.survey(ctx, b); err != nil {
 			return err
@@ -44,9 +57,9 @@ func (s *Shipper) attach(ctx context.Context) error {
 			return err
 		}
 	}
-	s.tip, s.gap = newest.tip, false
+	s.tip, s.gap, s.detached = newest.tip, false, 0
 	s.tip.ID = newest.start.ID
-	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, shipped: s.tip.End.Position})
+	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, claim: s.claim, shipped: s.tip.End.Position})
 	return nil
 }
 
@@ -89,7 +102,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		return newest, reasonRestored, nil
 	case newest.Problem != "" && (sameData || continues):
 		return newest, reasonDamaged, nil
-	case newest.Problem == "" && newest.Newest.Revision <= 1: // there is nothing to protect
+	case newest.Empty(): // there is nothing to protect
 		return newest, reasonFirst, nil
 	case continues, sameData && compacted:
 		return newest, reasonGap, nil
@@ -108,7 +121,7 @@ func (s *Shipper) fork(ctx context.Context, number int64, reason string) (Timeli
 	revision, _ := s.Store.Revision()
 	h := header{
 		ID: rand.Text(), Name: fmt.Sprintf(timelineName, number), Data: s.name, End: start, Revision: revision,
-		Time: s.Now().Unix(), Reason: reason, Keys: s.Keys.Fingerprint,
+		Time: s.Now().Unix(), Since: s.detached, Reason: reason, Keys: s.Keys.Fingerprint,
 	}
 	if err := create(ctx, s.Bucket, h.Name, frame{header: h}.encode()); err != nil {
 		return Timeline{}, err
@@ -123,6 +136,16 @@ func (s *Shipper) fork(ctx context.Context, number int64, reason string) (Timeli
 }
 
 var errSuperseded = errors.New("another server has claimed the backup")
+
+// checkClaim returns errDamaged if the bucket is no longer the one that this writer has claimed.
+func checkClaim(ctx context.Context, bucket Bucket, writer int64, id string) error {
+	name := fmt.Sprintf(writerName, writer)
+	claim, err := (&Backup{bucket: bucket}).named(ctx, name)
+	if err == nil && claim.ID != id {
+		return damaged(name, "it belongs to another backup")
+	}
+	return err
+}
 
 // checkFence returns errSuperseded if a later writer exists.
 func checkFence(ctx context.Context, b Bucket, writer int64) error {

@@ -158,10 +158,15 @@ type Timeline struct {
 	FullCopies []Moment `json:"fullCopies"` // the first one begins the restorable window
 	Newest     Moment   `json:"newest"`     // ends it
 	Bytes      int64    `json:"bytes"`
-	Encrypted  bool     `json:"encrypted"`
+	Encrypted  bool     `json:"encrypted"`         // all full copies and the newest change
 	Problem    string   `json:"problem,omitempty"` // damage that shows without reading everything
 
 	start, tip header // of the timeline's own object, and of its last intact frame
+}
+
+// Empty reports whether nothing was ever written. Users and leases do not raise the revision.
+func (t Timeline) Empty() bool {
+	return t.Problem == "" && t.Newest.Revision <= 1 && t.tip.End.Position == 0
 }
 
 // Timelines describes the timelines that have not expired, the oldest first.
@@ -175,6 +180,16 @@ func (b *Backup) Timelines(ctx context.Context) (all []Timeline, err error) {
 			d, err := b.describe(ctx, t)
 			if err != nil {
 				return err
+			}
+			if lost := t.lostCopy(); lost != nil && t == b.newest() {
+				d.Problem = lost.Error()
+			}
+			for i := 0; d.Encrypted && i < len(t.fulls); i++ {
+				manifest, err := b.named(ctx, t.fulls[i].name())
+				if err != nil && !errors.Is(err, errDamaged) {
+					return err
+				}
+				d.Encrypted = err != nil || manifest.Keys != ""
 			}
 			if all = append(all, d); d.Problem != "" {
 				damage = errDamaged

@@ -39,7 +39,7 @@ func (l listing) expired(cutoff time.Time) (names []string) {
 		keep := len(t.fulls)
 		for ; keep > 0 && (!covered || kept < 2); kept++ {
 			keep--
-			covered = covered || t.fulls[keep].time <= cutoff.Unix()
+			covered = covered || t.fulls[keep].time <= cutoff.Unix() && !slices.Contains(t.backdated, t.fulls[keep])
 		}
 		for _, c := range t.fulls[:keep] {
 			names = append(append(names, c.name()), t.attached[c]...)

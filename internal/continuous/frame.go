@@ -58,6 +58,7 @@ type header struct {
 	Times  map[eventlog.Position]int64 `json:"times,omitempty"`  // log: of urgent batches without a put or delete
 	Hash   uint32                      `json:"hash,omitempty"`   // full copy: of the live data
 	Reason string                      `json:"reason,omitempty"` // timeline: why it began
+	Since  int64                       `json:"since,omitempty"`  // timeline: when its server first tried to begin it
 	Server string                      `json:"server,omitempty"` // writer: its name and host
 }
 

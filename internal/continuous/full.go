@@ -80,10 +80,10 @@ func (k *keeper) awaitChain(ctx context.Context, p *progress, position eventlog.
 	signal(k.Tap.wake)
 	for {
 		switch now := k.progress.Load(); {
-		case now.writer != p.writer:
+		case now.claim != p.claim:
 			return errSuperseded
 		case now.timeline != p.timeline || now.shipped >= position:
-			return checkFence(ctx, k.Bucket, p.writer)
+			return errors.Join(checkClaim(ctx, k.Bucket, p.writer, p.claim), checkFence(ctx, k.Bucket, p.writer))
 		default:
 			select {
 			case <-now.next:

@@ -91,6 +91,10 @@ func (k *keeper) look(ctx context.Context, b *Backup, p *progress) (*objects, er
 		k.reattach.Store(true)
 		return nil, damaged(fmt.Sprintf(timelineName, p.timeline), "it or its writer's claim is missing")
 	}
+	if err := checkClaim(ctx, k.Bucket, p.writer, p.claim); err != nil {
+		k.reattach.Store(true)
+		return nil, err
+	}
 	if t.number != p.timeline {
 		err = errSuperseded
 	} else {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -58,12 +59,13 @@ func (f fullCopy) part(i int64) string { return f.name() + fmt.Sprintf(partSuffi
 
 // objects are the objects of one timeline.
 type objects struct {
-	number   int64
-	fulls    []fullCopy            // those with a manifest, the oldest first
-	attached map[fullCopy][]string // parts and markers, also without a manifest
-	log      []logObject           // in order
-	covered  []string              // log objects that a merged one has replaced
-	bytes    int64
+	number    int64
+	fulls     []fullCopy            // those with a manifest, the oldest first
+	attached  map[fullCopy][]string // parts and markers, also without a manifest
+	log       []logObject           // in order
+	covered   []string              // log objects that a merged one has replaced
+	backdated []fullCopy            // their time is before that of an earlier copy, so the clock was wrong
+	bytes     int64
 }
 
 // listing is what the names in a bucket say.
@@ -102,9 +104,18 @@ func parseListing(sizes map[string]int64) listing {
 			l.writer = max(l.writer, n)
 		}
 	}
+	var latest int64
 	for _, n := range slices.Sorted(maps.Keys(byNumber)) {
-		byNumber[n].sort()
-		l.timelines = append(l.timelines, byNumber[n])
+		t := byNumber[n]
+		t.sort()
+		l.timelines = append(l.timelines, t)
+		for _, f := range t.fulls {
+			if f.time < latest {
+				t.backdated = append(t.backdated, f)
+			} else if f.time <= time.Now().Unix() { // a time in the future says nothing about later copies
+				latest = f.time
+			}
+		}
 	}
 	return l
 }
@@ -122,6 +133,16 @@ func (t *objects) sort() {
 		}
 		return covered
 	})
+}
+
+// lostCopy returns an error if the timeline has no full copy, although one was verified.
+func (t *objects) lostCopy() error {
+	for c, names := range t.attached {
+		if len(t.fulls) == 0 && (slices.Contains(names, c.name()+provenSuffix) || slices.Contains(names, c.name()+checkedSuffix)) {
+			return damaged(c.name(), "it is missing, so timeline %d has no complete full copy", t.number)
+		}
+	}
+	return nil
 }
 
 // after returns the log objects that may have batches after a position.

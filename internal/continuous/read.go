@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,9 @@ func (q Query) before(f fullCopy) bool {
 
 // bases returns the full copies that can be used, the best first.
 func (q Query) bases(t *objects) []fullCopy {
-	fulls := slices.DeleteFunc(slices.Clone(t.fulls), func(f fullCopy) bool { return !q.before(f) })
+	fulls := slices.DeleteFunc(slices.Clone(t.fulls), func(f fullCopy) bool {
+		return !q.before(f) || !q.At.IsZero() && slices.Contains(t.backdated, f)
+	})
 	since := Query{Revision: q.Since.Revision, At: q.Since.Time}
 	for q.History && len(fulls) > 1 && (q.Since == Moment{} || !since.before(fulls[len(fulls)-1])) {
 		fulls = fulls[:len(fulls)-1]
@@ -65,6 +68,9 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 			continue
 		}
 		if len(bases) == 0 {
+			if err := t.lostCopy(); err != nil && newest {
+				return nil, fmt.Errorf("%w; if keelson snapshot status shows an earlier timeline, --timeline selects it", err)
+			}
 			if newest && len(t.log) > 0 {
 				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
 			}
@@ -95,10 +101,14 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 // checkGap refuses a time after the end of src if the server is known to have had later changes.
 func (b *Backup) checkGap(ctx context.Context, src *Source, next *objects, at time.Time) error {
 	start, err := b.named(ctx, fmt.Sprintf(timelineName, next.number))
-	if err == nil && (start.Reason == reasonGap || start.Reason == reasonDamaged) && at.After(src.Time) {
+	if err != nil || !at.After(src.Time) {
+		return err
+	}
+	if start.Reason == reasonGap || start.Reason == reasonDamaged || at.Unix() >= cmp.Or(start.Since, start.Time) {
 		return fmt.Errorf("the backup has a gap at that time, before timeline %d: %s; %s", next.number, start.Reason, src.lastRestorable())
 	}
-	return err
+	src.Warnings = append(src.Warnings, fmt.Sprintf("that time is between timelines %d and %d: the backup has no changes that were made between them", src.Timeline, next.number))
+	return nil
 }
 
 // readTimeline falls back to an older full copy if one is damaged.

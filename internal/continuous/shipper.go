@@ -45,6 +45,7 @@ type progress struct {
 	timeline int64
 	id       string
 	writer   int64
+	claim    string // the ID of the writer's claim
 	shipped  eventlog.Position
 	next     chan struct{} // closed when a newer one is published
 }
@@ -52,6 +53,7 @@ type progress struct {
 // Shipper ships the log of one store.
 type Shipper struct {
 	Options
+	local bool // the bucket is a directory, which a mount can replace at any time
 
 	progress   atomic.Pointer[progress] // timeline 0 before the first attach
 	wanted     atomic.Int64             // a position that the keeper waits for
@@ -65,6 +67,8 @@ type Shipper struct {
 	writer   int64 // this server's claim; 0 if it has none
 	fenced   bool  // a later claim exists, so only a timeline with this data may be continued
 	gap      bool  // the batches after tip are compacted
+	claim    string
+	detached int64 // Unix time of the first attempt to attach since the last success
 	name     string
 	tip      header // of the last frame
 	uploaded time.Time
@@ -73,8 +77,9 @@ type Shipper struct {
 // NewShipper returns a Shipper, which Run starts.
 func NewShipper(opt Options) *Shipper {
 	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
+	_, local := opt.Bucket.(Directory)
 	opt.Bucket = counted{opt.Bucket, opt.Metrics}
-	s := &Shipper{Options: opt, keep: make(chan struct{}, 1)}
+	s := &Shipper{Options: opt, local: local, keep: make(chan struct{}, 1)}
 	s.progress.Store(&progress{next: make(chan struct{})})
 	return s
 }
@@ -82,7 +87,7 @@ func NewShipper(opt Options) *Shipper {
 func (s *Shipper) publish(p *progress) {
 	p.next = make(chan struct{})
 	old := s.progress.Swap(p)
-	if close(old.next); old.timeline != p.timeline || old.writer != p.writer || old.id != p.id {
+	if close(old.next); old.timeline != p.timeline || old.claim != p.claim || old.id != p.id {
 		s.Metrics.restorable.Set(0)
 		s.restorable.Store(0)
 		signal(s.keep)
@@ -154,6 +159,9 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 		s.resign(ctx)
 		return false, nil
 	}
+	if s.attached && s.local {
+		s.attached = checkClaim(ctx, s.Bucket, s.writer, s.claim) == nil
+	}
 	if s.reattach.Swap(false) || !s.attached {
 		s.Metrics.behind(time.Now())
 		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
@@ -172,7 +180,7 @@ func (s *Shipper) resign(ctx context.Context) {
 	if s.attached && checkFence(ctx, s.Bucket, s.writer) == nil {
 		_ = s.ship(ctx, true, true) // otherwise the next leader ships it
 	}
-	if s.writer != 0 {
+	if s.detached = 0; s.writer != 0 {
 		s.attached, s.writer, s.fenced, s.gap = false, 0, false, false
 		s.publish(&progress{})
 	}

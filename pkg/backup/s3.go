@@ -188,7 +188,7 @@ func (s *S3) object(name string) string { return path.Join(s.prefix, name) }
 
 func (s *S3) connect(c *credentials.Credentials, transport http.RoundTripper) (*minio.Client, error) {
 	return minio.New(s.host, &minio.Options{
-		Creds: c, Secure: s.secure, Transport: transport, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
+		Creds: c, Secure: s.secure, Transport: checkedListings{transport}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
 	})
 }
 

@@ -127,7 +127,7 @@ func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, erro
 	b, err := continuous.Open(ctx, s.continuous.bucket, s.backupKeys)
 	switch {
 	case errors.Is(err, continuous.ErrNoBackup):
-		return nil, nil
+		return nil, s.refuseSnapshots(ctx)
 	case errors.Is(err, os.ErrNotExist):
 		return nil, fmt.Errorf("%w: mount the volume that has the backup, or create the directory if this is the first start", err)
 	case err != nil:
@@ -135,11 +135,26 @@ func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, erro
 	}
 	timelines, err := b.Timelines(ctx)
 	for _, t := range timelines {
-		if t.Newest.Revision > 1 || t.Problem != "" {
+		if !t.Empty() {
 			return b, err
 		}
 	}
-	return nil, err
+	if err != nil {
+		return nil, err
+	}
+	return nil, s.refuseSnapshots(ctx)
+}
+
+// refuseSnapshots fails if the location has scheduled snapshots with data. They are not restored
+// automatically, since they may be much older than the lost data.
+func (s *settings) refuseSnapshots(ctx context.Context) error {
+	sizes, err := s.continuous.bucket.Sizes(ctx)
+	for name := range sizes {
+		if _, revision, _, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix)); ok && revision > 1 {
+			return fmt.Errorf("%s has scheduled snapshots, but no continuous backup with data: restore one with keelson snapshot restore", s.continuous.bucket)
+		}
+	}
+	return err
 }
 
 // refuseEmpty keeps --restore-if-empty from serving an empty database that already existed.

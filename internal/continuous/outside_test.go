@@ -1,0 +1,117 @@
+package continuous
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/agekey"
+)
+
+func TestVolumeMountedLate(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "backup")
+	s := newServer(t, Directory(dir), "a")
+	s.put("a", "1")
+	s.sync()
+	must(t, os.Rename(dir, dir+".volume"))
+	s.Options.Bucket = Directory(dir)
+	s.restart(s.Options)
+	s.put("a", "2")
+	s.sync()
+	must(t, errors.Join(os.RemoveAll(dir), os.Rename(dir+".volume", dir)))
+	s.put("a", "3")
+	must(t, s.flush())
+	for revision, want := range s.states {
+		s.expect(Query{Revision: revision}, want)
+	}
+	s.sync()
+	s.expectReasons(reasonFirst)
+}
+
+func TestDataWithoutKeysIsProtected(t *testing.T) {
+	m := newMemBucket()
+	a := newServer(t, m, "a")
+	_, err := a.Store.LeaseGrant(t.Context(), 1, 60)
+	must(t, err)
+	a.sync()
+	if err := newServer(t, m, "b").flush(); !errors.Is(err, errConflict) {
+		t.Error(err)
+	}
+}
+
+func TestForgottenEncryption(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	must(t, err)
+	s := newServer(t, newMemBucket(), "a")
+	s.Keys, err = agekey.Load(id.Recipient().String(), "")
+	must(t, err)
+	var log strings.Builder
+	logger := logrus.New()
+	logger.SetOutput(&log)
+	s.Options.Log = logrus.NewEntry(logger)
+	s.put("a", "")
+	for _, encrypted := range []bool{true, false} {
+		s.restart(s.Options)
+		s.sync()
+		b, err := Open(t.Context(), s.Bucket, s.Keys)
+		must(t, err)
+		timelines, err := b.Timelines(t.Context())
+		must(t, err)
+		if timelines[0].Encrypted != encrypted || strings.Contains(log.String(), "uploaded unencrypted") == encrypted {
+			t.Errorf("encrypted: %t, but %+v\n%s", encrypted, timelines, &log)
+		}
+		s.Keys = agekey.Keys{}
+	}
+}
+
+func TestBetweenTimelines(t *testing.T) {
+	m := newMemBucket()
+	old, next := newServer(t, m, "same"), newServer(t, &faulty{Bucket: m, failAt: 1}, "same")
+	revision := old.put("a", "old")
+	old.sync()
+	next.clock.Add(100)
+	expectError(t, next.flush(), "injected")
+	next.put("a", "during the outage")
+	during := next.Now()
+	next.clock.Add(100)
+	next.sync()
+	_, err := read(t, m, old.Keys, Query{At: during})
+	expectError(t, err, "has a gap at that time")
+	src, err := read(t, m, old.Keys, Query{At: during.Add(-50 * time.Second)})
+	must(t, err)
+	if dump(t, src) != old.states[revision] || len(src.Warnings) != 1 {
+		t.Errorf("warnings: %q", src.Warnings)
+	}
+
+	// A lost manifest does not silently select the earlier timeline.
+	delete(m.objects, m.names("t00000002-full-")[0])
+	_, err = read(t, m, old.Keys, Query{})
+	expectError(t, err, "--timeline selects it")
+	old.expect(Query{Timeline: 1}, old.states[revision])
+}
+
+func TestFullCopyFromClockThatIsBehind(t *testing.T) {
+	const start = 1_700_000_000
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.clock.Store(start)
+	revision := s.put("a", "good")
+	s.sync()
+	at, first := s.Now(), m.names("-full-")[0]
+	s.put("a", "mistake")
+	s.clock.Store(60)
+	s.sync()
+	s.clock.Store(start + 100)
+	s.sync()
+	s.expect(Query{At: at}, s.states[revision])
+	if !slices.Contains(m.names("-full-"), first) {
+		t.Errorf("%s was removed within the retention", first)
+	}
+}
