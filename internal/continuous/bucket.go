@@ -40,7 +40,7 @@ func NewBucket(location string, s3 backup.S3Options) (Bucket, error) {
 	case strings.HasPrefix(location, backup.S3Scheme):
 		s3.URL = location
 		return backup.NewS3(s3)
-	case strings.Contains(location, "://"):
+	case strings.Contains(location, "://"), strings.HasPrefix(strings.ToLower(location), "s3:"), strings.HasPrefix(location, "s3//"):
 		return nil, fmt.Errorf("%w: use a directory or %sbucket/prefix", backup.ErrUsage, backup.S3Scheme)
 	}
 	dir, err := filepath.Abs(location)
