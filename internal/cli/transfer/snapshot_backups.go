@@ -104,12 +104,17 @@ func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command,
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
 	members, _ := r.data.Config.Server.Cluster.Members() // target has checked them
-	raised, err := r.continuous.RaisedRevision(ctx, r.data.Flags.Changed("initial-cluster") && len(members) > 1)
+	cluster := r.data.Flags.Changed("initial-cluster") && len(members) > 1
+	raised, err := r.continuous.RaisedRevision(ctx, cluster)
 	if err != nil {
 		return nil, errors.Join(err, src.Close())
 	}
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
+	}
+	if cluster && r.bumpRevision == 0 { // the nodes must agree, so the time cannot raise the revision
+		cli.Warnf(cmd, "if a cluster was restored from this backup before and has shipped nothing to it, its revisions will repeat: "+
+			"in that case restore every node with --bump-revision=%d --mark-compacted, using the same number on all", time.Now().UnixMilli())
 	}
 	revision := src.State().Revision
 	r.bumpRevision += uint64(raised - revision)
