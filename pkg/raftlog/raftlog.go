@@ -216,6 +216,9 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 		err = d.leadsTo(head.Position)
 	}
 	if err == nil {
+		err = d.checkSameWrites(local)
+	}
+	if err == nil {
 		err = d.noteApplied(head.Position)
 	}
 	if err != nil {
@@ -272,7 +275,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l.cancel = cancel
-	for _, fn := range []func(context.Context) error{l.node.run, l.behind.Run} {
+	for _, fn := range []func(context.Context) error{l.node.run, l.behind.Run, l.node.disk.watchWAL} {
 		l.stopped.Go(func() {
 			if err := fn(run); err != nil {
 				l.stop(err)

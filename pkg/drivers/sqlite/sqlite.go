@@ -318,6 +318,9 @@ func (l *Log) readState(copied bool) error {
 	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
 		return err
 	}
+	if err := l.checkEnd(); err != nil {
+		return l.advise(classify(err), copied)
+	}
 	err := l.writer.query(func(row row) error {
 		newest := rowOf(row)
 		r, err := newest.Loaded()

@@ -1,0 +1,72 @@
+package raftlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// walCheckInterval is how often the WAL is checked for removal. Until that is detected,
+// entries go to an unlinked file.
+const walCheckInterval = 2 * time.Second
+
+// checkSameWrites returns an eventlog.ErrCorrupt if the database's newest batch cannot come
+// from this Raft log. Positions alone do not show that a database belongs to another store.
+func (d *disk) checkSameWrites(local *sqlite.Log) error {
+	if d.begun == nil && d.marked != firstIndex { // the batch's entry may be before the mark
+		return nil
+	}
+	at, id, err := local.NewestBatch()
+	if errors.Is(err, eventlog.ErrCorrupt) {
+		return nil // Load reports it, if it matters
+	}
+	if err != nil {
+		return err
+	}
+	_, entries, _, err := d.everything()
+	if log := (Inspection{Durable: d.begun, entries: entries}); err != nil || !log.Contradicts(at, id[:]) {
+		return err
+	}
+	return fmt.Errorf("%w: the database and the Raft log %s have different writes at position %d, so one of them comes from another cluster or server: put the right one back, or %s",
+		eventlog.ErrCorrupt, d.dir, at, joinAgain)
+}
+
+// watchWAL returns an error when the WAL's newest file has been removed, and nil when ctx ends.
+func (d *disk) watchWAL(ctx context.Context) error {
+	ticker := time.NewTicker(walCheckInterval)
+	defer ticker.Stop()
+	for seen := ""; ; {
+		// Other errors, such as too many open files, say nothing about the WAL.
+		if newest, err := d.newestFile(); err == nil || errors.Is(err, fs.ErrNotExist) {
+			if newest == "" || newest < seen {
+				return fmt.Errorf("somebody has removed the Raft log in %s, so this node cannot store writes: %s", d.walDir(), joinAgain)
+			}
+			seen = newest
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// newestFile returns the name of the WAL's newest file, or "". Names sort by age.
+func (d *disk) newestFile() (name string, err error) {
+	d.walMu.Lock()
+	defer d.walMu.Unlock()
+	files, err := os.ReadDir(d.walDir())
+	for _, f := range files {
+		if strings.HasSuffix(f.Name(), ".wal") {
+			name = f.Name()
+		}
+	}
+	return name, err
+}
