@@ -71,7 +71,7 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 			if err := t.lostCopy(); err != nil && newest {
 				return nil, fmt.Errorf("%w; if keelson snapshot status shows an earlier timeline, --timeline selects it", err)
 			}
-			if newest && len(t.log) > 0 {
+			if newest {
 				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
 			}
 			continue

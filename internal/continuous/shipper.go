@@ -72,6 +72,7 @@ type Shipper struct {
 	name     string
 	tip      header // of the last frame
 	uploaded time.Time
+	audited  time.Time
 }
 
 // NewShipper returns a Shipper, which Run starts.
@@ -79,7 +80,7 @@ func NewShipper(opt Options) *Shipper {
 	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
 	_, local := opt.Bucket.(Directory)
 	opt.Bucket = counted{opt.Bucket, opt.Metrics}
-	s := &Shipper{Options: opt, local: local, keep: make(chan struct{}, 1)}
+	s := &Shipper{Options: opt, local: local, audited: time.Now(), keep: make(chan struct{}, 1)}
 	s.progress.Store(&progress{next: make(chan struct{})})
 	return s
 }
@@ -99,6 +100,8 @@ const (
 	maxPause    = 30 * time.Second // between attempts to ship
 	logInterval = time.Minute      // between messages about a lasting failure
 	finalTries  = 3
+
+	auditInterval = 2 * time.Minute // each audit takes two requests
 )
 
 // Run ships until ctx ends. Once finish is closed, it ships what is left and returns whether the
@@ -145,7 +148,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 		case <-wake:
 			woken = true
 		case <-finish:
-			final, finish, failures = true, nil, 0
+			final, finish, failures, s.audited = true, nil, 0, time.Time{}
 		case <-ctx.Done():
 		}
 	}
@@ -159,9 +162,7 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 		s.resign(ctx)
 		return false, nil
 	}
-	if s.attached && s.local {
-		s.attached = checkClaim(ctx, s.Bucket, s.writer, s.claim) == nil
-	}
+	s.attached = s.attached && s.audit(ctx) == nil // otherwise attach finds and reports the cause
 	if s.reattach.Swap(false) || !s.attached {
 		s.Metrics.behind(time.Now())
 		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
@@ -173,6 +174,19 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	}
 	s.attached = err == nil
 	return true, err
+}
+
+// audit checks that the bucket is still this writer's. Uploads succeed in an emptied bucket, and an
+// idle server has no upload that could meet the fence.
+func (s *Shipper) audit(ctx context.Context) error {
+	if time.Since(s.audited) >= auditInterval {
+		s.audited = time.Now()
+		return errors.Join(checkClaim(ctx, s.Bucket, s.writer, s.claim), checkFence(ctx, s.Bucket, s.writer))
+	}
+	if s.local {
+		return checkClaim(ctx, s.Bucket, s.writer, s.claim)
+	}
+	return nil
 }
 
 // resign ships what is left, in case no other server takes over, and gives up the claim.

@@ -1,0 +1,72 @@
+package continuous
+
+import (
+	"testing"
+	"time"
+)
+
+func TestEmptiedBucketIsFilledAgain(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.put("a", "1")
+	s.sync()
+	clear(m.objects)
+	s.put("b", "2")
+	s.audited = time.Time{}
+	s.sync()
+	s.expect(Query{}, s.live())
+}
+
+func TestShutdownRefillsEmptiedBucket(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.put("a", "1")
+	s.sync()
+	clear(m.objects)
+	finish := make(chan struct{})
+	close(finish)
+	if !s.Shipper.Run(t.Context(), finish) {
+		t.Fatal("the shutdown did not ship everything")
+	}
+	s.expect(Query{}, s.live())
+}
+
+// takenOver returns a server that has shipped everything, and has then lost its bucket to another.
+func takenOver(t *testing.T) (*server, *memBucket) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.put("a", "1")
+	s.put("b", "2")
+	s.sync()
+	diverged := newServer(t, m, "a")
+	diverged.put("c", "3")
+	diverged.sync()
+	return s, m
+}
+
+func TestIdleServerNoticesTakeover(t *testing.T) {
+	s, _ := takenOver(t)
+	s.audited = time.Time{}
+	expectError(t, s.flush(), "NOT backed up")
+}
+
+func TestShutdownNoticesTakeover(t *testing.T) {
+	s, _ := takenOver(t)
+	finish := make(chan struct{})
+	close(finish)
+	if s.Shipper.Run(t.Context(), finish) {
+		t.Fatal("the shutdown reports a complete backup")
+	}
+}
+
+func TestTimelineWithoutObjectsIsMentioned(t *testing.T) {
+	s, m := takenOver(t)
+	for _, name := range m.names("t00000002-") {
+		delete(m.objects, name)
+	}
+	src, err := read(t, m, s.Keys, Query{})
+	must(t, err)
+	if got := dump(t, src); got != s.live() || len(src.Warnings) != 1 {
+		t.Errorf("restored %s with the warnings %q", got, src.Warnings)
+	}
+}
