@@ -22,7 +22,7 @@ jobs:
       - uses: actions/cache@v5
         with:
           path: ~/.cache/keelson/bin
-          key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'Makefile') }}
+          key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:
           JOB: ${{ matrix.job }}
