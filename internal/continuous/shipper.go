@@ -120,7 +120,9 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 		switch {
 		case ctx.Err() != nil:
 			return false
-		case err == nil && final && (!leads || s.restorable.Load() == s.progress.Load().timeline):
+		case err == nil && final && !leads:
+			return s.finishStandby(ctx)
+		case err == nil && final && s.restorable.Load() == s.progress.Load().timeline:
 			return true
 		case err == nil:
 			if !logged.IsZero() {
