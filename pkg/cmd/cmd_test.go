@@ -38,6 +38,8 @@ func command(dir string, args ...string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Dir = dir
 	cmd.Env = []string{beCommand + "=1", "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}
+	// A test that forgets its mock must reach neither AWS nor a metadata service.
+	cmd.Env = append(cmd.Env, "AWS_ENDPOINT_URL_S3=unset://", "AWS_EC2_METADATA_DISABLED=true")
 	return cmd
 }
 
