@@ -12,7 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// errConflict: the bucket belongs to another server's data.
+// errConflict: the bucket belongs to another server's data, or needs encryption.
 var errConflict = errors.New("this server's data is NOT backed up")
 
 // attach finds where shipping continues. It claims the bucket, and begins a timeline if necessary.
@@ -44,9 +44,6 @@ func (s *Shipper) attach(ctx context.Context) error {
 			return err
 		}
 		s.writer, s.claim, s.fenced = b.writer+1, claim.ID, false
-		if newest.tip.Keys != "" && !s.Keys.Encrypts() {
-			s.Log.Warn("the continuous backup was encrypted, but --backup-encrypt-to is not set: all data is now uploaded unencrypted")
-		}
 		// The previous writer may have added objects until now.
 		if newest, reason, err = s.survey(ctx, b); err != nil {
 			return err
@@ -73,6 +70,9 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		if newest, err = b.describe(ctx, b.newest()); err != nil {
 			return newest, "", err
 		}
+	}
+	if newest.tip.Keys != "" && !s.Keys.Encrypts() {
+		return newest, "", fmt.Errorf("%w: the backup is encrypted: set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted", errConflict)
 	}
 	// After this, the store has everything that an earlier leader can have shipped.
 	if err := s.Store.Fence(ctx); err != nil {

@@ -33,7 +33,7 @@ func NewMetrics() *Metrics {
 		return c
 	}
 	m.active = gauge("active", "1 if this server is the one that ships the log.")
-	m.conflict = gauge("conflict", "1 if this server does not ship because the backup has other data.")
+	m.conflict = gauge("conflict", "1 if this server does not ship because the backup has other data or needs encryption.")
 	m.restorable = gauge("restorable", "1 if the current timeline has a full copy.")
 	m.timeline = gauge("timeline", "The timeline that this server ships to.")
 	m.revision = gauge("revision", "The newest revision that this server has shipped.")

@@ -5,12 +5,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"filippo.io/age"
-	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/agekey"
 )
@@ -49,25 +47,31 @@ func TestDataWithoutKeysIsProtected(t *testing.T) {
 func TestForgottenEncryption(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
 	must(t, err)
-	s := newServer(t, newMemBucket(), "a")
+	m := newMemBucket()
+	s := newServer(t, m, "a")
 	s.Keys, err = agekey.Load(id.Recipient().String(), "")
 	must(t, err)
-	var log strings.Builder
-	logger := logrus.New()
-	logger.SetOutput(&log)
-	s.Options.Log = logrus.NewEntry(logger)
 	s.put("a", "")
-	for _, encrypted := range []bool{true, false} {
-		s.restart(s.Options)
-		s.sync()
-		b, err := Open(t.Context(), s.Bucket, s.Keys)
-		must(t, err)
-		timelines, err := b.Timelines(t.Context())
-		must(t, err)
-		if timelines[0].Encrypted != encrypted || strings.Contains(log.String(), "uploaded unencrypted") == encrypted {
-			t.Errorf("encrypted: %t, but %+v\n%s", encrypted, timelines, &log)
-		}
-		s.Keys = agekey.Keys{}
+	s.restart(s.Options)
+	s.sync()
+	before, keys := m.names(""), s.Keys
+
+	s.Keys = agekey.Keys{}
+	s.restart(s.Options)
+	s.put("b", "")
+	if err := s.flush(); !errors.Is(err, errConflict) || !slices.Equal(m.names(""), before) {
+		t.Fatalf("without the key: %v; the objects were %q and are %q", err, before, m.names(""))
+	}
+
+	s.Keys = keys
+	s.restart(s.Options)
+	s.sync()
+	b, err := Open(t.Context(), m, keys)
+	must(t, err)
+	timelines, err := b.Timelines(t.Context())
+	must(t, err)
+	if len(timelines) != 1 || !timelines[0].Encrypted || timelines[0].Newest.Revision != 3 {
+		t.Errorf("with the key again: %+v", timelines)
 	}
 }
 

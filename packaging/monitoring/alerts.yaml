@@ -134,7 +134,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is not backed up: its continuous backup belongs to other data"
+          summary: "{{ $labels.instance }} is not backed up: its continuous backup belongs to other data or needs encryption"
           runbook: "Do not delete the backup: this server may have lost its data. Follow the error `NOT backed up` in the log. See docs/continuous-backup.md."
 
       - alert: KeelsonContinuousBackupIncomplete
