@@ -122,9 +122,9 @@ race: ## run the other packages with the race detector
 .PHONY: lint
 lint: $(GOLANGCI) ## check formatting and run the linters, on all modules
 	go mod tidy -diff
-	@set -e; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
-		echo "lint $$module"; (cd $$module && $(GOLANGCI) run ./...); \
-	done
+	@status=0; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
+		echo "lint $$module"; (cd $$module && $(GOLANGCI) run ./...) || status=1; \
+	done; exit $$status
 
 $(GOLANGCI):
 	mkdir -p $(KEELSON_CACHE)/bin

@@ -21,7 +21,7 @@ trap 'rm -rf "$work"' EXIT
 rm -rf "$out"
 mkdir -p "$out" "$work/files/man" "$work/files/completions"
 
-cp -R LICENSE README.md ARCHITECTURE.md CHANGELOG.md docs packaging/systemd packaging/monitoring packaging/keelson.yaml "$work/files"
+cp -R LICENSE README.md ARCHITECTURE.md CHANGELOG.md SECURITY.md CONTRIBUTING.md docs packaging/systemd packaging/monitoring packaging/keelson.yaml "$work/files"
 go run ./packaging/man "$work/files/man"
 go build -ldflags "$LDFLAGS" -o "$work/keelson" .
 for shell in bash zsh fish; do

@@ -30,7 +30,7 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 	if !isS3 {
 		location = strings.TrimPrefix(location, "file://")
 		if info, err := os.Stat(location); err != nil || !info.IsDir() {
-			return found, nil //nolint:nilerr // opening the file reports it
+			return found, nil // opening the file reports it
 		}
 	}
 	bucket, err := continuous.NewBucket(location, S3Options())

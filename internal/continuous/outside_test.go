@@ -19,7 +19,7 @@ func TestVolumeMountedLate(t *testing.T) {
 	s.put("a", "1")
 	s.sync()
 	must(t, os.Rename(dir, dir+".volume"))
-	s.Options.Bucket = Directory(dir)
+	s.Bucket = Directory(dir)
 	s.restart(s.Options)
 	s.put("a", "2")
 	s.sync()

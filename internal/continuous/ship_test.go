@@ -234,7 +234,7 @@ func TestOtherDataStaysOut(t *testing.T) {
 	a.sync()
 	a.expect(Query{}, a.live())
 
-	b.Options.Bucket = newMemBucket() // as the error advises
+	b.Bucket = newMemBucket() // as the error advises
 	b.restart(b.Options)
 	b.sync()
 	b.expect(Query{}, b.live())

@@ -24,7 +24,7 @@ func checkLostDatabase(dir string) error {
 	}
 	in, err := Inspect(dir)
 	if err != nil {
-		return nil // the node is new, or opening the Raft log reports it
+		return nil //nolint:nilerr // the node is new, or opening the Raft log reports it
 	}
 	if _, err := os.Lstat(path + "-wal"); errors.Is(err, fs.ErrNotExist) && in.beginsEmpty() {
 		return nil

@@ -38,7 +38,7 @@ type member struct {
 	lessor *lease.Lessor
 	log    *memlog.Log
 	grpc   *grpc.Server
-	fences atomic.Int64 // how often the server asked the store to catch up
+	fences *atomic.Int64 // how often the server asked the store to catch up
 
 	dialer      func(context.Context, string) (net.Conn, error)
 	conn        *grpc.ClientConn
@@ -88,7 +88,7 @@ func startMember(t testing.TB, opt memberOptions) *member {
 	if opt.disk == nil {
 		opt.disk = new(memlog.Disk)
 	}
-	m := &member{log: opt.disk.Open(nil)}
+	m := &member{log: opt.disk.Open(nil), fences: new(atomic.Int64)}
 	if opt.responses == nil {
 		opt.responses = NewResponseBudget(0)
 	}
@@ -140,7 +140,7 @@ func startMember(t testing.TB, opt memberOptions) *member {
 	if opt.wrap != nil {
 		data.Store = opt.wrap(m.store)
 	}
-	data.Store = countedFences{data.Store, &m.fences}
+	data.Store = countedFences{data.Store, m.fences}
 	if opt.lessor != nil {
 		data.Lessor = opt.lessor(m.lessor)
 	}
@@ -352,25 +352,10 @@ func TestStopEndsStreams(t *testing.T) {
 	}
 }
 
-// countingFences is a store that counts fences.
-type countingFences struct {
-	Store
-	fences atomic.Int32
-}
-
-func (s *countingFences) Fence(ctx context.Context) error {
-	s.fences.Add(1)
-	return s.Store.Fence(ctx)
-}
-
 // TestReadsFence: a read fences once, or not at all if it is serializable. The request
 // itself is not changed.
 func TestReadsFence(t *testing.T) {
-	counting := &countingFences{}
-	m := startMember(t, memberOptions{wrap: func(s Store) Store {
-		counting.Store = s
-		return counting
-	}})
+	m := startMember(t, memberOptions{})
 	kv := &kvServer{Server: m.server}
 	for _, serializable := range []bool{false, true} {
 		get := &pb.RangeRequest{Key: []byte("k"), Serializable: serializable}
@@ -380,11 +365,11 @@ func TestReadsFence(t *testing.T) {
 			"range": func() error { _, err := kv.Range(t.Context(), get); return err },
 			"txn":   func() error { _, err := kv.Txn(t.Context(), txn); return err },
 		} {
-			counting.fences.Store(0)
+			m.fences.Store(0)
 			if err := read(); err != nil {
 				t.Fatal(err)
 			}
-			if n := counting.fences.Load(); (n == 0) != serializable || n > 1 || get.Serializable != serializable {
+			if n := m.fences.Load(); (n == 0) != serializable || n > 1 || get.Serializable != serializable {
 				t.Errorf("%s, serializable %v: %d fences, and then %v", name, serializable, n, get)
 			}
 		}
