@@ -99,7 +99,7 @@ func cacheDir() string {
 
 // heading begins a Markdown table.
 func heading(title string, columns ...string) {
-	fmt.Printf("\n### %s\n\n| system | %s |\n|---|%s\n", title, strings.Join(columns, " | "), strings.Repeat("---:|", len(columns)))
+	fmt.Fprintf(os.Stdout, "\n### %s\n\n| system | %s |\n|---|%s\n", title, strings.Join(columns, " | "), strings.Repeat("---:|", len(columns)))
 }
 
 // spread formats the median and the range of values.

@@ -77,7 +77,7 @@ func (b *bench) costOf(ctx context.Context, s setup) error {
 		}
 		micros[i] = float64((cpu - side.cpuBefore).Microseconds()) / float64(side.ops)
 	}
-	fmt.Printf("| %s | %s | %.0f µs | %s | %.2f× |\n", s.name, spread("%.0f", sides[0].rates), micros[0], spread("%.2f×", ratios), micros[1]/micros[0])
+	fmt.Fprintf(os.Stdout, "| %s | %s | %.0f µs | %s | %.2f× |\n", s.name, spread("%.0f", sides[0].rates), micros[0], spread("%.2f×", ratios), micros[1]/micros[0])
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (b *bench) loss(ctx context.Context) error {
 			}
 			writes, ages = append(writes, float64(lost)), append(ages, age.Seconds())
 		}
-		fmt.Printf("| %s | %s | %s |\n", s.name, spread("%.0f", writes), spread("%.2f s", ages))
+		fmt.Fprintf(os.Stdout, "| %s | %s | %s |\n", s.name, spread("%.0f", writes), spread("%.2f s", ages))
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func (b *bench) traffic(ctx context.Context) error {
 	}
 	heading("Traffic per day of `edge`, from "+b.edge.String(), "requests", "PUT, POST and LIST among them", "bodies sent and received")
 	for _, row := range rows {
-		fmt.Print(row)
+		fmt.Fprint(os.Stdout, row)
 	}
 	return nil
 }
@@ -278,7 +278,7 @@ func (b *bench) restore(ctx context.Context) error {
 		return errors.Join(err, fmt.Errorf("%d of %d keys were restored", keys, want))
 	}
 	heading(fmt.Sprintf("Restore of %d MiB and %d changes", b.mib, b.changes), "time", "peak memory", "the next start")
-	fmt.Printf("| %s | %.1f s | %d MiB | %.1f s |\n", s.name, took.Seconds(), peak>>20, ready.Seconds())
+	fmt.Fprintf(os.Stdout, "| %s | %.1f s | %d MiB | %.1f s |\n", s.name, took.Seconds(), peak>>20, ready.Seconds())
 	return errors.Join(os.RemoveAll(dir), os.RemoveAll(to))
 }
 

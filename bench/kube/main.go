@@ -98,7 +98,7 @@ func run(name string, s settings) error {
 		}
 	}
 	table := row(header) + "|---|" + strings.Repeat("---:|", len(header)-1) + "\n"
-	fmt.Print(table)
+	fmt.Fprint(os.Stdout, table)
 	var failures error
 	for _, system := range chosen {
 		cells, err := suite.onSystem(ctx, system, releases, s)
@@ -110,7 +110,7 @@ func run(name string, s settings) error {
 		}
 		cells = append([]string{"`" + system.Name + "`"}, cells...)
 		line := row(append(cells, slices.Repeat([]string{"failed"}, len(header)-len(cells))...))
-		fmt.Print(line)
+		fmt.Fprint(os.Stdout, line)
 		table += line
 	}
 	if s.readme != "" {
