@@ -42,7 +42,7 @@ func TestPostgresPage(t *testing.T) {
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/a.sock"))
 	one := page.Take(t, postgresTop, "keelson --name=a")
 	a := m.Serve(one)
-	b := m.Serve(strings.Replace(one, "=a", "=b", 1) + " --listen-client-urls=unix:///run/b.sock --snapshot-schedule=@daily --snapshot-dir=/backup --history-retention=24h")
+	b := m.Serve(strings.Replace(one, "=a", "=b", 1) + " --listen-client-urls=unix:///run/b.sock --snapshot-schedule=@daily --snapshot-dir=/backup --history-retention=24h --continuous-backup=/backup/log")
 	metricsAre(t, m.Run("curl --silent --unix-socket /run/b.sock http://localhost/metrics"), false)
 	m.Run("etcdctl put before 1")
 	m.Run(page.Take(t, postgresRights, "etcdctl defrag"))
