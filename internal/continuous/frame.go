@@ -135,11 +135,14 @@ func (f frame) segment(name string, keys agekey.Keys) ([]byte, error) {
 }
 
 // decoder decodes segments, and reuses its memory.
-type decoder struct{ payload []byte }
+type decoder struct {
+	segment.Decoder
+	payload []byte
+}
 
 // each calls fn with the records of a segment. They are valid until the next call of each.
 func (d *decoder) each(name string, data []byte, fn func(*eventlog.Record) error) (err error) {
-	if d.payload, err = segment.Unseal(data, d.payload[:0]); err != nil {
+	if d.payload, err = d.Unseal(data, d.payload[:0]); err != nil {
 		return damaged(name, "%v", err)
 	}
 	var r eventlog.Record

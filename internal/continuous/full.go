@@ -59,15 +59,16 @@ func (k *keeper) export(ctx context.Context, c *fullCopy, parts *spool) (state [
 	defer func() { err = errors.Join(err, src.Close()) }()
 	c.position, c.revision, c.time = int64(position), src.State().Revision, max(k.Now().Unix(), 0)
 	var payload []byte
+	var encoder segment.Encoder
 	hash, err = digest(ctx, src, func(r *eventlog.Record) (err error) {
 		if payload = segment.Append(payload, r); len(payload) >= 2*frameBytes {
-			err = parts.add(segment.Seal(payload))
+			err = parts.add(encoder.Seal(payload))
 			payload = payload[:0]
 		}
 		return err
 	})
 	if err == nil && len(payload) > 0 {
-		err = parts.add(segment.Seal(payload))
+		err = parts.add(encoder.Seal(payload))
 	}
 	c.parts = int64(len(parts.ends))
 	return encodeState(src.State()), hash, err

@@ -73,6 +73,7 @@ type Shipper struct {
 	tip      header // of the last frame
 	uploaded time.Time
 	audited  time.Time
+	encoder  segment.Encoder
 }
 
 // NewShipper returns a Shipper, which Run starts.
@@ -241,7 +242,7 @@ func (s *Shipper) upload(ctx context.Context) error {
 		h.End = batches[len(batches)-1].end()
 	}
 	h.Time, s.uploaded = s.Now().Unix(), time.Now()
-	data, err := seal(h, segment.Seal(payload), s.Keys)
+	data, err := seal(h, s.encoder.Seal(payload), s.Keys)
 	if err != nil {
 		return err
 	}

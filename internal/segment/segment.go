@@ -11,7 +11,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -21,19 +20,6 @@ import (
 const format = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// With a concurrency of 1 these own no goroutines, so the garbage collector can drop them.
-// Their constructors fail only for invalid options.
-var (
-	encoders = sync.Pool{New: func() any {
-		w, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
-		return w
-	}}
-	decoders = sync.Pool{New: func() any {
-		r, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(2<<30))
-		return r
-	}}
-)
 
 // Append appends the encoding of r to a payload.
 func Append(payload []byte, r *eventlog.Record) []byte {
@@ -47,15 +33,29 @@ func Next(payload []byte) (r eventlog.Record, rest []byte, err error) {
 }
 
 // Seal makes a segment of a payload.
-func Seal(payload []byte) []byte {
-	w := encoders.Get().(*zstd.Encoder)
-	defer encoders.Put(w)
-	data := w.EncodeAll(payload, []byte{format})
+func Seal(payload []byte) []byte { return new(Encoder).Seal(payload) }
+
+// Encoder makes segments, and reuses its memory. The zero value works, for one goroutine.
+//
+// With a concurrency of 1, zstd starts no goroutines and need not be closed. It does use channels,
+// so a global pool would share them between the bubbles of testing/synctest.
+type Encoder struct{ zstd *zstd.Encoder }
+
+// Seal makes a segment of a payload.
+func (e *Encoder) Seal(payload []byte) []byte {
+	if e.zstd == nil {
+		e.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+			zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false)) // the options are valid
+	}
+	data := e.zstd.EncodeAll(payload, []byte{format})
 	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
 }
 
+// Decoder is the reverse of Encoder.
+type Decoder struct{ zstd *zstd.Decoder }
+
 // Unseal appends the payload of a segment to dst. Damage is eventlog.ErrCorrupt.
-func Unseal(data, dst []byte) ([]byte, error) {
+func (d *Decoder) Unseal(data, dst []byte) ([]byte, error) {
 	end := len(data) - 4
 	if end < 1 || binary.BigEndian.Uint32(data[end:]) != crc32.Checksum(data[:end], castagnoli) {
 		return nil, fmt.Errorf("%w: the checksum does not match", eventlog.ErrCorrupt)
@@ -63,9 +63,10 @@ func Unseal(data, dst []byte) ([]byte, error) {
 	if data[0] != format {
 		return nil, fmt.Errorf("it has format %d, and this keelson reads format %d: use a newer keelson", data[0], format)
 	}
-	r := decoders.Get().(*zstd.Decoder)
-	defer decoders.Put(r)
-	payload, err := r.DecodeAll(data[1:end], dst)
+	if d.zstd == nil {
+		d.zstd, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(2<<30)) // the options are valid
+	}
+	payload, err := d.zstd.DecodeAll(data[1:end], dst)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
 	}

@@ -149,12 +149,13 @@ func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) err
 		return nil
 	}
 	var payload []byte
+	var decoder codec.Decoder
 	for _, s := range v.segments {
 		data, err := v.get(ctx, s)
 		if err != nil {
 			return err
 		}
-		payload, err = codec.Unseal(data, payload[:0])
+		payload, err = decoder.Unseal(data, payload[:0])
 		if errors.Is(err, eventlog.ErrCorrupt) {
 			err = &DamagedError{s, err}
 		}
