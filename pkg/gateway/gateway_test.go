@@ -217,7 +217,7 @@ func TestGatewayLittleMemory(t *testing.T) {
 // ever.
 func TestGatewayReplies(t *testing.T) {
 	g := newClient(t, 0)
-	g.replyTimeout = 50 * time.Millisecond
+	g.replyTimeout = 3 * time.Second // it also applies to the clients that read
 	for _, key := range []string{"YQ==", "Yg=="} {
 		if resp := g.post(t, "/v3/kv/put", `{"key":"`+key+`","value":"`+strings.Repeat("A", 1<<20)+`"}`); resp.code != 200 {
 			t.Fatalf("put: %d", resp.code)
