@@ -223,7 +223,7 @@ func (c *valueCache) remove(v *cachedValue) {
 	c.clock = c.clock[:len(c.clock)-1]
 }
 
-// expireEvery calls expire at an interval until ctx ends. An interval of 0 means never.
+// expireEvery calls expire at an interval until ctx ends.
 func (c *valueCache) expireEvery(ctx context.Context, interval time.Duration) {
 	for tick := time.Tick(interval); ; {
 		select {

@@ -230,10 +230,12 @@ func (s *Store) Run(ctx context.Context, listener Listener) error {
 		s.prefetchLoop(background)
 		return nil
 	})
-	g.Go(func() error {
-		s.values.cache.expireEvery(background, s.opt.CacheExpiry)
-		return nil
-	})
+	if s.opt.CacheExpiry > 0 {
+		g.Go(func() error {
+			s.values.cache.expireEvery(background, s.opt.CacheExpiry)
+			return nil
+		})
+	}
 	g.Go(func() error {
 		err := s.deleter.run(background)
 		if err != nil {
