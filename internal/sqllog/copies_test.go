@@ -12,7 +12,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -52,11 +51,7 @@ func TestMissingIndexes(t *testing.T) {
 // TestMissingVersion: records without a version are not reported as an empty database, and an
 // import can still replace them.
 func TestMissingVersion(t *testing.T) {
-	server, err := databases["mysql"]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	must(t, err)
+	server := sharedServer(t, "mysql")
 	d := server.fresh()
 	at := d.url(d.name)
 	withRecord(t, d, at)
@@ -71,11 +66,7 @@ func TestMissingVersion(t *testing.T) {
 
 // TestMissingLog: the first tables of a MySQL dump are not served as an empty store.
 func TestMissingLog(t *testing.T) {
-	server, err := databases["mysql"]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	must(t, err)
+	server := sharedServer(t, "mysql")
 	d := server.fresh()
 	at := d.url(d.name)
 	withRecord(t, d, at)
@@ -89,15 +80,12 @@ func TestMissingLog(t *testing.T) {
 
 // TestLogicalSubscriber: a host is not written to until its subscription is disabled.
 func TestLogicalSubscriber(t *testing.T) {
-	shared, err := databases["postgres"]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	must(t, err)
+	shared := sharedServer(t, "postgres")
 	subscriber, source := shared.fresh(), pgtest.ForTest(t, "wal_level=logical")
 	publisher := subscriber
-	publisher.admin, err = sql.Open("pgx", source.URL("postgres"))
+	admin, err := sql.Open("pgx", source.URL("postgres"))
 	must(t, err)
+	publisher.admin = admin
 	defer publisher.admin.Close()
 	schema := "schema=" + subscriber.name
 	for _, at := range []string{subscriber.url(subscriber.name), source.URL("postgres", schema)} {

@@ -116,15 +116,8 @@ func startMySQL() (*database, error) {
 
 // eachDatabase runs test on every kind of database.
 func eachDatabase(t *testing.T, test func(*testing.T, database)) {
-	for kind, start := range databases {
-		t.Run(kind, func(t *testing.T) {
-			d, err := start()
-			if errors.Is(err, servertest.ErrNotInstalled) {
-				t.Skip(err)
-			}
-			must(t, err)
-			test(t, d.fresh())
-		})
+	for kind := range databases {
+		t.Run(kind, func(t *testing.T) { test(t, sharedServer(t, kind).fresh()) })
 	}
 }
 
@@ -290,4 +283,15 @@ func TestFirstStarts(t *testing.T) {
 		starts.Wait()
 		sharedtest.AppendPut(t, d.load(t, d.url(d.name), sharedtest.Quiet()), &eventlog.Head{}, "a")
 	})
+}
+
+// sharedServer returns the server of one of the databases. It skips the test if that is not installed.
+func sharedServer(t *testing.T, name string) *database {
+	t.Helper()
+	d, err := databases[name]()
+	if errors.Is(err, servertest.ErrNotInstalled) {
+		t.Skip(err)
+	}
+	must(t, err)
+	return d
 }

@@ -1,14 +1,12 @@
 package sqllog_test
 
 import (
-	"errors"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/jobs"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -16,11 +14,7 @@ import (
 // TestSweepFails: a role that cannot look for dead sessions fails the job, also while the
 // attempts come from a blocked write.
 func TestSweepFails(t *testing.T) {
-	server, err := databases["postgres"]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	must(t, err)
+	server := sharedServer(t, "postgres")
 	d := server.fresh()
 	d.exec(t, d.createUser, d.grantAll, "REVOKE SELECT ON pg_stat_activity FROM PUBLIC")
 	defer d.exec(t, "GRANT SELECT ON pg_stat_activity TO PUBLIC")

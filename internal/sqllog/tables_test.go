@@ -11,7 +11,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -62,11 +61,7 @@ func TestEmptiedLog(t *testing.T) {
 
 // TestSearchPath: URLs that differ only in search_path never share data silently.
 func TestSearchPath(t *testing.T) {
-	d, err := databases["postgres"]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	must(t, err)
+	d := sharedServer(t, "postgres")
 	for _, param := range []string{"search_path=t1", "options=-csearch_path=t1", "options=--search-path=t1"} {
 		d := d.fresh()
 		d.exec(t, "CREATE DATABASE NAME")
