@@ -45,7 +45,7 @@ var clusters = []System{
 	},
 	{
 		Name: "keelson-cluster", Base: "etcd-cluster", Bulk: true, Pprof: true, program: "keelson", Nodes: clusterNodes, port: 12379, only: onClusters,
-		Doc:  "three keelsons on SQLite, the same flags; all figures are sums",
+		Doc:  "three keelson nodes on SQLite, the same flags; all figures are sums",
 		args: clusterArgs,
 	},
 }
