@@ -1,4 +1,4 @@
-# keelson's settings. The keys are the names of its flags: man keelson, or keelson --help.
+# keelson's settings. The keys are the names of its flags: man keelson, or keelson --help-all.
 # After a change: systemctl restart keelson.
 
 # Where the data is kept. One keelson at a time uses it.

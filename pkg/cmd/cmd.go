@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
@@ -76,6 +75,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	var (
 		c           = config.New()
 		showVersion bool
+		helpAll     bool
 	)
 	root := &cobra.Command{
 		Use:               "keelson",
@@ -87,6 +87,9 @@ func newRoot(args, environ []string) *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		Args:              cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if helpAll {
+				return cmd.Help()
+			}
 			if showVersion {
 				return printVersion(cmd, isEtcd())
 			}
@@ -102,15 +105,10 @@ func newRoot(args, environ []string) *cobra.Command {
 	}
 	c.AddFlags(root.Flags())
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
+	root.Flags().BoolVar(&helpAll, "help-all", false, "list all server flags")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return expandPaths(cmd, environ) }
-	usage := root.UsageFunc()
-	root.SetUsageFunc(func(cmd *cobra.Command) error {
-		if cmd != root {
-			return usage(cmd)
-		}
-		return printUsage(cmd.OutOrStderr(), c.Groups())
-	})
+	setHelp(root, c.Groups(), &helpAll)
 	root.AddCommand(transfer.Commands(environ)...)
 	root.AddCommand(inspect.Commands(environ)...)
 	root.AddCommand(&cobra.Command{
@@ -123,17 +121,3 @@ func newRoot(args, environ []string) *cobra.Command {
 	allowUnits(root)
 	return root
 }
-
-func printUsage(w io.Writer, groups []config.Group) error {
-	var b strings.Builder
-	b.WriteString("Usage:\n  keelson [flags]\n  keelson COMMAND\n" + commands + "\nExamples:\n" + examples + "\n")
-	for _, g := range groups {
-		fmt.Fprintf(&b, "\n%s:\n%s", g.Title, usages(g.Flags))
-	}
-	b.WriteString(footer)
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-// usages returns the flags' help, wrapped for a terminal of usual width.
-func usages(fs *pflag.FlagSet) string { return fs.FlagUsagesWrapped(110) }

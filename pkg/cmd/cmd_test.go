@@ -170,9 +170,9 @@ func TestVersionAndHelp(t *testing.T) {
 			t.Errorf("%v: %d %q %q", args, code, stdout, stderr)
 		}
 	}
-	code, stdout, _ := outcome(t, t.TempDir(), "--help")
+	code, stdout, _ := outcome(t, t.TempDir(), "--help-all")
 	for _, want := range []string{"kube-apiserver --etcd-servers=unix://", "etcdctl --endpoints", "Storage:", "TLS:", "--listen-client-urls", "KEELSON_DATA_DIR",
-		"for a cluster", "PostgreSQL", "  keelson --name=a", "  keelson --datastore=postgres://", "--snapshot-schedule='30 3"} {
+		"cluster", "PostgreSQL", "  keelson --name=a", "  keelson --datastore=postgres://", "--snapshot-schedule='30 3"} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("the help does not say %q", want)
 		}

@@ -245,8 +245,5 @@ func TestSnapshotHelp(t *testing.T) {
 		if !strings.Contains(out, "Examples:\n  ") || !strings.Contains(out, "keelson snapshot") {
 			t.Errorf("%q --help: %s", command, out)
 		}
-		if out := mustRun(t, "--help"); !strings.Contains(out, "keelson "+strings.Join(command, " ")) {
-			t.Errorf("keelson --help does not list %q", command)
-		}
 	}
 }

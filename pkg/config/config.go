@@ -243,7 +243,7 @@ func unknownFlags(args []string, fs *pflag.FlagSet, first *pflag.NotExistError) 
 		}
 	}
 	if len(lines) == 0 {
-		return Usagef("%s: keelson --help lists the flags", first)
+		return Usagef("%s: keelson --help-all lists the flags", first)
 	}
 	return usageLines(lines)
 }
@@ -252,5 +252,5 @@ func unknownFlag(name string, fs *pflag.FlagSet) string {
 	if near := Nearest(name, fs); near != "" {
 		return fmt.Sprintf("unknown flag --%s; did you mean --%s?", name, near)
 	}
-	return fmt.Sprintf("unknown flag --%s: keelson --help lists the flags", name)
+	return fmt.Sprintf("unknown flag --%s: keelson --help-all lists the flags", name)
 }

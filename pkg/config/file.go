@@ -221,5 +221,5 @@ func unknownKey(name string, fs *pflag.FlagSet) error {
 	if near := Nearest(name, fs); near != "" {
 		return fmt.Errorf("unknown key %q; did you mean %q?", name, near)
 	}
-	return fmt.Errorf("unknown key %q: keys are the flags of keelson --help without the dashes", name)
+	return fmt.Errorf("unknown key %q: keys are the flags of keelson --help-all without the dashes", name)
 }

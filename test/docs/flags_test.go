@@ -77,7 +77,11 @@ var (
 // flagsOf returns the flags that the help of a command lists, and the help.
 func flagsOf(t *testing.T, command string) (flags map[string]bool, help string) {
 	t.Helper()
-	out, err := exec.Command(harness.KeelsonBinary(t), append(strings.Fields(command), "--help")...).Output()
+	args := append(strings.Fields(command), "--help")
+	if command == "" {
+		args = []string{"--help-all"}
+	}
+	out, err := exec.Command(harness.KeelsonBinary(t), args...).Output()
 	if err != nil {
 		t.Fatalf("keelson %s --help: %v", command, err)
 	}
