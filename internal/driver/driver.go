@@ -65,6 +65,7 @@ type Config struct {
 
 	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
 	ReusePort              bool // of the peer URLs; see listen.SocketOptions
+	LocalClients           bool // every client URL is a unix socket
 
 	// OnClusterID, if set, receives the cluster ID of the data from each Backend.Open. The ID
 	// can change with the data: after a restore, or when a new node receives the database.

@@ -45,6 +45,7 @@ type Snapshots interface {
 	WriteSnapshot(ctx context.Context, w io.Writer) error
 	ReadSnapshot(ctx context.Context, r io.Reader) error
 	ReportSnapshot(id uint64, received bool)
+	HandOver(ctx context.Context) error // moves the leadership to another voter, if there is one
 	Disk() DiskState
 }
 

@@ -27,8 +27,9 @@ type peer struct {
 	conn      *grpc.ClientConn
 	creds     *recordingCreds // of conn
 	traffic   *traffic
-	stuck     atomic.Bool // the node takes no entries; see Disks
-	refused   atomic.Bool // the node had no room for the last snapshot
+	stuck     atomic.Bool                 // the node takes no entries; see Disks
+	refused   atomic.Bool                 // the node had no room for the last snapshot
+	damaged   atomic.Pointer[damagePause] // nil unless the last snapshot was damaged
 	entries   queue
 	others    queue
 	ctx       context.Context // of all streams; ends with close

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
@@ -36,6 +38,10 @@ const (
 
 	// diskFullPause is the time between attempts to send a snapshot to a full disk.
 	diskFullPause = 2 * time.Second
+
+	// The pause after a damaged snapshot doubles between these limits. Another attempt can
+	// succeed: the receiver may have caused the damage, or a compaction may have removed it.
+	firstDamagePause, maxDamagePause = 15 * time.Second, time.Hour
 )
 
 var errStalled = errors.New("the node has stopped reading the snapshot")
@@ -44,6 +50,10 @@ var errStalled = errors.New("the node has stopped reading the snapshot")
 func (ps *Peers) sendSnapshot(p *peer) {
 	node := ps.local()
 	if node == nil {
+		return
+	}
+	if d := p.damaged.Load(); d != nil && time.Since(d.since) < d.length {
+		p.failLater(node)
 		return
 	}
 	logger := ps.opt.Logger.WithField("node", formatID(p.id))
@@ -58,20 +68,53 @@ func (ps *Peers) sendSnapshot(p *peer) {
 		if !p.refused.Swap(true) {
 			logger.WithError(err).Warnf("the node's disk has no room for the snapshot that it needs to catch up: free space there; trying again every %v", diskFullPause)
 		}
-		select {
-		case <-time.After(diskFullPause):
-		case <-p.ctx.Done():
-		}
-		node.ReportSnapshot(p.id, false)
+		p.failLater(node)
 		return
 	}
 	p.refused.Store(false)
+	if errors.Is(err, eventlog.ErrCorrupt) || status.Code(err) == codes.DataLoss {
+		p.pauseAfterDamage(node, logger.WithError(err))
+		return
+	}
 	node.ReportSnapshot(p.id, err == nil)
 	if err != nil {
 		logger.WithError(err).Warn("sending a snapshot failed; it will be sent again")
 		return
 	}
+	p.damaged.Store(nil)
 	logger.WithField("took", time.Since(start).Round(time.Millisecond).String()).Info("sent a snapshot")
+}
+
+// failLater reports a failed snapshot after a pause, because Raft retries at once.
+func (p *peer) failLater(node Snapshots) {
+	select {
+	case <-time.After(diskFullPause):
+	case <-p.ctx.Done():
+	}
+	node.ReportSnapshot(p.id, false)
+}
+
+// damagePause is a time in which a peer gets no snapshot from this node.
+type damagePause struct {
+	since  time.Time
+	length time.Duration
+}
+
+// pauseAfterDamage lets another node send the next snapshot. The pause outlasts the term, so
+// two damaged nodes do not take turns without a break.
+func (p *peer) pauseAfterDamage(node Snapshots, logger *logrus.Entry) {
+	pause := firstDamagePause
+	if last := p.damaged.Load(); last != nil {
+		pause = min(2*last.length, maxDamagePause)
+	}
+	p.damaged.Store(&damagePause{time.Now(), pause})
+	logger.Errorf(`the snapshot for the node is damaged, so this node's database probably is: see "A damaged node" in docs/cluster.md. Another voter takes over if possible; this node sends no snapshot there for %v`, pause)
+	ctx, cancel := context.WithTimeout(p.ctx, firstDamagePause)
+	defer cancel()
+	if err := node.HandOver(ctx); err != nil {
+		logger.WithError(err).Warn("no other node has taken over the leadership")
+	}
+	node.ReportSnapshot(p.id, false)
 }
 
 func (p *peer) writeSnapshot(ctx context.Context, node Snapshots, timeout time.Duration) (err error) {
@@ -192,6 +235,9 @@ func (ps *Peers) receiveSnapshot(s grpc.ServerStream) error {
 	}
 	if err != nil {
 		ps.opt.Logger.WithError(err).Warn("receiving a snapshot failed")
+		if errors.Is(err, eventlog.ErrCorrupt) {
+			return status.Error(codes.DataLoss, err.Error())
+		}
 		return status.Error(codes.Aborted, err.Error())
 	}
 	return s.SendMsg(new(wrapperspb.BytesValue))

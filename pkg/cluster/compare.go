@@ -57,8 +57,7 @@ var errDamaged = errors.New("the node's data is damaged: its log says where")
 // Compare raises the CORRUPT alarm for each node whose data is damaged, or differs from
 // that of most nodes that answer. As in etcd, all nodes then refuse writes until an
 // operator disarms the alarm. If this node's own data is damaged, it hands over the
-// leadership, and the next leader compares the others. A node that is alone goes on
-// serving what is not damaged.
+// leadership, and the next leader compares the others.
 func (n *Node) Compare(ctx context.Context) error {
 	st, err := n.server.Serving(ctx)
 	if err != nil {
@@ -68,7 +67,7 @@ func (n *Node) Compare(ctx context.Context) error {
 	start := time.Now()
 	own, err := n.ownHash(ctx, st, revision)
 	limit := patience(time.Since(start))
-	if errors.Is(err, errDamaged) && len(n.newest().Members().Members) > 1 {
+	if errors.Is(err, errDamaged) {
 		return errors.Join(n.alarm(ctx, st, n.id.Node, err), n.newest().HandOver(ctx))
 	}
 	if err != nil {

@@ -33,8 +33,8 @@ const (
 	lookPause = time.Second
 )
 
-// gate keeps clients off the peer port while users are enabled: one CA may sign both clients
-// and nodes, and a node may do anything.
+// gate keeps clients off the peer port while users are enabled or the node is closed to remote
+// clients: one CA may sign both clients and nodes, and a node may do anything.
 //
 // A node has one certificate as server and as client, and every node connects to every other.
 // So a caller is a node if a member has served its certificate, whatever address it calls from.
@@ -190,7 +190,7 @@ func (n *Node) checkCaller(cert *x509.Certificate, method string) error {
 	// A node that has not caught up does not know whether users are enabled. It needs Raft's
 	// messages to catch up.
 	unknown := users == nil || len(members) == 0 || n.WaitsFor() != "" && !strings.HasPrefix(method, raftService)
-	if !unknown && !users.Enabled() {
+	if !unknown && !users.Enabled() && !n.closedToClients() {
 		return nil
 	}
 	if len(members) == 0 {
@@ -205,6 +205,12 @@ func (n *Node) checkCaller(cert *x509.Certificate, method string) error {
 		why = "no current member has served it, or a certificate with its common name"
 	}
 	return fmt.Errorf("the certificate %q cannot act as a node: %s. If it is a node's, add the member first, or name all nodes with --peer-cert-allowed-cn", cert.Subject, why)
+}
+
+// closedToClients reports whether the peer port is the only way in from the network, as during
+// a password reset. Otherwise a client gains nothing there while authentication is off.
+func (n *Node) closedToClients() bool {
+	return n.cfg.LocalClients && slices.ContainsFunc(n.set.listen, func(u listen.URL) bool { return u.Network() != "unix" })
 }
 
 // lookAgain connects to the members in the background to see what they serve now, and then

@@ -157,6 +157,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
+	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u listen.URL) bool { return u.Network() != "unix" })
 	// The data first: its lock says whether a socket in the data directory
 	// may be replaced.
 	if s.backend, err = openBackend(ctx, s.set); err != nil {
