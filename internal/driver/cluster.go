@@ -36,6 +36,14 @@ type ClusterConfig struct {
 	// (--discovery-srv-name).
 	DiscoverySRV, DiscoverySRVName string
 
+	// TokenFile holds the secret with which the nodes authenticate each other, instead of
+	// PeerTLS (--token-file).
+	TokenFile string
+	// Join has peer URLs of a cluster to which a new node adds itself (--join). With a
+	// ClusterSize, that many new nodes create the cluster if there is none (--cluster-size).
+	Join        []string
+	ClusterSize int
+
 	// WALDir is a directory on another disk for the write-ahead log of Raft (--wal-dir).
 	WALDir string
 
@@ -108,6 +116,9 @@ func (c *ClusterConfig) FlagsForNodes() (flags []string) {
 	}{
 		{"--listen-peer-urls", len(c.ListenPeerURLs) > 0},
 		{"--initial-advertise-peer-urls", len(c.InitialAdvertisePeerURLs) > 0},
+		{"--token-file", c.TokenFile != ""},
+		{"--join", len(c.Join) > 0},
+		{"--cluster-size", c.ClusterSize != 0},
 		{"--discovery-srv", c.DiscoverySRV != ""},
 		{"--initial-cluster-state", c.InitialClusterState != ClusterStateNew},
 		{"--wal-dir", c.WALDir != ""},

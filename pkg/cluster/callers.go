@@ -38,6 +38,21 @@ func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
 		}
 		return status.Error(codes.Unavailable, "this node is starting")
 	}))
+	stop := n.serveEarly(server)
+	<-ctx.Done()
+	stop()
+	for id, addresses := range calling {
+		m := raftlog.Member{ID: id}
+		for _, address := range addresses {
+			m.PeerURLs = append(m.PeerURLs, n.urlOf(address))
+		}
+		found = append(found, m)
+	}
+	return found
+}
+
+// serveEarly serves the peer port before Serve does. stop leaves the listeners open.
+func (n *Node) serveEarly(server *grpc.Server) (stop func()) {
 	mux := listen.NewMux(n.log, 0, peerConns)
 	var accepting, serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(mux.GRPC()) })
@@ -48,25 +63,18 @@ func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
 			accepting.Go(func() { _ = mux.Serve(untilDeadline{l}, n.certs) })
 		}
 	}
-	<-ctx.Done()
-	for _, l := range borrowed {
-		_ = l.SetDeadline(time.Now())
-	}
-	server.Stop()
-	_ = mux.Close()
-	accepting.Wait()
-	serving.Wait()
-	for _, l := range borrowed {
-		_ = l.SetDeadline(time.Time{})
-	}
-	for id, addresses := range calling {
-		m := raftlog.Member{ID: id}
-		for _, address := range addresses {
-			m.PeerURLs = append(m.PeerURLs, n.urlOf(address))
+	return func() {
+		for _, l := range borrowed {
+			_ = l.SetDeadline(time.Now())
 		}
-		found = append(found, m)
+		server.Stop()
+		_ = mux.Close()
+		accepting.Wait()
+		serving.Wait()
+		for _, l := range borrowed {
+			_ = l.SetDeadline(time.Time{})
+		}
 	}
-	return found
 }
 
 // urlOf is the reverse of addresses.

@@ -74,31 +74,20 @@ var errNotMember = fmt.Errorf("%w: the cluster has no member with this node's pe
 // join asks the other nodes which ids the cluster has given, and where its
 // nodes are, until one answers or ctx ends.
 func (n *Node) join(ctx context.Context) error {
+	if len(n.set.Join) > 0 {
+		return n.resumeJoin(ctx)
+	}
 	if len(n.set.members) == 0 {
-		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster as before", driver.ErrConfig)
+		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster or --join as before", driver.ErrConfig)
 	}
-	said := ""
-	for began := time.Now(); ; {
+	began := time.Now()
+	return n.retry(ctx, func() error {
 		err := n.askToJoin(ctx)
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case errors.Is(err, errNotMember) && time.Since(began) < listen.Patience: // it may be added just now
-		case errors.Is(err, driver.ErrConfig):
-			return err
+		if errors.Is(err, errNotMember) && time.Since(began) < listen.Patience { // it may be added just now
+			return errors.New(err.Error())
 		}
-		if why := err.Error(); why != said {
-			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
-			said = why
-		}
-		select {
-		case <-time.After(joinPause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+		return err
+	})
 }
 
 // askToJoin is one try of join. An driver.ErrConfig is an answer.

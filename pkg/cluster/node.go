@@ -67,6 +67,8 @@ type Node struct {
 	opened bool // the log was opened before
 	gate   gate
 
+	admitting sync.Mutex // held by addNewcomer
+
 	founded  time.Time    // when this process began with an empty data directory; else zero
 	strayLog atomic.Int64 // when a node of another cluster was last logged, in Unix seconds
 
@@ -132,25 +134,32 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 			return nil, fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
 		}
 	}
-	if err := n.identify(ctx); err != nil {
-		return nil, err
+	steps := []func(context.Context) error{n.identify, n.adoptClusterID, n.listen}
+	if !set.known && len(set.Join) > 0 {
+		steps = []func(context.Context) error{n.listen, n.findCluster, n.adoptClusterID}
 	}
-	if err := n.adoptClusterID(ctx); err != nil {
-		return nil, err
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return nil, errors.Join(err, n.closeListeners())
+		}
 	}
 	n.self.ID = n.id.Node
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
 		HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
 	})
-	for _, u := range set.listen {
-		l, err := listen.Patiently(ctx, u, listen.SocketOptions{ReusePort: cfg.ReusePort}, n.log)
+	return n, nil
+}
+
+func (n *Node) listen(ctx context.Context) error {
+	for _, u := range n.set.listen {
+		l, err := listen.Patiently(ctx, u, listen.SocketOptions{ReusePort: n.cfg.ReusePort}, n.log)
 		if err != nil {
-			return nil, errors.Join(err, n.closeListeners())
+			return err
 		}
 		n.listeners = append(n.listeners, l)
 	}
-	return n, nil
+	return nil
 }
 
 // IDs implements datastore.Node.
@@ -271,6 +280,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
 	n.serveHash(n.grpc)
+	serveJoin(n.grpc, n.joinHandlers())
 	n.peers.Serve(n.grpc, n.newest())
 	n.mux = listen.NewMux(n.log, 0, peerConns)
 	plain := http.NewServeMux()
@@ -286,6 +296,9 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
+	if len(n.set.Join) > 0 {
+		n.running.Go(func() { failed(n.watchRivals(ctx)) })
+	}
 	if n.set.CorruptCheckTime > 0 {
 		n.running.Go(func() { n.compareOften(ctx) })
 	}

@@ -15,6 +15,7 @@ const (
 	waitsForData   = "the cluster's data, from its leader"
 	waitsForRest   = "committed entries that this node does not have yet"
 	waitsForURLs   = "the member list to have this node's name and client URLs"
+	waitsForVote   = "the leader to promote this learner"
 	waitsForCheck  = "the initial corruption check"
 )
 
@@ -30,6 +31,9 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 		if err := n.compareFirst(ctx); err != nil {
 			return err
 		}
+	}
+	if len(n.set.Join) > 0 {
+		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {
 		n.waitsFor.Store(new(string))
@@ -79,10 +83,11 @@ func (n *Node) publish(ctx context.Context, st *store.Store) error {
 	if !member {
 		return raftlog.ErrMemberNotFound
 	}
-	if m.Name == n.self.Name && slices.Equal(m.ClientURLs, n.self.ClientURLs) {
+	name := n.publishedName(m)
+	if m.Name == name && slices.Equal(m.ClientURLs, n.self.ClientURLs) {
 		return nil
 	}
-	m.Name, m.ClientURLs = n.self.Name, n.self.ClientURLs
+	m.Name, m.ClientURLs = name, n.self.ClientURLs
 	if err := n.peers.Publish(ctx, m); err != nil {
 		return err
 	}

@@ -26,6 +26,8 @@ type settings struct {
 	tls      listen.TLSFiles
 	secure   bool
 	makes    bool // the node makes its certificate
+
+	hostNamed bool // the name is the host's, by default
 }
 
 // resolve returns the settings of the node in dir, or nil if that is none.
@@ -41,8 +43,12 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 	if c.DiscoverySRV != "" && c.InitialCluster != "" {
 		return nil, errors.New("--discovery-srv and --initial-cluster both name the cluster's nodes: remove one of them")
 	}
+	name, err := c.resolveJoin(cfg.Name)
+	if err != nil {
+		return nil, err
+	}
 	if !c.known && c.InitialCluster == "" {
-		if c.InitialCluster, err = single(cfg.Name, &c.ClusterConfig); c.InitialCluster == "" {
+		if c.InitialCluster, err = single(name, &c.ClusterConfig); c.InitialCluster == "" {
 			return nil, err
 		}
 	}
@@ -50,7 +56,7 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 		return nil, err
 	}
 	for _, step := range []func(string) error{c.resolveMembers, c.resolvePeerURLs} {
-		if err := step(cfg.Name); err != nil {
+		if err := step(name); err != nil {
 			return nil, err
 		}
 	}
@@ -136,6 +142,9 @@ func (c *settings) resolvePeerURLs(name string) error {
 // takes connections, and makes them, in one way.
 func (c *settings) checkSecure() error {
 	all := urlStrings(c.listen)
+	for _, text := range c.Join {
+		all = append(all, strings.TrimSpace(text))
+	}
 	for _, m := range append([]raftlog.Member{c.self}, c.members...) {
 		all = append(all, m.PeerURLs...)
 	}
@@ -181,6 +190,9 @@ func (c *settings) checkSameSecurity(urls []string) error {
 }
 
 func (c *settings) resolveTLS() error {
+	if c.TokenFile != "" {
+		return c.resolveToken()
+	}
 	t := c.PeerTLS
 	c.tls = listen.TLSFiles{CertFile: t.CertFile, KeyFile: t.KeyFile, TrustedCAFile: t.TrustedCAFile, AllowedHostnames: t.AllowedHostnames, CRLFile: t.CRLFile, AllowedCNs: t.AllowedCNs, Peers: true}
 	if c.makes = t.Auto && t.CertFile == "" && c.secure; c.makes {
@@ -198,7 +210,7 @@ func (c *settings) resolveTLS() error {
 	case t.CertFile == "" && t.TrustedCAFile != "":
 		return errors.New("--peer-trusted-ca-file needs --peer-cert-file and --peer-key-file")
 	case c.secure && t.CertFile == "":
-		return errors.New("an https peer URL needs --peer-cert-file and --peer-key-file")
+		return errors.New("an https peer URL needs --peer-cert-file and --peer-key-file, or --token-file")
 	}
 	if t.CertFile != "" && !c.secure {
 		return fmt.Errorf("--peer-cert-file is set, but %s has no TLS: use https:// for all peer URLs", c.listen[0])

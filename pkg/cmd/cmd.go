@@ -117,6 +117,7 @@ func newRoot(args, environ []string) *cobra.Command {
 		Args:  cli.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd, false) },
 	})
+	root.AddCommand(tokenCommand())
 	root.AddCommand(etcdProxyCommands()...)
 	allowUnits(root)
 	return root

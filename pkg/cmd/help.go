@@ -6,6 +6,9 @@ cluster, or in a PostgreSQL, MySQL or MariaDB database that servers share.`
 
 // commands lists the commands by purpose, which cobra's alphabetical list does not.
 const commands = `
+Run a cluster:
+  token      create the secret that the nodes share
+
 Back up, move and repair data:
   snapshot   save, inspect and restore backups
   import     import the data of kine, etcd or another keelson
@@ -52,11 +55,9 @@ const examples = firstExample + `
     --cert-file=server.crt --key-file=server.key \
     --client-cert-auth --trusted-ca-file=ca.crt
 
-  # A node of a new cluster; repeat on the others, with their own names
-  keelson --name=a --data-dir=/var/lib/keelson \
-    --peer-cert-file=a-peer.crt --peer-key-file=a-peer.key \
-    --peer-trusted-ca-file=peer-ca.crt \
-    --initial-cluster=a=https://a:2380,b=https://b:2380,c=https://c:2380
+  # Join a cluster; its first node has no --join
+  keelson --listen-peer-urls=https://10.0.0.2:2380 --token-file=token \
+    --join=https://10.0.0.1:2380
 
   # Store the data in PostgreSQL, with the password in PGPASSFILE
   keelson --datastore=postgres://keelson@db.example.com/keelson

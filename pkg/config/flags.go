@@ -44,7 +44,7 @@ func (c *Config) group(title string) *pflag.FlagSet {
 func (c *Config) storageFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&c.ConfigFile, "config-file", "", "YAML `file` with flag names (without dashes) as keys")
-	f.StringVar(&s.Name, "name", s.Name, "`name` of this member")
+	f.StringVar(&s.Name, "name", s.Name, "`name` of this member; with --token-file or --join, the default stands for the host name")
 	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, for one keelson at a time (default ./<name>.keelson)")
 	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "import the data of an etcd that used the data directory before, if there is any; etcd's files are moved aside")
 	f.StringVar(&s.Datastore, "datastore", s.Datastore, "datastore `URL`, or its scheme alone: "+drivers.Usage())
@@ -96,6 +96,9 @@ func (c *Config) authFlags(f *pflag.FlagSet) {
 // except that without any of them there is no cluster.
 func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	s := &c.Server.Cluster
+	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the secret from keelson token, which replaces the peer certificates; it is read again when it changes")
+	listVar(f, &s.Join, "join", "peer `URLs` of a cluster to which this node adds itself, or in which it replaces its lost self; ignored once it is a member")
+	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes that --join leads to; if all of them answer and none has a cluster, they create one")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster when this one joins it, as comma-separated name=peer-URL; makes this server a cluster node (default with peer URLs: this node alone)")
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "`domain` whose SRV records _etcd-server-ssl._tcp, or _etcd-server._tcp for http, name all nodes, in place of --initial-cluster")
 	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` that is added to the service in these records, after a dash")

@@ -48,7 +48,9 @@ func (s *Server) makeCertificate() (err error) {
 
 // peersUnverified reports whether peers are accepted with any certificate or none, because
 // no CA is configured for them.
-func (s *settings) peersUnverified() bool { return s.Cluster.PeerTLS.TrustedCAFile == "" }
+func (s *settings) peersUnverified() bool {
+	return s.Cluster.PeerTLS.TrustedCAFile == "" && s.Cluster.TokenFile == ""
+}
 
 // wildcard matches every host or origin, as in etcd.
 const wildcard = "*"

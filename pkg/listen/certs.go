@@ -33,6 +33,10 @@ type TLSFiles struct {
 	MinVersion       uint16   // 0 is TLS 1.2
 	MaxVersion       uint16   // 0 is the newest
 	CipherSuites     []uint16
+
+	// TokenFile holds the secrets of a cluster, from which the certificate and the CAs are
+	// derived. The other fields are then ignored.
+	TokenFile string
 }
 
 // Certs is the TLS configuration of files that change while they are used: every
@@ -77,7 +81,7 @@ const reloadWarnInterval = time.Minute
 // LoadCerts reads the files. What they say must hold together now; later
 // changes are followed.
 func LoadCerts(files TLSFiles, log *logrus.Entry) (*Certs, error) {
-	if files.CertFile == "" || files.KeyFile == "" {
+	if files.TokenFile == "" && (files.CertFile == "" || files.KeyFile == "") {
 		return nil, ErrNoTLS
 	}
 	c := &Certs{files: files, log: log}
@@ -95,6 +99,9 @@ func LoadCerts(files TLSFiles, log *logrus.Entry) (*Certs, error) {
 
 // readFiles returns what the files hold.
 func (c *Certs) readFiles() (found fileContents, err error) {
+	if c.files.TokenFile != "" {
+		return c.readToken()
+	}
 	for i, name := range []string{c.files.CertFile, c.files.KeyFile, c.files.TrustedCAFile, c.files.CRLFile} {
 		if name == "" {
 			continue
@@ -116,6 +123,9 @@ func (c *Certs) readFiles() (found fileContents, err error) {
 
 // load makes a configuration of what the files hold.
 func (c *Certs) load(found fileContents) (*certState, error) {
+	if c.files.TokenFile != "" {
+		return c.loadToken(found[0])
+	}
 	pair, err := keyPair(c.files, found[0], found[1])
 	if err != nil {
 		return nil, err
@@ -213,7 +223,11 @@ func (c *Certs) reloadLocked() {
 		c.warned = ""
 	case c.warned == "", c.warned != err.Error() && time.Since(c.warnedAt) > reloadWarnInterval:
 		c.warned, c.warnedAt = err.Error(), time.Now()
-		c.log.WithError(err).Warn("the changed certificate files cannot be used; the previous ones stay in use")
+		what := "certificate files"
+		if c.files.TokenFile != "" {
+			what = "tokens"
+		}
+		c.log.WithError(err).Warnf("the changed %s cannot be used; the previous ones stay in use", what)
 	}
 }
 
@@ -231,6 +245,10 @@ func (c *Certs) apply(found fileContents) {
 		}
 	}
 	c.current = fresh
+	if c.files.TokenFile != "" {
+		c.log.WithField("tokens", len(fresh.authorities)).Info("the changed token file is now in use")
+		return
+	}
 	c.log.WithFields(logrus.Fields{
 		"cert-file": c.files.CertFile, "expires": fresh.cert.NotAfter.UTC().Format(time.RFC3339),
 	}).Info("the changed certificate files are now in use")
@@ -266,7 +284,7 @@ func (c *Certs) Client() *tls.Config {
 	newest := l.config
 	return &tls.Config{
 		VerifyConnection:   l.verify,
-		InsecureSkipVerify: c.files.Anyone, //nolint:gosec // with --peer-auto-tls no node knows the others' certificates
+		InsecureSkipVerify: c.files.Anyone || c.files.TokenFile != "", //nolint:gosec // --peer-auto-tls has no CA; with a token, l.verify checks
 
 		Certificates: newest.Certificates,
 		RootCAs:      newest.ClientCAs,

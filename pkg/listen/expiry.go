@@ -105,6 +105,9 @@ func (e *expiry) warn(now time.Time, log *logrus.Entry, effect string) {
 // warnOfUsage logs what of the files cannot be used, and what the certificate in use is
 // not made for. The caller has mu.
 func (c *Certs) warnOfUsage() {
+	if c.files.TokenFile != "" {
+		return
+	}
 	if err := errors.Join(c.current.parseErrors[:]...); err != nil {
 		c.log.WithError(err).Warn("a part of a certificate file cannot be used; the rest is in use")
 	}

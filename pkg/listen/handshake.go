@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -33,10 +34,7 @@ func (e *handshakeError) Unwrap() []error { return []error{ErrHandshake, e.cause
 // It returns err itself if that is not about certificates or TLS. dialled says that
 // this side made the connection.
 func (c *Certs) explain(err error, dialled bool) error {
-	problem := c.localRejection(err, dialled)
-	if problem == "" {
-		problem = c.remoteRejection(err, dialled)
-	}
+	problem := cmp.Or(c.tokenRejection(err), c.localRejection(err, dialled), c.remoteRejection(err, dialled))
 	if problem == "" {
 		return err
 	}

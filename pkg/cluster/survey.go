@@ -1,0 +1,194 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/raftpeer"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// The service behind --join. Its names and messages are a wire format.
+const (
+	joinService = "keelson.join.v1.Join"
+
+	methodDescribe = "Describe" // every node, also one that has no cluster yet
+	methodAdd      = "Add"      // the leader
+	methodPromote  = "Promote"  // the leader
+)
+
+// profile is what a node says about itself, both as request and as response.
+type profile struct {
+	Process  string   `json:"process,omitempty"` // random; only of a node without a cluster
+	PeerURLs []string `json:"peerURLs,omitempty"`
+
+	// Of a node without a cluster.
+	HasData  bool     `json:"hasData,omitempty"`
+	Founding bool     `json:"founding,omitempty"`
+	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called it
+
+	// Of a member.
+	Cluster uint64           `json:"cluster,omitempty"`
+	History uint64           `json:"history,omitempty"` // raftlog.Log.DataID; 0 if unknown
+	ID      uint64           `json:"id,omitempty"`
+	Leader  uint64           `json:"leader,omitempty"`
+	Members []raftlog.Member `json:"members,omitempty"`
+}
+
+func (p profile) String() string { return strings.Join(p.PeerURLs, ",") }
+
+// otherCluster reports whether p and other are members of different clusters.
+func (p profile) otherCluster(other profile) bool {
+	return p.Cluster != other.Cluster || p.History != 0 && other.History != 0 && p.History != other.History
+}
+
+// serveJoin registers handlers by method name.
+func serveJoin(s grpc.ServiceRegistrar, handlers map[string]func(context.Context, profile) (profile, error)) {
+	desc := &grpc.ServiceDesc{ServiceName: joinService}
+	for name, handler := range handlers {
+		desc.Methods = append(desc.Methods, grpc.MethodDesc{MethodName: name, Handler: raftpeer.Handler(handler)})
+	}
+	s.RegisterService(desc, nil)
+}
+
+// call calls a method of joinService at address, which was resolved from named.
+func (n *Node) call(ctx context.Context, address, named, method string, request profile) (response profile, err error) {
+	var creds credentials.TransportCredentials
+	if n.certs != nil {
+		creds = n.certs.Credentials() // not n.credentials: the gate must not take the callee for a member
+	}
+	limit := joinTimeout
+	if method != methodDescribe {
+		limit = 3 * joinTimeout // the leader calls back, and commits up to two changes
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err = raftpeer.Call(ctx, address, named, creds, "/"+joinService+"/"+method, request, &response)
+	switch s, remote := status.FromError(err); {
+	case err == nil || !remote:
+		return response, err
+	case s.Code() == codes.Unimplemented:
+		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address)
+	default:
+		return response, fmt.Errorf("%s: %w", address, late(ctx, limit, errors.New(s.Message())))
+	}
+}
+
+// callAny is call at the first of peerURLs that succeeds.
+func (n *Node) callAny(ctx context.Context, peerURLs []string, method string, request profile) (response profile, err error) {
+	err = fmt.Errorf("%q has no valid peer URL", peerURLs)
+	for _, address := range addresses(peerURLs) {
+		if response, err = n.call(ctx, address, address, method, request); err == nil {
+			break
+		}
+	}
+	return response, err
+}
+
+// survey is the result of asking every node that this one can find to describe itself.
+type survey struct {
+	members  []profile        // nodes that belong to a cluster
+	waiting  []profile        // nodes that do not, each process once
+	asked    map[string]bool  // by address, before resolving
+	failures map[string]error // by address, before resolving
+}
+
+// survey asks the nodes at targets, and the nodes that have called those.
+func (n *Node) survey(ctx context.Context, targets []string, self profile) *survey {
+	s := &survey{asked: map[string]bool{}, failures: map[string]error{}}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	var ask func(targets []string) // the caller holds mu
+	ask = func(targets []string) {
+		for _, target := range targets {
+			if s.asked[target] {
+				continue
+			}
+			s.asked[target] = true
+			asking.Go(func() {
+				found, err := n.describeAll(ctx, target, self)
+				mu.Lock()
+				defer mu.Unlock()
+				if err != nil {
+					s.failures[target] = err
+				}
+				for _, p := range found {
+					s.add(p)
+					ask(p.Callers)
+				}
+			})
+		}
+	}
+	mu.Lock()
+	ask(targets)
+	mu.Unlock()
+	asking.Wait()
+	for _, nodes := range [][]profile{s.members, s.waiting} { // so that messages repeat exactly
+		slices.SortFunc(nodes, func(a, b profile) int { return cmp.Compare(a.String(), b.String()) })
+	}
+	return s
+}
+
+func (s *survey) add(p profile) {
+	switch at := slices.IndexFunc(s.waiting, func(other profile) bool { return other.Process == p.Process }); {
+	case p.Cluster != 0:
+		s.members = append(s.members, p)
+	case at < 0:
+		s.waiting = append(s.waiting, p)
+	case p.Founding:
+		s.waiting[at] = p
+	}
+}
+
+// err joins the failures, in a stable order.
+func (s *survey) err() error {
+	var errs []error
+	for _, target := range slices.Sorted(maps.Keys(s.failures)) {
+		errs = append(errs, s.failures[target])
+	}
+	return errors.Join(errs...)
+}
+
+// describeAll asks every address that target resolves to. Nodes need to answer on only one of
+// IPv4 and IPv6.
+func (n *Node) describeAll(ctx context.Context, target string, self profile) (found []profile, err error) {
+	all := []string{target}
+	if host, _, _ := net.SplitHostPort(target); !strings.HasPrefix(target, "unix:") && net.ParseIP(host) == nil {
+		resolving, cancel := context.WithTimeout(ctx, joinTimeout)
+		defer cancel()
+		if all, err = addressesOf(resolving, target); err != nil {
+			return nil, err
+		}
+		slices.Sort(all)
+	}
+	profiles, errs := make([]profile, len(all)), make([]error, len(all))
+	var asking sync.WaitGroup
+	for i, address := range all {
+		asking.Go(func() { profiles[i], errs[i] = n.call(ctx, address, target, methodDescribe, self) })
+	}
+	asking.Wait()
+	answered := map[bool]bool{} // by whether the address is IPv6
+	for i, address := range all {
+		if errs[i] == nil {
+			found, answered[address[0] == '['] = append(found, profiles[i]), true
+		}
+	}
+	for i, address := range all {
+		if len(found) > 0 && !answered[address[0] == '['] {
+			errs[i] = nil
+		}
+	}
+	return found, errors.Join(errs...)
+}

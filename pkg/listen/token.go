@@ -1,0 +1,90 @@
+package listen
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/jointoken"
+)
+
+// maxTokenFile keeps a wrong path, such as /dev/urandom, from filling the memory.
+const maxTokenFile = 64 << 10
+
+// readToken is readFiles for a TokenFile, which takes the certificate's slot.
+func (c *Certs) readToken() (found fileContents, err error) {
+	name := c.files.TokenFile
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() && c.content[0] != nil {
+		return c.content, nil // a pipe can be read only once
+	}
+	f, err := os.Open(name)
+	if err == nil {
+		defer f.Close()
+		found[0], err = io.ReadAll(io.LimitReader(f, maxTokenFile))
+	}
+	if err == nil {
+		return found, nil
+	}
+	if _, invalid := jointoken.Parse([]byte(name)); invalid == nil && !strings.ContainsAny(name, "/.") {
+		return found, errors.New("--token-file cannot be read, and looks like a token: put the token into a file, and name that file")
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return found, fmt.Errorf("--token-file: %w: let the user that keelson runs as (%d) read it", err, os.Getuid())
+	}
+	return found, fmt.Errorf("--token-file: %w", err)
+}
+
+// loadToken is load for a TokenFile.
+func (c *Certs) loadToken(content []byte) (*certState, error) {
+	tokens, err := jointoken.Parse(content)
+	if err != nil {
+		return nil, fmt.Errorf("--token-file %s: %w", c.files.TokenFile, err)
+	}
+	own, authorities, err := jointoken.Certificates(tokens)
+	if err != nil {
+		return nil, err
+	}
+	roots := certPool(authorities)
+	return &certState{
+		config: &tls.Config{
+			Certificates: []tls.Certificate{own},
+			ClientCAs:    roots,
+			ClientAuth:   tls.RequireAndVerifyClientCert,
+			NextProtos:   []string{"h2", "http/1.1"},
+			MinVersion:   tls.VersionTLS13,
+
+			SessionTicketsDisabled: true, // see config
+		},
+		authorities: authorities,
+		cert:        expiryOfChain(own),
+		// A client's check of the server, without the host name: the token is the identity,
+		// and any holder could issue itself any name.
+		verify: func(state tls.ConnectionState) error {
+			chain := state.PeerCertificates // crypto/tls refuses a server without one
+			_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certPool(chain[1:])})
+			return err
+		},
+	}, nil
+}
+
+// tokenRejection explains a handshake in which either side refused the other's certificate.
+func (c *Certs) tokenRejection(err error) string {
+	if c.files.TokenFile == "" {
+		return ""
+	}
+	remote, _ := errors.AsType[*net.OpError](err)
+	alert := func(a tls.AlertError) bool {
+		return remote != nil && remote.Op == "remote error" && remote.Err.Error() == a.Error()
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) ||
+		alert(alertBadCertificate) || alert(alertUnknownAuthority) || strings.HasSuffix(err.Error(), "client didn't provide a certificate") {
+		return fmt.Sprintf("the other side has a different token than %s, or none: give every node the same --token-file, and use peer URLs only between nodes", c.files.TokenFile)
+	}
+	return ""
+}
