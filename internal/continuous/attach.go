@@ -37,6 +37,13 @@ func (s *Shipper) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if b.writer == 0 && b.newest() == nil { // before the claim: see CheckUnused
+		if newest, err = s.fork(ctx, 1, reason); err != nil {
+			return err
+		}
+		s.tip, s.gap = newest.tip, false
+	}
+	_, s.used = b.sizes[usedName]
 	if s.writer == 0 || b.writer != s.writer {
 		name := fmt.Sprintf(writerName, b.writer+1)
 		claim := frame{header: header{ID: rand.Text(), Name: name, Server: s.Server, Time: s.Now().Unix()}}
@@ -92,13 +99,20 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	compacted := ours.Batch == "" && tip.Position <= s.Store.Position() || tip.Batch == "" && tip.Position > 0
 	sameData := newest.tip.Data == s.name
 	s.fenced = s.fenced || s.writer != 0 && b.writer > s.writer
-	switch revision, _ := s.Store.Revision(); {
+	revision, _ := s.Store.Revision()
+	restored := revision >= newest.Newest.Revision+restoreJump/2
+	if restored && !sameData {
+		if restored, err = s.related(ctx, b); err != nil {
+			return newest, "", err
+		}
+	}
+	switch {
 	case continues && newest.Problem == "" && !s.gap:
 		return newest, "", nil
 	case s.fenced && !continues && (!s.Shared || !sameData || !compacted):
 		claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)) // only for the message
 		return newest, "", fmt.Errorf("%w: another server (%s) has taken over the backup with other data: give each datastore its own --continuous-backup", errConflict, claim.Server)
-	case revision >= newest.Newest.Revision+restoreJump/2:
+	case restored:
 		return newest, reasonRestored, nil
 	case newest.Problem != "" && (sameData || continues):
 		return newest, reasonDamaged, nil

@@ -1,13 +1,11 @@
 package continuous
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -35,6 +33,16 @@ func Open(ctx context.Context, bucket Bucket, keys agekey.Keys) (*Backup, error)
 		return nil, fmt.Errorf("%s: %w", bucket, ErrNoBackup)
 	}
 	return b, nil
+}
+
+// CheckUnused returns an error if the objects of a location without restorable data show that it
+// has had some.
+func CheckUnused(sizes map[string]int64) error {
+	l := parseListing(sizes)
+	if _, used := sizes[usedName]; used || len(l.restores) > 0 || l.writer > 0 && len(l.timelines) == 0 {
+		return fmt.Errorf("%w: only its bookkeeping is left. Put the missing objects back, or, to start without data, set --continuous-backup to an empty location", errDamaged)
+	}
+	return nil
 }
 
 func (b *Backup) list(ctx context.Context) error {
@@ -250,24 +258,4 @@ func (b *Backup) consistently(ctx context.Context, read func() error) error {
 			return err
 		}
 	}
-}
-
-// restoreJump is the least that a restore adds to the newest revision in the backup. The jump
-// also shows a server that its data was restored, so that it may succeed the previous writer.
-const restoreJump = 1_000_000_000
-
-// RaisedRevision returns a revision above all that clients can have seen, including writes that
-// were never shipped. It grows with time, so a second restore also exceeds the first. The nodes
-// of a cluster must agree on it, so for them it depends only on the backup.
-func (b *Backup) RaisedRevision(ctx context.Context, cluster bool) (int64, error) {
-	all, err := b.Timelines(ctx)
-	if err != nil || len(all) == 0 {
-		return 0, cmp.Or(err, ErrNoBackup)
-	}
-	highest := slices.MaxFunc(all, func(a, b Timeline) int { return cmp.Compare(a.Newest.Revision, b.Newest.Revision) }).Newest
-	if cluster {
-		return highest.Revision + 1000*restoreJump, nil
-	}
-	const writesPerMillisecond = 100
-	return highest.Revision + restoreJump + writesPerMillisecond*max(time.Since(highest.Time).Milliseconds(), 0), nil
 }

@@ -13,6 +13,8 @@ import (
 
 // The names of objects. A log object is named by its start alone, so that two writers collide.
 const (
+	usedName     = "not-empty" // a change was shipped, so the location must never pass for a new one
+	restoreName  = "restore-r%d-%d-%d"
 	writerName   = "writer-%08d"
 	timelineName = "timeline-%08d"
 	logName      = "t%08d-log-%016d"
@@ -73,6 +75,7 @@ type listing struct {
 	sizes     map[string]int64
 	writer    int64      // the newest claim
 	timelines []*objects // in order
+	restores  []restoreNote
 }
 
 func parseListing(sizes map[string]int64) listing {
@@ -88,6 +91,7 @@ func parseListing(sizes map[string]int64) listing {
 	for name, size := range sizes {
 		var n, first, last int64
 		var f fullCopy
+		var r restoreNote
 		switch base, _, isAttached := strings.Cut(name, "."); {
 		case scan(name, logName, &n, &first), scan(name, mergedName, &n, &first, &last):
 			t := timeline(n, size)
@@ -102,6 +106,8 @@ func parseListing(sizes map[string]int64) listing {
 			timeline(n, 0)
 		case scan(name, writerName, &n):
 			l.writer = max(l.writer, n)
+		case scan(name, restoreName, &r.revision, &r.cluster, &r.node):
+			l.restores = append(l.restores, r)
 		}
 	}
 	var latest int64

@@ -34,6 +34,9 @@ type Options struct {
 	Shared bool                                  // other servers have the same log
 	Server string                                // names this server to one that it supersedes
 
+	// NodeName is the name that a restore gave to a node's data. Name is that of the whole cluster.
+	NodeName string
+
 	Aside   snapshot.Aside   // for full copies and proofs
 	Now     func() time.Time // the clock of the records
 	Metrics *Metrics
@@ -64,6 +67,7 @@ type Shipper struct {
 	// The rest belongs to the goroutine of Run.
 	attached bool
 	probed   bool
+	used     bool  // the bucket has usedName
 	writer   int64 // this server's claim; 0 if it has none
 	fenced   bool  // a later claim exists, so only a timeline with this data may be continued
 	gap      bool  // the batches after tip are compacted
@@ -245,6 +249,12 @@ func (s *Shipper) upload(ctx context.Context) error {
 	data, err := seal(h, s.encoder.Seal(payload), s.Keys)
 	if err != nil {
 		return err
+	}
+	if !s.used {
+		if err := mark(ctx, s.Bucket, usedName); err != nil {
+			return err
+		}
+		s.used = true
 	}
 	p := *s.progress.Load()
 	if err := create(ctx, s.Bucket, fmt.Sprintf(logName, p.timeline, h.After.Position+1), data); err != nil {

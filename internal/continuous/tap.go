@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -34,13 +35,21 @@ func encodeBatch(from *eventlog.Batch) batch {
 		r := &from.Records[i]
 		b.payload = segment.Append(b.payload, r)
 		b.revision, b.timed = max(b.revision, r.Revision.Main), b.timed || r.Time != 0
-		switch r.Kind {
-		case eventlog.KindLeaseGrant, eventlog.KindLeaseRevoke, eventlog.KindLogin:
-		default:
-			b.urgent = b.urgent || !isVersion(r) || !archive.IsNoise(r.Key)
-		}
+		b.urgent = b.urgent || !isLazy(r)
 	}
 	return b
+}
+
+// isLazy reports whether an idle cluster writes such a record periodically, and a restore can do
+// without it. A node's status is not lazy: its heartbeat looks like any other change of the node.
+func isLazy(r *eventlog.Record) bool {
+	switch r.Kind {
+	case eventlog.KindLeaseGrant, eventlog.KindLeaseRevoke, eventlog.KindLogin, eventlog.KindCompact:
+		return true
+	default:
+		return isVersion(r) &&
+			(archive.IsNoise(r.Key) || bytes.HasPrefix(r.Key, []byte("/registry/peerserverleases/")) || string(r.Key) == "compact_rev_key")
+	}
 }
 
 func batchSize(b *eventlog.Batch) (n int) {

@@ -70,6 +70,10 @@ type Config struct {
 	// OnClusterID, if set, receives the cluster ID of the data from each Backend.Open. The ID
 	// can change with the data: after a restore, or when a new node receives the database.
 	OnClusterID func(uint64)
+
+	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
+	// origin of restored data, which cannot take over that origin's continuous backup without it.
+	ImportName string
 }
 
 // Backend is a location that a server has opened.

@@ -84,8 +84,9 @@ type Pool interface {
 // ImportTx is the transaction of an import.
 type ImportTx interface {
 	Conn
-	// Clear deletes all records and leases, counts them as compacted, and renames the data.
-	Clear(ctx context.Context, seq, bytes int64) error
+	// Clear deletes all records and leases, counts them as compacted, and renames the data:
+	// to name, or randomly if that is empty.
+	Clear(ctx context.Context, seq, bytes int64, name string) error
 	SetClusterID(ctx context.Context, id string) error
 	// Commit commits durably. It ignores the end of ctx, which would leave the outcome unknown.
 	Commit(ctx context.Context) error

@@ -42,10 +42,10 @@ type Importer struct {
 
 // Import begins an import, which blocks the appends of other instances. The Importer owns l,
 // and an error closes l. Without replace, the errors are those of CheckEmpty. A clusterID of
-// 0 keeps the current one.
-func (l *Log) Import(ctx context.Context, replace bool, clusterID uint64) (*Importer, error) {
+// 0 keeps the current one. An empty name is replaced by a random one.
+func (l *Log) Import(ctx context.Context, replace bool, clusterID uint64, name string) (*Importer, error) {
 	im := &Importer{log: l, flushAt: minImportBytes}
-	if err := im.begin(ctx, replace, clusterID); err != nil {
+	if err := im.begin(ctx, replace, clusterID, name); err != nil {
 		return nil, errors.Join(fmt.Errorf("import into %s: %w", l.Database, l.Errors.Wrap(err)), im.Abort())
 	}
 	im.alive = KeepAlive(im.tx)
@@ -73,7 +73,7 @@ func (l *Log) countInstances(ctx context.Context, q Querier) (n int, err error) 
 	return n, err
 }
 
-func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64) (err error) {
+func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64, name string) (err error) {
 	l := im.log
 	defer l.watchLocks()()
 	if im.tx, err = l.Pool.BeginImport(ctx); err != nil {
@@ -87,7 +87,7 @@ func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64) (
 		return err
 	}
 	im.base, im.last, im.size = head.Place, head.HeadID(), head.Appended
-	if err := im.tx.Clear(ctx, head.Seq, head.Appended); err != nil || clusterID == 0 {
+	if err := im.tx.Clear(ctx, head.Seq, head.Appended, name); err != nil || clusterID == 0 {
 		return err
 	}
 	return im.tx.SetClusterID(ctx, clusterid.Format(clusterID))

@@ -27,6 +27,7 @@ import (
 type target struct {
 	dir     string
 	replace bool
+	name    string      // driver.Config.ImportName
 	cluster *newCluster // nil: the data is that of a server alone
 
 	clusterID uint64 // of a server alone; 0: its first start decides
@@ -35,7 +36,7 @@ type target struct {
 // Target implements driver.Offline.
 func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	unfinished := errors.Is(nodefile.Check(string(p), true), nodefile.ErrRestoring) // there is no data to protect
-	t := &target{dir: string(p), replace: replace || unfinished}
+	t := &target{dir: string(p), replace: replace || unfinished, name: cfg.ImportName}
 	if cfg.Cluster.InitialCluster == "" {
 		t.clusterID = cfg.ImportClusterID()
 		return t, nil
@@ -72,7 +73,7 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 		return nil, err
 	}
 	im := &importer{target: t}
-	opt := sqlite.ImportOptions{Dir: t.dir, Replace: t.replace, OnReplace: t.forget}
+	opt := sqlite.ImportOptions{Dir: t.dir, Replace: t.replace, Name: t.name, OnReplace: t.forget}
 	opt.ClusterID = t.clusterID
 	if t.cluster != nil {
 		im.digest = sha256.New()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -84,7 +85,7 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 		return nil // refuseEmpty looks again
 	}
 	if err == nil {
-		err = s.restore(ctx, target)
+		err = s.restore(ctx)
 	}
 	if err != nil && !errors.Is(err, datalog.ErrExists) { // else another instance was faster
 		return fmt.Errorf("--restore-if-empty: %w", err)
@@ -92,7 +93,7 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 	return nil
 }
 
-func (s *settings) restore(ctx context.Context, target datalog.Target) (err error) {
+func (s *settings) restore(ctx context.Context) (err error) {
 	log, began := s.Logger.WithField("backup", s.continuous.bucket.String()), time.Now()
 	log.Info("there is no data; reading the continuous backup")
 	b, err := s.backupWithData(ctx)
@@ -105,6 +106,14 @@ func (s *settings) restore(ctx context.Context, target datalog.Target) (err erro
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
 	raised, err := b.RaisedRevision(ctx, false)
+	if err != nil {
+		return err
+	}
+	cfg := s.data
+	if cfg.ImportName, err = b.RestoredName(ctx); err != nil {
+		return err
+	}
+	target, err := s.place.Target(&cfg, false)
 	if err != nil {
 		return err
 	}
@@ -127,7 +136,7 @@ func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, erro
 	b, err := continuous.Open(ctx, s.continuous.bucket, s.backupKeys)
 	switch {
 	case errors.Is(err, continuous.ErrNoBackup):
-		return nil, s.refuseSnapshots(ctx)
+		return nil, s.refuseUsed(ctx)
 	case errors.Is(err, os.ErrNotExist):
 		return nil, fmt.Errorf("%w: mount the volume that has the backup, or create the directory if this is the first start", err)
 	case err != nil:
@@ -142,17 +151,20 @@ func (s *settings) backupWithData(ctx context.Context) (*continuous.Backup, erro
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.refuseSnapshots(ctx)
+	return nil, s.refuseUsed(ctx)
 }
 
-// refuseSnapshots fails if the location has scheduled snapshots with data. They are not restored
-// automatically, since they may be much older than the lost data.
-func (s *settings) refuseSnapshots(ctx context.Context) error {
+// refuseUsed fails if the location has the remains of a backup, or scheduled snapshots with data.
+// Those are not restored automatically, since they may be much older than the lost data.
+func (s *settings) refuseUsed(ctx context.Context) error {
 	sizes, err := s.continuous.bucket.Sizes(ctx)
 	for name := range sizes {
 		if _, revision, _, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix)); ok && revision > 1 {
 			return fmt.Errorf("%s has scheduled snapshots, but no continuous backup with data: restore one with keelson snapshot restore", s.continuous.bucket)
 		}
+	}
+	if err := continuous.CheckUnused(sizes); err != nil {
+		return fmt.Errorf("%s: %w", s.continuous.bucket, err)
 	}
 	return err
 }
@@ -209,6 +221,10 @@ func (s *shipping) start(g *generation) {
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
+	}
+	if b.node != nil {
+		name, _ := os.ReadFile(filepath.Join(set.place.Directory(), sqlitefile.BackupIDName)) // only restored nodes need one
+		opt.NodeName = string(name)
 	}
 	host, _ := os.Hostname()
 	opt.Server = set.Name + " on " + cmp.Or(host, "an unknown host")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -103,23 +104,61 @@ func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command,
 	if err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
-	members, _ := r.data.Config.Server.Cluster.Members() // target has checked them
-	cluster := r.data.Flags.Changed("initial-cluster") && len(members) > 1
-	raised, err := r.continuous.RaisedRevision(ctx, cluster)
-	if err != nil {
-		return nil, errors.Join(err, src.Close())
-	}
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
 	}
-	if cluster && r.bumpRevision == 0 { // the nodes must agree, so the time cannot raise the revision
-		cli.Warnf(cmd, "if a cluster was restored from this backup before and has shipped nothing to it, its revisions will repeat: "+
-			"in that case restore every node with --bump-revision=%d --mark-compacted, using the same number on all", time.Now().UnixMilli())
-	}
 	revision := src.State().Revision
-	r.bumpRevision += uint64(raised - revision)
+	if err := r.raise(ctx, cmd, src); err != nil {
+		return nil, errors.Join(err, src.Close())
+	}
 	cli.Printf(cmd, "selected timeline %d, revision %d, from %s", src.Timeline, revision, src.Time.Format(time.RFC3339))
 	return src, nil
+}
+
+// raise sets the bump that takes src above all revisions that clients can have seen.
+func (r *restoreCommand) raise(ctx context.Context, cmd *cobra.Command, src *continuous.Source) error {
+	server, revision := &r.data.Config.Server, src.State().Revision
+	members, _ := server.Cluster.Members() // target has checked them
+	if !r.data.Flags.Changed("initial-cluster") || len(members) < 2 {
+		raised, err := r.continuous.RaisedRevision(ctx, r.dryRun)
+		r.bumpRevision += uint64(raised - revision)
+		return err
+	}
+	common := []string{fmt.Sprint(src.Timeline, revision, r.withoutAuth), server.Cluster.InitialClusterToken}
+	for _, m := range members {
+		common = append(common, m.PeerURLs...)
+	}
+	slices.Sort(common)
+	plan, err := r.continuous.PlanCluster(ctx, strings.Join(common, " "), server.Name, int64(r.bumpRevision))
+	if err != nil {
+		return err
+	}
+	if !r.dryRun {
+		switch err := plan.Begin(ctx); {
+		case err == nil:
+			r.plan = plan
+		case r.bumpRevision == 0:
+			return fmt.Errorf("nothing was changed: the restore of a cluster must be recorded in the backup, so that no later one repeats its revisions: %w; "+
+				"allow writing to the backup, or restore every node with --bump-revision=%d --mark-compacted", err, time.Now().UnixMilli())
+		default:
+			cli.Warnf(cmd, "this restore is not recorded in the backup, so a later one needs a higher --bump-revision: %v", err)
+		}
+	}
+	if plan.Repeated {
+		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d", plan.Revision)
+	}
+	r.bumpRevision = uint64(plan.Revision - revision)
+	return nil
+}
+
+// restoredName returns the name of the restored data, which lets it take over the continuous backup
+// of its origin. It is empty if the origin is unknown.
+func (r *restoreCommand) restoredName(ctx context.Context, from cli.Location) (string, error) {
+	if r.continuous != nil {
+		return r.continuous.RestoredName(ctx)
+	}
+	id, _, _, _ := backup.ParseName(strings.TrimSuffix(path.Base(from.Address), agekey.Suffix))
+	return continuous.RestoredName(id), nil
 }
 
 // printTimelines is keelson snapshot status for a continuous backup.

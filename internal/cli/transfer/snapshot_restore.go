@@ -32,7 +32,8 @@ type restoreCommand struct {
 
 	selection  selection
 	query      continuous.Query
-	continuous *continuous.Backup // nil for a snapshot
+	continuous *continuous.Backup         // nil for a snapshot
+	plan       *continuous.ClusterRestore // nil unless the restore is recorded in the backup
 }
 
 func newRestore(environ []string) *cobra.Command {
@@ -51,8 +52,7 @@ func newRestore(environ []string) *cobra.Command {
 			if err := r.check(); err != nil {
 				return err
 			}
-			target, err := r.target(cmd, to)
-			if err != nil {
+			if _, err := r.target(cmd, to, ""); err != nil { // usage errors come before the backup is read
 				return err
 			}
 			ctx, stop := cli.Interruptible(cmd)
@@ -62,6 +62,14 @@ func newRestore(environ []string) *cobra.Command {
 			}
 			var from cli.Location
 			if r.continuous, from, err = locate(ctx, cmd, args[0], r.query); err != nil {
+				return err
+			}
+			name, err := r.restoredName(ctx, from)
+			if err != nil {
+				return err
+			}
+			target, err := r.target(cmd, to, name)
+			if err != nil {
 				return err
 			}
 			return r.run(ctx, cmd, from, to, target)
@@ -88,10 +96,10 @@ func newRestore(environ []string) *cobra.Command {
 // cluster.
 var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls", "wal-dir"}
 
-// target returns the target that writes the data at to.
-func (r *restoreCommand) target(cmd *cobra.Command, to cli.Location) (datalog.Target, error) {
+// target returns the target that writes the data at to, under a name that may be empty.
+func (r *restoreCommand) target(cmd *cobra.Command, to cli.Location, name string) (datalog.Target, error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
-	cfg := &datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd)}
+	cfg := &datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd), ImportName: name}
 	switch {
 	case typed("initial-cluster") && server.Cluster.InitialCluster == "": // an empty variable
 		return nil, config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
@@ -164,6 +172,11 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	if r.dryRun {
 		cli.Printf(cmd, "%s is whole: revision %d, compacted %d, %s", from, current, compacted, count)
 		return wouldRefuse(refused)
+	}
+	if r.plan != nil {
+		if err := r.plan.Finish(ctx); err != nil {
+			return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
+		}
 	}
 	for _, a := range sink.Dropped() {
 		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)

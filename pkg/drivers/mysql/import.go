@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -48,7 +49,7 @@ func (t target) Begin(ctx context.Context) (datalog.Import, error) {
 	if err != nil {
 		return nil, err
 	}
-	im, err := l.core.Import(ctx, t.replace, t.clusterID)
+	im, err := l.core.Import(ctx, t.replace, t.clusterID, t.name)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +67,11 @@ func (p pool) BeginImport(ctx context.Context) (sqllog.ImportTx, error) {
 	return importTx{c}, nil
 }
 
-func (im importTx) Clear(ctx context.Context, seq, bytes int64) error {
+func (im importTx) Clear(ctx context.Context, seq, bytes int64, name string) error {
 	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline"); err != nil {
 		return err
 	}
-	if err := im.Exec(ctx, updateName, newName()); err != nil {
+	if err := im.Exec(ctx, updateName, cmp.Or(name, newName())); err != nil {
 		return err
 	}
 	return im.Exec(ctx, updateReplaced, seq, seq, bytes)

@@ -64,6 +64,7 @@ type target struct {
 	logger  *logrus.Entry
 
 	clusterID uint64 // 0: the ID stays
+	name      string // empty: a random one
 }
 
 // Target implements driver.Offline.
@@ -71,5 +72,5 @@ func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) 
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, errors.New("--initial-cluster is for SQLite: several keelson servers on one MySQL database need no cluster of their own: remove the flag")
 	}
-	return target{url: string(p), replace: replace, clusterID: cfg.ImportClusterID(), logger: cfg.Logger}, nil
+	return target{url: string(p), replace: replace, clusterID: cfg.ImportClusterID(), name: cfg.ImportName, logger: cfg.Logger}, nil
 }

@@ -33,10 +33,9 @@ const (
 )
 
 // clearData deletes instead of truncating, which would disturb open snapshots.
-var clearData = []string{
-	"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline",
-	"UPDATE keelson.name SET name = substr(replace(gen_random_uuid()::text, '-', ''), 1, 16) WHERE id = 1",
-}
+var clearData = []string{"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline"}
+
+const updateName = "UPDATE keelson.name SET name = coalesce(nullif($1, ''), substr(replace(gen_random_uuid()::text, '-', ''), 1, 16)) WHERE id = 1"
 
 // ImportOptions are the options of NewImporter.
 type ImportOptions struct {
@@ -49,6 +48,9 @@ type ImportOptions struct {
 
 	// ClusterID replaces the cluster ID of the schema unless it is 0.
 	ClusterID uint64
+
+	// Name is the new name of the data: 16 hexadecimal digits. If it is empty, the name is random.
+	Name string
 
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
@@ -72,7 +74,7 @@ func NewImporter(ctx context.Context, opt ImportOptions) (*Importer, error) {
 	if l.set.ambiguous {
 		return nil, errors.Join(errSearchPathImport, l.Close())
 	}
-	im, err := l.core.Import(ctx, opt.Replace, opt.ClusterID)
+	im, err := l.core.Import(ctx, opt.Replace, opt.ClusterID, opt.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -147,11 +149,14 @@ func (im *importTx) begin(ctx context.Context) error {
 	return im.l.migrateIn(ctx, im.tx)
 }
 
-func (im *importTx) Clear(ctx context.Context, seq, bytes int64) error {
+func (im *importTx) Clear(ctx context.Context, seq, bytes int64, name string) error {
 	for _, statement := range clearData {
 		if err := im.Exec(ctx, statement); err != nil {
 			return err
 		}
+	}
+	if err := im.Exec(ctx, updateName, name); err != nil {
+		return err
 	}
 	return im.Exec(ctx, updateKept, seq, bytes)
 }

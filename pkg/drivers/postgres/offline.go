@@ -95,7 +95,7 @@ func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) 
 	if cfg.Cluster.InitialCluster != "" {
 		return nil, cfg.Cluster.CheckShared("PostgreSQL")
 	}
-	return target{ImportOptions{URL: string(p), Replace: replace, ClusterID: cfg.ImportClusterID(), Logger: cfg.Logger}}, nil
+	return target{ImportOptions{URL: string(p), Replace: replace, ClusterID: cfg.ImportClusterID(), Name: cfg.ImportName, Logger: cfg.Logger}}, nil
 }
 
 // Check implements datalog.Target.

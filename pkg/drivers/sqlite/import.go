@@ -34,6 +34,9 @@ type ImportOptions struct {
 	// ClusterID is stored with the data unless it is 0; see Log.ClusterID.
 	ClusterID uint64
 
+	// Name, unless it is empty, is written to NameFile: 16 hexadecimal digits.
+	Name string
+
 	// OnReplace, with Replace, removes what belongs to the old database. It is called
 	// when the old database can no longer be opened, and the new one not yet. After a
 	// crash it is called again.
@@ -255,6 +258,9 @@ func (im *Importer) install() error {
 			im.opt.OnReplace,
 			func() error { return durable.Sync(dir) },
 		)
+	}
+	if im.opt.Name != "" { // when the old database is gone, and before the new one can be opened
+		steps = append(steps, func() error { return durable.Write(filepath.Join(dir, NameFile), []byte(im.opt.Name+"\n")) })
 	}
 	steps = append(steps,
 		func() error { return os.Rename(im.path+partSuffix, im.path) },

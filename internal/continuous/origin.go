@@ -1,0 +1,59 @@
+package continuous
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+)
+
+// RestoredName returns a name (driver.Log.Name) for data that is restored from the data named
+// origin, or "" if that is unknown. Its first half records the origin, and the rest is random.
+// Every datastore already stores a name, and older releases accept this one.
+func RestoredName(origin string) string {
+	if origin == "" {
+		return ""
+	}
+	var random [4]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return originPrefix(origin) + hex.EncodeToString(random[:])
+}
+
+// originPrefix is a hash, so that a site that was seeded from another does not pass that origin on.
+func originPrefix(origin string) string {
+	sum := sha256.Sum256([]byte(origin))
+	return hex.EncodeToString(sum[:4])
+}
+
+// dataNames returns the names of the data that has shipped to the backup, the newest first.
+func (b *Backup) dataNames(ctx context.Context) (names []string, err error) {
+	for _, t := range slices.Backward(b.timelines) {
+		d, err := b.describe(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, d.tip.Data, d.start.Data)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" }), nil
+}
+
+// RestoredName returns the name for data that is restored from this backup.
+func (b *Backup) RestoredName(ctx context.Context) (string, error) {
+	names, err := b.dataNames(ctx)
+	if len(names) == 0 {
+		return "", err
+	}
+	return RestoredName(names[0]), nil
+}
+
+// related reports whether the server's data has shipped to b, or was restored from data that has.
+// If damage has left no name to compare with, any data is accepted.
+func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
+	names, err := b.dataNames(ctx)
+	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
+		prefix := originPrefix(name)
+		return name == s.name || strings.HasPrefix(s.name, prefix) || strings.HasPrefix(s.NodeName, prefix)
+	}), err
+}

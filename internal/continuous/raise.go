@@ -1,0 +1,116 @@
+package continuous
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"slices"
+	"time"
+)
+
+const (
+	// restoreJump is the least that a restore adds to the newest revision in the backup. The jump
+	// also shows a server that its data was restored, so that it may succeed the previous writer.
+	restoreJump = 1_000_000_000
+
+	// clusterJump is the unit of a cluster's jump. It is so coarse that nodes that restore
+	// separate copies of a backup agree, too.
+	clusterJump = 1000 * restoreJump
+
+	writesPerMillisecond = 100
+)
+
+// ceiling returns the highest revision that the backup knows of, and a jump that exceeds the
+// writes that can have followed without being shipped. The jump grows with time, so a second
+// restore also exceeds the first.
+func (b *Backup) ceiling(ctx context.Context) (shipped, known, jump int64, err error) {
+	all, err := b.Timelines(ctx)
+	if err != nil || len(all) == 0 {
+		return 0, 0, 0, cmp.Or(err, ErrNoBackup)
+	}
+	highest := slices.MaxFunc(all, func(a, b Timeline) int { return cmp.Compare(a.Newest.Revision, b.Newest.Revision) }).Newest
+	known = highest.Revision
+	for _, r := range b.restores {
+		known = max(known, r.revision)
+	}
+	return highest.Revision, known, restoreJump + writesPerMillisecond*max(time.Since(highest.Time).Milliseconds(), 0), nil
+}
+
+// RaisedRevision returns a revision above all that clients can have seen, including writes that
+// were never shipped. For the nodes of a cluster, use PlanCluster.
+//
+// If the last restore was a cluster's, nodes that have not taken part must not join it afterwards.
+// So unless dryRun is set, it then leaves a note.
+func (b *Backup) RaisedRevision(ctx context.Context, dryRun bool) (int64, error) {
+	shipped, known, jump, err := b.ceiling(ctx)
+	if known > shipped && !dryRun {
+		_ = mark(ctx, b.bucket, restoreNote{revision: known + jump}.name()) // a single server needs no right to write
+	}
+	return known + jump, err
+}
+
+// restoreNote records that a cluster, or one of its nodes, was restored at a revision.
+type restoreNote struct {
+	revision int64
+	cluster  int64 // a hash of what the nodes have in common
+	node     int64 // a hash of its name; 0 for the cluster
+}
+
+func (r restoreNote) name() string { return fmt.Sprintf(restoreName, r.revision, r.cluster, r.node) }
+
+// ClusterRestore is the restore of one node of a cluster.
+//
+// The nodes must agree on the revision, so the time alone cannot tell one restore from the next.
+// They leave notes in the backup instead: a node joins the newest restore, unless it has already
+// taken part. A majority is needed to serve, so a majority cannot get a served revision again.
+type ClusterRestore struct {
+	Revision int64
+	Repeated bool // the other nodes may have been restored already, at a lower revision
+
+	bucket Bucket
+	note   restoreNote
+}
+
+// PlanCluster chooses the revision for a node. cluster describes all that the nodes have in common,
+// and bump is the operator's addition. It changes nothing.
+func (b *Backup) PlanCluster(ctx context.Context, cluster, node string, bump int64) (*ClusterRestore, error) {
+	shipped, known, jump, err := b.ceiling(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hash := func(text string) int64 { return int64(crc32.Checksum([]byte(text), castagnoli)) + 1 }
+	note := restoreNote{known, hash(fmt.Sprint(bump, " ", cluster)), hash(node)}
+	begun := known > shipped && slices.Contains(b.restores, restoreNote{known, note.cluster, 0})
+	repeated := begun && slices.Contains(b.restores, note)
+	if !begun || repeated {
+		note.revision += (jump/clusterJump + 1) * clusterJump
+		if bump > 1<<62-note.revision {
+			return nil, fmt.Errorf("revision %d cannot be raised by %d", note.revision, bump)
+		}
+		note.revision += bump
+	}
+	return &ClusterRestore{Revision: note.revision, Repeated: repeated, bucket: b.bucket, note: note}, nil
+}
+
+// Begin records the revision, before any data has it.
+func (r *ClusterRestore) Begin(ctx context.Context) error {
+	return r.write(ctx, restoreNote{r.Revision, r.note.cluster, 0})
+}
+
+// Finish records that the node has its data. Until then, it can try again at the same revision.
+func (r *ClusterRestore) Finish(ctx context.Context) error { return r.write(ctx, r.note) }
+
+func (r *ClusterRestore) write(ctx context.Context, note restoreNote) error {
+	return mark(ctx, r.bucket, note.name())
+}
+
+// mark creates an object of which only the name matters, unless it exists.
+func mark(ctx context.Context, b Bucket, name string) error {
+	if err := b.Create(ctx, name, frame{header: header{Name: name}}.encode()); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package cmd
+
+import (
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// site is a server with both kinds of backup.
+type site struct {
+	*process
+	client         *clientv3.Client
+	data, location string
+	snapshots      string
+}
+
+// stoppedSite has one key, which is in its continuous backup and in its scheduled snapshots.
+func stoppedSite(p *continuousPage, key string) site {
+	dir := filepath.Join(p.dir, key)
+	s := site{data: "--data-dir=" + dir + "/data", location: dir + "/log", snapshots: dir + "/snapshots"}
+	s.process, s.client = p.serve(s.data, "--continuous-backup="+s.location)
+	p.put(s.client, s.location, key)
+	kill(s.process)
+	s.process, _ = p.serve(s.data, "--snapshot-dir="+s.snapshots, "--snapshot-schedule=@every 1s", "--snapshot-retention=1")
+	s.says(`"removed":1`)
+	s.signal(syscall.SIGTERM)
+	s.ends()
+	return s
+}
+
+// restored returns the flag for a new data directory with the data of from.
+func (p *continuousPage) restored(from string, flags ...string) string {
+	data := "--data-dir=" + shortDir(p.T)
+	mustRun(p.T, append([]string{"snapshot", "restore", from, data}, flags...)...)
+	return data
+}
+
+func (p *continuousPage) expectBackup(location, want string, flags ...string) {
+	p.Helper()
+	server, c := p.serve(p.restored(location, flags...))
+	p.expect(c, want)
+	kill(server)
+}
+
+func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
+	p := newContinuousPage(t)
+	a, b := stoppedSite(p, "a"), stoppedSite(p, "b")
+	bump := []string{"--bump-revision=1000000000", "--mark-compacted"}
+	for _, data := range []string{p.restored(b.location), p.restored(b.snapshots, bump...)} {
+		server, _ := p.serve(data, "--continuous-backup="+a.location)
+		server.says("the backup has other data")
+		kill(server)
+	}
+	p.expectBackup(a.location, "a")
+
+	server, c := p.serve(p.restored(a.snapshots, bump...), "--continuous-backup="+a.location)
+	p.put(c, a.location, "c")
+	kill(server)
+	p.expectBackup(a.location, "ac")
+}
+
+// This follows the manual's section on taking over a backup.
+func TestTakeoverByTestRestore(t *testing.T) {
+	p := newContinuousPage(t)
+	location, data := p.dir+"/log", "--data-dir="+p.dir+"/data"
+	production, c := p.serve(data, "--continuous-backup="+location)
+	p.put(c, location, "a")
+	p.expectBackup(location, "a") // without the flag, a test restore is harmless
+	p.put(c, location, "b")
+
+	test, testClient := p.serve(p.restored(location), "--continuous-backup="+location)
+	p.put(testClient, location, "t")
+	_, err := c.Put(t.Context(), "c", "")
+	must(t, err)
+	production.says("has taken over the backup")
+
+	kill(test)
+	kill(production)
+	production, c = p.serve(data, "--continuous-backup="+p.dir+"/new")
+	p.put(c, p.dir+"/new", "d")
+	kill(production)
+	p.expectBackup(p.dir+"/new", "abcd")
+	p.expectBackup(location, "abt")
+	p.expectBackup(location, "ab", "--timeline=1", "--revision=3")
+}
