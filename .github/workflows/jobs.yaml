@@ -23,6 +23,9 @@ jobs:
         with:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
+      - uses: mamba-org/setup-micromamba@v2 # make installs MinIO with it
+        if: matrix.job == 'minio'
+        with: {init-shell: none}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:
           JOB: ${{ matrix.job }}
