@@ -61,7 +61,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/datastore
         layer-services:
           files: [*source, "!$test", *commands, *assembly, *nodes,
-            &services "!${base-path}/{pkg/server,pkg/gateway,pkg/forward,pkg/object,pkg/past,pkg/web,internal/kube}/**"]
+            &services "!${base-path}/{pkg/server,pkg/gateway,pkg/forward,pkg/object,pkg/past,pkg/web,internal/kube,internal/health}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/server
             - pkg: github.com/keelson-io/keelson/pkg/gateway
@@ -70,6 +70,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/past
             - pkg: github.com/keelson-io/keelson/pkg/web
             - pkg: github.com/keelson-io/keelson/internal/kube
+            - pkg: github.com/keelson-io/keelson/internal/health
         layer-transport:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services,
             &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
@@ -127,7 +128,7 @@ linters:
             - "!$test"
             - "!${base-path}/pkg/server/**" # maps keelson's errors to codes
             - "!${base-path}/{pkg/gateway,pkg/forward,pkg/cluster,internal/raftpeer}/**" # reject requests themselves
-            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/cli,pkg/historypb}/**" # clients, and generated code
+            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/cli,internal/health,pkg/historypb}/**" # clients, and generated code
           deny:
             - pkg: google.golang.org/grpc/codes
               desc: return a sentinel error, and map it in pkg/server/errors.go

@@ -11,7 +11,7 @@ import (
 
 // synonyms are words that people try for a command.
 var synonyms = map[string]string{
-	"backup": "snapshot save", "list": "ls", "history": "log", "ui": "web", "migrate": "import", "fsck": "check", "recover": "snapshot restore",
+	"backup": "snapshot save", "list": "ls", "history": "log", "ui": "web", "health": "status", "migrate": "import", "fsck": "check", "recover": "snapshot restore",
 }
 
 // NoArgs refuses arguments, and suggests what was probably meant.
@@ -23,7 +23,7 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	switch args[0] {
 	case "serve", "server", "start", "run":
 		hint = "keelson serves when it is started without a command"
-	case "put", "del", "watch", "txn", "compact", "member", "endpoint", "alarm", "lease", "defrag", "user", "role", "auth":
+	case "put", "del", "watch", "txn", "compact", "endpoint", "alarm", "lease", "defrag", "user", "role", "auth":
 		hint = "use etcdctl for this"
 	case "true", "false":
 		hint = "switches are written with an equals sign, as in --client-cert-auth=" + args[0]

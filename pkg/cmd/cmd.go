@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
 	"github.com/keelson-io/keelson/internal/cli/serve"
+	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -29,7 +30,7 @@ const (
 
 	exitRemoved = 3 // the cluster has removed this node, so starting it again does not help
 
-	exitUnchecked = 4 // check --objects has found no damage, but could not judge everything
+	exitUnchecked = 4 // status or check --objects has found no problem, but could not judge everything
 )
 
 // Execute runs the command and returns its exit code.
@@ -109,6 +110,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return expandPaths(cmd, environ) }
 	setHelp(root, c.Groups(), &helpAll)
+	root.AddCommand(status.Commands(environ)...)
 	root.AddCommand(transfer.Commands(environ)...)
 	root.AddCommand(inspect.Commands(environ)...)
 	root.AddCommand(&cobra.Command{

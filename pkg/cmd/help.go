@@ -6,7 +6,9 @@ cluster, or in a PostgreSQL, MySQL or MariaDB database that servers share.`
 
 // commands lists the commands by purpose, which cobra's alphabetical list does not.
 const commands = `
-Run a cluster:
+Run a server or a cluster:
+  status     show whether everything is all right
+  member     list and remove the members of a cluster
   token      create the secret that the nodes share
 
 Back up, move and repair data:

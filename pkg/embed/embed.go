@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/clusterid"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/gateway"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -40,6 +41,7 @@ type Server struct {
 	listeners []boundListener
 	backend   *backend
 	api       *server.Server
+	reporter  *health.Reporter
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
 	backups   *backups         // nil: none are made

@@ -41,6 +41,7 @@ func (s *Server) build() error {
 	if s.backups, err = newBackups(s.backend, registry); err != nil {
 		return err
 	}
+	s.reporter = s.newReporter(registry)
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Leader:               s.backend.leader,
@@ -140,6 +141,7 @@ func (s *Server) serve() {
 		}
 	}
 	s.serving.Go(s.watchCertificates)
+	s.serving.Go(s.publishFacts)
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
 	s.backups.start(s.backend.jobs.Context(context.Background()))

@@ -1,0 +1,292 @@
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+const removalHelp = `
+
+It retries until --timeout, and refuses if the remaining nodes would have no majority. A removed
+node exits with code 3, and cannot return with its data.`
+
+const (
+	removalTimeout = time.Minute
+	retryPause     = 500 * time.Millisecond
+
+	// settleTime is how long a refusal must last: a node that has just started looks down.
+	settleTime = 3 * time.Second
+)
+
+func newMember(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "member",
+		Short: "List and remove the members of a cluster",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return config.Usagef("unexpected argument %q: keelson member has list, remove and leave; etcdctl member has add, promote and update", args[0])
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newList(environ), newRemoval(environ, &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove a member from its cluster",
+		Long:  "Remove removes the member with a name, an ID or a peer URL. It succeeds if there is no such member." + removalHelp,
+	}), newRemoval(environ, &cobra.Command{
+		Use:   "leave [NAME]",
+		Short: "Remove the node at the endpoint from its cluster",
+		Long:  "Leave removes the node at --endpoints from its cluster. With NAME, it refuses to remove any other node." + removalHelp,
+	}))
+	return cmd
+}
+
+func newList(environ []string) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the members, and whether each answers", Args: cli.NoArgs}
+	f := addFlags(cmd, reportTimeout)
+	f.addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		p, err := f.prober(cmd.Context(), cmd, environ)
+		if err != nil {
+			return err
+		}
+		r, err := p.Report(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if !r.Node(r.Via).Serving {
+			cli.Warnf(cmd, "this list may be stale: the server cannot confirm that its data is current")
+		}
+		rows := [][]string{{"NAME", "ID", "ROLE", "STATE", "PEER URLS", "CLIENT URLS"}}
+		for _, n := range r.Nodes {
+			rows = append(rows, []string{n.Name, n.ID, n.Role, n.Condition(), strings.Join(n.PeerURLs, ","), strings.Join(n.ClientURLs, ",")})
+		}
+		return f.print(cmd, r.Nodes, health.Table(rows))
+	}
+	return cmd
+}
+
+func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
+	f, leave := addFlags(cmd, removalTimeout), cmd.Name() == "leave"
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 || len(args) == 0 && !leave || slices.Contains(args, "") {
+			return config.Usagef("name one member: keelson member list shows them")
+		}
+		ctx, cancel := cli.Interruptible(cmd)
+		defer cancel()
+		p, err := f.prober(ctx, cmd, environ)
+		if err != nil {
+			return err
+		}
+		if leave && len(args) == 0 && len(f.Endpoints) > 1 {
+			return config.Usagef("--endpoints has several servers: name the one that is to leave")
+		}
+		p.Timeout = min(p.Timeout, 2*reportTimeout)
+		ctx, stop := context.WithTimeout(ctx, f.timeout)
+		defer stop()
+		return (&removal{cmd: cmd, prober: p, name: strings.Join(args, ""), leave: leave}).run(ctx)
+	}
+	return cmd
+}
+
+// removal is one run of remove or leave.
+type removal struct {
+	cmd    *cobra.Command
+	prober *probe.Prober
+	name   string // as typed; empty for the node at the endpoint
+	leave  bool
+
+	target *health.Node // fixed once found, since a replacement may take its name
+	unsure bool         // a request may have taken effect
+}
+
+// transient is an obstacle that may go away. Unless patient is set, it ends the command after settleTime.
+type transient struct {
+	error
+	patient bool
+}
+
+func (m *removal) run(ctx context.Context) error {
+	var last error
+	var said time.Time
+	for since := time.Now(); ctx.Err() == nil; {
+		err := m.try(ctx)
+		var t transient
+		if !errors.As(err, &t) {
+			return m.explain(err)
+		}
+		if ctx.Err() != nil && last != nil { // err is only the interruption
+			break
+		}
+		if t.patient {
+			since = time.Now()
+		} else if time.Since(since) > settleTime {
+			return m.explain(err)
+		}
+		if last == nil || last.Error() != err.Error() || time.Since(said) > 10*time.Second {
+			cli.Notef(m.cmd, "retrying: %s", err)
+			said = time.Now()
+		}
+		last = err
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+		}
+	}
+	if last == nil {
+		last = ctx.Err()
+	}
+	return m.explain(last)
+}
+
+// explain adds what has become of the member to an error.
+func (m *removal) explain(err error) error {
+	switch {
+	case err == nil || errors.Is(err, config.ErrUsage):
+		return err
+	case m.unsure:
+		return fmt.Errorf("%w\nit is unknown whether %s was removed: run keelson member list on another node", err, printable.Line(m.target.Label()))
+	case m.leave && m.target == nil:
+		return fmt.Errorf("%w\nnothing was changed; a node that has left no longer runs: run keelson member list on another node", err)
+	}
+	return fmt.Errorf("%w\nnothing was changed", err)
+}
+
+func (m *removal) try(ctx context.Context) error {
+	r, err := m.prober.Report(ctx)
+	if errors.Is(err, probe.ErrLogin) {
+		return err
+	} else if err != nil {
+		return transient{error: err}
+	}
+	via := r.Node(r.Via)
+	switch {
+	case r.Datastore != health.Cluster:
+		return errors.New("this server is not a cluster node, so it has no members to remove; to retire a server, stop it")
+	case via.Role == health.Learner:
+		return fmt.Errorf("%s is a learner, which cannot change the members: run keelson member remove on a voting node", printable.Line(via.Label()))
+	case !via.Serving: // its member list may be stale
+		hopeless := slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == "no-majority" })
+		if hopeless {
+			return transient{error: errors.New("the cluster has no majority, which a removal needs: keelson status shows what to do")}
+		}
+		return transient{errors.New("the server has no leader, or is catching up"), true}
+	}
+	if m.target == nil {
+		if m.target, err = m.find(r); err != nil {
+			return err
+		}
+		if m.target == nil {
+			cli.Printf(m.cmd, "%s is not a member, so there is nothing to remove; the members are %s", printable.Line(m.name), labels(r.Nodes))
+			return nil
+		}
+	}
+	if r.Node(m.target.ID) != nil {
+		if err := keepsMajority(r, m.target.ID); err != nil {
+			return err
+		}
+		if err := m.send(ctx, via.Endpoint); err != nil {
+			return err
+		}
+	}
+	cli.Printf(m.cmd, "removed %s (%s) from the cluster", printable.Line(m.target.Label()), m.target.ID)
+	return nil
+}
+
+// find returns the member that was named, or nil.
+func (m *removal) find(r *health.Report) (*health.Node, error) {
+	if m.name == "" {
+		return r.Node(r.Via), nil
+	}
+	found := slices.DeleteFunc(slices.Clone(r.Nodes), func(n health.Node) bool {
+		return n.Name != m.name && n.ID != strings.TrimLeft(strings.ToLower(m.name), "0") && !slices.Contains(n.PeerURLs, m.name)
+	})
+	switch {
+	case len(found) == 0:
+		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return strings.EqualFold(n.Name, strings.TrimSpace(m.name)) }); i >= 0 {
+			return nil, config.Usagef("no member is named %q: did you mean %q?", m.name, r.Nodes[i].Name)
+		}
+		return nil, nil
+	case len(found) > 1:
+		return nil, config.Usagef("%d members are named %q: use the ID that keelson member list shows", len(found), m.name)
+	case m.leave && found[0].Endpoint == "":
+		return nil, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
+	}
+	return &found[0], nil
+}
+
+// keepsMajority refuses a removal after which the voters that are up would be too few. The leader
+// checks this again, and decides about members whose state is unknown here.
+func keepsMajority(r *health.Report, id string) error {
+	if !r.Node(id).Votes() {
+		return nil
+	}
+	rest := slices.DeleteFunc(slices.Clone(r.Nodes), func(n health.Node) bool { return n.ID == id || !n.Votes() })
+	if len(rest) == 0 {
+		return errors.New("the last voting node cannot be removed; to retire the cluster, stop it")
+	}
+	failed := slices.DeleteFunc(slices.Clone(rest), func(n health.Node) bool { return n.Serving || n.State == health.Unknown })
+	if len(rest)-len(failed) > len(rest)/2 {
+		return nil
+	}
+	return transient{
+		error:   fmt.Errorf("without %s, the cluster would have no majority: first start or remove %s", printable.Line(r.Node(id).Label()), labels(failed)),
+		patient: !slices.ContainsFunc(failed, func(n health.Node) bool { return n.State == health.Down }), // they are catching up
+	}
+}
+
+// send requests the removal once.
+func (m *removal) send(ctx context.Context, endpoint string) error {
+	id, err := strconv.ParseUint(m.target.ID, 16, 64)
+	if err != nil {
+		return fmt.Errorf("the server reports a bad member ID: %w", err)
+	}
+	c := m.prober.Config
+	c.Endpoints = []string{endpoint}
+	client, err := remote.Dial(ctx, c)
+	if err != nil {
+		return transient{err, true}
+	}
+	defer func() { _ = client.Close() }() // the outcome is known by then
+	_, err = pb.NewClusterClient(client.ActiveConnection()).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
+	switch known := rpctypes.Error(err); {
+	case err == nil || errors.Is(known, rpctypes.ErrMemberNotFound):
+		return nil
+	case errors.Is(known, rpctypes.ErrUnhealthy), errors.Is(known, rpctypes.ErrMemberNotEnoughStarted):
+		return transient{errors.New("the leader refuses until enough of the nodes have been connected for 5 seconds"), true}
+	case errors.Is(known, rpctypes.ErrPermissionDenied):
+		return fmt.Errorf("%w: only a user with the role root may remove members", known)
+	case slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, grpcstatus.Code(err)):
+		m.unsure = true
+		return transient{errors.New(grpcstatus.Convert(err).Message()), true}
+	default:
+		return known
+	}
+}
+
+func labels(nodes []health.Node) string {
+	var all []string
+	for _, n := range nodes {
+		all = append(all, n.Label())
+	}
+	return printable.Line(strings.Join(all, ", "))
+}

@@ -1,0 +1,128 @@
+// Package status implements keelson status and keelson member.
+package status
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+const statusHelp = `Status shows whether everything is all right: each node or instance, how many more may fail,
+the size, free disk space, alarms, certificates and backups. Each problem comes with the next
+step. One endpoint is enough, and it needs no majority.
+
+The exit code is 0 if all is well, 1 if there is a problem, and 4 if no problem was found but
+not everything could be checked.`
+
+const (
+	defaultEndpoint = "http://127.0.0.1:2379"
+	reportTimeout   = 2 * time.Second
+)
+
+// Commands returns the commands of this package.
+func Commands(environ []string) []*cobra.Command {
+	return []*cobra.Command{newStatus(environ), newMember(environ)}
+}
+
+// flags are those of all commands of this package.
+type flags struct {
+	cli.ServerFlags
+	endpoints []string
+	timeout   time.Duration
+	output    string
+}
+
+func addFlags(cmd *cobra.Command, timeout time.Duration) *flags {
+	f := &flags{}
+	f.Add(cmd.Flags())
+	cmd.Flags().StringSliceVar(&f.endpoints, "endpoints", nil, "client `URLs` of servers; by default "+defaultEndpoint+", or the packaged service's socket")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "how much `time` the command may take")
+	_ = cmd.Flags().MarkHidden("dial-timeout") // accepted as etcdctl's; --timeout covers it
+	return f
+}
+
+func (f *flags) addOutput(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&f.output, "output", "o", "text", "`format`: text or json")
+}
+
+// prober checks the flags, and returns a Prober for them.
+func (f *flags) prober(ctx context.Context, cmd *cobra.Command, environ []string) (*probe.Prober, error) {
+	if err := f.Complete(cmd.Flags(), environ); err != nil {
+		return nil, err
+	}
+	switch {
+	case f.output != "" && f.output != "text" && f.output != "json":
+		return nil, config.Usagef("--output: %q is not a format: use text or json", f.output)
+	case f.timeout <= 0:
+		return nil, config.Usagef("--timeout must be positive, such as 10s")
+	case len(f.endpoints) == 0 && cmd.Flags().Changed("endpoints"):
+		return nil, config.Usagef("--endpoints is empty: name a server's client URL")
+	case len(f.endpoints) == 0:
+		f.endpoints = []string{cli.NearestServer(ctx, defaultEndpoint, cli.PackagedServer)}
+	}
+	for _, endpoint := range f.endpoints {
+		if endpoint = strings.TrimSpace(endpoint); endpoint == "" {
+			return nil, config.Usagef("--endpoints has an empty URL")
+		} else if strings.HasPrefix(endpoint, "/") {
+			endpoint = "unix://" + endpoint
+		}
+		f.Endpoints = append(f.Endpoints, endpoint)
+	}
+	if _, err := f.TLS(); err != nil {
+		return nil, config.Usagef("%s", err)
+	}
+	return &probe.Prober{Config: f.Config, Timeout: f.timeout * 9 / 10}, nil // the rest is for starting and printing
+}
+
+// print writes value as JSON, or text.
+func (f *flags) print(cmd *cobra.Command, value any, text string) error {
+	if f.output == "json" {
+		data, err := json.MarshalIndent(value, "", "  ")
+		if err != nil {
+			return err
+		}
+		text = printable.Lines(string(data)) + "\n"
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), text)
+	return err
+}
+
+var errUnhealthy = errors.New("there are problems")
+
+func newStatus(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show whether everything is all right",
+		Long:    statusHelp,
+		Example: "  keelson status\n  keelson status --endpoints=unix:///run/keelson/keelson.sock -o json",
+		Args:    cli.NoArgs,
+	}
+	f := addFlags(cmd, reportTimeout)
+	f.addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		p, err := f.prober(cmd.Context(), cmd, environ)
+		if err != nil {
+			return err
+		}
+		r, _ := p.Report(cmd.Context()) // the report includes the error
+		if err := f.print(cmd, r, r.Text()); err != nil || r.Verdict == health.OK {
+			return err
+		}
+		if r.Verdict == health.Unknown {
+			return &cli.LoggedError{Err: cli.ErrUnchecked}
+		}
+		return &cli.LoggedError{Err: errUnhealthy}
+	}
+	return cmd
+}

@@ -1,0 +1,29 @@
+package driver
+
+import (
+	"context"
+	"time"
+)
+
+// Roster lets the instances on a shared database see each other. Its methods are safe for
+// concurrent use, and do not retry.
+type Roster interface {
+	// Self returns the ID of this instance, which changes when the log is reopened, and
+	// whether it has seen other instances lately.
+	Self() (id string, others bool)
+
+	// Publish stores this instance's facts for an hour. They need not be durable.
+	Publish(ctx context.Context, facts []byte) error
+
+	// Instances returns those that have run in the last hour and have not stopped cleanly.
+	Instances(ctx context.Context) ([]Instance, error)
+}
+
+// Instance is what the database knows of one server.
+type Instance struct {
+	ID     string
+	Lessor bool
+	Behind int64         // records that it had not read at its last report
+	Silent time.Duration // since that report, by the database's clock
+	Facts  []byte        // nil if it has published none
+}

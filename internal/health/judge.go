@@ -1,0 +1,311 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// The limits beyond which there is a problem. docs/status.md lists them.
+const (
+	quotaPercent      = 80
+	certificateNotice = 14 * day
+	backupGrace       = time.Hour
+	shippingLag       = time.Minute
+	restoreCheckAge   = 2 * day
+
+	day = 24 * time.Hour
+)
+
+// Judge adds the problems, notes and the verdict to the facts. Call it once.
+func (r *Report) Judge() {
+	slices.SortStableFunc(r.Nodes, func(a, b Node) int { return cmp.Compare(a.Label(), b.Label()) })
+	if r.Datastore == Cluster {
+		r.judgeCluster()
+	} else if up := r.count(func(n *Node) bool { return n.Serving }); r.Datastore != "" && up > 0 {
+		r.Tolerates = new(up - 1)
+	}
+	for i := range r.Nodes {
+		r.judgeState(&r.Nodes[i])
+		r.judgeResources(&r.Nodes[i])
+	}
+	r.judgeSpace()
+	r.judgeBackups()
+	r.judgeContinuous()
+	r.addNotes()
+	switch {
+	case slices.ContainsFunc(r.Problems, func(p Problem) bool { return !p.Unknown }):
+		r.Verdict = Unhealthy
+	case len(r.Problems) > 0 || len(r.Nodes) == 0:
+		r.Verdict = Unknown
+	default:
+		r.Verdict, r.Problems = OK, []Problem{}
+	}
+}
+
+func (r *Report) count(is func(*Node) bool) (count int) {
+	for i := range r.Nodes {
+		if is(&r.Nodes[i]) {
+			count++
+		}
+	}
+	return count
+}
+
+// add adds a problem. n may be nil.
+func (r *Report) add(code string, n *Node, text, next string) *Problem {
+	p := Problem{Code: code, Text: text, Next: next}
+	if n != nil {
+		p.Node = n.Label()
+	}
+	r.Problems = append(r.Problems, p)
+	return &r.Problems[len(r.Problems)-1]
+}
+
+func (r *Report) judgeCluster() {
+	var committed uint64
+	for _, n := range r.Nodes {
+		committed = max(committed, n.Committed)
+	}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.State == Up {
+			n.Lag = new(committed - min(committed, n.Applied))
+		}
+	}
+	voters := r.count((*Node).Votes)
+	majority := voters/2 + 1
+	answering := r.count(func(n *Node) bool { return n.Votes() && n.State == Up })
+	unknown := r.count(func(n *Node) bool { return n.Votes() && n.State == Unknown })
+	if unknown == 0 {
+		sound := r.count(func(n *Node) bool { return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) })
+		r.Tolerates = new(max(0, sound-majority))
+	}
+	switch {
+	case r.Serving() || voters == 0:
+	case answering+unknown < majority:
+		r.add("no-majority", nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
+			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster.md.`)
+	default:
+		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
+			"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the peer URLs of all others.")
+	}
+}
+
+func (r *Report) judgeState(n *Node) {
+	name := n.Label()
+	switch {
+	case n.State == Unknown && r.shared():
+		r.add("unchecked", n, fmt.Sprintf("%s: %s.", name, n.Error),
+			"Run keelson status again in 15 seconds. If this lasts, upgrade that instance, or see \"Instances\" in docs/status.md.").Unknown = true
+	case n.State == Unknown:
+		r.add("unchecked", n, fmt.Sprintf("%s could not be checked: %s.", name, n.Error),
+			"Run keelson status on that node, or add its client URL to --endpoints.").Unknown = true
+	case n.State == Down:
+		r.judgeDown(n)
+	case r.Datastore == Cluster && n.Role == "":
+		r.add("not-member", n, name+" is not in its own member list: it has not received the cluster's data yet, or was removed.",
+			"Run keelson status on another node. If that lists it, wait until it has the data.")
+	case n.Role == Learner:
+		r.add("learner", n, name+" is a learner: it has no vote, and serves no clients.",
+			"A node that was started with --join promotes itself. Otherwise run: etcdctl member promote "+n.ID)
+	case n.Serving, r.Datastore == Cluster && !r.Serving(): // the cluster's problem covers it
+	case r.Datastore == Cluster:
+		r.add("behind", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error),
+			"After a restart, wait until it has caught up. Otherwise check its disk, and its network to the leader.")
+	case r.shared():
+		r.add("database", n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
+			"Start the database, or fix the cause that the server's log names. keelson reconnects by itself.")
+	default:
+		r.add("not-serving", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error), "Fix the cause that its log names.")
+	}
+	if n.State == Up && !n.Complete {
+		r.add("older", n, name+" is an older keelson or another program, and does not report everything.",
+			"Upgrade it to this release of keelson: see docs/upgrading.md.").Unknown = true
+	}
+}
+
+func (r *Report) judgeDown(n *Node) {
+	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
+	switch {
+	case n.Role == Instance:
+		next = "Start it, or check its connection to the database. If it is gone for good, it leaves this list after an hour."
+	case r.Datastore == Cluster && n.Name == "":
+		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
+	}
+	if r.Datastore == Cluster && r.Serving() { // a removal needs a majority
+		word := n.Name
+		if word == "" || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
+			word = n.ID
+		}
+		next += " If it is gone for good, run: keelson member remove " + shellquote.Word(word)
+	}
+	r.add("down", n, text, next)
+}
+
+func (r *Report) judgeResources(n *Node) {
+	if n.State != Up {
+		return
+	}
+	const freeSpace = "Enlarge the disk, or remove other programs' files. Never delete files in the data directory."
+	switch d := n.Disk; {
+	case d == nil:
+	case d.Full:
+		r.add("disk-full", n, fmt.Sprintf("The disk of %s is full: it stores no writes.", n.Label()), freeSpace+" Writes resume by themselves.")
+	case d.Free < min(d.Total/5, 1<<30+n.Size): // a snapshot needs the data's size once more
+		r.add("disk-low", n, fmt.Sprintf("The disk of %s has only %s free.", n.Label(), printable.Bytes(d.Free)), freeSpace)
+	}
+	for _, use := range slices.Sorted(maps.Keys(n.Certificates)) {
+		if left := n.Certificates[use].Sub(r.Time); left < certificateNotice {
+			r.add("certificate", n, fmt.Sprintf("The %s certificate of %s %s.", use, n.Label(), expiry(left)),
+				"Replace its file; keelson reads the new one without a restart. If --auto-tls or --peer-auto-tls made it, move it out of <data-dir>/fixtures and restart.")
+		}
+	}
+	for _, job := range n.FailingJobs {
+		r.add("job", n, fmt.Sprintf("The background job %s keeps failing on %s.", job, n.Label()),
+			`Fix the cause that "a background job keeps failing" names in its log. The job recovers without a restart.`)
+	}
+}
+
+// alarms returns the alarms that any node reports.
+func (r *Report) alarms() []Alarm {
+	var all Node
+	for _, n := range r.Nodes {
+		for _, a := range n.Alarms {
+			all.addAlarm(a)
+		}
+	}
+	return all.Alarms
+}
+
+// fullest returns the node that has used most of its quota, or nil if none has a size.
+func (r *Report) fullest() (most *Node) {
+	used := func(n *Node) float64 {
+		if n.Quota <= 0 {
+			return 0
+		}
+		return float64(n.InUse) / float64(n.Quota)
+	}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.State == Up && n.EtcdVersion != "" && (most == nil || used(n) > used(most)) {
+			most = n
+		}
+	}
+	return most
+}
+
+func (r *Report) judgeSpace() {
+	const shrink = "Restart each server with a higher --quota-backend-bytes, or delete keys and compact: keelson top shows what takes the space."
+	noSpace := false
+	for _, a := range r.alarms() {
+		if a.Type == "NOSPACE" {
+			noSpace = true
+			continue
+		}
+		n := cmp.Or(r.Node(a.Member), &Node{ID: a.Member})
+		next := `Follow "What to do" in docs/damage.md.`
+		if r.Datastore == Cluster {
+			next = `Follow "A damaged node" in docs/cluster.md.`
+		}
+		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, n.Label()),
+			"Delete nothing, and copy the backups elsewhere. "+next+" Only then run: etcdctl alarm disarm")
+	}
+	// A full disk raises the same alarm, and clears it by itself.
+	if noSpace && r.count(func(n *Node) bool { return n.Disk != nil && n.Disk.Full }) == 0 {
+		r.add("no-space", nil, "The alarm NOSPACE is raised: writes are refused.", shrink+" Then run: etcdctl alarm disarm")
+	} else if n := r.fullest(); n != nil && n.Quota > 0 && percent(n.InUse, n.Quota) >= quotaPercent {
+		r.add("quota", nil, fmt.Sprintf("The data takes %d%% of its quota. At 100%%, writes are refused.", percent(n.InUse, n.Quota)), shrink)
+	}
+	for _, u := range r.Users {
+		if u.Quota > 0 && percent(u.Used, u.Quota) >= quotaPercent {
+			r.add("user-quota", nil, fmt.Sprintf("The user %s has filled %d%% of the quota for the keys from %s.", u.User, percent(u.Used, u.Quota), u.Key),
+				"Delete some of these keys and compact, or restart each server with a higher --quota-user-bytes.")
+		}
+	}
+}
+
+func percent(part, whole int64) int { return int(100 * float64(part) / float64(whole)) }
+
+// lastBackup returns the newest scheduled backup that any node knows of; nil without a schedule.
+func (r *Report) lastBackup() (last *Backup) {
+	for _, n := range r.Nodes {
+		if b := n.Backup; b != nil && (last == nil || b.Last.After(last.Last)) {
+			last = b
+		}
+	}
+	return last
+}
+
+func (r *Report) judgeBackups() {
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
+			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
+				`Delete no backup. Restore one, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
+			return
+		}
+	}
+	const next = `If the log has "backup failed" or "backups will fail", fix the cause that it names. Otherwise wait for the backup.`
+	switch b := r.lastBackup(); {
+	case b == nil:
+	case b.Last.IsZero():
+		r.add("backup", nil, "Backups are scheduled, but none exists yet.", next)
+	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:
+		r.add("backup", nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", span(r.Time.Sub(b.Due))), next)
+	}
+}
+
+// shipper returns the node that ships the continuous backup, or else one that could; or nil.
+func (r *Report) shipper() (found *Node) {
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		if c := n.Continuous; c != nil && (found == nil || c.Conflict || c.Active && !found.Continuous.Conflict) {
+			found = n
+		}
+	}
+	return found
+}
+
+func (r *Report) judgeContinuous() {
+	n := r.shipper()
+	if n == nil {
+		return
+	}
+	const code, next = "continuous-backup", `Fix the cause that "the continuous backup fails" names in the log. If it has no such line, wait for the upload.`
+	switch c := n.Continuous; {
+	case c.Conflict:
+		r.add(code, n, "Nothing is backed up: the continuous backup belongs to other data, or needs encryption.",
+			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")
+	case !c.Active && r.Serving():
+		r.add(code, nil, "No server ships the continuous backup.", "Give every server the same --continuous-backup. After a start or a failover, wait a few seconds.")
+	case !c.Active:
+	case !c.Restorable:
+		r.add(code, n, "The continuous backup has no full copy, so it cannot be restored yet.", next)
+	case c.LagSeconds > shippingLag.Seconds():
+		r.add(code, n, fmt.Sprintf("The continuous backup lacks the changes of the last %s.", span(seconds(c.LagSeconds))), next)
+	case !c.Checked.IsZero() && r.Time.Sub(c.Checked) > restoreCheckAge:
+		r.add(code, n, fmt.Sprintf("No test restore of the continuous backup has passed for %s.", span(r.Time.Sub(c.Checked))),
+			`Fix the cause that "maintenance of the continuous backup failed" names in the log.`)
+	}
+}
+
+// addNotes adds what is worth knowing, but may be intended.
+func (r *Report) addNotes() {
+	if r.Datastore == "memory" {
+		r.Notes = append(r.Notes, "The data is in memory only, and is lost when the server stops.")
+	}
+	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 {
+		r.Notes = append(r.Notes, "A cluster of two voting nodes stops when either fails.")
+	}
+	versions := make(map[string]bool)
+	for _, n := range r.Nodes {
+		versions[n.Version] = true
+	}
+	if delete(versions, ""); len(versions) > 1 {
+		r.Notes = append(r.Notes, "The servers run different versions of keelson.")
+	}
+}

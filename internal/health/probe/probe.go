@@ -1,0 +1,172 @@
+// Package probe is the client side of package health: it asks servers for their facts.
+package probe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// ErrLogin means that a server has refused the caller.
+var ErrLogin = errors.New("the server requires a login")
+
+// Prober asks the endpoints of Config. It is for one goroutine at a time.
+type Prober struct {
+	Config  remote.Config
+	Timeout time.Duration // of a whole report
+
+	members []health.Node // of the last report from a cluster; asked if no endpoint answers
+}
+
+// answer is the result of asking one endpoint.
+type answer struct {
+	endpoint string
+	report   *health.Report // nil after an error
+	err      error
+}
+
+// Report returns a judged report. The error is set if no endpoint has answered; the report
+// then says so, too.
+func (p *Prober) Report(ctx context.Context) (*health.Report, error) {
+	ctx, cancel := context.WithTimeout(waiting.With(ctx, nil), p.Timeout)
+	defer cancel()
+	answers := make([]answer, len(p.Config.Endpoints))
+	var asking sync.WaitGroup
+	for i, endpoint := range p.Config.Endpoints {
+		asking.Go(func() {
+			r, err := ask(ctx, p.Config, endpoint)
+			answers[i] = answer{endpoint, r, err}
+		})
+	}
+	asking.Wait()
+	r, err := p.merge(answers)
+	if r.Datastore == health.Cluster {
+		askMembers(ctx, p.Config, r)
+		p.members = nil
+		for _, n := range r.Nodes {
+			m := health.Node{ID: n.ID, Name: n.Name, PeerURLs: n.PeerURLs, ClientURLs: n.ClientURLs, Role: n.Role, State: health.Unknown}
+			if m.Votes() {
+				m.Role = health.Voter
+			}
+			p.members = append(p.members, m)
+		}
+	}
+	r.Judge()
+	return r, err
+}
+
+// merge returns the best answer, with what the other endpoints add to it.
+func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
+	for _, a := range answers {
+		if err = errors.Join(err, a.err); a.report != nil && (r == nil || rank(a.report) > rank(r)) {
+			r = a.report
+		}
+	}
+	if r != nil {
+		err = nil
+	} else if r = (&health.Report{Time: time.Now().UTC(), Nodes: slices.Clone(p.members)}); p.members != nil {
+		r.Datastore = health.Cluster
+	}
+	for _, a := range answers {
+		switch {
+		case a.report == r:
+		case errors.Is(a.err, ErrLogin):
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "login", Text: a.err.Error() + ".", Unknown: true, Next: "Set --user and ETCDCTL_PASSWORD, or --cert and --key.",
+			})
+		case errors.Is(a.err, remote.ErrNoLeader):
+			r.Problems = append(r.Problems, health.Problem{Code: "no-leader", Text: a.err.Error(), Next: "Start the nodes that are down, or the database."})
+		case a.err != nil:
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "endpoint", Text: a.err.Error(), Next: "If that server is stopped, start it. Otherwise correct --endpoints or the TLS flags.",
+			})
+		case a.report.ClusterID != r.ClusterID:
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "other-cluster", Text: fmt.Sprintf("%s serves other data: its cluster ID is %s, not %s.", a.endpoint, a.report.ClusterID, r.ClusterID),
+				Next: "Remove it from --endpoints, or correct its settings.",
+			})
+		default:
+			own := *a.report.Node(a.report.Via)
+			if n := r.Node(own.ID); n == nil && r.Datastore != health.Cluster {
+				r.Nodes = append(r.Nodes, own)
+			} else if n != nil && n.State != health.Down && !n.Complete { // a member that its peers cannot reach stays down
+				*n = own
+			}
+		}
+	}
+	return r, err
+}
+
+// rank prefers a server whose member list is current, then one that can change it, and then one
+// that can ask its peers.
+func rank(r *health.Report) (rank int) {
+	via := r.Node(r.Via)
+	if via.Serving {
+		rank += 4
+	}
+	if via.Role != health.Learner {
+		rank += 2
+	}
+	if via.Complete {
+		rank++
+	}
+	return rank
+}
+
+// ask returns the facts that one endpoint has.
+func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report, error) {
+	c.Endpoints = []string{endpoint}
+	r, err := askForReport(ctx, c)
+	switch code := status.Code(err); {
+	case err == nil:
+	case code == codes.Unimplemented, code == codes.Unavailable: // package remote explains why a connection fails
+		if r, err = askOlder(ctx, c); err != nil && !isRefusal(err) {
+			return nil, err
+		}
+	case code == codes.DeadlineExceeded:
+		err = errors.New("no answer in time: the server is paused, overloaded or unreachable")
+	}
+	switch {
+	case isRefusal(err):
+		return nil, fmt.Errorf("%s: %w: %w", endpoint, ErrLogin, rpctypes.Error(err))
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", endpoint, err)
+	}
+	r.Node(r.Via).Endpoint = endpoint
+	return r, nil
+}
+
+func isRefusal(err error) bool {
+	return slices.ContainsFunc([]error{rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserNotFound},
+		func(refusal error) bool { return errors.Is(rpctypes.Error(err), refusal) })
+}
+
+func askForReport(ctx context.Context, c remote.Config) (*health.Report, error) {
+	tlsConfig, err := c.TLS()
+	if err != nil {
+		return nil, err
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints, TLS: tlsConfig, Logger: zap.NewNop()})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = client.Close() }() // it has only read
+	if c.User != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, health.UserKey, c.User, health.PasswordKey, c.Password)
+	}
+	return health.Ask(ctx, client.ActiveConnection(), false)
+}

@@ -1,0 +1,188 @@
+// Package health answers "is everything all right?" for keelson status, keelson member and
+// the web page.
+//
+//	command ── probe ──▶ Reporter ── peer port, or the shared database ──▶ the other servers
+//	           Judge ◀── facts
+//
+// Servers report facts, and the client judges them. So a server of an older release, whose
+// facts come from etcd's API and its metrics, is judged by the same rules.
+//
+// Invariant: the verdict is OK only if every server has reported in full.
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// Cluster is the Datastore of a Raft cluster. Others are named by their URL scheme.
+const Cluster = "cluster"
+
+// The verdicts of a Report.
+const (
+	OK        = "ok"
+	Unhealthy = "unhealthy"
+	Unknown   = "unknown" // also the state of a Node that could not be asked
+)
+
+// The states of a Node.
+const (
+	Up   = "up"
+	Down = "down"
+)
+
+// The roles of a Node.
+const (
+	Leader   = "leader"
+	Follower = "follower"
+	Voter    = "voter" // a leader or follower that has not answered
+	Learner  = "learner"
+	Single   = "single"
+	Lessor   = "lessor" // the instance that expires leases and makes the backups
+	Instance = "instance"
+)
+
+// Report is the state of a datastore. Its JSON form travels between releases and is the output
+// of keelson status, so fields may be added, but not changed.
+type Report struct {
+	Verdict   string    `json:"verdict,omitempty"`
+	Time      time.Time `json:"time"`
+	Datastore string    `json:"datastore,omitempty"`
+	ClusterID string    `json:"cluster_id,omitempty"`
+	Via       string    `json:"via,omitempty"` // ID of the node that has answered
+
+	// Tolerates is how many more servers may fail; nil if that is unknown.
+	Tolerates *int `json:"tolerates_failures,omitempty"`
+
+	Nodes    []Node    `json:"nodes"`
+	Users    []Usage   `json:"user_quotas,omitempty"`
+	Problems []Problem `json:"problems"`
+	Notes    []string  `json:"notes,omitempty"`
+}
+
+// Node is a single server, a cluster member, or an instance on a shared database.
+type Node struct {
+	ID         string   `json:"id,omitempty"`
+	Name       string   `json:"name,omitempty"`
+	Host       string   `json:"host,omitempty"`     // of an instance
+	Endpoint   string   `json:"endpoint,omitempty"` // where the client has asked it, if it has
+	PeerURLs   []string `json:"peer_urls,omitempty"`
+	ClientURLs []string `json:"client_urls,omitempty"`
+	Role       string   `json:"role,omitempty"`
+	State      string   `json:"state"`
+	Error      string   `json:"error,omitempty"` // why it is not up, or not serving
+
+	Serving     bool    `json:"serving"` // a linearizable read has succeeded
+	ReadSeconds float64 `json:"read_seconds,omitempty"`
+	Complete    bool    `json:"complete"` // it has reported everything that is judged
+
+	Version     string `json:"version,omitempty"`
+	EtcdVersion string `json:"etcd_version,omitempty"`
+
+	Committed uint64  `json:"committed,omitempty"`
+	Applied   uint64  `json:"applied,omitempty"`
+	Lag       *uint64 `json:"lag,omitempty"` // in Raft entries, or records of a shared database
+
+	Size  int64 `json:"size_bytes,omitempty"`
+	InUse int64 `json:"in_use_bytes,omitempty"`
+	Quota int64 `json:"quota_bytes,omitempty"` // not positive: none
+	Disk  *Disk `json:"disk,omitempty"`
+
+	Alarms       []Alarm              `json:"alarms,omitempty"`
+	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
+	FailingJobs  []string             `json:"failing_jobs,omitempty"`
+	Backup       *Backup              `json:"backup,omitempty"`
+	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
+}
+
+// Disk is the file system of a data directory.
+type Disk struct {
+	Free  int64 `json:"free_bytes"`
+	Total int64 `json:"total_bytes"`
+	Full  bool  `json:"full"`
+}
+
+// Alarm is one of etcd's alarms.
+type Alarm struct {
+	Type   string `json:"type"`
+	Member string `json:"member"`
+}
+
+// Backup is what one server knows of the scheduled backups.
+type Backup struct {
+	Last        time.Time `json:"last,omitzero"`
+	Due         time.Time `json:"due,omitzero"` // of the one after Last
+	Unconfirmed bool      `json:"unconfirmed,omitempty"`
+}
+
+// Continuous is one server's part in the continuous backup.
+type Continuous struct {
+	Active     bool      `json:"active"`
+	Conflict   bool      `json:"conflict,omitempty"`
+	Restorable bool      `json:"restorable"`
+	LagSeconds float64   `json:"lag_seconds"`
+	Checked    time.Time `json:"checked,omitzero"`
+}
+
+// Usage is how much of its quota a user has filled in one range of keys.
+type Usage struct {
+	User  string `json:"user"`
+	Key   string `json:"key"`
+	Used  int64  `json:"used_bytes"`
+	Quota int64  `json:"quota_bytes"`
+}
+
+// Problem is something that needs attention.
+type Problem struct {
+	Code    string `json:"code"`
+	Node    string `json:"node,omitempty"` // its Label
+	Text    string `json:"text"`
+	Next    string `json:"next_step"`
+	Unknown bool   `json:"unknown,omitempty"` // something could not be checked
+}
+
+// FormatID writes a member or cluster ID as etcdctl does.
+func FormatID(id uint64) string { return strconv.FormatUint(id, 16) }
+
+// Member returns the node for a cluster member that has not been asked yet.
+func Member(m *pb.Member) Node {
+	n := Node{ID: FormatID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, Role: Voter, State: Unknown}
+	if m.IsLearner {
+		n.Role = Learner
+	}
+	return n
+}
+
+// Label names the node for people.
+func (n *Node) Label() string {
+	if n.Host != "" {
+		return n.Name + "@" + n.Host
+	}
+	return cmp.Or(n.Name, n.ID, n.Endpoint)
+}
+
+// Votes reports whether the node counts for a cluster's majority.
+func (n *Node) Votes() bool { return n.Role == Leader || n.Role == Follower || n.Role == Voter }
+
+// Node returns the node with an ID, or nil.
+func (r *Report) Node(id string) *Node {
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == id }); i >= 0 && id != "" {
+		return &r.Nodes[i]
+	}
+	return nil
+}
+
+// Serving reports whether any node has confirmed that its data is current. In a cluster, this
+// proves that there is a majority.
+func (r *Report) Serving() bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Serving })
+}
+
+// shared reports whether the nodes are instances on one database.
+func (r *Report) shared() bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Role == Instance || n.Role == Lessor })
+}

@@ -1,0 +1,202 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/keelson-io/keelson/internal/driver"
+)
+
+// The gRPC method that returns a Report. Its request is a BoolValue, which is true to leave
+// out the other servers. Its response is a BytesValue with JSON.
+const (
+	Service = "keelson.health.v1.Health"
+	Method  = "/" + Service + "/Report"
+
+	// UserKey and PasswordKey are metadata. They replace a login, which needs a majority.
+	UserKey     = "keelson-user-bin"
+	PasswordKey = "keelson-password-bin"
+)
+
+// maxWait limits a report whose client sets no deadline, or a distant one.
+const maxWait = 30 * time.Second
+
+// Ask requests a report. If alone is set, the server reports only on itself.
+func Ask(ctx context.Context, conn grpc.ClientConnInterface, alone bool) (*Report, error) {
+	resp, r := new(wrapperspb.BytesValue), new(Report)
+	if err := conn.Invoke(ctx, Method, wrapperspb.Bool(alone), resp); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(resp.Value, r); err != nil {
+		return nil, fmt.Errorf("the server's report cannot be read: %w", err)
+	}
+	if r.Node(r.Via) == nil {
+		return nil, errors.New("the server's report leaves out the server itself")
+	}
+	return r, nil
+}
+
+// share returns a context for a step that may take a fraction of the time that is left.
+func share(ctx context.Context, fraction float64) (context.Context, context.CancelFunc) {
+	left := maxWait
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	return context.WithTimeout(ctx, time.Duration(fraction*float64(left)))
+}
+
+// Reporter gathers the facts on a server.
+type Reporter struct {
+	Datastore  string
+	ClusterID  func() uint64
+	Self       Node // its ID, name, URLs and role
+	Metrics    prometheus.Gatherer
+	Fence      func(context.Context) error // of a linearizable read
+	NextBackup func(after time.Time) time.Time
+
+	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
+	Members func() []*pb.Member
+	Conn    func(id uint64) *grpc.ClientConn
+
+	// Only on a shared database.
+	Roster func() driver.Roster
+}
+
+// Report returns the facts as JSON, before ctx's deadline whatever the others do. If user is not
+// empty, the report names no other user.
+func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte, error) {
+	ctx, cancel := share(ctx, 0.8)
+	defer cancel()
+	r := Report{Time: time.Now().UTC(), Datastore: p.Datastore, ClusterID: FormatID(p.ClusterID()), Via: p.Self.ID}
+	self := p.Self
+	var asking sync.WaitGroup
+	if p.Members != nil {
+		members := p.Members()
+		r.Nodes = make([]Node, 0, len(members)+1) // the goroutines point into it
+		for _, m := range members {
+			if n := Member(m); n.ID == self.ID {
+				self.Role, self.PeerURLs = n.Role, n.PeerURLs
+			} else if !alone {
+				r.Nodes = append(r.Nodes, n)
+				peer := &r.Nodes[len(r.Nodes)-1]
+				asking.Go(func() { askPeer(ctx, p.Conn(m.ID), peer) })
+			}
+		}
+	}
+	reading, stop := share(ctx, 0.8) // leaves time for the roster
+	defer stop()
+	self.TimeRead(reading, p.Fence)
+	metrics, err := p.read(&self)
+	asking.Wait()
+	if err != nil {
+		return nil, err
+	}
+	if p.Roster != nil {
+		p.addInstances(ctx, &r, &self)
+	}
+	if r.Nodes = append(r.Nodes, self); !alone {
+		r.Users = metrics.usages(user)
+	}
+	return json.Marshal(r)
+}
+
+// read adds this server's facts to n.
+func (p *Reporter) read(n *Node) (Metrics, error) {
+	families, err := p.Metrics.Gather()
+	if err != nil {
+		return nil, fmt.Errorf("gather the metrics: %w", err)
+	}
+	m := make(Metrics)
+	for _, f := range families {
+		m[f.GetName()] = f
+	}
+	n.ReadMetrics(m)
+	n.State, n.Complete = Up, true
+	if b := n.Backup; b != nil && !b.Last.IsZero() {
+		b.Due = p.NextBackup(b.Last.Local()).UTC()
+	}
+	return m, nil
+}
+
+// TimeRead records the result of a linearizable read.
+func (n *Node) TimeRead(ctx context.Context, read func(context.Context) error) {
+	began := time.Now()
+	if err := read(ctx); err != nil {
+		n.Error = describe(err)
+		return
+	}
+	n.Serving, n.ReadSeconds = true, time.Since(began).Seconds()
+}
+
+// askPeer fills in a member's facts over the peer port.
+func askPeer(ctx context.Context, conn *grpc.ClientConn, n *Node) {
+	if conn == nil {
+		n.State, n.Error = Down, "its peer URL cannot be used"
+		return
+	}
+	// As package server encodes it in every release: the caller is a node, not a user.
+	ctx = metadata.AppendToOutgoingContext(ctx, "keelson-caller-bin", "\x02")
+	r, err := Ask(ctx, conn, true)
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		err = askOlderPeer(ctx, conn, n)
+	case err == nil && r.Via != n.ID:
+		err = errStranger
+	case err == nil:
+		facts := *r.Node(r.Via)
+		facts.PeerURLs = n.PeerURLs
+		if facts.Votes() != n.Votes() { // one of the two has not heard of a promotion yet
+			facts.Role = n.Role
+		}
+		*n = facts
+	}
+	if err != nil {
+		n.State, n.Error = Down, describe(err)
+	}
+}
+
+var errStranger = errors.New("another server answers at its address")
+
+func askOlderPeer(ctx context.Context, conn *grpc.ClientConn, n *Node) error {
+	s, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+	if err != nil {
+		return err
+	}
+	if FormatID(s.GetHeader().GetMemberId()) != n.ID {
+		return errStranger
+	}
+	if n.ReadStatus(s); n.Votes() { // a learner refuses the read
+		n.TimeRead(ctx, func(ctx context.Context) error {
+			_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
+			return err
+		})
+	}
+	return nil
+}
+
+// describe returns the cause of err without gRPC's wrapping.
+func describe(err error) string {
+	if errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
+		return "no answer in time"
+	}
+	text := status.Convert(err).Message()
+	if m := dialError.FindStringSubmatch(text); m != nil {
+		return m[1]
+	}
+	return text
+}
+
+var dialError = regexp.MustCompile(`desc = "(?:transport: (?:Error while dialing: )?)?(.*)"`)

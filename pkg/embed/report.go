@@ -1,0 +1,71 @@
+package embed
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/health"
+)
+
+// driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
+type (
+	hasRoster interface{ Roster() driver.Roster }
+	hasPeers  interface {
+		PeerConn(id uint64) *grpc.ClientConn
+	}
+)
+
+// newReporter returns what answers keelson status.
+func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
+	b := s.backend
+	p := &health.Reporter{
+		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm,
+		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
+	}
+	if s.set.place.Directory() == "" {
+		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")
+	}
+	if s.set.backup != nil {
+		p.NextBackup = s.set.backup.schedule.Next
+	}
+	if _, ok := b.newest().data.(hasRoster); ok {
+		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }
+		p.Self.Host, _ = os.Hostname() // instances often have the same name
+	}
+	if b.node != nil {
+		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
+		p.Conn = func(uint64) *grpc.ClientConn { return nil }
+		if n, ok := b.node.(hasPeers); ok {
+			p.Conn = n.PeerConn
+		}
+	}
+	return p
+}
+
+// confirm is the fence of a linearizable read. It does not wait if that is known to fail.
+func (b *backend) confirm(ctx context.Context) error {
+	if _, ok := b.leader(); !ok {
+		if b.node != nil {
+			return errors.New("it has no leader")
+		}
+		return errors.New("its data is unavailable")
+	}
+	return b.newest().store.Fence(ctx)
+}
+
+// publishFacts tells the other instances on a shared database about this one, until shutdown.
+func (s *Server) publishFacts() {
+	if s.reporter.Roster == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s.serving.Go(func() { s.reporter.Publish(ctx, s.log) })
+	<-s.closing
+}
