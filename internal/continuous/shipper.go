@@ -78,6 +78,7 @@ type Shipper struct {
 	uploaded time.Time
 	audited  time.Time
 	encoder  segment.Encoder
+	payload  []byte // of the last frame; growing a new one costs more than compressing it
 }
 
 // NewShipper returns a Shipper, which Run starts.
@@ -231,7 +232,7 @@ func (s *Shipper) ship(ctx context.Context, flush, woken bool) error {
 // upload ships one frame.
 func (s *Shipper) upload(ctx context.Context) error {
 	h := header{ID: s.tip.ID, Data: s.name, After: s.tip.End, End: s.tip.End, Revision: s.tip.Revision, Times: make(map[eventlog.Position]int64)}
-	var payload []byte
+	payload := segment.Reuse(s.payload)
 	for head := s.Store.Position(); len(payload) < frameBytes && h.End.Position < head; {
 		batches, err := s.Tap.read(ctx, h.End.Position, frameBytes-len(payload))
 		if err != nil || len(batches) == 0 {
@@ -245,7 +246,7 @@ func (s *Shipper) upload(ctx context.Context) error {
 		}
 		h.End = batches[len(batches)-1].end()
 	}
-	h.Time, s.uploaded = s.Now().Unix(), time.Now()
+	h.Time, s.uploaded, s.payload = s.Now().Unix(), time.Now(), payload
 	data, err := seal(h, s.encoder.Seal(payload), s.Keys)
 	if err != nil {
 		return err

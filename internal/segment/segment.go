@@ -39,16 +39,28 @@ func Seal(payload []byte) []byte { return new(Encoder).Seal(payload) }
 //
 // With a concurrency of 1, zstd starts no goroutines and need not be closed. It does use channels,
 // so a global pool would share them between the bubbles of testing/synctest.
-type Encoder struct{ zstd *zstd.Encoder }
+type Encoder struct {
+	zstd *zstd.Encoder
+	data []byte
+}
 
-// Seal makes a segment of a payload.
+// Seal makes a segment of a payload. It is valid until the next call.
 func (e *Encoder) Seal(payload []byte) []byte {
 	if e.zstd == nil {
 		e.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false)) // the options are valid
 	}
-	data := e.zstd.EncodeAll(payload, []byte{format})
-	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
+	e.data = e.zstd.EncodeAll(payload, append(Reuse(e.data), format))
+	e.data = binary.BigEndian.AppendUint32(e.data, crc32.Checksum(e.data, castagnoli))
+	return e.data
+}
+
+// Reuse empties a buffer. It drops one that was mostly unused, so that a burst does not pin memory.
+func Reuse(buffer []byte) []byte {
+	if len(buffer) < cap(buffer)/64 {
+		return nil
+	}
+	return buffer[:0]
 }
 
 // Decoder is the reverse of Encoder.

@@ -1,0 +1,30 @@
+package continuous
+
+import "testing"
+
+func TestOriginIsNotInherited(t *testing.T) {
+	m := newMemBucket()
+	a := newServer(t, m, "a")
+	a.put("a", "")
+	a.sync()
+	b, err := Open(t.Context(), m, a.Keys)
+	must(t, err)
+	child, err := b.RestoredName(t.Context())
+	must(t, err)
+	for name, want := range map[string]bool{"a": true, child: true, RestoredName(child): false, RestoredName("b"): false} {
+		if got, err := (&Shipper{name: name}).related(t.Context(), b); err != nil || got != want {
+			t.Errorf("%s: %t, %v", name, got, err)
+		}
+	}
+}
+
+// Claims without a timeline count as the remains of a backup, so a first start must not leave them.
+func TestInterruptedFirstStartLeavesNoRemains(t *testing.T) {
+	for at := 1; at <= 5; at++ {
+		m := newMemBucket()
+		_ = newServer(t, &faulty{Bucket: m, failAt: at, crash: true}, "a").flush() // it fails at each write in turn
+		sizes, err := m.Sizes(t.Context())
+		must(t, err)
+		must(t, CheckUnused(sizes))
+	}
+}
