@@ -24,11 +24,13 @@ const DefaultTokenTTL = 300 * time.Second
 // The number is the position of the login in the log. An instance that has not read
 // that far yet can therefore tell a new token from a wrong one.
 // The log holds only a hash of the letters. After a restart an instance knows no older
-// tokens, since it cannot tell when they were last used. A login has no timestamp, so one
-// that is applied late, while catching up, counts as used at that moment.
+// tokens, since it cannot tell when they were last used. A login that is applied late,
+// while catching up, counts as last used when it was written; see age.
 type Tokens struct {
 	ttl   time.Duration
 	begun time.Time
+
+	caughtUp atomic.Pointer[time.Time] // see CaughtUp; nil before
 
 	mu    sync.RWMutex
 	all   map[tokenHash]*login // mu
@@ -106,6 +108,28 @@ func ParseToken(token string) (secret string, position eventlog.Position, ok boo
 	return secret, eventlog.Position(n), found && err == nil && n >= 0 && secret != ""
 }
 
+// CaughtUp notes that every login written before at has been added.
+func (t *Tokens) CaughtUp(at time.Time) {
+	if last := t.caughtUp.Load(); last == nil || at.Sub(*last) >= time.Second { // every read calls this
+		t.caughtUp.Store(new(at))
+	}
+}
+
+// age returns how long ago a login was written; 0 for one of an older release, which has no time.
+// The clocks of two servers may differ, so the monotonic time since CaughtUp limits the result.
+// A wrong clock therefore cannot keep new tokens from working.
+func (t *Tokens) age(r *eventlog.Record) time.Duration {
+	written := r.TTL
+	if written == 0 {
+		return 0
+	}
+	age := time.Since(time.Unix(written+1, 0)) // the end of that second
+	if last := t.caughtUp.Load(); last != nil {
+		age = min(age, time.Since(*last))
+	}
+	return max(age, 0)
+}
+
 // Add takes in the record of a login.
 func (t *Tokens) Add(r *eventlog.Record) {
 	if len(r.Key) <= sha256.Size {
@@ -113,7 +137,7 @@ func (t *Tokens) Add(r *eventlog.Record) {
 	}
 	l := &login{user: string(r.Key[sha256.Size:]), position: r.Position, revision: r.Version}
 	now := time.Since(t.begun)
-	l.used.Store(int64(now))
+	l.used.Store(int64(now - t.age(r)))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.all) >= t.sweep {

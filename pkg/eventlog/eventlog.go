@@ -135,7 +135,7 @@ type Record struct {
 	CreateRevision int64 // KindPut: main revision that created the key; KindUserSet: see there
 	Version        int64 // KindPut: changes since creation, from 1; kinds of auth: the auth revision
 	Lease          int64 // KindPut: the attached lease or 0; lease kinds: the lease
-	TTL            int64 // KindLeaseGrant: seconds
+	TTL            int64 // KindLeaseGrant: seconds; KindLogin: when its lifetime began, in Unix seconds, or 0
 	Time           int64 // KindPut, KindDelete: when it was written, in Unix seconds; 0 if that is not known
 	Member         uint64
 	Alarm          int32 // alarm kinds: the number of etcdserverpb.AlarmType

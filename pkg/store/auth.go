@@ -74,6 +74,9 @@ func (s *Store) ChangeAuth(ctx context.Context, change func(*auth.State) ([]even
 			return AuthChanged{}, err
 		}
 		for _, r := range records {
+			if r.Kind == eventlog.KindLogin { // for instances that apply it late
+				r.TTL = ev.time
+			}
 			ev.emit(r)
 		}
 		return AuthChanged{ev.state.revision, ev.base + 1}, nil

@@ -261,11 +261,16 @@ func (s *Store) current() *state { return &s.published.Load().state }
 // Fence waits until reads of this store show every write that any instance had
 // acknowledged before the call, and until OnApply was told of these writes.
 func (s *Store) Fence(ctx context.Context) error {
+	start := time.Now()
 	head, err := s.log.Head(ctx)
 	if err != nil {
 		return fromLogError(err)
 	}
-	return s.waitApplied(ctx, head, 0, &s.timeout)
+	if err := s.waitApplied(ctx, head, 0, &s.timeout); err != nil {
+		return err
+	}
+	s.tokens.CaughtUp(start)
+	return nil
 }
 
 // Reach waits until reads of this store show revision, and OnApply has been called for it.
