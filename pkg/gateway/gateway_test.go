@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -236,31 +237,42 @@ func TestGatewayReplies(t *testing.T) {
 	}
 	g.replies.Free("", maxReplyBytes)
 
-	conn, err := net.Dial("tcp", g.http.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	// A pipe has no buffers, so only the timeout can end the response.
+	conn, served := net.Pipe()
 	defer conn.Close()
-	if err := conn.(*net.TCPConn).SetReadBuffer(4096); err != nil {
+	server := httptest.NewUnstartedServer(g.http.Config.Handler)
+	server.Listener = &withConn{server.Listener, served}
+	server.Start()
+	t.Cleanup(server.Close) // after conn
+	if _, err := fmt.Fprintf(conn, "POST /v3/kv/range HTTP/1.1\r\nHost: keelson\r\nContent-Length: %d\r\n\r\n%s", len(list), list); err != nil {
 		t.Fatal(err)
 	}
-	// One client alone may be served from the buffers of the kernel.
-	for range 20 {
-		request := fmt.Sprintf("POST /v3/kv/range HTTP/1.1\r\nHost: keelson\r\nContent-Length: %d\r\n\r\n%s", len(list), list)
-		if _, err := conn.Write([]byte(request)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil {
-		t.Fatalf("the first response: %v", err)
+	if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) { // EOF: the timeout has passed already
+		t.Fatalf("the start of the response: %v", err)
 	}
 	if err := g.replies.Take(g.ctx, "", maxReplyBytes); err != nil {
 		t.Fatalf("the room of a client that does not read: %v", err)
 	}
 	g.replies.Free("", maxReplyBytes)
+	if rest, err := io.ReadAll(conn); err != nil || len(rest) >= 1<<20 {
+		t.Errorf("after the timeout the client reads %d bytes, %v", len(rest), err)
+	}
 	if resp := g.post(t, "/v3/kv/range", list); resp.code != 200 {
 		t.Errorf("with room again: %d", resp.code)
 	}
+}
+
+// withConn is a listener whose first connection is given.
+type withConn struct {
+	net.Listener
+	first net.Conn
+}
+
+func (l *withConn) Accept() (conn net.Conn, err error) {
+	if conn, l.first = l.first, nil; conn != nil {
+		return conn, nil
+	}
+	return l.Listener.Accept()
 }
 
 // A web page must not use the access of whoever looks at it.
