@@ -152,6 +152,9 @@ func (b *rebuilder) readJournal(path string, head eventlog.Head) error {
 			b.report.see(r)
 		}
 	}
+	if last := head.Position + eventlog.Position(len(j.Batches)) + eventlog.Position(j.Lost); j.Lost > 0 && !b.report.saw(last) {
+		b.report.Unknown = cmp.Or(b.report.Unknown, "the database lacks commits that the journal records")
+	}
 	return nil
 }
 

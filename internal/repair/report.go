@@ -139,6 +139,11 @@ func (p *Report) see(r eventlog.Record) {
 	p.lost[r.Seq] = r
 }
 
+// saw reports whether a record of the batch at position was seen.
+func (p *Report) saw(position eventlog.Position) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.lost)), func(r eventlog.Record) bool { return r.Position == position })
+}
+
 // settle keeps the seen records that follow the recovered data, whose last seq is head.
 func (p *Report) settle(head int64) {
 	maps.DeleteFunc(p.lost, func(seq int64, _ eventlog.Record) bool { return seq <= head })

@@ -13,7 +13,7 @@ import (
 
 // The journal, with big-endian numbers:
 //
-//	page 0    magic, salt(8), checksum(4), pages(4), checksum(4)
+//	page 0    magic, salt(8), checksum(4), pages(4), checksum(4); a Receipt
 //	page 1 …  entries of whole pages: salt(8), position(8), length(4), checksum(4), batch
 //
 // The salt is 0 while the journal is not in use. pages is the size of the file, which shows
@@ -86,6 +86,8 @@ type Journal struct {
 	Uncertain bool   // acknowledged batches may follow the last one that could be read
 	Corrected bool   // the newest entry had one wrong byte, which a power cut can explain
 	Torn      bool   // the newest entry is incomplete, and is dropped
+
+	Lost int64 // batches that the receipt counts, and that neither the database nor Batches have
 }
 
 func (j *Journal) damaged(format string, args ...any) {
@@ -95,7 +97,7 @@ func (j *Journal) damaged(format string, args ...any) {
 // ParseJournal returns the batches of a journal after position after. It ignores damage to
 // earlier entries.
 func ParseJournal(file []byte, after eventlog.Position) Journal {
-	var j Journal
+	j := Journal{Lost: int64(max(parseReceipt(file).Position-after, 0))}
 	salt := j.header(file)
 	if salt == nil {
 		return j
@@ -123,7 +125,7 @@ func ParseJournal(file []byte, after eventlog.Position) Journal {
 		case e.batch == nil:
 			j.Uncertain = j.Uncertain || newest && j.Damage != ""
 		case e.position == want:
-			j.Batches = append(j.Batches, e.batch)
+			j.Batches, j.Lost = append(j.Batches, e.batch), max(j.Lost-1, 0)
 		default:
 			j.Beyond = append(j.Beyond, e.batch)
 		}

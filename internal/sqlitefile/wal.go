@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"math/bits"
 	"os"
+	"path/filepath"
 )
 
 // The layout of the write-ahead log; see the package comment.
@@ -114,6 +115,8 @@ type Index struct {
 	Salts     [8]byte
 	Committed int64 // frames; 0 if there is no valid index
 	Copied    int64 // frames that a checkpoint has copied to the database
+
+	receipt Receipt // stands in for an index that is lost or rebuilt
 }
 
 // ReadIndex returns the index beside the database at path. Call it before SQLite opens the
@@ -122,6 +125,14 @@ type Index struct {
 //	header   version(4) … frames(4, at 16) … salts(8, at 32) checksum(8)
 //	then     a copy of the header, and the copied frames(4), all in native byte order
 func ReadIndex(path string) (Index, error) {
+	x, err := readSHM(path)
+	if err == nil {
+		x.receipt, err = readReceipt(filepath.Join(filepath.Dir(path), JournalName))
+	}
+	return x, err
+}
+
+func readSHM(path string) (Index, error) {
 	f, err := os.Open(path + "-shm")
 	if errors.Is(err, fs.ErrNotExist) {
 		return Index{}, nil
@@ -145,11 +156,14 @@ func ReadIndex(path string) (Index, error) {
 }
 
 // Frames returns how many frames the WAL with these salts is known to have committed.
-func (x Index) Frames(salts [8]byte) int64 {
-	if x.Salts != salts {
-		return 0
+func (x Index) Frames(salts [8]byte) (frames int64) {
+	if x.Salts == salts {
+		frames = x.Committed
 	}
-	return x.Committed
+	if x.receipt.salts == salts {
+		frames = max(frames, x.receipt.frames)
+	}
+	return frames
 }
 
 // LostWAL reports whether the WAL of the database at path is gone, empty or zeroed, although

@@ -35,15 +35,15 @@ import (
 // Without this proof, damage can only be in the last transaction, or at the end of the
 // one before. There are two more signs of it:
 //
-//   - The index of a killed process counts more committed frames than are valid. This also
-//     shows a file that has become shorter.
+//   - The index of a killed process, or its Receipt, counts more committed frames than are
+//     valid. This also shows a file that has become shorter.
 //   - A single byte is wrong (see oneByte) in a committed transaction that is too small to
 //     have spilled. A transaction that outgrows the cache writes frames early, overwrites
 //     them in place, and corrects their checksums only when it commits. A crash can then
 //     leave any difference, however small.
 //
-// Other damage to these two transactions remains unknown if the index is lost or, after a
-// power cut, out of date.
+// Other damage to these two transactions remains unknown if both are lost or, after a power
+// cut, out of date.
 
 // spillFrames is a lower bound for the frames of a transaction that has spilled: about half
 // of the writer's page cache.

@@ -123,7 +123,7 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 		if errors.Is(err, eventlog.ErrCorrupt) {
 			// SQLite would show old pages of the WAL over newer ones of the database.
 			c.Damaged(KindWAL, sqlite.FileName+"-wal", err)
-			c.Note("the records were not read, because they depend on the write-ahead log; repair with --dry-run shows what can be recovered. Do not open the database with sqlite3 first: even a read-only query can erase the evidence of this damage")
+			c.Note("the records were not read, because they depend on the write-ahead log; repair with --dry-run shows what can be recovered. Do not open the database with sqlite3 first: it can discard the frames that repair needs")
 			return 0, nil
 		}
 		if err != nil {

@@ -75,7 +75,11 @@ func (l *Log) AppendAll(ctx context.Context, batches ...*eventlog.Batch) error {
 	if err := l.head.check(batches); err != nil {
 		return err
 	}
-	return l.retryOnFull(addedBytes(batches), func() error { return l.appendAll(batches) })
+	if err := l.retryOnFull(addedBytes(batches), func() error { return l.appendAll(batches) }); err != nil {
+		return err
+	}
+	l.writeReceipt()
+	return nil
 }
 
 // retryOnFull runs write, and repeats it while it finds no space and the reserve still has

@@ -4,7 +4,7 @@
 //	keelson.db          the database: table log, one row for each record
 //	keelson.db-wal      SQLite's write-ahead log; part of the database
 //	keelson.db-shm      the index of the WAL; rebuilt if it is missing
-//	keelson.db-batches  the newest batches, while they come quickly: journal.go
+//	keelson.db-batches  the newest batches, while they come quickly, and the receipt of the last commit
 //	keelson.db.lock     flock; says which process has the log open
 //
 // # Connections

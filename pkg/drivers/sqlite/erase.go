@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -168,8 +169,11 @@ func (l *Log) eraseJournal() error {
 	if err := l.check(); err != nil {
 		return err
 	}
-	if j.file == nil {
-		return remove(path) // a killed process may have left one that was not in use
+	if j.file == nil { // a killed process may have left entries; the file stays open for receipts
+		if err := os.Truncate(path, 0); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
 	}
 	content, err := os.ReadFile(path)
 	if err != nil || len(content) <= pageSize {

@@ -201,7 +201,7 @@ func (l *Log) beginJournal() error {
 
 // writeHeader makes a header with this salt durable. The caller holds mu.
 func (j *journal) writeHeader(salt uint64) error {
-	if _, err := j.file.WriteAt(sqlitefile.JournalHeader(salt, j.pages), 0); err != nil {
+	if _, err := j.file.WriteAt(sqlitefile.JournalHeader(salt, j.pages)[:sqlitefile.SectorSize], 0); err != nil { // the receipt follows
 		return err
 	}
 	return fileutil.Fdatasync(j.file)
@@ -260,8 +260,14 @@ func (l *Log) takeJournal(copied bool) error {
 	}
 	path := l.path + journalSuffix
 	j, err := readJournal(path, version, l.head.position.Load())
-	if err := l.advise(err, copied); err != nil || version < journaledVersion {
+	if err := l.advise(err, copied); err != nil {
 		return err
+	}
+	if version < journaledVersion {
+		if l.wal.bytes.Load() > 0 {
+			return nil // another program reads the database, so the WAL still needs its receipt
+		}
+		return remove(path)
 	}
 	if len(j.Batches) > 0 {
 		if err := l.head.check(j.Batches); err != nil {
@@ -303,6 +309,8 @@ func readJournal(path string, version, after int64) (j sqlitefile.Journal, err e
 	switch expected := version >= journaledVersion; {
 	case !expected && len(j.Batches)+len(j.Beyond) > 0:
 		return j, fmt.Errorf("%w: %s has writes that the database does not expect: the database has lost its WAL, or is an older copy", eventlog.ErrCorrupt, path)
+	case j.Lost > 0 && (!expected || j.Damage == ""):
+		return j, fmt.Errorf("%w: the database lacks the newest %d batches that %s records as committed: its WAL was damaged or lost, or it is an older copy", eventlog.ErrCorrupt, j.Lost, path)
 	case !expected:
 		return sqlitefile.Journal{}, nil
 	case !j.InUse:

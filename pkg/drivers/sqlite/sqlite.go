@@ -93,6 +93,7 @@ type Log struct {
 	writer      writer      // append.go
 	head        head        // append.go
 	journal     journal     // journal.go
+	receipts    receipts    // receipt.go
 	readers     readPool    // read.go
 	scans       scans       // scan.go
 	compaction  compaction  // compact.go
@@ -389,9 +390,11 @@ func (l *Log) closeConns() error {
 	defer l.journal.mu.Unlock()
 	if l.journal.file != nil {
 		errs = append(errs, l.journal.file.Close())
-		if l.journal.salt == 0 { // the database has everything
-			errs = append(errs, remove(l.path+journalSuffix))
-		}
+	}
+	errs = append(errs, l.receipts.close())
+	// A WAL that remains still needs its receipt.
+	if (l.journal.file != nil || l.receipts.journal != nil) && l.journal.salt == 0 && absent(l.path+"-wal") {
+		errs = append(errs, remove(l.path+journalSuffix))
 	}
 	if l.probe != nil {
 		errs = append(errs, l.probe.Close())
