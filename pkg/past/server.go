@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -140,7 +141,7 @@ func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) 
 			return explainCompaction(err)
 		}
 	}
-	err := s.changes(ctx, sel, max(s.compacted, 1), func(ev *mvccpb.Event) error {
+	err := s.permittedChanges(ctx, sel, max(s.compacted, 1), func(ev *mvccpb.Event) error {
 		v := versionOfKV(ev.Kv)
 		if ev.Type == mvccpb.Event_DELETE {
 			v = Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: true}
@@ -154,6 +155,37 @@ func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) 
 	})
 	return explainCompaction(err)
 }
+
+// permittedChanges is changes for a user who may be unable to read the keys between the ranges.
+// Then it watches each range, and orders their events in memory.
+func (s *server) permittedChanges(ctx context.Context, sel Selection, revision int64, fn func(*mvccpb.Event) error) error {
+	if err := s.changes(ctx, sel, revision, fn); !errors.Is(err, errWatchRefused) || len(sel.Ranges) < 2 {
+		return err
+	}
+	var events []*mvccpb.Event
+	for i, r := range sel.Ranges {
+		one := sel
+		one.Ranges = []Range{r}
+		if err := s.changes(ctx, one, revision, func(ev *mvccpb.Event) error {
+			if first, _ := sel.find(ev.Kv.Key); first == i {
+				events = append(events, ev)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	slices.SortStableFunc(events, func(a, b *mvccpb.Event) int { return cmp.Compare(a.Kv.ModRevision, b.Kv.ModRevision) })
+	for _, ev := range events {
+		if err := fn(ev); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errWatchRefused ends a watch that was never created, and so has delivered no event.
+var errWatchRefused = errors.New("the server does not show its history")
 
 // explainCompaction tells the user to retry if the server compacted during the read.
 func explainCompaction(err error) error {
@@ -217,6 +249,8 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 		switch {
 		case resp.Canceled && resp.CompactRevision > 0:
 			return &compactedError{resp.CompactRevision}
+		case resp.Canceled && resp.Created:
+			return fmt.Errorf("%w: %s", errWatchRefused, resp.CancelReason)
 		case resp.Canceled:
 			return fmt.Errorf("the server does not show its history: %s", resp.CancelReason)
 		case resp.Created:

@@ -263,6 +263,7 @@ func (im *Importer) install() error {
 		steps = append(steps, func() error { return durable.Write(filepath.Join(dir, NameFile), []byte(im.opt.Name+"\n")) })
 	}
 	steps = append(steps,
+		func() error { return os.RemoveAll(filepath.Join(dir, sqlitefile.RepairDir)) }, // copies of the old data
 		func() error { return os.Rename(im.path+partSuffix, im.path) },
 		func() error { return durable.Sync(dir) },
 	)

@@ -49,3 +49,16 @@ func TestQueryAfterCrash(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreAfterKilledRepair: the repair's copies go with the data that a restore replaces.
+func TestRestoreAfterKilledRepair(t *testing.T) {
+	dir, backup := stopped(t), filepath.Join(t.TempDir(), "backup.db")
+	succeeds(t, "snapshot", "save", backup, "--data-dir="+dir)
+	work := filepath.Join(dir, sqlitefile.RepairDir)
+	must(t, os.Mkdir(work, 0o700))
+	write(t, work, db, read(t, dir, db))
+	succeeds(t, "snapshot", "restore", backup, "--data-dir="+dir, "--force")
+	if _, err := os.Stat(work); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("%s remains: %v", work, err)
+	}
+}
