@@ -39,8 +39,8 @@ func TestLostFile(t *testing.T) {
 					harness.Eventually(t, "writes follow quickly enough for a journal", func() bool {
 						v.put(t)
 						v.put(t)
-						_, err := os.Stat(filepath.Join(v.data, l.glob))
-						return err == nil
+						info, err := os.Stat(filepath.Join(v.data, l.glob))
+						return err == nil && info.Size() > 4096 // more than a receipt
 					})
 				}
 				glob := strings.Replace(l.glob, "ID", fmt.Sprintf("%x", v.hasAll(t, "before "+l.glob)), 1)

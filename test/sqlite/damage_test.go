@@ -70,7 +70,7 @@ func TestDamage(t *testing.T) {
 		}
 		outcomes[readDamaged(t, srv, c)]++
 		srv.Kill() // without a checkpoint, which would write to the file that the test damages
-		for _, suffix := range []string{"-wal", "-shm"} {
+		for _, suffix := range []string{"-wal", "-shm", "-batches"} {
 			if err := os.RemoveAll(path + suffix); err != nil {
 				t.Fatal(err)
 			}

@@ -30,7 +30,7 @@ func TestModes(t *testing.T) {
 		t.Errorf("the directory: %v, %v", info.Mode(), err)
 	}
 	entries, err := os.ReadDir(dir)
-	if err != nil || len(entries) != 4 {
+	if err != nil || len(entries) != 5 {
 		t.Errorf("%d files: %v", len(entries), err)
 	}
 	for _, e := range entries {
