@@ -116,7 +116,9 @@ func (n *Node) becomeVoter(ctx context.Context) {
 }
 
 // watchRivals notices that --join leads to another cluster, as when the flag was forgotten at the
-// first start. A node that has never had other members then stops. Any other only logs an error.
+// first start. A node that has never had other members then stops, unless the other cluster may be the
+// mistake: with --cluster-size, a node that has writes was not told to give way. Any other node only
+// logs an error.
 func (n *Node) watchRivals(ctx context.Context) error {
 	for {
 		own := n.profile()
@@ -124,7 +126,7 @@ func (n *Node) watchRivals(ctx context.Context) error {
 			if !p.otherCluster(own) {
 				continue
 			}
-			if n.alwaysAlone() {
+			if n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)) {
 				return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", n.errOwnData(), p)
 			}
 			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", p)
@@ -139,6 +141,11 @@ func (n *Node) watchRivals(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+func (n *Node) unwritten(ctx context.Context) bool {
+	head, err := n.newest().Head(ctx)
+	return err == nil && head == 0
 }
 
 // publishedName is the node's name. A default name that another member has gives way to the

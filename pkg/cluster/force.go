@@ -146,7 +146,7 @@ func (n *Node) probeAll(ctx context.Context, members []raftlog.Member) (all prob
 }
 
 // ask fills in p. A member is down only if none of its URLs accepts a connection, or if
-// another cluster answers there.
+// another cluster or a node without data answers there.
 func (n *Node) ask(ctx context.Context, p *probe) {
 	for _, address := range addresses(p.member.PeerURLs) {
 		// A node that refuses the flag itself exits while it is being asked.
@@ -165,7 +165,7 @@ func (n *Node) ask(ctx context.Context, p *probe) {
 		case err == nil && cluster == n.id.Cluster:
 			p.result, p.members, p.problem = probeAnswers, members, ""
 			return
-		case err == nil:
+		case err == nil, status.Code(err) == noDataCode:
 		case status.Code(err) == codes.PermissionDenied:
 			p.result, p.problem = probeRejects, status.Convert(err).Message()
 		case badTLS.Load() != nil && p.result < probeBadTLS:

@@ -74,11 +74,11 @@ var errNotMember = fmt.Errorf("%w: the cluster has no member with this node's pe
 // join asks the other nodes which ids the cluster has given, and where its
 // nodes are, until one answers or ctx ends.
 func (n *Node) join(ctx context.Context) error {
-	if len(n.set.Join) > 0 {
+	if n.set.automatic {
 		return n.resumeJoin(ctx)
 	}
 	if len(n.set.members) == 0 {
-		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster or --join as before", driver.ErrConfig)
+		return fmt.Errorf("%w: this node has not received the cluster's data yet: start it with the same --initial-cluster as before", driver.ErrConfig)
 	}
 	began := time.Now()
 	return n.retry(ctx, func() error {

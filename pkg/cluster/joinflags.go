@@ -41,6 +41,7 @@ func (c *settings) resolveJoin(name string) (string, error) {
 	case listed || !hasURL || len(join) == 0 && c.TokenFile == "":
 		return name, nil
 	}
+	c.automatic = true
 	host, _ := hostname()
 	if c.hostNamed = name == defaultName && host != ""; c.hostNamed {
 		name = host

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +27,14 @@ import (
 // callerMemory is how long a newcomer waits for a node that has stopped calling it.
 const callerMemory = 30 * time.Second
 
-// newcomer is a node with --join that has no cluster yet. It joins the cluster that it finds.
+// noDataCode is a newcomer's answer to calls that are meant for a member.
+const noDataCode = codes.NotFound
+
+// firstNodePause is how long an empty node without --join listens for a cluster that counts it as a
+// member, before it founds one. Tests change it.
+var firstNodePause = callersTime
+
+// newcomer is a node that has no cluster yet. It joins the cluster that it finds.
 //
 // With --cluster-size=N, it may instead found a cluster of one, which the others then join. That
 // takes an answer from N nodes, and from every other node that it has heard of, none of which has
@@ -47,13 +55,33 @@ type newcomer struct {
 }
 
 func (c *newcomer) describe(_ context.Context, caller profile) (profile, error) {
+	if c.self.Founding { // it waits for no other newcomer
+		return c.self, nil
+	}
 	return c.heard(addresses(caller.PeerURLs)), nil
+}
+
+// called reports whether the node has a caller, and waits up to limit for one.
+func (c *newcomer) called(ctx context.Context, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for len(c.heard(nil).Callers) == 0 {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(joinPause / 10):
+		}
+	}
+	return true
 }
 
 // heard records callers, and returns the node's profile.
 func (c *newcomer) heard(callers []string) profile {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.callers == nil {
+		c.callers = map[string]time.Time{}
+	}
 	maps.DeleteFunc(c.callers, func(_ string, last time.Time) bool { return time.Since(last) > callerMemory })
 	for _, address := range callers {
 		if _, again := c.callers[address]; again || len(c.callers) < maxCallers {
@@ -67,14 +95,19 @@ func (c *newcomer) heard(callers []string) profile {
 
 // found decides to found the cluster, or returns what this node waits for. s has no members.
 func (c *newcomer) found(s *survey, size int) error {
+	if err := s.founder(); err != nil {
+		return err
+	}
+	for _, own := range addresses(c.self.PeerURLs) {
+		if err := s.failures[own]; err != nil {
+			return fmt.Errorf("this node cannot be reached at its own peer URL %s: if that lasts, set --initial-advertise-peer-urls: %w", c.self, err)
+		}
+	}
 	if len(s.failures) > 0 {
 		return fmt.Errorf("a new cluster needs an answer from every node, since a silent one may have the data: %w", s.err())
 	}
 	var withData []profile
 	for i, p := range s.waiting {
-		if p.Founding {
-			return fmt.Errorf("%s is creating the cluster", p)
-		}
 		if i > 0 && p.String() == s.waiting[i-1].String() {
 			return fmt.Errorf("two nodes advertise %s: give each its own --initial-advertise-peer-urls", p)
 		}
@@ -102,45 +135,71 @@ func (c *newcomer) found(s *survey, size int) error {
 	return nil
 }
 
-// findCluster sets the IDs of a new node with --join. The listeners are open.
+// findCluster sets the IDs of a new node that manages its own membership. The listeners are open.
 func (n *Node) findCluster(ctx context.Context) error {
 	hasData, err := n.hasData(ctx)
-	if err != nil {
+	first := len(n.set.Join) == 0
+	switch {
+	case err != nil:
 		return err
-	}
-	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData}, callers: map[string]time.Time{}}
-	if hasData && !n.set.mayFound() {
+	case hasData && first:
+		return n.identify(ctx)
+	case hasData && !n.set.mayFound():
 		return n.errOwnData()
 	}
-	// A Raft stream comes from a cluster that counts this address as a member, even if --join does
-	// not lead to that cluster at the moment.
-	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
-		c.heard(raftpeer.CallerAddresses(s.Context()))
-		return status.Error(codes.Unavailable, "this node has no data, and is waiting to join")
-	}))
-	serveJoin(server, map[string]func(context.Context, profile) (profile, error){methodDescribe: c.describe})
-	defer n.serveEarly(server)()
-	began := time.Now()
+	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first}}
+	defer n.serveNewcomer(c)()
+	targets, began := addresses(n.set.Join), time.Now()
+	if n.set.mayFound() { // this node counts, and the others must be able to reach it
+		targets = append(targets, addresses(n.self.PeerURLs)...)
+	}
 	return n.retry(ctx, func() error {
-		s := n.survey(ctx, slices.Concat(addresses(n.set.Join), addresses(n.self.PeerURLs), c.heard(nil).Callers), c.self)
+		if first && !c.called(ctx, firstNodePause-time.Since(began)) {
+			return n.identify(ctx)
+		}
+		s := n.survey(ctx, slices.Concat(targets, c.heard(nil).Callers), c.self)
 		switch {
 		case len(s.members) > 0 && hasData:
 			return n.errOwnData()
 		case len(s.members) > 0:
 			return n.askToAdd(ctx, s, c.self)
+		case first:
+			return errors.Join(errors.New("a cluster counts this node as a member, but does not answer: to create a new cluster here, stop the old nodes"), s.err())
 		case n.set.mayFound():
 			if err := c.found(s, n.set.ClusterSize); err != nil {
 				return err
 			}
 			n.log.WithField("nodes", fmt.Sprint(s.waiting)).Info("no node has a cluster: creating one, which the others join")
-			n.id.Cluster, n.first = raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
-			n.id.Node = n.first[0].ID
-			return nil
-		case time.Since(began) > listen.Patience && s.allRefuse(addresses(n.set.Join)):
+			return n.identify(ctx)
+		case time.Since(began) > listen.Patience && s.allRefuse(targets):
 			return fmt.Errorf("%w: --join: %w", driver.ErrConfig, s.err())
+		case len(s.failures) > 0:
+			return fmt.Errorf("no member of a cluster answers at --join: %w", s.err())
 		}
-		return errors.Join(errors.New("no node of --join belongs to a cluster: start the first node without --join, or all with --cluster-size"), s.err())
+		return cmp.Or(s.founder(), errors.New("no node of --join belongs to a cluster: start the first node without --join, or all with --cluster-size"))
 	})
+}
+
+// serveNewcomer answers other nodes until stop is called.
+func (n *Node) serveNewcomer(c *newcomer) (stop func()) {
+	// A Raft stream comes from a cluster that counts this address as a member, even if --join does
+	// not lead to that cluster at the moment.
+	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+		c.heard(raftpeer.CallerAddresses(s.Context()))
+		return status.Error(noDataCode, "this node has no data, and is waiting to join")
+	}))
+	serveJoin(server, map[string]func(context.Context, profile) (profile, error){methodDescribe: c.describe})
+	return n.serveEarly(server)
+}
+
+// founder returns an error that names the node that is founding the cluster, if there is one.
+func (s *survey) founder() error {
+	for _, p := range s.waiting {
+		if p.Founding {
+			return fmt.Errorf("%s is creating the cluster", p)
+		}
+	}
+	return nil
 }
 
 // allRefuse reports whether the TLS handshake has failed with each of targets.
@@ -159,12 +218,12 @@ func (n *Node) askToAdd(ctx context.Context, s *survey, self profile) error {
 			leader = m
 		}
 	}
-	if leader.ID == 0 || n.isSelf(leader) {
-		return fmt.Errorf(`the cluster of %s has no leader, or has this node's peer URL as its leader: start its other nodes. If most have lost their data, see "When the majority is lost for good" in docs/cluster.md`, s.members[0])
+	if leader.ID == 0 {
+		return fmt.Errorf(`the cluster of %s has no leader: start its other nodes. If most have lost their data, see "When the majority is lost for good" in docs/cluster.md`, s.members[0])
 	}
 	added, err := n.callAny(ctx, leader.PeerURLs, methodAdd, self)
 	if err != nil {
-		return fmt.Errorf("the leader has not added this node: %w", err)
+		return fmt.Errorf("the leader, which advertises %s, has not added this node: %w", strings.Join(leader.PeerURLs, ","), err)
 	}
 	n.id, n.joined = raftlog.Identity{Cluster: added.Cluster, Node: added.ID}, added.Members
 	n.log.Info("the cluster has added this node as a learner")
@@ -173,28 +232,32 @@ func (n *Node) askToAdd(ctx context.Context, s *survey, self profile) error {
 
 // resumeJoin finds the members for a node that was added, and stopped before it had received data.
 func (n *Node) resumeJoin(ctx context.Context) error {
+	c := &newcomer{self: profile{PeerURLs: n.self.PeerURLs, Cluster: n.id.Cluster, ID: n.id.Node}}
+	defer n.serveNewcomer(c)()
 	return n.retry(ctx, func() error {
-		s := n.survey(ctx, slices.DeleteFunc(addresses(n.set.Join), func(a string) bool { return slices.Contains(addresses(n.self.PeerURLs), a) }), profile{})
+		s := n.survey(ctx, append(addresses(n.set.Join), c.heard(nil).Callers...), profile{})
 		for _, p := range s.members {
 			if _, listed := (raftlog.Members{Members: p.Members}).Member(n.id.Node); listed && p.Cluster == n.id.Cluster {
 				n.joined = p.Members
 				return nil
 			}
 		}
-		return errors.Join(fmt.Errorf("this node was added to a cluster, but has no data yet, and no node of --join lists it: if it was removed, or that cluster is gone, move %s aside and start again", n.dir), s.err())
+		return errors.Join(fmt.Errorf("this node was added to a cluster, but has no data yet, and no member lists it: if it was removed, or that cluster is gone, move %s aside and start again", n.dir), s.err())
 	})
 }
 
-// retry repeats try until it succeeds or returns a driver.ErrConfig, and logs each new reason.
+// retry repeats try until it succeeds or returns a driver.ErrConfig, and logs each new reason,
+// and the same one again every minute.
 func (n *Node) retry(ctx context.Context, try func() error) error {
-	for said := ""; ; {
+	said, saidAt := "", time.Now()
+	for {
 		err := try()
 		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if why := err.Error(); why != said {
+		if why := err.Error(); why != said || time.Since(saidAt) > time.Minute {
 			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
-			said = why
+			said, saidAt = why, time.Now()
 		}
 		select {
 		case <-time.After(joinPause):

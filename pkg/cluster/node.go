@@ -135,7 +135,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		}
 	}
 	steps := []func(context.Context) error{n.identify, n.adoptClusterID, n.listen}
-	if !set.known && len(set.Join) > 0 {
+	if !set.known && set.automatic {
 		steps = []func(context.Context) error{n.listen, n.findCluster, n.adoptClusterID}
 	}
 	for _, step := range steps {

@@ -32,7 +32,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 			return err
 		}
 	}
-	if len(n.set.Join) > 0 {
+	if n.set.automatic {
 		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {

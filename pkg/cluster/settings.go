@@ -27,6 +27,7 @@ type settings struct {
 	secure   bool
 	makes    bool // the node makes its certificate
 
+	automatic bool // the node manages its own membership: it has --join, or a token and no list of nodes
 	hostNamed bool // the name is the host's, by default
 }
 

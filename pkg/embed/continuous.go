@@ -59,7 +59,7 @@ func (s *settings) resolveContinuous() (err error) {
 		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
 	case c.ContinuousRetention < time.Hour:
 		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", c.ContinuousRetention)
-	case c.RestoreIfEmpty && (len(members) > 1 || s.Cluster.DiscoverySRV != "" || s.Cluster.InitialClusterState == ClusterStateExisting):
+	case c.RestoreIfEmpty && (len(members) > 1 || s.Cluster.DiscoverySRV != "" || len(s.Cluster.Join) > 0 || s.Cluster.InitialClusterState == ClusterStateExisting):
 		return errors.New("--restore-if-empty is not for the nodes of a cluster, since an empty node must get its data from the others: remove the flag")
 	case c.RestoreIfEmpty && s.backupKeys.Encrypts() && !s.backupKeys.CanDecrypt():
 		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")

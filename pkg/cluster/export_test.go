@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+)
+
+// hostsFunc is a resolver without SRV records.
+type hostsFunc func(host string) ([]string, error)
+
+func (f hostsFunc) LookupHost(_ context.Context, host string) ([]string, error) { return f(host) }
+
+func (hostsFunc) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	return "", nil, nil
+}
+
+// SetHosts replaces DNS for --join. The test must not be parallel.
+func SetHosts(t *testing.T, lookup func(host string) ([]string, error)) {
+	set[resolver](t, &dns, hostsFunc(lookup))
+}
+
+// SetFirstNodePause changes firstNodePause. The test must not be parallel.
+func SetFirstNodePause(t *testing.T, pause time.Duration) { set(t, &firstNodePause, pause) }
+
+func set[T any](t *testing.T, variable *T, value T) {
+	before := *variable
+	*variable = value
+	t.Cleanup(func() { *variable = before })
+}

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/driver"
+)
+
+// simNewcomer is a newcomer whose survey advances one call at a time.
+type simNewcomer struct {
+	*newcomer
+	survey *survey
+	toAsk  []string
+}
+
+// TestOneFounder interleaves the calls of newcomers at random. DNS answers are partial, calls get
+// lost, and nodes restart under other addresses. There may be more nodes than --cluster-size says,
+// but fewer than twice as many.
+func TestOneFounder(t *testing.T) {
+	const size = 3
+	founded := 0
+	for seed := range uint64(1000) {
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		switch founders := simulateFounding(t, rnd, size, size+int(seed%2)*rnd.IntN(size)); founders {
+		case 0:
+		case 1:
+			founded++
+		default:
+			t.Fatalf("seed %d: %d clusters", seed, founders)
+		}
+	}
+	if founded < 500 {
+		t.Errorf("only %d runs have founded a cluster", founded)
+	}
+}
+
+func simulateFounding(t *testing.T, rnd *rand.Rand, size, count int) (founders int) {
+	nodes, started := make([]*simNewcomer, count), 0
+	address := func(x *simNewcomer) string { return addresses(x.self.PeerURLs)[0] }
+	start := func(i int) {
+		started++
+		self := profile{Process: fmt.Sprint(started), PeerURLs: []string{fmt.Sprintf("http://n%d-%d:1", rnd.IntN(10), started)}}
+		nodes[i] = &simNewcomer{newcomer: &newcomer{self: self}}
+	}
+	for i := range nodes {
+		start(i)
+	}
+	for range 200 {
+		i := rnd.IntN(count)
+		switch x := nodes[i]; {
+		case x.founding:
+		case count == size && rnd.IntN(60) == 0:
+			start(i)
+		case x.survey == nil:
+			x.survey = &survey{asked: map[string]bool{}, failures: map[string]error{}}
+			x.toAsk = append(x.heard(nil).Callers, address(x))
+			for _, other := range rnd.Perm(count)[:size-rnd.IntN(2)] {
+				x.toAsk = append(x.toAsk, address(nodes[other]))
+			}
+		case len(x.toAsk) > 0:
+			slices.Sort(x.toAsk)
+			x.toAsk = slices.Compact(x.toAsk)
+			target := x.toAsk[rnd.IntN(len(x.toAsk))]
+			x.survey.asked[target] = true
+			if at := slices.IndexFunc(nodes, func(y *simNewcomer) bool { return address(y) == target }); at < 0 || rnd.IntN(30) == 0 {
+				x.survey.failures[target] = fmt.Errorf("%s does not answer", target)
+			} else {
+				p, _ := nodes[at].describe(t.Context(), x.self)
+				x.survey.add(p)
+				x.toAsk = append(x.toAsk, p.Callers...)
+			}
+			x.toAsk = slices.DeleteFunc(x.toAsk, func(a string) bool { return x.survey.asked[a] })
+		default:
+			slices.SortFunc(x.survey.waiting, func(a, b profile) int { return cmp.Compare(a.String(), b.String()) })
+			if x.found(x.survey, size) == nil {
+				founders++
+			}
+			x.survey = nil
+		}
+	}
+	return founders
+}
+
+func TestJoinSettings(t *testing.T) {
+	set(t, &hostname, func() (string, error) { return "keelson-1.example", nil })
+	type config = driver.ClusterConfig
+	own, other := []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.1:2380"}
+	for _, tt := range []struct {
+		config config
+		want   string
+	}{
+		{config{TokenFile: "t", ListenPeerURLs: own}, "keelson-1.example [https://10.0.0.2:2380]"},
+		{config{TokenFile: "t", ListenPeerURLs: own, Join: other, InitialClusterState: "existing"}, "keelson-1.example [https://10.0.0.2:2380]"},
+		{config{TokenFile: "t", InitialCluster: "default=" + own[0]}, "default [https://10.0.0.2:2380]"},
+		{
+			config{TokenFile: "t", ListenPeerURLs: []string{"https://0.0.0.0:2380"}, Join: []string{"https://keelson.ns.svc:2380"}, ClusterSize: 3},
+			"keelson-1.example [https://keelson-1.keelson.ns.svc:2380]",
+		},
+		{config{TokenFile: "t", Join: other}, "--join needs --listen-peer-urls"},
+		{config{TokenFile: "t", ListenPeerURLs: own, Join: []string{"10.0.0.1:2380"}}, "--join: \"10.0.0.1:2380\" is not a URL"},
+		{config{TokenFile: "t", ListenPeerURLs: own, Join: []string{"http://10.0.0.1:2380"}}, "use https:// for all peer URLs"},
+		{config{TokenFile: "t", ListenPeerURLs: []string{"http://10.0.0.2:2380"}}, "--token-file is set, but http://10.0.0.2:2380 has no TLS"},
+		{config{ListenPeerURLs: own, Join: other}, "or --token-file"},
+		{config{TokenFile: "t", ListenPeerURLs: own, ClusterSize: 3}, "--cluster-size needs --join"},
+		{config{TokenFile: "t", ListenPeerURLs: own, Join: other, ClusterSize: -1}, "use the number of nodes"},
+		{config{TokenFile: "t", InitialCluster: "default=" + own[0], Join: other}, "--join replaces --initial-cluster"},
+	} {
+		tt.config.SetDefaults()
+		c, err := resolve(t.TempDir(), &driver.Config{Name: defaultName, Cluster: tt.config})
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(c.self.Name, " ", c.self.PeerURLs)
+		}
+		if !strings.Contains(got, tt.want) {
+			t.Errorf("%+v: %s, want %s", tt.config, got, tt.want)
+		}
+	}
+}
