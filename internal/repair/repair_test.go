@@ -247,8 +247,11 @@ func TestCorrectableValue(t *testing.T) {
 // TestBackupsOfDroppedValue: the intact copy of a dropped value is in backups up to the kept revision.
 func TestBackupsOfDroppedValue(t *testing.T) {
 	dir := stopped(t)
+	backups := t.TempDir()
+	succeeds(t, "snapshot", "save", filepath.Join(backups, "backup.db"), "--data-dir="+dir)
 	flip(t, dir, db, mark(2), 0, garbage...)
 	contains(t, succeeds(t, "repair", "--data-dir="+dir), "the key is deleted", "backups: any of them", "copy them all elsewhere")
+	contains(t, succeeds(t, "get", key(2), "--from="+filepath.Join(clone(t, backups), "backup.db")), value(2))
 }
 
 // TestRewriteDamagedValue follows the advice that needs no repair.
