@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -136,15 +136,8 @@ func (a *AccessFlags) openKine(ctx context.Context, p Location) (*kine.Source, e
 	return src, err
 }
 
-// S3Options returns the options of the storage that the AWS variables describe. A server
-// without TLS needs no AWS_CA_BUNDLE, which may be set for others.
-func S3Options() backup.S3Options {
-	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
-	if strings.HasPrefix(endpoint, "http://") {
-		return backup.S3Options{}
-	}
-	return backup.S3Options{CAFile: os.Getenv("AWS_CA_BUNDLE")}
-}
+// S3Options returns the options of the storage that the AWS variables describe.
+func S3Options() backup.S3Options { return continuous.S3FromEnvironment() }
 
 // OpenS3 copies a snapshot from S3 to a temporary file.
 func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (snapshot.Source, error) {

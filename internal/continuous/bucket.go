@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,15 @@ func NewBucket(location string, s3 backup.S3Options) (Bucket, error) {
 	return Directory(dir), err
 }
 
+// S3FromEnvironment returns the options of the storage that the AWS variables describe. A server
+// without TLS needs no AWS_CA_BUNDLE, which may be set for others.
+func S3FromEnvironment() backup.S3Options {
+	if strings.HasPrefix(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")), "http://") {
+		return backup.S3Options{}
+	}
+	return backup.S3Options{CAFile: os.Getenv("AWS_CA_BUNDLE")}
+}
+
 // create is Create that recognizes its own object: a retried request fails its own condition.
 func create(ctx context.Context, b Bucket, name string, data []byte) error {
 	err := b.Create(ctx, name, data)
@@ -72,8 +82,11 @@ func createVerified(ctx context.Context, b Bucket, name string, data []byte) err
 
 var errUnconditional = errors.New("the storage ignores conditional writes (If-None-Match), so two servers could overwrite each other's backup: use other storage, or --snapshot-schedule")
 
-// probe checks that the bucket refuses to replace an object. Some accept the condition and ignore it.
-func probe(ctx context.Context, b Bucket) error {
+func probe(ctx context.Context, b Bucket) error { return Probe(ctx, b, errUnconditional) }
+
+// Probe returns ignored unless the bucket refuses to replace an object. Some accept the condition
+// and ignore it.
+func Probe(ctx context.Context, b Bucket, ignored error) error {
 	for range 2 {
 		err := b.Create(ctx, "keelson-probe", []byte("keelson tests conditional writes with this object.\n"))
 		if errors.Is(err, fs.ErrExist) {
@@ -83,7 +96,7 @@ func probe(ctx context.Context, b Bucket) error {
 			return err
 		}
 	}
-	return errUnconditional
+	return ignored
 }
 
 // Directory is a Bucket in a file system with hard links.

@@ -21,6 +21,7 @@ type campaign struct {
 // stopped, or this node starts (raft.None). The voters then campaign in the order of their
 // ids, a heartbeat interval apart. A mistake does no harm: nodes that still hear from a
 // leader do not vote (PreVote, CheckQuorum), and this node follows it with its next message.
+// A witness hears no leader, so its proxy decides by itself whether to ask it.
 func (n *node) hurry(gone uint64) {
 	s, rank := n.raw.BasicStatus(), 0
 	for _, voter := range n.voters() {
@@ -38,7 +39,7 @@ func (n *node) hurry(gone uint64) {
 // tickOnce is called by the loop once in a heartbeat interval.
 func (n *node) tickOnce() {
 	n.sayFarewell()
-	if n.starts { // else raft would campaign, too early
+	if n.starts || n.tickWitness() { // else raft would campaign, too early
 		return
 	}
 	n.raw.Tick()

@@ -23,7 +23,10 @@ import (
 // errLeaving stops the applying of entries, but not the node: see leave.
 var errLeaving = errors.New("raft: this node waits until the last voter has applied its removal")
 
-func isChange(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChange }
+// isChange reports whether e changes the members. The second type is for the witness.
+func isChange(e *raftpb.Entry) bool {
+	return e.GetType() == raftpb.EntryConfChange || e.GetType() == raftpb.EntryConfChangeV2
+}
 
 // noteChanges records the newest membership change among entries.
 func (d *disk) noteChanges(entries []*raftpb.Entry) {
@@ -134,7 +137,7 @@ func (l *Log) leave(e *raftpb.Entry) error {
 		return err
 	}
 	before := l.Members()
-	after, refused := before.with(cc.GetType(), c.Member)
+	after, refused := before.after(cc.GetType(), c)
 	if refused != nil || !slices.Contains(after.Removed, l.id) || len(before.ids(false)) != 2 || len(after.ids(false)) != 1 {
 		return nil //nolint:nilerr // applyChange reports a refusal
 	}

@@ -135,14 +135,14 @@ func readStored(opt Options) (s stored, err error) {
 	}
 	s.members = s.disk.members
 	for _, e := range s.entries {
-		if e.GetType() != raftpb.EntryConfChange {
+		if !isChange(e) {
 			continue
 		}
 		cc, c, err := decodeChange(e)
 		if err != nil {
 			return s, fmt.Errorf("entry %d of the Raft log: %w", e.GetIndex(), err)
 		}
-		s.members, _ = s.members.with(cc.GetType(), c.Member) // refused then as now
+		s.members, _ = s.members.after(cc.GetType(), c) // refused then as now
 	}
 	return s, nil
 }
@@ -182,7 +182,7 @@ func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Ent
 		if err != nil {
 			break
 		}
-		if e.GetType() != raftpb.EntryConfChange && len(e.Data) > 0 {
+		if !isChange(e) && len(e.Data) > 0 {
 			var batch *eventlog.Batch
 			if batch, err = eventlog.DecodeBatch(e.Data); err == nil {
 				_, err = behind.Add(e.Data, batch, false) // stale then as now

@@ -42,6 +42,9 @@ func (l *Log) MoveLeader(ctx context.Context, id uint64) error {
 	if err := l.check(); err != nil {
 		return err
 	}
+	if l.node.isWitness(id) {
+		return ErrMemberNotFound
+	}
 	asked := make(chan error, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
 		if raw.BasicStatus().RaftState != raft.StateLeader {
@@ -120,12 +123,12 @@ func (l *Log) successor(ctx context.Context) (uint64, error) {
 		err error
 	}
 	found := make(chan answer, 1)
-	l.node.inputs.put(func(raw *raft.RawNode) {
+	l.node.inputs.put(func(*raft.RawNode) {
 		var avoided []uint64
 		if ids := l.avoided.Load(); ids != nil {
 			avoided = *ids
 		}
-		id, err := successor(raw, avoided)
+		id, err := l.node.successor(avoided)
 		found <- answer{id, err}
 	})
 	select {
@@ -138,14 +141,14 @@ func (l *Log) successor(ctx context.Context) (uint64, error) {
 	}
 }
 
-func successor(raw *raft.RawNode, avoided []uint64) (best uint64, err error) {
-	self := raw.BasicStatus()
+func (n *node) successor(avoided []uint64) (best uint64, err error) {
+	self := n.raw.BasicStatus()
 	if self.RaftState != raft.StateLeader {
 		return 0, nil
 	}
 	var most [3]uint64 // what speaks for the best one, the weightiest first
-	raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
-		if id == self.ID || typ != raft.ProgressTypePeer {
+	n.raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
+		if id == self.ID || n.isWitness(id) || typ != raft.ProgressTypePeer {
 			return
 		}
 		if best == 0 {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/clusterspec"
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -58,6 +59,9 @@ type Member = clusterspec.Member
 type Members struct {
 	Members []Member `json:"members"`
 	Removed []uint64 `json:"removed,omitempty"`
+
+	// Witness is a further voter that is no node; nil if there is none.
+	Witness *witness.Member `json:"witness,omitempty"`
 }
 
 // Member returns the one with id.
@@ -85,13 +89,22 @@ func (ms Members) ids(learners bool) []uint64 {
 type change struct {
 	Request uint64 `json:"request"` // drawn by its author
 	Member  Member `json:"member"`
+
+	Witness *witness.Member `json:"witness,omitempty"` // instead of Member
+}
+
+func (c change) id() uint64 {
+	if c.Witness != nil {
+		return c.Witness.ID
+	}
+	return c.Member.ID
 }
 
 // with returns the members after a change of kind, or why it cannot be made.
 // Every node decides alike.
 func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
 	old, exists := ms.Member(m.ID)
-	out := Members{Members: slices.Clone(ms.Members), Removed: slices.Clone(ms.Removed)}
+	out := Members{Members: slices.Clone(ms.Members), Removed: slices.Clone(ms.Removed), Witness: ms.Witness}
 	at := slices.IndexFunc(out.Members, func(other Member) bool { return other.ID == m.ID })
 	if slices.Contains(ms.Removed, m.ID) {
 		return ms, ErrMemberRemoved
@@ -147,6 +160,8 @@ func (l *Log) AddMember(ctx context.Context, m Member) error {
 	kind := raftpb.ConfChangeAddNode
 	if m.Learner {
 		kind = raftpb.ConfChangeAddLearnerNode
+	} else if err := l.makeWayFor(ctx, m); err != nil {
+		return err
 	}
 	return l.changeMembers(ctx, kind, m.ID, func(Member) Member { return m })
 }
@@ -159,6 +174,9 @@ func (l *Log) PromoteMember(ctx context.Context, id uint64) error {
 		return ErrMemberNotFound
 	case !m.Learner:
 		return ErrNotLearner
+	}
+	if err := l.makeWayFor(ctx, m); err != nil {
+		return err
 	}
 	return l.changeMembers(ctx, raftpb.ConfChangeAddNode, id, func(m Member) Member { return m })
 }
@@ -173,6 +191,9 @@ func (l *Log) RemoveMember(ctx context.Context, id uint64) error {
 			return err
 		}
 		return fmt.Errorf("%w: it has handed over the leadership, and the new leader removes it", ErrNotLeader)
+	}
+	if err := l.dropUnusableWitness(ctx, id); err != nil {
+		return err
 	}
 	return l.changeMembers(ctx, raftpb.ConfChangeRemoveNode, id, func(m Member) Member { return m })
 }
@@ -260,6 +281,15 @@ func (c *openChange) settle(err error) {
 // changeMembers applies edit to member id, on the leader, and returns when this node
 // has applied the change. After an error of ctx the change may still be made.
 func (l *Log) changeMembers(ctx context.Context, kind raftpb.ConfChangeType, id uint64, edit func(Member) Member) error {
+	return l.makeChange(ctx, kind, func() change {
+		m, _ := l.Members().Member(id)
+		m.ID = id
+		return change{Member: edit(m)}
+	})
+}
+
+// makeChange is changeMembers for any change. It calls describe when no other change is in flight.
+func (l *Log) makeChange(ctx context.Context, kind raftpb.ConfChangeType, describe func() change) error {
 	if err := errors.Join(l.check(), ctx.Err()); err != nil {
 		return err
 	}
@@ -271,10 +301,9 @@ func (l *Log) changeMembers(ctx context.Context, kind raftpb.ConfChangeType, id 
 	case <-l.ended:
 		return l.check()
 	}
-	m, _ := l.Members().Member(id)
-	m.ID = id
+	c := describe()
 	return l.whileUnsure(ctx, func() error {
-		open, err := l.proposeMember(kind, edit(m))
+		open, err := l.proposeMember(kind, c)
 		if err != nil {
 			return err
 		}
@@ -313,23 +342,23 @@ func (l *Log) whileUnsure(ctx context.Context, fn func() error) error {
 	}
 }
 
-// proposeMember hands a change that makes a member m to raft, or says why it
-// will not be made.
-func (l *Log) proposeMember(kind raftpb.ConfChangeType, m Member) (*openChange, error) {
-	if _, err := l.Members().with(kind, m); err != nil {
+// proposeMember hands a change to raft, or says why it will not be made.
+func (l *Log) proposeMember(kind raftpb.ConfChangeType, c change) (*openChange, error) {
+	if _, err := l.Members().after(kind, c); err != nil {
 		return nil, err
 	}
 	var request [8]byte
 	_, _ = rand.Read(request[:]) // never fails
 	open := &openChange{request: tagRequest(binary.BigEndian.Uint64(request[:])), outcome: make(chan error, 1)}
-	data, err := json.Marshal(change{Request: open.request, Member: m})
+	c.Request = open.request
+	data, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}
 	proposed := make(chan error, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
 		l.members.changes.add(open, raw.BasicStatus().GetTerm())
-		proposed <- proposeChange(raw, l.Members(), &raftpb.ConfChange{Type: kind.Enum(), NodeId: &m.ID, Context: data})
+		proposed <- l.node.proposeChange(l.Members(), &raftpb.ConfChange{Type: kind.Enum(), NodeId: new(c.id()), Context: data}, c.Witness != nil)
 	})
 	select { // the loop answers at once; without it there is no loop any more
 	case err = <-proposed:
@@ -347,11 +376,16 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, m Member) (*openChange, 
 // would go on with it. The conditions are those of etcd's strict check, with two
 // exceptions: a learner may be added while other nodes are down, and must be up to be
 // promoted.
-func proposeChange(raw *raft.RawNode, members Members, cc *raftpb.ConfChange) error {
+func (n *node) proposeChange(members Members, cc *raftpb.ConfChange, ofWitness bool) error {
+	raw := n.raw
 	if raw.BasicStatus().RaftState != raft.StateLeader {
 		return ErrNotLeader
 	}
-	var voters, started, up int // after cc
+	voters, up, err := n.checkWitness(cc) // all three count what is there after cc
+	if err != nil {
+		return err
+	}
+	started := voters
 	for _, m := range members.Members {
 		if !m.Learner && (cc.GetType() != raftpb.ConfChangeRemoveNode || m.ID != cc.GetNodeId()) {
 			voters++
@@ -368,7 +402,7 @@ func proposeChange(raw *raft.RawNode, members Members, cc *raftpb.ConfChange) er
 		}
 		if id == cc.GetNodeId() {
 			subject = p
-		} else if typ == raft.ProgressTypePeer && (self || p.RecentActive) {
+		} else if typ == raft.ProgressTypePeer && !n.isWitness(id) && (self || p.RecentActive) {
 			up++
 		}
 	})
@@ -383,7 +417,7 @@ func proposeChange(raw *raft.RawNode, members Members, cc *raftpb.ConfChange) er
 			if subject.RecentActive {
 				up++
 			}
-			if subject.Match*10 < last*9 {
+			if !caughtUp(subject.Match, last) {
 				return ErrLearnerNotReady
 			}
 		}
@@ -403,16 +437,29 @@ func proposeChange(raw *raft.RawNode, members Members, cc *raftpb.ConfChange) er
 			return ErrUnhealthy
 		}
 	}
-	if err := raw.ProposeConfChange(cc); err != nil {
+	var proposal raftpb.ConfChangeI = cc
+	if ofWitness { // in a type of entry that older versions refuse
+		proposal = cc.AsV2()
+	}
+	if err := raw.ProposeConfChange(proposal); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err) // it is handing the leadership over
 	}
 	return nil
 }
 
+// caughtUp reports whether a learner has enough of the leader's log to be promoted.
+func caughtUp(match, last uint64) bool { return match*10 >= last*9 }
+
 // decodeChange returns what an entry changes about the members.
 func decodeChange(e *raftpb.Entry) (*raftpb.ConfChange, change, error) {
 	cc, c := new(raftpb.ConfChange), change{}
-	if err := errors.Join(proto.Unmarshal(e.Data, cc), json.Unmarshal(cc.Context, &c)); err != nil {
+	var err error
+	if v2 := new(raftpb.ConfChangeV2); e.GetType() == raftpb.EntryConfChange {
+		err = proto.Unmarshal(e.Data, cc)
+	} else if err = proto.Unmarshal(e.Data, v2); err == nil && len(v2.Changes) == 1 {
+		cc = &raftpb.ConfChange{Type: v2.Changes[0].Type, NodeId: v2.Changes[0].NodeId, Context: v2.Context}
+	}
+	if err := errors.Join(err, json.Unmarshal(cc.Context, &c)); err != nil {
 		return nil, c, fmt.Errorf("%w: a change of the members cannot be decoded: %w", eventlog.ErrCorrupt, err)
 	}
 	return cc, c, nil
@@ -427,17 +474,20 @@ func (l *Log) applyChange(ctx context.Context, e *raftpb.Entry) error {
 	if l.origin.derives {
 		l.setOrigin(formatID(c.Request))
 	}
-	members, refused := l.Members().with(cc.GetType(), c.Member)
+	members, refused := l.Members().after(cc.GetType(), c)
 	if refused == nil {
 		conf := make(chan *raftpb.ConfState, 1)
-		l.node.inputs.put(func(raw *raft.RawNode) { conf <- raw.ApplyConfChange(cc) })
+		l.node.inputs.put(func(raw *raft.RawNode) {
+			l.node.useWitness(members.Witness)
+			conf <- raw.ApplyConfChange(cc)
+		})
 		select {
 		case l.applied.conf = <-conf:
 		case <-ctx.Done():
 			return ctx.Err() // the loop has ended: this entry is not applied
 		}
 		l.members.now.Store(&members)
-		l.logChange(cc.GetType(), c.Member)
+		l.logChange(cc.GetType(), c)
 		l.members.onChange(members)
 	}
 	l.members.changes.settle(c.Request, refused)
@@ -457,10 +507,17 @@ var changeTexts = map[raftpb.ConfChangeType]string{
 
 // logChange logs a change of the members. When the Raft log is read again at a
 // start, before there is a leader, it is no news.
-func (l *Log) logChange(kind raftpb.ConfChangeType, m Member) {
+func (l *Log) logChange(kind raftpb.ConfChangeType, c change) {
 	level := logrus.InfoLevel
 	if l.Status().Leader == 0 {
 		level = logrus.DebugLevel
 	}
-	l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name, "peer-urls": m.PeerURLs}).Log(level, changeTexts[kind])
+	switch m := c.Member; {
+	case c.Witness == nil:
+		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name, "peer-urls": m.PeerURLs}).Log(level, changeTexts[kind])
+	case kind == raftpb.ConfChangeAddNode:
+		l.logger.WithField("witness", c.Witness.Location).Log(level, "the witness was added: either node may fail")
+	default:
+		l.logger.WithField("witness", c.Witness.Location).Log(level, "the witness was removed")
+	}
 }

@@ -50,6 +50,8 @@ type node struct {
 	voters func() []uint64                              // does not block
 	stuck  func() bool                                  // does not block; the node takes no entries
 
+	witness witnessing // witness.go
+
 	// The following belong to the loop.
 	raw      *raft.RawNode
 	starts   bool            // see campaignAlone
@@ -82,6 +84,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 		applies:   newMailbox[*raftpb.Message](),
 		changes:   newProgress(0),
 		logger:    opt.Logger,
+		witness:   witnessing{cluster: opt.Cluster, open: opt.openWitness, requests: newMailbox[witnessRequest](), synced: d.lastSynced},
 	}
 	n.raw, err = raft.NewRawNode(&raft.Config{
 		ID:                        opt.ID,
@@ -105,6 +108,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 		return nil, err
 	}
 	n.publish()
+	n.useWitness(d.members.Witness)
 	return n, nil
 }
 
@@ -112,6 +116,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 func (n *node) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.loop(ctx) })
+	g.Go(func() error { return n.serveWitness(ctx) })
 	g.Go(func() error {
 		return n.serve(ctx, n.appends, func(m *raftpb.Message) error { return n.save(ctx, m) })
 	})
@@ -165,7 +170,7 @@ func (n *node) begin() {
 
 // advance does all that needs no further input.
 func (n *node) advance() {
-	for again := true; again; again = n.campaignAlone() || n.takeOver() {
+	for again := true; again; again = n.campaignAlone() || n.takeOver() || n.consultWitness() {
 		for n.raw.HasReady() {
 			n.dispatch(n.raw.Ready())
 		}
@@ -264,7 +269,11 @@ func (n *node) send(messages []*raftpb.Message) {
 		case n.status.Load().ID:
 			n.inputs.put(func(raw *raft.RawNode) { _ = raw.Step(m) }) // a message of raft to itself: it fails for none
 		default:
-			away = append(away, m)
+			if n.isWitness(m.GetTo()) {
+				n.sendToWitness(m)
+			} else {
+				away = append(away, m)
+			}
 		}
 	}
 	if len(away) > 0 {
@@ -278,7 +287,7 @@ func (n *node) step(m *raftpb.Message) error {
 	case raftpb.MsgProp, raftpb.MsgSnap, raftpb.MsgTransferLeader: // no node sends them
 		return fmt.Errorf("a peer sent a %v, which nodes do not accept", m.GetType())
 	}
-	if raft.IsLocalMsgTarget(m.GetFrom()) || raft.IsLocalMsg(m.GetType()) || m.GetTo() != n.status.Load().ID {
+	if raft.IsLocalMsgTarget(m.GetFrom()) || n.isWitness(m.GetFrom()) || raft.IsLocalMsg(m.GetType()) || m.GetTo() != n.status.Load().ID {
 		return fmt.Errorf("a peer sent a %v from %x to %x, which only this node may send", m.GetType(), m.GetFrom(), m.GetTo())
 	}
 	switch m.GetType() {
@@ -303,6 +312,9 @@ func (n *node) step(m *raftpb.Message) error {
 			return
 		}
 		n.learnCommit(m)
+		if link := n.witness.link.Load(); link != nil {
+			link.proxy.Heard(m)
+		}
 		_ = raw.Step(m) // an answer of a node that is no member is dropped
 		if m.GetType() == raftpb.MsgTimeoutNow {
 			n.offered = m
@@ -351,7 +363,11 @@ func (n *node) forgetKnown(index uint64) {
 		s := raw.BasicStatus()
 		index = min(index, s.Applied)
 		if s.RaftState == raft.StateLeader {
-			raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) { index = min(index, p.Match) })
+			raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+				if !n.isWitness(id) {
+					index = min(index, p.Match)
+				}
+			})
 		}
 		if first, err := n.disk.mem.FirstIndex(); err == nil && first <= index {
 			_, _ = n.disk.mem.CreateSnapshot(index, nil, nil) // else a mark says the same of more

@@ -93,9 +93,16 @@ func (ps *Peers) Publish(ctx context.Context, m Member) error {
 // localNode adapts a Log to raftpeer.Node without adding to the Log's API.
 type localNode struct{ *Log }
 
-func (n localNode) Leader() uint64           { return n.Status().Leader }
 func (n localNode) LeaderGone(id uint64)     { n.leaderGone(id) }
 func (n localNode) RefusedBy(id uint64) bool { return n.refusedBy(id) }
+
+// Leader returns the node whose exit matters. Beside a witness that is the peer, whichever leads.
+func (n localNode) Leader() uint64 {
+	if n.Log.Members().Witness != nil {
+		return n.node.peer()
+	}
+	return n.Status().Leader
+}
 
 func (n localNode) Removed(id uint64) error {
 	if slices.Contains(n.Log.Members().Removed, id) {

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/clusterspec"
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -86,6 +87,8 @@ type Options struct {
 
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
+
+	openWitness func(location string) witness.Bucket // witness.Open, except in the simulation
 }
 
 // writeDelay is how long applied batches may collect before the database gets them.
@@ -193,6 +196,9 @@ func (opt *Options) complete() error {
 	}
 	if opt.OnMembers == nil {
 		opt.OnMembers = func(Members) {}
+	}
+	if opt.openWitness == nil {
+		opt.openWitness = witness.Open
 	}
 	if opt.SnapshotCount == 0 {
 		opt.SnapshotCount = DefaultSnapshotCount

@@ -39,11 +39,11 @@ import (
 // question from before that still gets a right answer. A later question comes from
 // another term, or gets no answer. Clocks do not matter. The members may have changed
 // once since what the leader has applied, but any majority of four nodes has one of the
-// two, too.
+// two, too. A witness changes nothing: it elects nobody without one of the two.
 //
 // All other questions go through raft: those with more voters, of a learner, without a
-// leader, or of a leader that has committed nothing in its term yet. A question that
-// gets no answer is asked again through raft.
+// leader, or of a leader that has committed nothing in its term yet or has pinned the
+// witness. A question that gets no answer is asked again through raft.
 
 // readVoters is up to how many voters any two are a majority.
 const readVoters = 3
@@ -280,7 +280,7 @@ func (n *node) question(id, avoid uint64) (m *raftpb.Message, known uint64) {
 	}
 	to := s.Leader
 	if s.Leads {
-		if n.settled.Load() != s.Term {
+		if n.settled.Load() != s.Term || n.pinned() {
 			return nil, 0
 		}
 		known, to = n.committed.Load(), 0

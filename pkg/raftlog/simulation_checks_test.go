@@ -38,7 +38,15 @@ func newOracle() oracle {
 }
 
 // nextID returns the lowest id that no member has or had.
-func (o *oracle) nextID() uint64 { return uint64(len(o.members.Members) + len(o.members.Removed) + 1) }
+func (o *oracle) nextID() uint64 {
+	id := uint64(len(o.members.Members) + 1)
+	for _, removed := range o.members.Removed {
+		if removed <= simMaxHosts { // else it was a witness
+			id++
+		}
+	}
+	return id
+}
 
 // violation is the panic that ends a run.
 type violation string
@@ -82,7 +90,8 @@ func (w *world) noteApplied(h *host, e *raftpb.Entry) {
 			w.seen["learner promoted"]++
 		}
 	}
-	if len(o.members.Removed) > len(before.Removed) {
+	w.noteWitness(before, o.members)
+	if len(o.members.Members) < len(before.Members) {
 		w.seen["member removed"]++
 		if len(before.ids(false)) == 2 && len(o.members.ids(false)) == 1 {
 			w.seen["two voters to one"]++

@@ -27,7 +27,7 @@ func (w *world) startClients() {
 
 // write appends a batch on top of what the node has applied.
 func (w *world) write(h *host) {
-	if h.appending {
+	if h.appending || w.plan.readOnly {
 		return
 	}
 	head, key := h.log.behind.Now(), fmt.Sprint("k", w.serial)

@@ -21,6 +21,8 @@ type plan struct {
 	faults, writes, changes, transfers, checkpoints time.Duration
 
 	ambushes [moments]float64 // how likely a fault is at each kind of moment
+
+	readOnly bool // a scenario has paused the writes
 }
 
 // moment is a step of a node after which a fault is most likely to do harm. Faults at

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -27,6 +28,7 @@ type host struct {
 	id       uint64
 	founders []Member // Options.Members
 	removed  bool     // it has stopped with ErrRemoved, and is never started again
+	access   access   // to the witness
 	*process          // the newest one
 }
 
@@ -103,6 +105,7 @@ func (h *host) start() {
 	log, err := Open(context.Background(), Options{
 		Dir: h.dir(), Cluster: 7, ID: h.id, Members: h.founders, Transport: p, OnMembers: p.connect,
 		HeartbeatInterval: simTick, ElectionTimeout: simElection, SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger),
+		openWitness: func(string) witness.Bucket { return mount{h} },
 	})
 	h.must(err)
 	p.log, h.process = log, p
@@ -111,6 +114,7 @@ func (h *host) start() {
 	if len(log.Members().Members) == 0 { // a joining node asks the cluster
 		p.connect(w.oracle.members)
 	}
+	h.breakRule()
 	log.reads.last = w.rnd.Uint64() >> 1
 	w.logf("%d starts: %s", h.id, h.describe())
 	log.node.begin()
@@ -155,6 +159,7 @@ func (h *host) do(action func()) {
 	}
 	n := p.log.node
 	p.writes, p.applies = append(p.writes, n.appends.take()...), append(p.applies, n.applies.take()...)
+	h.serveWitness()
 	h.schedule(&p.loop, n.inputs.len() > 0, 200*time.Microsecond, h.think)
 	h.schedule(&p.disk, len(p.writes) > 0, h.w.plan.syncTime, h.write)
 	h.schedule(&p.apply, len(p.applies) > 0 && !p.applying, time.Millisecond, h.applyNext)

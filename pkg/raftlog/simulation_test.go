@@ -28,6 +28,8 @@ import (
 //	simulation_faults_test.go    what goes wrong, and when
 //	simulation_clients_test.go   writes, reads and the operator
 //	simulation_checks_test.go    the invariants
+//	simulation_witness_test.go   a witness, its faults and its invariants
+//	simulation_rules_test.go     a scenario for each rule of the witness
 //
 // The nodes' goroutines are not started: events do their work, one step at a time. A call
 // that blocks, such as Append, gets a goroutine, and the simulation continues only once
@@ -136,6 +138,7 @@ type world struct {
 	hosts  []*host // by id, from 1
 	links  map[[2]uint64]*link
 	oracle oracle
+	share  share // of the witness
 
 	tracing bool
 	trace   []string
@@ -145,6 +148,16 @@ type world struct {
 // simulate runs one seed, and reports a violated invariant to t.
 func simulate(t *testing.T, seed uint64, tracing bool) *world {
 	t.Helper()
+	w, failure := runWorld(t, seed, tracing, (*world).run)
+	if failure != nil {
+		t.Errorf("at %v: %v\nreplay: KEELSON_SEED=%d go test ./pkg/raftlog -run 'TestSimulation$' -v", w.now, failure, seed)
+	}
+	return w
+}
+
+// runWorld runs a new world, and returns the violation or the panic that has ended it.
+func runWorld(t *testing.T, seed uint64, tracing bool, run func(*world)) (_ *world, failure any) {
+	t.Helper()
 	cryptotest.SetGlobalRandom(t, seed) // raft draws its election timeouts from crypto/rand
 	defer func(bytes int64) { wal.SegmentSizeBytes = bytes }(wal.SegmentSizeBytes)
 	wal.SegmentSizeBytes = 8 << 10
@@ -152,7 +165,6 @@ func simulate(t *testing.T, seed uint64, tracing bool) *world {
 		dir: memoryDir(t), rnd: rand.New(rand.NewPCG(seed, 0)), tracing: tracing,
 		links: map[[2]uint64]*link{}, oracle: newOracle(), seen: map[string]int{},
 	}
-	var failure any
 	synctest.Test(t, func(*testing.T) {
 		defer w.close()
 		defer func() {
@@ -161,12 +173,9 @@ func simulate(t *testing.T, seed uint64, tracing bool) *world {
 				failure = fmt.Sprintf("panic: %v\n%s", failure, debug.Stack())
 			}
 		}()
-		w.run()
+		run(w)
 	})
-	if failure != nil {
-		t.Errorf("at %v: %v\nreplay: KEELSON_SEED=%d go test ./pkg/raftlog -run 'TestSimulation$' -v", w.now, failure, seed)
-	}
-	return w
+	return w, failure
 }
 
 // memoryDir returns a temporary directory, in memory if possible: the simulation decides
@@ -186,6 +195,14 @@ func memoryDir(t *testing.T) string {
 
 func (w *world) run() {
 	w.plan = w.drawPlan()
+	w.found()
+	w.startFaults()
+	w.runUntil(simFaulty, func() bool { return false })
+	w.recover()
+}
+
+// found starts the cluster and its clients.
+func (w *world) found() {
 	w.logf("%+v", w.plan)
 	for range w.plan.size {
 		w.oracle.members.Members = append(w.oracle.members.Members, w.newHost().member())
@@ -195,9 +212,10 @@ func (w *world) run() {
 		h.start()
 	}
 	w.startClients()
-	w.startFaults()
-	w.runUntil(simFaulty, func() bool { return false })
+}
 
+// recover ends the faults, and checks that the cluster continues with all its data.
+func (w *world) recover() {
 	w.heal()
 	acknowledged := len(w.oracle.acknowledged)
 	if !w.runUntil(w.now+simRecovery, func() bool { return w.recovered(acknowledged) }) {

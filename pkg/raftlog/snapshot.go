@@ -177,7 +177,8 @@ func (l *Log) WriteSnapshot(ctx context.Context, w io.Writer) error {
 }
 
 func (l *Log) writeSnapshot(ctx context.Context, c *sqlite.Copy, w io.Writer) error {
-	if _, err := io.WriteString(w, snapshotMagic); err != nil {
+	magic := l.Members().magic()
+	if _, err := io.WriteString(w, magic); err != nil {
 		return err
 	}
 	f := &frames{w: w}
@@ -193,6 +194,9 @@ func (l *Log) writeSnapshot(ctx context.Context, c *sqlite.Copy, w io.Writer) er
 	meta, err := l.capture(ctx, c)
 	if err != nil {
 		return err
+	}
+	if meta.Members.magic() != magic {
+		return errors.New("a witness was added or removed while the snapshot was sent")
 	}
 	if meta.Pages, err = c.Rest(ctx, pages); err != nil {
 		return err
@@ -313,7 +317,7 @@ func (l *Log) readHeader(f *frameReader) (header snapshotHeader, err error) {
 	if _, err := io.ReadFull(f.r, magic); err != nil {
 		return header, cutOff(err)
 	}
-	if string(magic) != snapshotMagic {
+	if string(magic) != snapshotMagic && string(magic) != witnessMagic {
 		return header, fmt.Errorf("it begins with %q, and this keelson expects %q: the other node may run another version", magic, snapshotMagic)
 	}
 	content, err := f.read()

@@ -523,7 +523,7 @@ func (s *sim) change(n *simNode, d *datadriven.TestData) {
 	}[arg.Key]
 	what := fmt.Sprint(arg.Key, " ", id)
 	var open *openChange
-	if err := s.drive(n, func() (err error) { open, err = n.log.proposeMember(kind, m); return err }); err != nil {
+	if err := s.drive(n, func() (err error) { open, err = n.log.proposeMember(kind, change{Member: m}); return err }); err != nil {
 		s.sayf("%d: %s: %v", n.id, what, err)
 		return
 	}
@@ -538,7 +538,7 @@ func (s *sim) change(n *simNode, d *datadriven.TestData) {
 }
 
 func (s *sim) handOver(n *simNode, d *datadriven.TestData) {
-	to, err := successor(n.log.node.raw, nil)
+	to, err := n.log.node.successor(nil)
 	if d.MaybeScanArgs(s.t, "to", &to); err != nil {
 		s.sayf("%d: %v", n.id, err)
 		return
@@ -649,6 +649,9 @@ func (ms Members) describe() string {
 			ids = append(ids, id)
 		}
 	}
+	if ms.Witness != nil {
+		ids = append(ids, "witness")
+	}
 	return strings.Join(ids, " ")
 }
 
@@ -676,7 +679,7 @@ func entries(es []*raftpb.Entry) string {
 // describeEntry is term/index and the content.
 func describeEntry(e *raftpb.Entry) string {
 	at := fmt.Sprintf("%d/%d ", e.GetTerm(), e.GetIndex())
-	if e.GetType() == raftpb.EntryConfChange {
+	if isChange(e) {
 		cc, _, err := decodeChange(e)
 		if err != nil {
 			return at + err.Error()

@@ -1,0 +1,88 @@
+package witness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"github.com/keelson-io/keelson/internal/continuous"
+)
+
+// maxCalls limits the calls to one location. On a share that hangs, each occupies a thread for good.
+const maxCalls = 16
+
+var errUnconditional = errors.New("the storage ignores conditional writes (If-None-Match), so both nodes could become the leader: use other storage for --witness")
+
+// storage is a Bucket in a directory or in S3.
+type storage struct {
+	bucket continuous.Bucket
+	err    error         // why there is no bucket
+	probed atomic.Bool   // it has refused to replace an object
+	calls  chan struct{} // holds a token for each running call
+}
+
+// Open returns the bucket at a directory or an s3:// URL, without accessing it. Its calls return
+// when their context ends, and fail unless the storage has been seen to refuse a second create.
+func Open(location string) Bucket {
+	s := &storage{calls: make(chan struct{}, maxCalls)}
+	s.bucket, s.err = continuous.NewBucket(location, continuous.S3FromEnvironment())
+	return s
+}
+
+// Create implements Bucket.
+func (s *storage) Create(ctx context.Context, name string, data []byte) error {
+	_, err := s.call(ctx, func() ([]byte, error) { return nil, s.bucket.Create(ctx, name, data) })
+	return err
+}
+
+// Get implements Bucket.
+func (s *storage) Get(ctx context.Context, name string) ([]byte, error) {
+	return s.call(ctx, func() ([]byte, error) { return s.bucket.Get(ctx, name) })
+}
+
+// call runs fn in a goroutine that nobody waits for: a system call cannot be canceled.
+func (s *storage) call(ctx context.Context, fn func() ([]byte, error)) ([]byte, error) {
+	type result struct {
+		data []byte
+		err  error
+	}
+	done := make(chan result, 1)
+	select {
+	case s.calls <- struct{}{}:
+		go func() {
+			defer func() { <-s.calls }()
+			var r result
+			if r.err = s.check(ctx); r.err == nil {
+				r.data, r.err = fn()
+			}
+			done <- r
+		}()
+	case <-ctx.Done():
+	}
+	select {
+	case r := <-done:
+		return r.data, r.err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("the storage does not answer: %w", ctx.Err())
+	}
+}
+
+func (s *storage) check(ctx context.Context) error {
+	if s.err != nil {
+		return s.err
+	}
+	// A directory that is missing must not be created on the local disk, nor count as a missing object.
+	if dir, ok := s.bucket.(continuous.Directory); ok {
+		if _, err := os.Stat(string(dir)); errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%s does not exist: mount the share, or create the directory on it", dir)
+		}
+	}
+	if s.probed.Load() {
+		return nil
+	}
+	err := continuous.Probe(ctx, s.bucket, errUnconditional)
+	s.probed.Store(err == nil)
+	return err
+}

@@ -1,0 +1,128 @@
+package witness
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+)
+
+// Errors of a Store.
+var (
+	// ErrConflict: another version has taken the serial number. This swap will never land.
+	ErrConflict = errors.New("the witness's record has changed")
+
+	// ErrMissing: the location lacks the record, or a version that this process has seen.
+	ErrMissing = errors.New("the witness's record is missing: its share is not mounted, this node sees other storage at that location, or files were deleted")
+)
+
+// Bucket stores immutable objects. It is safe for concurrent use.
+type Bucket interface {
+	// Create stores an object whole and durably, unless the name is taken. After an error the
+	// object may exist, or appear later.
+	Create(ctx context.Context, name string, data []byte) error
+
+	// Get returns an object, or fs.ErrNotExist. It may overlook recent objects.
+	Get(ctx context.Context, name string) ([]byte, error)
+}
+
+// Store keeps each version of a record in an object named after its serial number. Only one
+// writer can create the next object, which makes that a compare-and-swap. Versions are never
+// deleted, or a delayed writer could win a freed number. A Store is safe for concurrent use.
+type Store struct {
+	bucket           Bucket
+	cluster, witness uint64
+
+	mu   sync.Mutex
+	seen Record // mu; the newest version read or written
+}
+
+// NewStore returns the store of a witness's record. It does not access the bucket.
+func NewStore(bucket Bucket, cluster, witness uint64) *Store {
+	return &Store{bucket: bucket, cluster: cluster, witness: witness}
+}
+
+func (s *Store) name(serial uint64) string {
+	return fmt.Sprintf("witness-%016x-%016x-%010d", s.cluster, s.witness, serial)
+}
+
+// get returns a version, or ErrMissing.
+func (s *Store) get(ctx context.Context, serial uint64) (Record, error) {
+	data, err := s.bucket.Get(ctx, s.name(serial))
+	if errors.Is(err, fs.ErrNotExist) {
+		return Record{}, ErrMissing
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	r, err := decode(data)
+	if err == nil && (r.Cluster != s.cluster || r.Witness != s.witness || r.Serial != serial) {
+		err = errors.New("it is a copy of another record")
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf("%s: %w", s.name(serial), err)
+	}
+	return r, nil
+}
+
+// Read returns the newest version that the bucket shows, which may be stale. It searches from
+// the newest one seen, so its cost does not grow with the number of versions as a listing's would.
+func (s *Store) Read(ctx context.Context) (Record, error) {
+	s.mu.Lock()
+	seen := s.seen
+	s.mu.Unlock()
+	r, err := s.get(ctx, max(1, seen.Serial))
+	if err == nil && seen.Serial > 0 && r != seen {
+		err = fmt.Errorf("%s was replaced: the storage has lost or overwritten data", s.name(r.Serial))
+	}
+	for step := uint64(1); err == nil && step > 0; {
+		var later Record
+		switch later, err = s.get(ctx, r.Serial+step); {
+		case errors.Is(err, ErrMissing):
+			step, err = step/2, nil
+		case err == nil:
+			r, step = later, 2*step
+			s.note(r)
+		}
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	s.note(r)
+	return r, nil
+}
+
+func (s *Store) note(r Record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.Serial > s.seen.Serial {
+		s.seen = r
+	}
+}
+
+// Swap replaces the version with r.Serial by the state in r; with serial 0 it creates the
+// record. It returns nil if that is durable. After any error but ErrConflict the outcome is
+// unknown, and the swap may still land.
+func (s *Store) Swap(ctx context.Context, r Record) error {
+	r.Cluster, r.Witness, r.Serial, r.Nonce = s.cluster, s.witness, r.Serial+1, rand.Text()
+	if err := s.bucket.Create(ctx, s.name(r.Serial), r.encode()); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	// A retransmitted request can fail its own condition, so only the nonce tells who has won.
+	stored, err := s.get(ctx, r.Serial)
+	if errors.Is(err, ErrMissing) {
+		return fmt.Errorf("%s exists but cannot be read yet: on NFS, mount with lookupcache=positive", s.name(r.Serial))
+	}
+	if err == nil && r.Serial > 1 { // if the share was unmounted after the read, any name is free
+		_, err = s.get(ctx, r.Serial-1)
+	}
+	if err != nil {
+		return err
+	}
+	if s.note(stored); stored != r {
+		return ErrConflict
+	}
+	return nil
+}
