@@ -73,7 +73,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/internal/health
         layer-transport:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services,
-            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
+            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,internal/witness,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/raftlog
             - pkg: github.com/keelson-io/keelson/internal/raftpeer
@@ -81,6 +81,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/historypb
             - pkg: github.com/keelson-io/keelson/pkg/backup
             - pkg: github.com/keelson-io/keelson/internal/continuous
+            - pkg: github.com/keelson-io/keelson/internal/witness
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/etcdfile
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/kine
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/remote

@@ -44,6 +44,10 @@ type ClusterConfig struct {
 	Join        []string
 	ClusterSize int
 
+	// Witness is the directory or s3:// URL of the record that is the third vote of two nodes,
+	// or "none" to remove it (--witness). It counts if both nodes have the same.
+	Witness string
+
 	// WALDir is a directory on another disk for the write-ahead log of Raft (--wal-dir).
 	WALDir string
 
@@ -119,6 +123,7 @@ func (c *ClusterConfig) FlagsForNodes() (flags []string) {
 		{"--token-file", c.TokenFile != ""},
 		{"--join", len(c.Join) > 0},
 		{"--cluster-size", c.ClusterSize != 0},
+		{"--witness", c.Witness != ""},
 		{"--discovery-srv", c.DiscoverySRV != ""},
 		{"--initial-cluster-state", c.InitialClusterState != ClusterStateNew},
 		{"--wal-dir", c.WALDir != ""},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/continuous"
@@ -14,6 +15,24 @@ import (
 const maxCalls = 16
 
 var errUnconditional = errors.New("the storage ignores conditional writes (If-None-Match), so both nodes could become the leader: use other storage for --witness")
+
+// None is the value of --witness that removes the witness.
+const None = "none"
+
+// ParseLocation returns the form of --witness in which nodes compare it. It accesses no storage.
+func ParseLocation(text string) (string, error) {
+	if text == "" || text == None {
+		return text, nil
+	}
+	b, err := continuous.NewBucket(text, continuous.S3FromEnvironment())
+	if err != nil {
+		return "", err
+	}
+	if _, isDir := b.(continuous.Directory); isDir && !filepath.IsAbs(text) {
+		return "", fmt.Errorf("use s3://bucket/prefix, the absolute path of a directory, or %s", None)
+	}
+	return b.String(), nil
+}
 
 // storage is a Bucket in a directory or in S3.
 type storage struct {

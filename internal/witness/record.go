@@ -3,7 +3,6 @@ package witness
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
 )
@@ -62,11 +61,11 @@ func (r Record) encode() []byte {
 	return fmt.Appendf(line, "\n%08x\n", crc32.ChecksumIEEE(line))
 }
 
-// decode accepts only what encode writes, so it also refuses fields of a newer version.
+// decode accepts only what encode writes.
 func decode(data []byte) (r Record, err error) {
 	line, _, _ := bytes.Cut(data, []byte("\n"))
 	if json.Unmarshal(line, &r) != nil || !bytes.Equal(r.encode(), data) {
-		return Record{}, errors.New("it is damaged, or a newer keelson wrote it")
+		return Record{}, ErrDamaged
 	}
 	return r, nil
 }

@@ -16,6 +16,9 @@ var (
 
 	// ErrMissing: the location lacks the record, or a version that this process has seen.
 	ErrMissing = errors.New("the witness's record is missing: its share is not mounted, this node sees other storage at that location, or files were deleted")
+
+	// ErrDamaged: a version is not as it was written.
+	ErrDamaged = errors.New("the witness's record is damaged")
 )
 
 // Bucket stores immutable objects. It is safe for concurrent use.
@@ -59,7 +62,7 @@ func (s *Store) get(ctx context.Context, serial uint64) (Record, error) {
 	}
 	r, err := decode(data)
 	if err == nil && (r.Cluster != s.cluster || r.Witness != s.witness || r.Serial != serial) {
-		err = errors.New("it is a copy of another record")
+		err = fmt.Errorf("%w: it is a copy of another one", ErrDamaged)
 	}
 	if err != nil {
 		return Record{}, fmt.Errorf("%s: %w", s.name(serial), err)
@@ -75,7 +78,7 @@ func (s *Store) Read(ctx context.Context) (Record, error) {
 	s.mu.Unlock()
 	r, err := s.get(ctx, max(1, seen.Serial))
 	if err == nil && seen.Serial > 0 && r != seen {
-		err = fmt.Errorf("%s was replaced: the storage has lost or overwritten data", s.name(r.Serial))
+		err = fmt.Errorf("%s: %w: the storage has replaced it", s.name(r.Serial), ErrDamaged)
 	}
 	for step := uint64(1); err == nil && step > 0; {
 		var later Record

@@ -52,7 +52,8 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	disks[n.id.Node] = log.Disk()
 	var full []uint64
 	var names []string // of these
-	voters, room, up := 0, 0, 0
+	voters := usableWitnesses(log) // which stores no entries, and so has room
+	room, up := voters, voters
 	for _, m := range log.Members().Members {
 		disk, answers := disks[m.ID]
 		if answers && disk != raftlog.DiskHasRoom {

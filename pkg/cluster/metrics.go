@@ -14,7 +14,7 @@ import (
 // Metrics implements driver.Backend.
 func (n *Node) Metrics() []prometheus.Collector {
 	own := []prometheus.Collector{
-		n.trips.seconds, peerTraffic{n.id.Node, n.peers},
+		n.trips.seconds, peerTraffic{n.id.Node, n.peers}, witnessMetrics{n},
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "keelson", Name: "uncompared_nodes_total",
 			Help: "How often --corrupt-check-time could not compare a node's data with the leader's.",

@@ -67,6 +67,8 @@ type Node struct {
 	opened bool // the log was opened before
 	gate   gate
 
+	witness witnessKeeper
+
 	admitting sync.Mutex // held by addNewcomer
 
 	founded  time.Time    // when this process began with an empty data directory; else zero
@@ -280,6 +282,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
 	n.serveHash(n.grpc)
+	n.serveWitness(n.grpc)
 	serveJoin(n.grpc, n.joinHandlers())
 	n.peers.Serve(n.grpc, n.newest())
 	n.mux = listen.NewMux(n.log, 0, peerConns)
@@ -295,6 +298,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.cancel = cancel
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
+	n.running.Go(func() { n.keepWitness(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
 	if len(n.set.Join) > 0 {
 		n.running.Go(func() { failed(n.watchRivals(ctx)) })

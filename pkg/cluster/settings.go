@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -52,6 +53,9 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 		if c.InitialCluster, err = single(name, &c.ClusterConfig); c.InitialCluster == "" {
 			return nil, err
 		}
+	}
+	if c.Witness, err = witness.ParseLocation(c.Witness); err != nil {
+		return nil, fmt.Errorf("--witness: %w", err)
 	}
 	if err := c.check(); err != nil {
 		return nil, err

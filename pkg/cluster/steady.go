@@ -20,7 +20,8 @@ func (n *Node) checkSteady(needed func(voters int) int) error {
 	if n.set.AnyReconfig {
 		return nil
 	}
-	voters, steady := 0, 0
+	voters := usableWitnesses(n.newest())
+	steady := voters
 	for _, m := range n.newest().Members().Members {
 		if m.Learner {
 			continue

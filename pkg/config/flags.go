@@ -99,6 +99,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the secret from keelson token, which replaces the peer certificates; it is read again when it changes")
 	listVar(f, &s.Join, "join", "peer `URLs` of a cluster to which this node adds itself, or in which it replaces its lost self; ignored once it is a member")
 	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes that --join leads to; if all of them answer and none has a cluster, they create one")
+	f.StringVar(&s.Witness, "witness", "", "`location` of the third vote that lets a cluster of two nodes lose either one: s3://bucket/prefix or a directory on a share, the same on both nodes; none removes it")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster when this one joins it, as comma-separated name=peer-URL; makes this server a cluster node (default with peer URLs: this node alone)")
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "`domain` whose SRV records _etcd-server-ssl._tcp, or _etcd-server._tcp for http, name all nodes, in place of --initial-cluster")
 	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` that is added to the service in these records, after a dash")

@@ -58,6 +58,7 @@ func (c Config) withPeers(dir string) Config {
 func TestWithoutCluster(t *testing.T) {
 	t.Parallel()
 	for flag, c := range map[string]ClusterConfig{
+		"--witness":                    {Witness: "/nowhere/share"},
 		"--wal-dir":                    {WALDir: "/nowhere/wal"},
 		"--heartbeat-interval":         {HeartbeatInterval: 50 * time.Millisecond},
 		"--election-timeout":           {ElectionTimeout: 3 * time.Second},

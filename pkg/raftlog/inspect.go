@@ -146,7 +146,7 @@ func (in *Inspection) readMark(dir string, mark *walpb.Snapshot, entries []*raft
 	}
 	in.Members, in.Durable = len(file.Members.Members), file.Position
 	for _, voter := range mark.GetConfState().GetVoters() {
-		if _, known := file.Member(voter); !known {
+		if _, known := file.Member(voter); !known && (file.Witness == nil || file.Witness.ID != voter) {
 			return fmt.Errorf("%w: node %x votes as of entry %d, but is not in the member list", eventlog.ErrCorrupt, voter, mark.GetIndex())
 		}
 	}

@@ -1,0 +1,238 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/keelson-io/keelson/internal/raftpeer"
+	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// The nodes use the witness in the cluster's configuration, whatever their flags say. --witness
+// only asks the leader to change that configuration, and counts only if both nodes have the same
+// value. So a flag that is forgotten, left on or mistyped on one node changes nothing.
+//
+//	voting nodes   the leader
+//	one            removes the witness, unless a learner is about to become the second
+//	two            adds, replaces or removes it; first the peer must read a new record
+//	three          has removed it before the third got a vote (raftlog)
+
+const (
+	witnessService = "keelson.witness.v1.Witness"
+
+	// witnessRetry is the time between attempts while the witness cannot be used or added.
+	witnessRetry = 2 * time.Second
+
+	// witnessCallTimeout limits one attempt, with its calls to the storage and to the peer.
+	witnessCallTimeout = 30 * time.Second
+)
+
+// witnessKeeper is the state of keepWitness.
+type witnessKeeper struct {
+	bucket   func() witness.Bucket  // at --witness
+	problem  atomic.Pointer[string] // why the leader cannot make the change that --witness asks for
+
+	// The following belong to keepWitness.
+	checked   uint64         // the witness that this process has read
+	candidate witness.Member // created, and not added yet; attempts reuse it
+}
+
+// witnessQuestion is what a leader asks its peer before it changes the witness.
+type witnessQuestion struct {
+	Location string `json:"location"`     // the leader's --witness
+	ID       uint64 `json:"id,omitempty"` // a record there that the peer must be able to read
+}
+
+// serveWitness answers the leader. This node accesses no location but that of its own flag.
+func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
+	n.witness.bucket = sync.OnceValue(func() witness.Bucket { return witness.Open(n.set.Witness) })
+	agree := func(ctx context.Context, q witnessQuestion) (_ struct{}, err error) {
+		switch {
+		case n.set.Witness == "":
+			err = errors.New("it was started without --witness: restart it with the same value")
+		case n.set.Witness != q.Location:
+			err = fmt.Errorf("it has --witness=%s: give both nodes the same value", n.set.Witness)
+		case q.ID != 0:
+			_, err = witness.NewStore(n.witness.bucket(), n.id.Cluster, q.ID).Read(ctx)
+		}
+		return struct{}{}, err
+	}
+	s.RegisterService(&grpc.ServiceDesc{
+		ServiceName: witnessService, Methods: []grpc.MethodDesc{{MethodName: "Agree", Handler: raftpeer.Handler(agree)}},
+	}, nil)
+}
+
+// askPeer returns nil if peer has the same --witness, and can read record id there unless that is 0.
+func (n *Node) askPeer(ctx context.Context, peer raftlog.Member, id uint64) error {
+	conn := n.peers.Conn(peer.ID)
+	question, err := json.Marshal(witnessQuestion{Location: n.set.Witness, ID: id})
+	if conn == nil || err != nil {
+		return cmp.Or(err, errors.New("this node is not connected to the other one"))
+	}
+	err = conn.Invoke(ctx, "/"+witnessService+"/Agree", wrapperspb.Bytes(question), new(wrapperspb.BytesValue))
+	name := cmp.Or(peer.Name, fmt.Sprintf("%x", peer.ID))
+	switch s := status.Convert(err); s.Code() {
+	case codes.OK:
+		return nil
+	case codes.Unimplemented:
+		return fmt.Errorf("node %s: its keelson is too old for a witness: upgrade it", name)
+	default:
+		return fmt.Errorf("node %s: %s", name, s.Message())
+	}
+}
+
+// keepWitness reads the record once, and again for as long as that fails. On the leader it also
+// makes the changes that the members and the flags call for.
+func (n *Node) keepWitness(ctx context.Context) {
+	for {
+		pause := n.set.HeartbeatInterval
+		trying, cancel := context.WithTimeout(ctx, witnessCallTimeout)
+		log := n.newest()
+		state := n.readWitness(trying, log)
+		err := n.changeWitness(trying, log, state)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			n.witness.problem.Store(nil)
+		} else if old := n.witness.problem.Swap(new(err.Error())); old == nil || *old != err.Error() {
+			n.log.WithError(err).WithField("witness", n.set.Witness).Warn("cannot change the cluster's witness yet; trying again")
+		}
+		if err != nil || state.Err != nil || n.set.Witness == "" && state.ID == 0 {
+			pause = witnessRetry
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// readWitness returns the witness's state. It reads the record if that is new to this process, or
+// if the last access has failed.
+func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State {
+	state := log.WitnessState(ctx, false)
+	if state.ID == 0 || state.ID == n.witness.checked && state.Err == nil {
+		return state
+	}
+	if state.ID != n.witness.checked {
+		logger := n.log.WithField("witness", state.Location)
+		if n.set.Witness != state.Location {
+			logger.WithField("flag", n.set.Witness).Warn("this node uses the cluster's witness, although --witness does not name it: the witness changes only when both nodes have the same new value")
+		}
+		if witness.IsLocal(ctx, state.Location) {
+			logger.Warn("the witness is on this machine's own disk, which is only good for trying it out: use a bucket, or a share on a third machine")
+		}
+	}
+	n.witness.checked = state.ID
+	return log.WitnessState(ctx, true)
+}
+
+// changeWitness makes the change that the table above calls for, if this node leads.
+func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witness.State) error {
+	if !log.Status().Leads || n.WaitsFor() != "" { // a node that is not ready may not know the members
+		return nil
+	}
+	voters, want := n.voters(), n.set.Witness
+	lost := errors.Is(state.Err, witness.ErrMissing) || errors.Is(state.Err, witness.ErrDamaged)
+	switch {
+	case len(log.Members().Members) == 1:
+		return log.RemoveWitness(ctx)
+	case len(voters) != 2 || want == "" || want == cmp.Or(state.Location, witness.None) && !lost:
+		return nil
+	}
+	peer := voters[0]
+	if peer.ID == n.id.Node {
+		peer = voters[1]
+	}
+	if err := n.askPeer(ctx, peer, 0); err != nil {
+		return err
+	}
+	if want == witness.None {
+		return log.RemoveWitness(ctx)
+	}
+	next, err := n.nextWitness(ctx, log)
+	if err == nil {
+		err = n.askPeer(ctx, peer, next.ID)
+	}
+	if err == nil {
+		err = log.RemoveWitness(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	n.witness.candidate = witness.Member{} // from here on it may have been a voter
+	return log.AddWitness(ctx, next)
+}
+
+// nextWitness returns a witness at --witness whose record exists and has never had a vote.
+func (n *Node) nextWitness(ctx context.Context, log *raftlog.Log) (witness.Member, error) {
+	if m := n.witness.candidate; m.ID != 0 {
+		if _, err := witness.NewStore(n.witness.bucket(), n.id.Cluster, m.ID).Read(ctx); !errors.Is(err, witness.ErrMissing) {
+			return m, err
+		}
+	}
+	m, err := log.CreateWitness(ctx, n.set.Witness)
+	if err == nil {
+		n.witness.candidate = m
+	}
+	return m, err
+}
+
+// usableWitnesses is 1 if the cluster has a witness that this node can count on, and otherwise 0.
+func usableWitnesses(log *raftlog.Log) int {
+	if s := log.WitnessState(context.Background(), false); s.ID != 0 && (s.Err == nil || s.Alone) {
+		return 1
+	}
+	return 0
+}
+
+// witnessMetrics exist on a node whose cluster has a witness, or should have one.
+type witnessMetrics struct{ *Node }
+
+var (
+	witnessUsable = prometheus.NewDesc("keelson_witness_usable",
+		"Whether the cluster has a witness, and this node's last access to it has succeeded.", nil, nil)
+	witnessAlone = prometheus.NewDesc("keelson_witness_running_alone",
+		"Whether this node leads without the other one. New writes then have one copy, and there is no failover.", nil, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (witnessMetrics) Describe(ch chan<- *prometheus.Desc) {
+	ch <- witnessUsable
+	ch <- witnessAlone
+}
+
+// Collect implements prometheus.Collector.
+func (n witnessMetrics) Collect(ch chan<- prometheus.Metric) {
+	s := n.newest().WitnessState(context.Background(), false)
+	if s.ID == 0 && !n.wantsWitness() {
+		return
+	}
+	for desc, is := range map[*prometheus.Desc]bool{witnessUsable: s.ID != 0 && s.Err == nil, witnessAlone: s.Alone} {
+		value := 0.0
+		if is {
+			value = 1
+		}
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)
+	}
+}
+
+func (n *Node) wantsWitness() bool {
+	return n.set.Witness != "" && n.set.Witness != witness.None && len(n.voters()) == 2
+}
