@@ -42,8 +42,8 @@ const (
 
 // witnessKeeper is the state of keepWitness.
 type witnessKeeper struct {
-	bucket   func() witness.Bucket  // at --witness
-	problem  atomic.Pointer[string] // why the leader cannot make the change that --witness asks for
+	bucket  func() witness.Bucket  // at --witness
+	problem atomic.Pointer[string] // why the leader cannot make the change that --witness asks for
 
 	// The following belong to keepWitness.
 	checked   uint64         // the witness that this process has read
