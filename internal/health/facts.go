@@ -113,10 +113,11 @@ func (n *Node) ReadMetrics(m Metrics) {
 
 // usages returns the quotas of one user, or of all if user is empty.
 func (m Metrics) usages(user string) (all []Usage) {
-	quota := int64(m.value("keelson_user_quota_bytes")) // the same for all
+	quotas := make(map[string]int64)
+	m.Each("keelson_user_quota_bytes", func(l map[string]string, quota float64) { quotas[l["user"]] = int64(quota) })
 	m.Each("keelson_user_used_bytes", func(l map[string]string, used float64) {
 		if l["user"] == cmp.Or(user, l["user"]) {
-			all = append(all, Usage{User: l["user"], Key: l["key"], Used: int64(used), Quota: quota})
+			all = append(all, Usage{User: l["user"], Key: l["key"], Used: int64(used), Quota: quotas[l["user"]]})
 		}
 	})
 	return all

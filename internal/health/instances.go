@@ -18,7 +18,8 @@ import (
 const (
 	silenceLimit      = 10 * time.Second // a running instance reports at least every 6 s
 	publishInterval   = 2 * time.Second
-	republishInterval = time.Minute // facts expire after an hour
+	republishInterval = 10 * time.Second // a crash of the database may lose them
+	retryInterval     = time.Minute
 	publishTimeout    = 5 * time.Second
 )
 
@@ -27,7 +28,7 @@ const (
 func (p *Reporter) Publish(ctx context.Context, log *logrus.Entry) {
 	var last []byte
 	var lastID string
-	var at time.Time
+	var again time.Time
 	for failing := false; ; {
 		select {
 		case <-time.After(publishInterval):
@@ -40,7 +41,7 @@ func (p *Reporter) Publish(ctx context.Context, log *logrus.Entry) {
 			continue
 		}
 		facts, err := p.stableFacts()
-		if id == lastID && bytes.Equal(facts, last) && time.Since(at) < republishInterval {
+		if id == lastID && bytes.Equal(facts, last) && time.Now().Before(again) {
 			continue
 		}
 		if err == nil {
@@ -48,10 +49,9 @@ func (p *Reporter) Publish(ctx context.Context, log *logrus.Entry) {
 			err = roster.Publish(bounded, facts)
 			cancel()
 		}
-		if err == nil || failing { // one early retry: two instances may have raced to create the table
-			last, lastID, at = facts, id, time.Now()
-		}
-		if err != nil && failing && ctx.Err() == nil {
+		last, lastID, again = facts, id, time.Now().Add(republishInterval)
+		if err != nil && failing && ctx.Err() == nil { // a single failure is not worth a line
+			again = time.Now().Add(retryInterval)
 			log.WithError(err).Info("cannot publish this instance's state for keelson status; trying again in a minute")
 		}
 		failing = err != nil

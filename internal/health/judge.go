@@ -25,6 +25,9 @@ const (
 
 // Judge adds the problems, notes and the verdict to the facts. Call it once.
 func (r *Report) Judge() {
+	if r.Nodes == nil {
+		r.Nodes = []Node{} // not null in JSON
+	}
 	slices.SortStableFunc(r.Nodes, func(a, b Node) int { return cmp.Compare(a.Label(), b.Label()) })
 	if r.Datastore == Cluster {
 		r.judgeCluster()

@@ -8,8 +8,8 @@ import (
 	"github.com/keelson-io/keelson/internal/driver"
 )
 
-// RosterSQL has the statements of a Roster. The table for the facts is created on first use, so
-// it needs no new schema version, and a server works without it.
+// RosterSQL has the statements of a Roster. The table for the facts is created if it is missing,
+// so it needs no new schema version, and a server works without it.
 type RosterSQL struct {
 	Reports string // -> instance, records behind, seconds since its report, whether it is the lessor
 	Facts   string // -> instance, facts

@@ -84,6 +84,8 @@ var refusals = map[string][2]codes.Code{
 
 	"/keelson.history.v1.History/Versions": {codes.InvalidArgument, codes.OK}, // without ranges: TestHistoryIsProtected of pkg/past has some
 
+	"/keelson.health.v1.Health/Report": {}, // see TestStatusChecksRights of pkg/cmd
+
 	"/etcdserverpb.Watch/Watch": {}, // refused in the stream: see TestWatchIsRefused
 
 	"/etcdserverpb.Lease/LeaseGrant":      {codes.InvalidArgument, codes.OK},

@@ -11,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 )
@@ -156,6 +157,8 @@ var methods = named(map[string]*method{
 	pb.Watch_Watch_FullMethodName: {perms: perWatch},
 
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
+
+	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 
 	pb.Lease_LeaseGrant_FullMethodName:      {perms: anyUser, leader: empty[pb.LeaseGrantResponse], changes: otherData, takesSpace: true},
 	pb.Lease_LeaseRevoke_FullMethodName:     {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse], changes: otherData},

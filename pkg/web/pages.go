@@ -96,6 +96,7 @@ type overview struct {
 	Nodes                 []Node
 	Members, Answering    int
 	Backups               backupState
+	Health                *Health
 }
 
 // backupState sums up what the nodes report about scheduled backups.
@@ -127,6 +128,9 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 	o.Deletions = x.last(deletions, "", overviewRows)
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
+	}
+	if p.opt.Health != nil {
+		o.Health = p.opt.Health.Load()
 	}
 	o.Backups = backupsOf(o.Nodes)
 	for _, n := range o.Nodes {

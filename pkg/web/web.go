@@ -86,6 +86,15 @@ type Node struct {
 	Quota            int64     // in bytes; not positive if there is none or it is unknown
 	BackupsScheduled bool      // only meaningful if Release is set
 	LastBackup       time.Time // zero if the node knows of none
+
+	Details string // further facts, such as its role and lag
+}
+
+// Health is the judgment of all nodes together.
+type Health struct {
+	Well            bool
+	Verdict         string
+	Facts, Problems []string
 }
 
 // Place is the source of the page's data. Its methods may be called concurrently.
@@ -120,6 +129,9 @@ type Options struct {
 	// Notice, unless it is nil or empty, has a warning for every page, such as that the
 	// data may be stale.
 	Notice *atomic.Pointer[string]
+
+	// Health, unless it is nil or empty, is shown above the nodes.
+	Health *atomic.Pointer[Health]
 }
 
 // Page is the web interface of a Place.

@@ -17,12 +17,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -75,7 +75,7 @@ func newWeb(environ []string) *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, shown.close()) }()
 		page, err := web.New(ctx, shown, web.Options{
-			Name: shown.reader.location.String(), Live: shown.live, Origin: shown.origin(), Host: host, Notice: &shown.notice,
+			Name: shown.reader.location.String(), Live: shown.live, Origin: shown.origin(), Host: host, Notice: &shown.notice, Health: &shown.health,
 		})
 		if err != nil {
 			return err
@@ -124,9 +124,12 @@ type webSource struct {
 	live   bool          // it is a running server
 	reader *objectReader // the data; for a server, only how to read it
 
-	notice  atomic.Pointer[string]       // why the loaded data may be stale or incomplete
-	stale   atomic.Bool                  // the server had no leader when the page was last loaded
-	members atomic.Pointer[[]*pb.Member] // the newest member list
+	notice atomic.Pointer[string]     // why the loaded data may be stale or incomplete
+	stale  atomic.Bool                // the server had no leader when the page was last loaded
+	health atomic.Pointer[web.Health] // of the newest report
+
+	probing sync.Mutex
+	prober  *probe.Prober // probing
 }
 
 var _ web.Place = (*webSource)(nil)

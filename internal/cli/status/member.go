@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -267,6 +268,7 @@ func (m *removal) send(ctx context.Context, endpoint string) error {
 		return transient{err, true}
 	}
 	defer func() { _ = client.Close() }() // the outcome is known by then
+	defer waiting.For(ctx, "the cluster to commit the removal").End()
 	_, err = pb.NewClusterClient(client.ActiveConnection()).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
 	switch known := rpctypes.Error(err); {
 	case err == nil || errors.Is(known, rpctypes.ErrMemberNotFound):

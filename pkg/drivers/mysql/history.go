@@ -33,16 +33,21 @@ var historySQL = sharedlog.HistorySQL{
 	Unlock: "DO RELEASE_ALL_LOCKS()",
 }
 
-// createHistory creates the history's table if it is missing, so that a user who cannot create
-// tables can keep a history later. Only the history needs the table, and it reports its errors.
+// createHistory adds the tables for the history and for keelson status, so that a user who cannot
+// create tables can use them later. Nothing else needs them, and their users report errors.
 func (l *Log) createHistory(ctx context.Context, c *sql.Conn) {
+	l.createOptional(ctx, c, historySQL.Exists, historySQL.Create)
+	l.createOptional(ctx, c, selectStatusTable, rosterSQL.Create)
+}
+
+func (l *Log) createOptional(ctx context.Context, c *sql.Conn, exists, create string) {
 	var tables int
-	err := c.QueryRowContext(ctx, historySQL.Exists).Scan(&tables)
+	err := c.QueryRowContext(ctx, exists).Scan(&tables)
 	if err == nil && tables == 0 {
-		_, err = c.ExecContext(ctx, historySQL.Create)
+		_, err = c.ExecContext(ctx, create)
 	}
 	if err != nil {
-		l.logger.WithError(err).Debug("cannot create the table for the history")
+		l.logger.WithError(err).Debug("cannot create an optional table")
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"github.com/keelson-io/keelson/internal/sqllog"
 )
 
+const selectStatusTable = "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_status'"
+
 var rosterSQL = sqllog.RosterSQL{
 	Reports: "SELECT r.instance, GREATEST(0, h.newest - r.seq), TIMESTAMPDIFF(MICROSECOND, r.at, UTC_TIMESTAMP(6)) / 1e6, " +
 		"l.holder = r.instance AND l.until > UTC_TIMESTAMP(6) FROM keelson_reader r, keelson_log h, keelson_lessor l " +

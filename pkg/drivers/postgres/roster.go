@@ -5,11 +5,16 @@ import (
 	"github.com/keelson-io/keelson/internal/sqllog"
 )
 
+const (
+	selectStatusTable = "SELECT CASE WHEN to_regclass('keelson.status') IS NULL THEN 0 ELSE 1 END"
+	createStatusTable = "CREATE TABLE IF NOT EXISTS keelson.status (instance text PRIMARY KEY, facts bytea NOT NULL, at timestamptz NOT NULL)"
+)
+
 var rosterSQL = sqllog.RosterSQL{
 	Reports: `SELECT r.instance, greatest(0, h.seq - r.seq), extract(epoch FROM now() - r.at)::double precision, l.holder = r.instance AND l.until > now()
 		FROM keelson.reader r, keelson.head h, keelson.lessor l WHERE r.at > now() - interval '1 hour'`,
 	Facts:  "SELECT instance, facts FROM keelson.status",
-	Create: impatient + "CREATE TABLE IF NOT EXISTS keelson.status (instance text PRIMARY KEY, facts bytea NOT NULL, at timestamptz NOT NULL)",
+	Create: impatient + createStatusTable,
 	Put: `INSERT INTO keelson.status VALUES ($1, $2, now())
 		ON CONFLICT (instance) DO UPDATE SET facts = excluded.facts, at = excluded.at RETURNING ` + unawaited,
 	Prune: "DELETE FROM keelson.status WHERE at < now() - interval '1 hour' RETURNING " + unawaited,

@@ -1,0 +1,104 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func soundCluster() *Report {
+	r := &Report{Time: now, Datastore: Cluster, Via: "a"}
+	for _, name := range []string{"a", "b", "c"} {
+		r.Nodes = append(r.Nodes, Node{
+			ID: name, Name: name, Role: Follower, State: Up, Serving: true, Complete: true, EtcdVersion: "3", Committed: 9, Applied: 9, Quota: 100,
+		})
+	}
+	return r
+}
+
+// TestJudge covers what takes hours or a broken network to happen. pkg/cmd tests the rest on real servers.
+func TestJudge(t *testing.T) {
+	shipping := func(c Continuous) func(a, _ *Node) { return func(a, _ *Node) { a.Continuous = &c } }
+	for _, c := range []struct {
+		change        func(a, b *Node)
+		verdict, text string
+	}{
+		{func(_, _ *Node) {}, OK, "can lose 1 node"},
+		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},
+		{func(a, _ *Node) { a.Serving = false }, Unhealthy, "cannot lose another node"},
+		{func(a, _ *Node) { a.Complete = false }, Unknown, "Upgrade it"},
+		{func(a, _ *Node) { *a = Node{ID: "a", Role: Voter, State: Unknown} }, Unknown, "Failures: unknown"},
+		{func(a, _ *Node) { a.Role = "" }, Unhealthy, "not in its own member list"},
+		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
+		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
+		{func(a, _ *Node) { a.Disk = &Disk{Free: 50 << 30, Total: 1 << 40} }, OK, "50.0 GiB"},
+		{func(a, _ *Node) { a.Disk = &Disk{Total: 1 << 30, Full: true} }, Unhealthy, "cannot lose another node"},
+		{func(_, b *Node) { b.InUse, b.Quota = 40, 50 }, Unhealthy, "80% of its quota"},
+		{func(a, _ *Node) { a.Certificates = map[string]time.Time{"peer": now.Add(-3 * day)} }, Unhealthy, "expired 3 days ago"},
+		{func(a, _ *Node) { a.Backup = &Backup{Last: now.Add(-3 * day), Due: now.Add(-2 * day)} }, Unhealthy, "was due 2 days ago"},
+		{func(a, b *Node) {
+			a.Backup, b.Backup = &Backup{Last: now.Add(-3 * day), Due: now.Add(-2 * day)}, &Backup{Last: now.Add(-day), Due: now.Add(-time.Minute)}
+		}, OK, "Last backup: 24 h ago"},
+		{shipping(Continuous{}), Unhealthy, "No server ships"},
+		{shipping(Continuous{Active: true}), Unhealthy, "no full copy"},
+		{shipping(Continuous{Active: true, Restorable: true, LagSeconds: 600}), Unhealthy, "the last 10 min"},
+		{shipping(Continuous{Active: true, Restorable: true, Checked: now.Add(-3 * day)}), Unhealthy, "No test restore"},
+	} {
+		r := soundCluster()
+		c.change(&r.Nodes[0], &r.Nodes[1])
+		r.Judge()
+		if text := r.Text(); r.Verdict != c.verdict || !strings.Contains(strings.Join(strings.Fields(text), " "), c.text) || strings.Contains(text, "\x1b") {
+			t.Errorf("the verdict is %s, want %s and %q:\n%s", r.Verdict, c.verdict, c.text, text)
+		}
+	}
+}
+
+func TestNothingKnownIsNotWell(t *testing.T) {
+	r := &Report{}
+	if r.Judge(); r.Verdict != Unknown {
+		t.Errorf("the verdict is %s", r.Verdict)
+	}
+}
+
+func TestAlarmsOfOlderServer(t *testing.T) {
+	var n Node
+	n.ReadStatus(&pb.StatusResponse{Errors: []string{"etcdserver: no leader", (&pb.AlarmMember{MemberID: 255, Alarm: pb.AlarmType_CORRUPT}).String()}})
+	if want := []Alarm{{"CORRUPT", "ff"}}; !slices.Equal(n.Alarms, want) {
+		t.Errorf("alarms: %v", n.Alarms)
+	}
+}
+
+// TestShareKeepsTimeForTheAnswer: a peer that hangs must not use up the client's deadline.
+func TestShareKeepsTimeForTheAnswer(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	step, stop := share(ctx, 0.5)
+	defer stop()
+	whole, _ := ctx.Deadline()
+	if part, _ := step.Deadline(); !part.Before(whole) && ctx.Err() == nil {
+		t.Errorf("the step ends at %v, the whole at %v", part, whole)
+	}
+}
+
+// FuzzReport: whatever a server sends can be judged and printed.
+func FuzzReport(f *testing.F) {
+	seed, _ := json.Marshal(soundCluster())
+	f.Add(seed)
+	f.Add([]byte(`{"nodes":[{"state":"up","etcd_version":"3","backup":{},"disk":{},"alarms":[{}],"continuous_backup":{}}],"user_quotas":[{}]}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var r Report
+		if json.Unmarshal(data, &r) != nil {
+			return
+		}
+		if r.Judge(); strings.ContainsRune(r.Text(), 0x1b) {
+			t.Errorf("an escape reaches the terminal: %q", r.Text())
+		}
+	})
+}
