@@ -40,12 +40,13 @@ linters:
           files:
             - &source "${base-path}/{pkg,internal}/**"
             - "!$test"
-            - &commands "!${base-path}/{pkg/cmd,pkg/config,internal/cli,internal/repair}/**"
+            - &commands "!${base-path}/{pkg/cmd,pkg/config,internal/cli,internal/repair,internal/takeover}/**"
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/cmd
             - pkg: github.com/keelson-io/keelson/pkg/config
             - pkg: github.com/keelson-io/keelson/internal/cli
             - pkg: github.com/keelson-io/keelson/internal/repair
+            - pkg: github.com/keelson-io/keelson/internal/takeover
         layer-assembly:
           files: [*source, "!$test", *commands,
             &assembly "!${base-path}/{pkg/embed,pkg/drivers}/*.go"]

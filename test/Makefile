@@ -22,7 +22,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: all
-all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
+all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer kine docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
 
 .PHONY: tools
 tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 10 minutes the first time)
@@ -68,7 +68,11 @@ crash: ## test kill -9 and pauses under load, and check linearizability (1 minut
 
 .PHONY: transfer
 transfer: ## test moving data between kine, etcd and keelson (1 minute)
-	$(GOTEST) -timeout 20m -v ./transfer
+	$(GOTEST) -timeout 20m -v -skip TestStartLines ./transfer
+
+.PHONY: kine
+kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver (2 minutes)
+	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines' ./transfer
 
 .PHONY: docs
 docs: ## run the commands of README.md and of docs/, and check the flags that they name (1 minute)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
+	"github.com/keelson-io/keelson/internal/cli/kinemode"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -37,7 +38,7 @@ const (
 func Execute(args []string) int {
 	serve.LimitGC()
 	root := newRoot(args, os.Environ())
-	root.SetArgs(config.Args(args, root.Flags()))
+	root.SetArgs(commandLine(args, root.Flags()))
 	return report(root.Execute(), root.ErrOrStderr())
 }
 
@@ -120,6 +121,7 @@ func newRoot(args, environ []string) *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd, false) },
 	})
 	root.AddCommand(tokenCommand())
+	root.AddCommand(kinemode.Command(environ))
 	root.AddCommand(etcdProxyCommands()...)
 	allowUnits(root)
 	return root

@@ -10,6 +10,7 @@ Run a server or a cluster:
   status     show whether everything is all right
   member     list and remove the members of a cluster
   token      create the secret that the nodes share
+  kine       run the server in kine's place, with its flags and data
 
 Back up, move and repair data:
   snapshot   save, inspect and restore backups

@@ -146,8 +146,12 @@ func (p *Postgres) close() error {
 // Start starts a killed server and returns when it answers.
 func (p *Postgres) Start() error {
 	args := []string{"-D", "data", "-k", p.Dir, "-c", "listen_addresses="}
+	port := "port=5432"
 	for _, setting := range p.settings {
 		args = append(args, "-c", setting)
+		if strings.HasPrefix(setting, "port=") {
+			port = setting
+		}
 	}
 	logFile := filepath.Join(p.Dir, "log")
 	deadline := time.Now().Add(patience)
@@ -157,7 +161,7 @@ func (p *Postgres) Start() error {
 			return err
 		}
 		for process.running() && time.Now().Before(deadline) {
-			if p.command("pg_isready", "--quiet", "--host="+p.Dir, "--dbname=postgres", "--username="+postgresUser).Run() == nil {
+			if p.command("pg_isready", "--quiet", "--host="+p.Dir, "--"+port, "--dbname=postgres", "--username="+postgresUser).Run() == nil {
 				p.process = process
 				return nil
 			}
@@ -169,6 +173,16 @@ func (p *Postgres) Start() error {
 			return fmt.Errorf("PostgreSQL does not start:\n%s", process.LogTail(20))
 		}
 	}
+}
+
+// Listen restarts the server so that it also listens on TCP. The port is part of the socket's
+// name, so Query and URL no longer reach it.
+func (p *Postgres) Listen(host, port string) error {
+	if err := p.Kill(); err != nil {
+		return err
+	}
+	p.settings = append(p.settings, "listen_addresses="+host, "port="+port)
+	return p.Start()
 }
 
 // Kill kills all processes of the server (kill -9). The next start recovers.

@@ -29,34 +29,43 @@ etcd from 3.6 on accepts it; for an older one use --etcd-version.
 To a running server: keys, leases, users and roles, with new revisions, since no server
 lets clients choose them. First stop kube-apiserver and all other clients that keep
 resource versions; afterwards they must list again. At the end, export reads the data back
-and compares it.`
+and compares it.
+
+To kine:ENDPOINT: kine's table, with the live keys at their revisions and no history. This
+is the way back from keelson kine, and needs no --from: stop keelson, export, start kine.`
 
 const exportExamples = `  # A snapshot for etcdutl snapshot restore
   keelson export --from=http://127.0.0.1:2379 --to=snapshot.db
 
   # Into a running etcd without keys
   keelson export --from=unix:///run/keelson/keelson.sock --to=https://10.0.0.1:2379 \
-    --to-cacert=ca.crt --to-cert=client.crt --to-key=client.key`
+    --to-cacert=ca.crt --to-cert=client.crt --to-key=client.key
+
+  # Back to kine
+  keelson export --to=kine:postgres://kine@db.example.com/kubernetes`
 
 func newExport(environ []string) *cobra.Command {
 	var existing bool
 	var version string
 	cmd := &cobra.Command{
 		Use:     "export --from=PLACE --to=PLACE",
-		Short:   "Write the data to a snapshot, or into a running etcd",
+		Short:   "Write the data to a snapshot, into a running etcd, or back to kine",
 		Long:    exportHelp,
 		Example: exportExamples,
 		Args:    cli.NoArgs,
 	}
 	cmd.Flags().SortFlags = false
-	flags := addCopyFlags(cmd, "replace an existing file")
+	flags := addCopyFlags(cmd, "replace an existing file, or data at a kine endpoint")
 	cmd.Flags().BoolVar(&existing, "existing", false, "write into a server that has keys, for example to continue an interrupted export; equal keys are skipped, others overwritten")
 	cmd.Flags().StringVar(&version, "etcd-version", etcdfile.DefaultVersion, "the oldest `version` of etcd that must read the file: "+strings.Join(etcdfile.Versions, ", "))
 	access := cli.AddAccessFlags(cmd, true)
-	cmd.RunE = flags.runE(environ, access, func(ctx context.Context, from, to cli.Location) error {
+	run := flags.runE(environ, access, func(ctx context.Context, from, to cli.Location) error {
 		access.TempDir = to.TempDir()
 		access.TwoServers = from.Kind == cli.KindServer && to.Kind == cli.KindServer
-		if to.Kind == cli.KindData || to.Kind == cli.KindKine || to.Kind == cli.KindS3 {
+		if to.Kind == cli.KindKine {
+			return exportToKine(ctx, cmd, access, from, to, flags)
+		}
+		if to.Kind == cli.KindData || to.Kind == cli.KindS3 {
 			return config.Usagef("--to: export cannot write to %s: name a file or a server; keelson import writes keelson's data", to)
 		}
 		if !slices.Contains(etcdfile.Versions, version) {
@@ -70,6 +79,7 @@ func newExport(environ []string) *cobra.Command {
 		}
 		return exportToFile(ctx, cmd, access, from, to.Address, version, flags.force)
 	})
+	cmd.RunE = withHandBack(run, flags, access, environ)
 	return cmd
 }
 

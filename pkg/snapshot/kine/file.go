@@ -73,8 +73,12 @@ func IsFile(path string) bool {
 // OpenFile opens the SQLite database at path, which nobody may be using. It changes no
 // files there. If there is a write-ahead log, as after a k3s that was killed, OpenFile
 // copies both files until Close: SQLite can read a log only where it may write.
-func OpenFile(ctx context.Context, path string, aside snapshot.Aside) (src *Source, err error) {
-	s := &Source{}
+func OpenFile(ctx context.Context, path string, aside snapshot.Aside) (*Source, error) {
+	return openFile(ctx, path, Options{Aside: aside})
+}
+
+func openFile(ctx context.Context, path string, opt Options) (src *Source, err error) {
+	s := &Source{takenOver: opt.TakenOver}
 	defer func() {
 		if cause := context.Cause(ctx); err != nil && cause != nil {
 			err = cause
@@ -95,7 +99,7 @@ func OpenFile(ctx context.Context, path string, aside snapshot.Aside) (src *Sour
 	}
 	file, mode := path, "mode=ro&immutable=1"
 	if before.journals != [2]stamp{} {
-		work, err := aside.Database(path, "state.db")
+		work, err := opt.Aside.Database(path, "state.db")
 		if err != nil {
 			return nil, err
 		}
@@ -158,6 +162,8 @@ func look(path string) (files, error) {
 		return files{}, fmt.Errorf("%w: the file is empty", snapshot.ErrInvalid)
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return files{}, err
+	case bytes.HasPrefix(start, []byte("keelson has taken")): // the notice that replaces the file
+		return files{}, errTakenOver
 	case !bytes.HasPrefix(start, header):
 		return files{}, fmt.Errorf("%w: not an SQLite database, or encrypted", snapshot.ErrInvalid)
 	case start[18] > newestFormat || start[19] > newestFormat:

@@ -23,6 +23,8 @@ type Source struct {
 	inUse bool // other programs used the table when it was opened
 	state snapshot.State
 
+	takenOver bool // see Options.TakenOver
+
 	// newest has, for each key, the revision of its newest version at or below the
 	// compact revision. Only this one of them counts.
 	newest map[string]int64
@@ -64,13 +66,26 @@ const (
 // columns are the columns of kine's table in every release so far.
 var columns = []string{"id", "name", "created", "deleted", "create_revision", "prev_revision", "lease", "value", "old_value"}
 
+// takenOverName replaces the column name once keelson serves in kine's place.
+const takenOverName = "name_taken_over_by_keelson"
+
+var errTakenOver = fmt.Errorf("%w: keelson has taken over from kine here, so kine's data is stale: name keelson's data or its running server instead", snapshot.ErrInvalid)
+
+// sql returns a statement with the table's name for the column name.
+func (s *Source) sql(statement string) string {
+	if s.takenOver {
+		return strings.Replace(statement, "name", takenOverName, 1)
+	}
+	return statement
+}
+
 // load checks the table and reads what State returns.
 func (s *Source) load(ctx context.Context) error {
 	if err := s.checkTable(ctx); err != nil {
 		return err
 	}
 	var compacted sql.NullInt64
-	if err := s.tx.QueryRowContext(ctx, selectCompact).Scan(&compacted); err != nil {
+	if err := s.tx.QueryRowContext(ctx, s.sql(selectCompact)).Scan(&compacted); err != nil {
 		return fmt.Errorf("read the compact revision: %w", err)
 	}
 	s.state = snapshot.State{Revision: max(compacted.Int64, 1), Compacted: compacted.Int64, InUse: s.inUse}
@@ -127,6 +142,12 @@ func (s *Source) checkTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if slices.Contains(found, takenOverName) {
+		if !s.takenOver {
+			return errTakenOver
+		}
+		return rows.Err() // the columns were checked before the takeover
+	}
 	var missing, unknown []string
 	for _, name := range columns {
 		if !slices.Contains(found, name) {
@@ -151,7 +172,7 @@ func (s *Source) checkTable(ctx context.Context) error {
 // scan reads the rows of a statement. r gets the columns that all statements have, and
 // last gets the last column.
 func (s *Source) scan(ctx context.Context, statement string, r *row, last any, fn func() error) error {
-	rows, err := s.tx.QueryContext(ctx, statement)
+	rows, err := s.tx.QueryContext(ctx, s.sql(statement))
 	if err != nil {
 		return fmt.Errorf("read the table kine: %w", err)
 	}

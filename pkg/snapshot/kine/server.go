@@ -43,6 +43,10 @@ type Options struct {
 
 	// Aside chooses the place for a copy of an SQLite file, if a copy is necessary.
 	Aside snapshot.Aside
+
+	// TakenOver reads a table that keelson has closed to kine. Otherwise such a table is
+	// refused as stale.
+	TakenOver bool
 }
 
 // OpenURL opens the datastore of a kine that was started with this endpoint:
@@ -54,7 +58,7 @@ func OpenURL(ctx context.Context, endpoint string, opt Options) (src *Source, er
 	if !ok {
 		return nil, fmt.Errorf("%w: write postgres://…, mysql://… or sqlite://…", ErrURL)
 	}
-	s := &Source{}
+	s := &Source{takenOver: opt.TakenOver}
 	defer func() {
 		if err != nil {
 			src, err = nil, errors.Join(err, s.Close())
@@ -63,7 +67,7 @@ func OpenURL(ctx context.Context, endpoint string, opt Options) (src *Source, er
 	switch scheme {
 	case "sqlite":
 		path, _, _ := strings.Cut(rest, "?")
-		return OpenFile(ctx, path, opt.Aside)
+		return openFile(ctx, path, opt)
 	case "postgres", "postgresql":
 		err = s.openPostgres(ctx, endpoint, opt)
 	case "mysql":

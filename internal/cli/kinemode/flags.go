@@ -1,0 +1,221 @@
+package kinemode
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/endpoint"
+	"github.com/keelson-io/keelson/internal/takeover"
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+// idleFlags tune mechanisms that keelson does not have. Their values are not checked.
+var idleFlags = []string{
+	"compact-batch-size", "compact-interval-jitter", "compact-min-retain", "compact-timeout",
+	"datastore-connection-max-idle-time", "datastore-connection-max-lifetime", "datastore-max-idle-connections", "datastore-poll-interval",
+	"emulated-etcd-version", "poll-batch-size", "slow-sql-threshold", "slow-sql-warning-threshold",
+}
+
+// t4Flags configure kine's t4 driver, and are refused. Their AWS_* variables are not: they are
+// often set for other reasons.
+var t4Flags = []string{
+	"peer-advertise-address", "peer-bind-address", "s3-access-key", "s3-bucket", "s3-ca-bundle", "s3-endpoint", "s3-folder",
+	"s3-profile", "s3-region", "s3-secret-key", "s3-session-token",
+}
+
+// ownedVariables would point keelson at other data than the endpoint's, or replicate it.
+var ownedVariables = []string{
+	"DATASTORE", "DATA_DIR", "CONFIG_FILE", "IMPORT_ETCD", "RESTORE_IF_EMPTY",
+	"INITIAL_CLUSTER", "LISTEN_PEER_URLS", "INITIAL_ADVERTISE_PEER_URLS", "DISCOVERY_SRV",
+}
+
+// settings are the values of kine's flags.
+type settings struct {
+	endpoint, listen, metrics, logFormat string
+	database                             takeover.Options
+	certFile, keyFile, trustedCAFile     string
+	notifyInterval, compactInterval      time.Duration
+	profiling, plainMetrics              bool
+	debug, version                       bool
+
+	idle []string // the idleFlags that were given
+}
+
+// flags returns the flags that keelson obeys. Like kine, it uses Go's flag syntax.
+func (s *settings) flags() *flag.FlagSet {
+	f := flag.NewFlagSet(Name, flag.ContinueOnError)
+	f.SetOutput(io.Discard)
+	f.StringVar(&s.endpoint, "endpoint", "", "`URL` of the database: sqlite://, postgres://, mysql:// or memory:// (default sqlite://db/state.db)")
+	f.StringVar(&s.listen, "listen-address", "0.0.0.0:2379", "`address` for clients: host:port or unix://path")
+	f.StringVar(&s.database.CAFile, "ca-file", "", "CA `file` of the database")
+	f.StringVar(&s.database.CertFile, "cert-file", "", "certificate `file` to show to the database")
+	f.StringVar(&s.database.KeyFile, "key-file", "", "key `file` of that certificate")
+	f.BoolVar(&s.database.SkipVerify, "skip-verify", false, "do not verify the certificate of MySQL")
+	f.IntVar(&s.database.MaxConnections, "datastore-max-open-connections", 0, "`number` of pooled connections to the database, if lower than 8")
+	f.StringVar(&s.certFile, "server-cert-file", "", "certificate `file` to show to clients")
+	f.StringVar(&s.keyFile, "server-key-file", "", "key `file` of that certificate")
+	f.StringVar(&s.trustedCAFile, "trusted-ca-file", "", "CA `file`: clients must show a certificate signed by this CA")
+	f.StringVar(&s.metrics, "metrics-bind-address", ":8080", "`address` for metrics; 0 is none")
+	f.BoolVar(&s.profiling, "metrics-enable-profiling", false, "serve /debug/pprof/ on both addresses")
+	f.BoolVar(&s.plainMetrics, "metrics-ignore-tls-config", false, "serve metrics without TLS")
+	f.DurationVar(&s.notifyInterval, "watch-progress-notify-interval", 5*time.Second, "`time` between the progress notifications of an idle watch")
+	f.DurationVar(&s.compactInterval, "compact-interval", 0, "compact history that is older than this `time` (default: left to kube-apiserver)")
+	f.StringVar(&s.logFormat, "log-format", "plain", "`format`: plain or json")
+	f.BoolVar(&s.debug, "debug", false, "log at debug level")
+	return f
+}
+
+var help = `Serve in kine's place, with kine's flags and defaults. A keelson binary that is named kine does the same.
+The first start takes over kine's data, and any kine that still runs on it fails from then on. The way back is keelson export.
+
+Every flag is also a variable, such as KINE_LISTEN_ADDRESS. Set keelson's own options with their variables, such as KEELSON_SNAPSHOT_SCHEDULE.
+
+These flags are accepted without effect: --` + strings.Join(idleFlags, ", --") + "."
+
+// parse reads the command line and kine's variables. An empty variable counts as unset.
+func parse(args, environ []string) (*settings, error) {
+	s := &settings{}
+	f := s.flags()
+	for _, name := range slices.Concat(idleFlags, t4Flags) {
+		f.String(name, "", "")
+	}
+	var err error
+	f.VisitAll(func(one *flag.Flag) {
+		variable := "KINE_" + strings.ToUpper(strings.ReplaceAll(one.Name, "-", "_"))
+		if value := cli.LookupEnviron(environ, variable); value != "" && f.Set(one.Name, value) != nil {
+			err = config.Usagef("%s=%q is not a valid value: keelson kine --help explains --%s", variable, value, one.Name)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.BoolVar(&s.version, "version", false, "")
+	f.BoolVar(&s.version, "v", false, "")
+	switch err := f.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		return nil, err
+	case err != nil && strings.Contains(err.Error(), "://"): // it may quote a password
+		return nil, config.Usagef("a flag with a URL is malformed: write --endpoint=URL")
+	case err != nil:
+		return nil, config.Usagef("%s: keelson kine --help lists the flags", err)
+	case f.NArg() > 0:
+		return nil, config.Usagef("kine takes only flags: write --endpoint=URL, and --debug=false for a switch")
+	}
+	f.Visit(func(one *flag.Flag) {
+		if slices.Contains(idleFlags, one.Name) {
+			s.idle = append(s.idle, one.Name)
+		} else if slices.Contains(t4Flags, one.Name) && one.Value.String() != "" {
+			err = config.Usagef("--%s is for kine's t4 driver, which keelson does not have: remove it", one.Name)
+		}
+	})
+	return s, err
+}
+
+// translate returns the endpoint, and keelson's configuration except for the datastore.
+func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Config, error) {
+	e, err := takeover.Parse(s.endpoint, s.database)
+	if err != nil {
+		return nil, nil, config.Usagef("--endpoint: %s", err)
+	}
+	for _, suffix := range ownedVariables {
+		if cli.LookupEnviron(environ, config.EnvPrefix+suffix) != "" {
+			return nil, nil, config.Usagef("%s%s cannot be used in kine's place, where --endpoint names the data: unset it", config.EnvPrefix, suffix)
+		}
+	}
+	args, err := s.serverArgs()
+	if err != nil {
+		return nil, nil, err
+	}
+	c := config.New()
+	c.Server.QuotaBackendBytes = -1 // kine has no quota, and its data may exceed the default
+	f := pflag.NewFlagSet(Name, pflag.ContinueOnError)
+	c.AddFlags(f)
+	if err := f.Parse(args); err != nil {
+		return nil, nil, config.FlagError(err, args, f)
+	}
+	environ = slices.DeleteFunc(slices.Clone(environ), func(pair string) bool { return strings.HasPrefix(pair, config.EtcdEnvPrefix) })
+	return e, c, c.Load(f, environ)
+}
+
+// serverArgs returns keelson's flags for everything but the data.
+func (s *settings) serverArgs() ([]string, error) {
+	format, ok := map[string]string{"plain": "console", "json": "json"}[s.logFormat]
+	secure := s.certFile != ""
+	switch {
+	case !ok:
+		return nil, config.Usagef("--log-format=%q: use plain or json", s.logFormat)
+	case secure != (s.keyFile != ""):
+		return nil, config.Usagef("--server-cert-file and --server-key-file: set both or none")
+	case s.trustedCAFile != "" && !secure:
+		return nil, config.Usagef("--trusted-ca-file needs --server-cert-file and --server-key-file: without TLS, no client is verified")
+	}
+	client, err := listenURL("listen-address", cmp.Or(s.listen, "unix://kine.sock"), secure)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"--datastore=memory", "--listen-client-urls=" + client, "--log-format=" + format, "--watch-progress-notify-interval=" + s.notifyInterval.String()}
+	if s.metrics != "0" {
+		metrics, err := listenURL("metrics-bind-address", cmp.Or(s.metrics, ":8080"), secure && !s.plainMetrics)
+		if err != nil {
+			return nil, err
+		}
+		args = append(args, "--listen-metrics-urls="+metrics)
+	}
+	if secure {
+		args = append(args, "--cert-file="+s.certFile, "--key-file="+s.keyFile, "--trusted-ca-file="+s.trustedCAFile)
+	}
+	if s.compactInterval > 0 {
+		args = append(args, "--auto-compaction-mode=periodic", "--auto-compaction-retention="+s.compactInterval.String())
+	}
+	if s.profiling {
+		args = append(args, "--enable-pprof")
+	}
+	if s.debug {
+		args = append(args, "--log-level=debug")
+	}
+	return args, nil
+}
+
+// listenURL translates one of kine's addresses. kine takes every scheme but unix for TCP, and
+// the rest literally.
+func listenURL(flagName, address string, secure bool) (string, error) {
+	u := endpoint.URL{Scheme: "http", Address: address}
+	if scheme, rest, ok := strings.Cut(address, "://"); ok {
+		u.Address = rest
+		if scheme == "unix" {
+			u.Scheme = scheme
+		}
+	}
+	if u.Address == "" {
+		return "", config.Usagef("--%s=%q: write host:port or unix://path", flagName, address)
+	}
+	if u.Scheme == "http" {
+		tcp, err := net.ResolveTCPAddr("tcp", u.Address) // keelson listens only on IP addresses
+		if err != nil {
+			return "", config.Usagef("--%s: %s: write host:port or unix://path", flagName, err)
+		}
+		if tcp.IP == nil {
+			tcp.IP = net.IPv4zero
+		}
+		u.Address = tcp.String()
+	} else if !filepath.IsAbs(u.Address) { // else its first part would have to be a valid host
+		u.Address = "./" + u.Address
+	}
+	if secure {
+		u.Scheme += "s"
+	}
+	if _, err := endpoint.ParseURL(u.String()); err != nil {
+		return "", config.Usagef("--%s: %s", flagName, err)
+	}
+	return u.String(), nil
+}

@@ -1,0 +1,59 @@
+package kinemode
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+// outcome returns what a command line means. It starts nothing.
+func outcome(t *testing.T, line string, environ ...string) string {
+	s, err := parse(strings.Fields(line), environ)
+	var c *config.Config
+	if err == nil {
+		_, c, err = s.translate(environ)
+	}
+	if err != nil {
+		if !errors.Is(err, config.ErrUsage) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", line, err)
+		}
+		return err.Error()
+	}
+	v := c.Server
+	return fmt.Sprintf("%v %v notify=%v quota=%d compact=%s cert=%s pprof=%v log=%s,%s name=%s idle=%v", v.ListenClientURLs, v.ListenMetricsURLs,
+		v.WatchProgressNotifyInterval, v.QuotaBackendBytes, v.AutoCompactionRetention, v.TLS.CertFile, v.EnablePprof, c.Log.Format, c.Log.Level, v.Name, s.idle)
+}
+
+func TestFlags(t *testing.T) {
+	const secure = "--server-cert-file=s.crt --server-key-file=s.key "
+	for _, tt := range []struct{ line, environ, want string }{
+		{"", "ETCD_NAME=x KINE_PORT=tcp://10.0.0.1:1 KINE_DEBUG= AWS_REGION=x",
+			"[http://0.0.0.0:2379] [http://0.0.0.0:8080] notify=5s quota=-1 compact=0 cert= pprof=false log=console,info name=default idle=[]"},
+		{"-listen-address unix://k,1.sock -metrics-bind-address 0", "", "[unix://./k%2C1.sock] []"},
+		{"--listen-address=tcp://[::1]:1", "KINE_LISTEN_ADDRESS=:2 KINE_METRICS_BIND_ADDRESS=127.0.0.1:3", "[http://[::1]:1] [http://127.0.0.1:3]"},
+		{"--listen-address=", "", "[unix://./kine.sock]"},
+		{"--cert-file=db.crt --key-file=db.key", "", "cert= "},
+		{secure + "--listen-address=unix:///k", "", "[unixs:///k] [https://0.0.0.0:8080]"},
+		{secure + "--metrics-ignore-tls-config", "", "[https://0.0.0.0:2379] [http://0.0.0.0:8080]"},
+		{"--compact-interval=5m --debug --log-format=json", "KINE_METRICS_ENABLE_PROFILING=true", "compact=5m0s cert= pprof=true log=json,debug"},
+		{"--poll-batch-size 5 --s3-bucket=", "KINE_COMPACT_TIMEOUT=1s", "idle=[compact-timeout poll-batch-size]"},
+		{"", "KEELSON_QUOTA_BACKEND_BYTES=8GiB", "quota=8589934592"},
+		{"", "KEELSON_DATASTORE=memory", "KEELSON_DATASTORE cannot be used"},
+		{"", "KINE_DEBUG=maybe", `KINE_DEBUG="maybe" is not a valid value`},
+		{"", "KINE_S3_BUCKET=b", "t4 driver"},
+		{"--trusted-ca-file=ca.crt", "", "no client is verified"},
+		{"--server-cert-file=s.crt", "", "set both or none"},
+		{"--listen-address=2379", "", "write host:port"},
+		{"--log-format=console", "", "use plain or json"},
+		{"--data-dir=x", "", "not defined: -data-dir"},
+		{"postgres://u:secret@h", "", "only flags"},
+		{"--endpoint:postgres://u:secret@h", "", "malformed"},
+	} {
+		if got := outcome(t, tt.line, strings.Fields(tt.environ)...); !strings.Contains(got, tt.want) {
+			t.Errorf("%s %s:\n got %s\nwant %s", tt.environ, tt.line, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/takeover"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// withHandBack extends the RunE of export: a destination of kine needs no source, since
+// keelson's data is beside it.
+func withHandBack(run func(*cobra.Command, []string) error, flags *copyFlags, a *cli.AccessFlags, environ []string) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		to := flags.to
+		if to == "" {
+			to = cli.LookupEnviron(environ, config.EnvPrefix+"TO")
+		}
+		if flags.from != "" || cli.LookupEnviron(environ, config.EnvPrefix+"FROM") != "" || !strings.HasPrefix(to, cli.KinePrefix) {
+			return run(cmd, args)
+		}
+		ctx, stop := cli.Interruptible(cmd)
+		defer stop()
+		place, err := flagLocation(cmd, "to", flags.to, environ)
+		if err != nil {
+			return err
+		}
+		return exportToKine(ctx, cmd, a, cli.Location{}, place, flags)
+	}
+}
+
+// exportToKine makes kine's table the current data. from may be empty.
+func exportToKine(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, from, to cli.Location, flags *copyFlags) (err error) {
+	if flags.dryRun {
+		return config.Usagef("--dry-run cannot check a destination of kine: remove --to to check the source alone")
+	}
+	address := to.Address
+	if !strings.Contains(address, "://") {
+		if info, err := os.Stat(address); err == nil && info.IsDir() {
+			if address, err = kine.FindFile(address); err != nil {
+				return err
+			}
+		}
+		address = "sqlite://" + address
+	}
+	c := a.ClientConfig(true)
+	e, err := takeover.Parse(address, takeover.Options{CAFile: c.CACert, CertFile: c.Cert, KeyFile: c.Key, SkipVerify: c.InsecureSkipTLSVerify})
+	if err != nil {
+		return config.Usagef("--to: %s", err)
+	}
+	defer func() { err = errors.Join(err, e.Close()) }()
+	opt := takeover.Export{Force: flags.force, WithoutAuth: a.WithoutAuth}
+	if from.Kind != cli.KindNone {
+		if opt.Source, err = a.Open(ctx, cmd, from, false); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, opt.Source.Close()) }()
+		if opt.Source.State().InUse && !a.WhileRunning {
+			return fmt.Errorf("%s is in use, and its later writes would be missing: stop its servers first, or add --while-running", from)
+		}
+	}
+	wait := to.StartWait(ctx)
+	said, err := e.HandBack(ctx, cli.QuietLogger(cmd), opt)
+	wait.End()
+	if err != nil {
+		return fmt.Errorf("%s: %w", to, err)
+	}
+	cli.Printf(cmd, "%s: %s", to, said)
+	return nil
+}

@@ -1,0 +1,89 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"github.com/sirupsen/logrus"
+)
+
+// Options are kine's flags for the connection to a database server.
+type Options struct {
+	CAFile, CertFile, KeyFile string
+	SkipVerify                bool // as in kine, only for MySQL and with one of the files
+	MaxConnections            int  // 0 is the default
+}
+
+func (o Options) hasTLS() bool { return o.CAFile+o.CertFile+o.KeyFile != "" }
+
+// Parse reads the value of kine's --endpoint. It opens nothing, and its errors never repeat
+// the text, which may contain a password.
+func Parse(endpoint string, opt Options) (Endpoint, error) {
+	scheme, rest, ok := strings.Cut(cmp.Or(endpoint, "sqlite://"), "://")
+	if !ok {
+		scheme = ""
+	}
+	switch scheme {
+	case "sqlite":
+		return parseFile(rest)
+	case "postgres", "postgresql":
+		return parsePostgres(rest, opt)
+	case "mysql":
+		return parseMySQL(rest, opt)
+	case "memory":
+		return memory{}, nil
+	case "litestream":
+		return nil, errors.New("litestream would replicate a file that keelson does not write: use sqlite://, and set KEELSON_CONTINUOUS_BACKUP")
+	case "nats", "jetstream", "t4":
+		return nil, fmt.Errorf("keelson has no %s driver: copy the keys from the running kine with keelson import --no-snapshot", scheme)
+	case "http", "https", "unix", "unixs":
+		return nil, errors.New("this is the address of an etcd, for which kine serves nothing either: give it to kube-apiserver")
+	}
+	return nil, errors.New("write sqlite://FILE, postgres://user@host/database or mysql://user@tcp(host:port)/database")
+}
+
+// parseFile reads a file name, or one of SQLite's file: URIs. The parameters tune kine's
+// connections, and do not apply to keelson's.
+func parseFile(text string) (Endpoint, error) {
+	path, params, _ := strings.Cut(cmp.Or(text, "db/state.db"), "?")
+	if strings.HasPrefix(path, "file:") {
+		u, err := url.Parse(path)
+		if err == nil {
+			path, err = url.PathUnescape(u.Opaque)
+		}
+		if err != nil || u.Host != "" && u.Host != "localhost" {
+			return nil, errors.New("write sqlite://file:/path/to/state.db")
+		}
+		path = cmp.Or(path, u.Path)
+		if strings.Contains("&"+params+"&", "&mode=memory&") {
+			return memory{}, nil
+		}
+	}
+	if path == ":memory:" {
+		return memory{}, nil
+	}
+	absolute, err := filepath.Abs(path)
+	if err != nil || path == "" || strings.HasSuffix(path, "/") || strings.Contains(absolute, "?") {
+		return nil, errors.Join(errors.New("name a file, without ? in its path, such as sqlite:///data/state.db"), err)
+	}
+	if target, err := filepath.EvalSymlinks(absolute); err == nil { // the data belongs on the file's volume
+		absolute = target
+	}
+	return &file{path: absolute}, nil
+}
+
+// memory is an Endpoint without stored data.
+type memory struct{}
+
+func (memory) Take(context.Context, *logrus.Entry) (string, string, error) { return "memory", "", nil }
+func (memory) Confirm(context.Context) error                               { return nil }
+func (memory) Close() error                                                { return nil }
+
+func (memory) HandBack(context.Context, *logrus.Entry, Export) (string, error) {
+	return "", refusef("a datastore in memory cannot be written to")
+}

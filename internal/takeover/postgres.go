@@ -1,0 +1,131 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// defaultDatabase is kine's.
+const defaultDatabase = "kubernetes"
+
+// postgres is a URL in libpq's notation, with a query.
+type postgres struct {
+	url  string
+	pool string // more parameters for keelson
+}
+
+func parsePostgres(text string, opt Options) (Endpoint, error) {
+	u, err := url.Parse("postgres://" + cmp.Or(text, "postgres:postgres@localhost/"))
+	var params url.Values
+	if err == nil {
+		params, err = url.ParseQuery(u.RawQuery)
+	}
+	if err != nil || u.Fragment != "" {
+		return nil, errors.New("write postgres://user:password@host:port/database, and percent-encode special characters")
+	}
+	u.Path = "/" + strings.ToLower(cmp.Or(strings.TrimPrefix(u.Path, "/"), defaultDatabase))
+	for name, file := range map[string]string{"sslrootcert": opt.CAFile, "sslcert": opt.CertFile, "sslkey": opt.KeyFile} {
+		if file != "" && !params.Has(name) {
+			params.Set(name, file)
+			params.Set("sslmode", cmp.Or(params.Get("sslmode"), "verify-full"))
+		}
+	}
+	params.Set("connect_timeout", cmp.Or(params.Get("connect_timeout"), "5"))
+	u.RawQuery = strings.ReplaceAll(params.Encode(), "+", "%20")
+	p := postgres{url: u.String(), pool: poolParam(opt)}
+	if params.Has("schema") {
+		return nil, errors.New("kine has no parameter schema: use search_path")
+	}
+	if _, err := drivers.Place(p.url+p.pool, ""); err != nil {
+		return nil, err
+	}
+	return shared{p}, nil
+}
+
+// poolParam limits keelson's pool if kine's limit is lower than its default size.
+func poolParam(opt Options) string {
+	const defaultConns = 8
+	if opt.MaxConnections <= 0 || opt.MaxConnections >= defaultConns {
+		return ""
+	}
+	return fmt.Sprint("&pool_max_conns=", max(opt.MaxConnections, sqllog.MinConns))
+}
+
+const selectSchema = `SELECT COALESCE((SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('kine')),
+	current_schema(), ''), current_user`
+
+func (p postgres) connect(ctx context.Context, create bool) (*connection, error) {
+	u, err := libpq.Parse(p.url)
+	if err != nil {
+		return nil, err
+	}
+	u.Defaults["application_name"] = "keelson takeover"
+	u.Defaults["default_query_exec_mode"] = "exec" // a pooler may not support prepared statements
+	config, err := u.Config()
+	if err != nil {
+		return nil, err
+	}
+	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	db := stdlib.OpenDB(*config)
+	var schema, user string
+	err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &user)
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "3D000" && create { // no such database
+		maintenance := config.Copy()
+		maintenance.Database = "postgres"
+		if err = execOnce(ctx, stdlib.OpenDB(*maintenance), "CREATE DATABASE "+pgx.Identifier{config.Database}.Sanitize()); err == nil {
+			err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &user)
+		}
+	}
+	if err == nil && schema == "" {
+		err = errors.New("no schema of the search_path exists")
+	}
+	if err != nil { // the driver's message has one line for each address
+		return nil, errors.Join(fmt.Errorf("PostgreSQL: %s", strings.Join(strings.Fields(err.Error()), " ")), db.Close())
+	}
+	own := ownSchema(schema, user)
+	state, head := pgx.Identifier{schema, stateTable}.Sanitize(), pgx.Identifier{own, "head"}.Sanitize()
+	return &connection{
+		table:  table{db, &postgresDialect},
+		source: p.url, options: kine.Options{WhileRunning: true},
+		datastore: p.url + p.pool + "&schema=" + own,
+		state:     tableName{state, state}, head: tableName{head, head},
+		position: "SELECT position FROM " + head,
+	}, nil
+}
+
+var plainSchema = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
+
+// ownSchema returns keelson's schema for the kine table in schema. Clusters that share a
+// database differ in their search_path. A schema with the user's name would come first in the
+// default search_path, and kine would create a new table there.
+func ownSchema(schema, user string) string {
+	switch {
+	case schema == "public" && user != "keelson":
+		return "keelson"
+	case plainSchema.MatchString(schema):
+		return "keelson_" + schema
+	}
+	return fmt.Sprintf("keelson_%08x", crc32.ChecksumIEEE([]byte(schema)))
+}
+
+// execOnce runs a statement and closes db.
+func execOnce(ctx context.Context, db *sql.DB, statement string) error {
+	_, err := db.ExecContext(ctx, statement)
+	return errors.Join(err, db.Close())
+}

@@ -1,0 +1,305 @@
+package takeover
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// In a database server, the table named stateTable has one number: the position of keelson's
+// log that kine's table supersedes. It is 0 at first, and an export sets it to the position
+// that it has read. The import is pending while the log is at that position, so the commit of
+// the import ends that state atomically. Afterwards the number is set to superseded, because
+// a restore may take the log back.
+//
+// The hyphen makes Kamaji's move between MySQL servers fail before it writes anything: its
+// dump quotes no table names. It escapes no values either, and would damage keelson's log.
+const (
+	stateTable = "keelson-kine"
+	superseded = -1
+)
+
+// server is what differs between PostgreSQL and MySQL, besides the dialect.
+type server interface {
+	// connect creates a missing database if create is set.
+	connect(ctx context.Context, create bool) (*connection, error)
+}
+
+// connection is an open database of a server.
+type connection struct {
+	table
+	source    string // the endpoint for kine.OpenURL
+	options   kine.Options
+	datastore string // the URL of keelson's data
+
+	state, head tableName
+	position    string // selects the position of keelson's log from head
+}
+
+// tableName names a table in statements, and for dialect.columns.
+type tableName struct{ quoted, param string }
+
+// shared is an Endpoint in a database server.
+type shared struct{ server server }
+
+// status is the state of the data.
+type status struct {
+	table                tableState
+	supersedes, position int64
+}
+
+func (s status) pending() bool { return s.supersedes == s.position }
+
+// look reads in the opposite order of a takeover's writes, so another replica's progress
+// cannot look like a conflict.
+func (c *connection) look(ctx context.Context) (s status, err error) {
+	if s.supersedes, err = c.number(ctx, c.state, "SELECT supersedes FROM "+c.state.quoted); err != nil {
+		return s, err
+	}
+	if s.position, err = c.number(ctx, c.head, c.position); err != nil {
+		return s, err
+	}
+	s.table, err = c.table.state(ctx)
+	return s, err
+}
+
+// number returns 0 if the table or the row is missing.
+func (c *connection) number(ctx context.Context, table tableName, query string) (n int64, err error) {
+	if columns, err := c.columns(ctx, table.param); err != nil || len(columns) == 0 {
+		return 0, err
+	}
+	if err = c.db.QueryRowContext(ctx, query).Scan(&n); errors.Is(err, sql.ErrNoRows) {
+		return 0, nil
+	}
+	return n, err
+}
+
+// prepare creates the tables that are missing, and returns the state afterwards.
+func (c *connection) prepare(ctx context.Context) (status, error) {
+	s, err := c.look(ctx)
+	if err == nil && s.supersedes == 0 {
+		_, err = c.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+c.state.quoted+" (id integer PRIMARY KEY, supersedes bigint NOT NULL)")
+		if step(err) == nil {
+			_, err = c.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO %[1]s SELECT 1, 0 FROM (SELECT COUNT(*) AS n FROM %[1]s) AS found WHERE n = 0", c.state.quoted))
+			err = step(err)
+		}
+	}
+	if err == nil && s.table == open && s.position == 0 && s.supersedes != 0 { // keelson's data was dropped after an export
+		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(0), s.supersedes))
+	}
+	if err == nil && s.table == missing {
+		err = c.create(ctx)
+	}
+	if err != nil {
+		return s, err
+	}
+	return c.look(ctx)
+}
+
+func (c *connection) setSupersedes(position int64) string {
+	return fmt.Sprintf("UPDATE %s SET supersedes = %d", c.state.quoted, position)
+}
+
+func (c *connection) conflict(s status) error {
+	return refusef("kine's table and keelson both have data, and either may have writes that the other lacks. "+
+		"To keep keelson's data, stop kine and run keelson export --force --to=kine:ENDPOINT. To keep kine's, run this in the database: %s", c.setSupersedes(s.position))
+}
+
+func (c *connection) lost() error {
+	return refusef("keelson has taken over from kine here, but its data is missing, and kine's table is stale: restore keelson's data. "+
+		"To use the stale table and lose all later writes, run this in the database: %s", c.setSupersedes(0))
+}
+
+// Take implements Endpoint.
+func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+	c, err := e.server.connect(ctx, true)
+	if err != nil {
+		return "", "", err
+	}
+	defer func() { err = errors.Join(err, c.db.Close()) }()
+	s, err := c.prepare(ctx)
+	switch {
+	case err != nil:
+	case s.pending():
+		err = c.importTable(ctx, log, s.position)
+	case s.table == open:
+		err = c.conflict(s)
+	case s.position == 0:
+		err = c.lost()
+	default:
+		err = c.seed(ctx)
+	}
+	if err == nil && s.supersedes != superseded {
+		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), s.supersedes))
+		err = step(err)
+	}
+	return c.datastore, "", err
+}
+
+var errOvertaken = errors.New("another replica has taken over meanwhile")
+
+// importTable imports the table if keelson's log is still at position. The import locks the
+// head of the log, so other replicas wait here, and then find that it has moved.
+func (c *connection) importTable(ctx context.Context, log *logrus.Entry, position int64) error {
+	place, err := drivers.Place(c.datastore, "")
+	if err != nil {
+		return err
+	}
+	target, err := place.Target(&datastore.Config{Logger: log}, position > 0)
+	if err != nil {
+		return err
+	}
+	im, err := target.Begin(ctx)
+	if errors.Is(err, datalog.ErrExists) {
+		return errOvertaken
+	} else if err != nil {
+		return err
+	}
+	if base, _ := im.Base(); int64(base) != position {
+		return errors.Join(errOvertaken, im.Abort())
+	}
+	return importer{&c.table, c.source, c.options, log}.run(ctx, im)
+}
+
+// Confirm implements Endpoint.
+func (e shared) Confirm(ctx context.Context) error {
+	c, err := e.server.connect(ctx, false)
+	if err != nil {
+		return err
+	}
+	s, err := c.look(ctx)
+	if err == nil && (s.table != fenced || s.supersedes != superseded) {
+		err = errors.New("keelson export has handed the data back to kine while this server started")
+	}
+	return errors.Join(err, c.db.Close())
+}
+
+// HandBack implements Endpoint.
+func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
+	c, err := e.server.connect(ctx, opt.Source != nil)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, c.db.Close()) }()
+	s, err := c.look(ctx)
+	if err != nil {
+		return "", err
+	}
+	switch own := opt.Source == nil; {
+	case own && s.table == missing && s.position == 0:
+		return "", refusef(noData)
+	case own && s.table == open && (s.pending() || s.position == 0):
+		return alreadyKines, nil
+	case own && s.table == fenced && s.pending():
+		return unfencedOnly, c.release(ctx, log, s.position)
+	case own && s.position == 0:
+		return "", c.lost()
+	case own && s.table == open && !opt.Force:
+		return "", c.conflict(s)
+	case !own && (s.table != missing || s.position > 0) && !opt.Force:
+		return "", refusef(hasData)
+	}
+	return c.export(ctx, log, s, opt)
+}
+
+func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, opt Export) (said string, err error) {
+	if s.table == open {
+		if err := c.checkKineStopped(ctx); err != nil {
+			return "", err
+		}
+	}
+	src := opt.Source
+	if s.position > 0 {
+		own, err := c.openIdle(ctx, log)
+		if err != nil {
+			return "", err
+		}
+		defer func() { _ = own.Close() }() // it was only read
+		if src == nil {
+			src = own
+		}
+	}
+	if _, err := c.prepare(ctx); err != nil {
+		return "", err
+	}
+	if s.table == open {
+		if err := c.fence(ctx); err != nil {
+			return "", err
+		}
+	}
+	if said, err = c.fill(ctx, src, opt, c.setSupersedes(s.position)); err != nil {
+		if s.table == open && errors.Is(err, ErrRefused) {
+			err = errors.Join(err, c.unfence(ctx))
+		}
+		return "", err
+	}
+	return said, c.release(ctx, log, s.position)
+}
+
+// checkKineStopped fails if kine uses the open table: it would not notice that its rows are replaced.
+func (c *connection) checkKineStopped(ctx context.Context) error {
+	c.db.SetMaxIdleConns(0) // else our own session would count
+	defer c.db.SetMaxIdleConns(1)
+	options := c.options
+	options.WhileRunning = false
+	src, err := kine.OpenURL(ctx, c.source, options)
+	if errors.Is(err, snapshot.ErrInvalid) { // nobody is using it, and it is about to be replaced
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return src.Close()
+}
+
+// openIdle returns keelson's data, unless a server uses it.
+func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.Source, error) {
+	place, err := drivers.Place(c.datastore, "")
+	if err != nil {
+		return nil, err
+	}
+	src, err := place.Source(ctx, snapshot.Aside{}, log)
+	if err == nil && src.State().InUse {
+		return nil, errors.Join(errors.New("keelson is running on this database, or was killed a few seconds ago: stop every replica first"), src.Close())
+	}
+	return src, err
+}
+
+// release unfences the table, which supersedes position. If a keelson has started meanwhile,
+// it fences the table again. One that starts later fails in Confirm.
+func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64) error {
+	if err := c.unfence(ctx); err != nil {
+		return err
+	}
+	var err error
+	if position > 0 {
+		var src snapshot.Source
+		if src, err = c.openIdle(ctx, log); err == nil {
+			err = src.Close()
+		}
+	}
+	if err == nil {
+		var now status
+		if now, err = c.look(ctx); err == nil && (now.position != position || now.table != open) {
+			err = errors.New("keelson has run on this database during the export: stop every replica, and export again")
+		}
+	}
+	if err != nil {
+		ctx := context.WithoutCancel(ctx)
+		if state, _ := c.table.state(ctx); state != fenced { // fence reports a failure
+			err = errors.Join(err, c.fence(ctx))
+		}
+	}
+	return err
+}
+
+// Close implements Endpoint.
+func (shared) Close() error { return nil }

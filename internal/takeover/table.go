@@ -1,0 +1,144 @@
+package takeover
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+)
+
+// fencedName is the name of the column "name" in a fenced table. Package kine knows it.
+const fencedName = "name_taken_over_by_keelson"
+
+// dialect has the statements about kine's table that differ between databases.
+type dialect struct {
+	columns string // lists the columns of the table that its parameter names; none if it is missing
+	create  string // creates a fenced table; kine adds missing indexes itself, except on MySQL
+
+	// definition, if set, selects the definition of the column that fence and unfence rename.
+	// It is appended to them.
+	definition     string
+	fence, unfence string
+
+	numbered bool // parameters are $1, $2 and so on
+	maxKey   int  // if not 0, keys must be ASCII and at most this long
+}
+
+// The additional column makes Kamaji's move fail: it copies the stale rows by position.
+var postgresDialect = dialect{
+	columns: `SELECT attname FROM pg_attribute WHERE attrelid = to_regclass($1::text) AND attnum > 0 AND NOT attisdropped`,
+	create: `CREATE TABLE IF NOT EXISTS kine (id BIGSERIAL PRIMARY KEY, ` + fencedName + ` text COLLATE "C", created integer, deleted integer,
+		create_revision bigint, prev_revision bigint, lease integer, value bytea, old_value bytea, stale boolean)`,
+	fence: `SET LOCAL lock_timeout = '5s'; ALTER TABLE kine RENAME name TO ` + fencedName + `; ALTER TABLE kine ADD stale boolean`,
+	unfence: `SET LOCAL lock_timeout = '5s'; ALTER TABLE kine RENAME ` + fencedName + ` TO name; ALTER TABLE kine DROP stale;
+		SELECT setval(pg_get_serial_sequence('kine', 'id'), MAX(id)) FROM kine`,
+	numbered: true,
+}
+
+var mysqlDialect = dialect{
+	columns: `SELECT column_name FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = ?`,
+	create: `CREATE TABLE IF NOT EXISTS kine (id BIGINT UNSIGNED AUTO_INCREMENT PRIMARY KEY, ` + fencedName + ` VARCHAR(630) CHARACTER SET ascii,
+		created INTEGER, deleted INTEGER, create_revision BIGINT UNSIGNED, prev_revision BIGINT UNSIGNED, lease INTEGER,
+		value MEDIUMBLOB, old_value MEDIUMBLOB,
+		KEY kine_name_index (` + fencedName + `), KEY kine_name_id_index (` + fencedName + `, id), KEY kine_id_deleted_index (id, deleted),
+		KEY kine_prev_revision_index (prev_revision), UNIQUE KEY kine_name_prev_revision_uindex (` + fencedName + `, prev_revision)) ENGINE=InnoDB`,
+	// MySQL 5.7 has no RENAME COLUMN.
+	definition: `SELECT CONCAT_WS(' ', column_type, CONCAT('CHARACTER SET ', character_set_name, ' COLLATE ', collation_name))
+		FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = 'kine' AND column_name IN ('name', '` + fencedName + `')`,
+	fence:   `ALTER TABLE kine CHANGE name ` + fencedName + ` `,
+	unfence: `ALTER TABLE kine CHANGE ` + fencedName + ` name `,
+	maxKey:  630,
+}
+
+var sqliteDialect = dialect{
+	columns: `SELECT name FROM pragma_table_info(?)`,
+	create: `CREATE TABLE IF NOT EXISTS kine (id INTEGER PRIMARY KEY AUTOINCREMENT, ` + fencedName + ` TEXT, created INTEGER, deleted INTEGER,
+		create_revision INTEGER, prev_revision INTEGER, lease INTEGER, value BLOB, old_value BLOB)`,
+	fence:   `ALTER TABLE kine RENAME name TO ` + fencedName,
+	unfence: `ALTER TABLE kine RENAME ` + fencedName + ` TO name`,
+}
+
+const insertRows = `INSERT INTO kine (id, ` + fencedName + `, created, deleted, create_revision, prev_revision, lease, value) VALUES `
+
+type tableState int
+
+const (
+	missing tableState = iota
+	open               // kine can use it
+	fenced
+)
+
+// table is kine's table.
+type table struct {
+	db  *sql.DB
+	sql *dialect
+}
+
+func (t *table) columns(ctx context.Context, table string) (names []string, err error) {
+	rows, err := t.db.QueryContext(ctx, t.sql.columns, table)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = rows.Close() }() // rows.Err returns the same error
+	for rows.Next() {
+		var name string
+		if err := rows.Scan(&name); err != nil {
+			return nil, err
+		}
+		names = append(names, name)
+	}
+	return names, rows.Err()
+}
+
+func (t *table) state(ctx context.Context) (tableState, error) {
+	names, err := t.columns(ctx, "kine")
+	switch {
+	case err != nil || len(names) == 0:
+		return missing, err
+	case slices.Contains(names, fencedName):
+		return fenced, nil
+	}
+	return open, nil
+}
+
+// create creates a fenced table unless there is a table. Without one, a kine that starts
+// later would create its own and serve it, empty.
+func (t *table) create(ctx context.Context) error {
+	if _, err := t.db.ExecContext(ctx, t.sql.create); step(err) != nil {
+		return fmt.Errorf("create the table kine: %w", err)
+	}
+	return nil
+}
+
+func (t *table) empty(ctx context.Context) (bool, error) {
+	var newest sql.NullInt64
+	err := t.db.QueryRowContext(ctx, `SELECT MAX(id) FROM kine`).Scan(&newest)
+	return !newest.Valid, err
+}
+
+// seed gives an empty fenced table the row that kine writes first.
+func (t *table) seed(ctx context.Context) error {
+	if empty, err := t.empty(ctx); err != nil || !empty {
+		return err
+	}
+	_, err := t.db.ExecContext(ctx, insertRows+`(1, 'compact_rev_key', 1, 0, 0, 0, 0, '')`)
+	return step(err)
+}
+
+func (t *table) fence(ctx context.Context) error   { return t.alter(ctx, t.sql.fence) }
+func (t *table) unfence(ctx context.Context) error { return t.alter(ctx, t.sql.unfence) }
+
+func (t *table) alter(ctx context.Context, statement string) error {
+	var definition string
+	var err error
+	if t.sql.definition != "" {
+		err = t.db.QueryRowContext(ctx, t.sql.definition).Scan(&definition)
+	}
+	if err == nil {
+		_, err = t.db.ExecContext(ctx, statement+definition)
+	}
+	if step(err) != nil {
+		return fmt.Errorf("alter the table kine: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+// Package takeover moves the data at a kine endpoint to keelson, in place, and back.
+//
+// # The fence
+//
+// Invariant: at most one of kine and keelson can use the data. keelson first fences kine's
+// table by renaming its column "name". The ALTER TABLE waits for kine's open transactions,
+// and every later read or write of any kine fails. So the fenced table has every write that
+// kine has acknowledged. A Kamaji tenant on MySQL may not rename, lock or drop a table, or
+// create a trigger, but it may do this.
+//
+// # States
+//
+// Each step is atomic, and the next start or export continues from any state:
+//
+//	          fence              import
+//	kine's  ─────────▶  pending ─────────▶  keelson's
+//	 data   ◀─────────          ◀─────────    data
+//	         unfence              export
+//
+// If the table is not fenced and keelson has data that it does not supersede, both may have
+// acknowledged writes. Only the operator can choose, so keelson refuses to start.
+//
+// shared.go and file.go say how "pending" is recorded in a database server and on disk.
+package takeover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// ErrRefused: the state of the data needs a decision by the operator. Retrying does not help.
+var ErrRefused = errors.New("nothing was changed")
+
+func refusef(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}
+
+const (
+	retryPause = time.Second
+	retryLimit = 5 * time.Minute // kine waits this long for its database
+)
+
+// Endpoint is the value of kine's --endpoint. It is used by one goroutine.
+type Endpoint interface {
+	// Take makes keelson's data the current data, and returns the values of --datastore and
+	// --data-dir that serve it. After an error it may be called again.
+	Take(ctx context.Context, log *logrus.Entry) (datastore, dir string, err error)
+
+	// Confirm fails if the data was handed back since Take. A server calls it after it has
+	// opened the data: from then on, HandBack sees that the data is in use.
+	Confirm(ctx context.Context) error
+
+	// HandBack makes kine's table the current data, and returns a line for the user. After
+	// an error or a crash it may be called again.
+	HandBack(ctx context.Context, log *logrus.Entry, opt Export) (string, error)
+
+	// Close releases the endpoint, after the server has stopped.
+	Close() error
+}
+
+// Export are the options of HandBack.
+type Export struct {
+	// Source is the data to write. If it is nil, that is keelson's data at the endpoint.
+	Source snapshot.Source
+
+	Force       bool // replace data that the source may not contain
+	WithoutAuth bool // leave out users and roles, which kine does not have
+}
+
+// Messages that files and database servers have in common.
+const (
+	alreadyKines = "kine's table is current already; nothing was changed"
+	unfencedOnly = "keelson had not imported kine's table yet; kine can use it again"
+	hasData      = "there is data at the destination; --force replaces it for good"
+	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"
+)
+
+// Take calls e.Take until it succeeds, for example while the database starts, an old kine
+// exits, or another replica imports.
+func Take(ctx context.Context, e Endpoint, log *logrus.Entry) (datastore, dir string, err error) {
+	var failingSince time.Time
+	var logged string
+	for {
+		datastore, dir, err = e.Take(ctx, log)
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+		}
+		switch {
+		case err == nil:
+			return datastore, dir, nil
+		case ctx.Err() != nil:
+			return "", "", ctx.Err()
+		case errors.Is(err, ErrRefused), errors.Is(err, snapshot.ErrInvalid), time.Since(failingSince) > retryLimit:
+			return "", "", err
+		case err.Error() != logged:
+			logged = err.Error()
+			log.WithError(err).Warnf("cannot use the endpoint yet; retrying for up to %v", retryLimit)
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// afterStep is called after each change of state. Tests crash there.
+var afterStep = func() {}
+
+// step reports a change of state unless it has failed.
+func step(err error) error {
+	if err == nil {
+		afterStep()
+	}
+	return err
+}
+
+// importer reads kine's table into keelson's data.
+type importer struct {
+	table    *table
+	endpoint string // in the notation of kine.OpenURL
+	options  kine.Options
+	log      *logrus.Entry
+}
+
+// run fences the table and imports it into an import that has begun, and always ends that.
+// Whatever can be checked is checked before the fence, so that kine survives a refusal.
+func (i importer) run(ctx context.Context, to datalog.Import) (err error) {
+	target := &begun{to}
+	defer func() {
+		if target.unused != nil {
+			err = errors.Join(err, to.Abort())
+		}
+	}()
+	if err := i.fence(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	i.options.TakenOver = true
+	src, err := kine.OpenURL(ctx, i.endpoint, i.options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, src.Close()) }()
+	copied, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), neverEmpty{src}, nil)
+	if err := step(err); err != nil {
+		return fmt.Errorf("import kine's table: %w; to return to kine instead, run keelson export --to=kine:ENDPOINT", err)
+	}
+	if copied.Records > 0 {
+		i.log.WithFields(logrus.Fields{"revision": src.State().Revision, "records": copied.Records, "took": time.Since(began).Round(time.Millisecond).String()}).
+			Info("imported kine's table")
+	}
+	return nil
+}
+
+func (i importer) fence(ctx context.Context) error {
+	state, err := i.table.state(ctx)
+	if err != nil {
+		return err
+	}
+	if state == open {
+		if err := i.check(ctx); err != nil {
+			return err
+		}
+		i.log.Info("taking over from kine: any kine that still runs on this data fails from now on")
+		if err := i.table.fence(ctx); err != nil {
+			return err
+		}
+	}
+	return i.table.seed(ctx)
+}
+
+// check fails if the open table cannot be imported.
+func (i importer) check(ctx context.Context) error {
+	if empty, err := i.table.empty(ctx); err != nil || empty {
+		return err
+	}
+	src, err := kine.OpenURL(ctx, i.endpoint, i.options)
+	if err != nil {
+		return err
+	}
+	return src.Close()
+}
+
+// begun is a datalog.Target whose import has begun already.
+type begun struct{ unused datalog.Import }
+
+func (*begun) Check(context.Context) error { return nil }
+
+func (b *begun) Begin(context.Context) (datalog.Import, error) {
+	im := b.unused
+	b.unused = nil
+	return im, nil
+}
+
+// neverEmpty gives a source without records a compaction, so that each import appends to the log.
+type neverEmpty struct{ snapshot.Source }
+
+func (n neverEmpty) State() snapshot.State {
+	state := n.Source.State()
+	if state.Records == 0 {
+		state.Compacted = max(state.Compacted, 1)
+	}
+	return state
+}

@@ -1,0 +1,258 @@
+package takeover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+var quiet = logrus.NewEntry(&logrus.Logger{Out: io.Discard, Formatter: new(logrus.TextFormatter)})
+
+// keys is a source with one put of each key.
+type keys []string
+
+func (k keys) State() snapshot.State { return snapshot.State{Revision: int64(len(k) + 1)} }
+func (keys) Close() error            { return nil }
+
+func (k keys) Records(_ context.Context, fn func(*eventlog.Record) error) error {
+	for i, key := range k {
+		main := int64(i + 2)
+		if err := fn(&eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: main}, CreateRevision: main, Version: 1, Key: []byte(key), Value: []byte{}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// subject is an endpoint. Each method stands for a new process.
+type subject struct {
+	t   *testing.T
+	url string
+}
+
+func (s subject) with(fn func(Endpoint) error) error {
+	e, err := Parse(s.url, Options{})
+	check(s.t, err)
+	defer func() { check(s.t, e.Close()) }()
+	return fn(e)
+}
+
+func (s subject) handBack(opt Export) error {
+	return s.with(func(e Endpoint) error {
+		_, err := e.HandBack(s.t.Context(), quiet, opt)
+		return err
+	})
+}
+
+// take returns keelson's data after a start.
+func (s subject) take() (place datastore.Offline) {
+	s.t.Helper()
+	check(s.t, s.with(func(e Endpoint) error {
+		url, dir, err := e.Take(s.t.Context(), quiet)
+		if err != nil {
+			return err
+		}
+		if place = drivers.Directory(dir); dir == "" {
+			place, err = drivers.Place(url, "")
+		}
+		return errors.Join(err, e.Confirm(s.t.Context()))
+	}))
+	return place
+}
+
+// write stands for the writes of a keelson that has taken over.
+func (s subject) write(k keys) {
+	target, err := s.take().Target(&datastore.Config{Logger: quiet}, true)
+	check(s.t, err)
+	_, err = snapshot.Copy(s.t.Context(), datalog.NewSink(target, datalog.Options{}), k, nil)
+	check(s.t, err)
+}
+
+func (s subject) list(src snapshot.Source, err error) string {
+	s.t.Helper()
+	check(s.t, err)
+	var names []string
+	check(s.t, src.Records(s.t.Context(), func(r *eventlog.Record) error {
+		names = append(names, string(r.Key))
+		return nil
+	}))
+	check(s.t, src.Close())
+	return strings.Join(names, " ")
+}
+
+func (s subject) keelsonHas(want string) {
+	s.t.Helper()
+	if got := s.list(s.take().Source(s.t.Context(), snapshot.Aside{}, quiet)); got != want {
+		s.t.Fatalf("keelson has %q, want %q", got, want)
+	}
+}
+
+// kineHas accepts a table that kine cannot use if orNothing is set.
+func (s subject) kineHas(want string, orNothing bool) {
+	s.t.Helper()
+	src, err := kine.OpenURL(s.t.Context(), s.url, kine.Options{WhileRunning: true})
+	if orNothing && err != nil && strings.Contains(err.Error(), "stale") {
+		return
+	}
+	if got := s.list(src, err); got != want {
+		s.t.Fatalf("kine has %q, want %q", got, want)
+	}
+}
+
+// crashes runs fn, and reports whether it has reached its nth step. A panic ends it there, so
+// only connections and files are closed.
+func crashes(n int, fn func()) (crashed bool) {
+	afterStep = func() {
+		if n--; n == 0 {
+			crashed = true
+			panic("crash")
+		}
+	}
+	defer func() {
+		if afterStep = func() {}; crashed {
+			_ = recover()
+		}
+	}()
+	fn()
+	return false
+}
+
+// TestCrashAtEachStep: after a crash, both a start and an export continue with the current data,
+// and kine never sees stale data.
+func TestCrashAtEachStep(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) func(database string) string{
+		"sqlite": func(t *testing.T) func(string) string {
+			dir := t.TempDir()
+			return func(name string) string { return "sqlite://" + filepath.Join(dir, name) }
+		},
+		"postgres": func(t *testing.T) func(string) string {
+			server := pgtest.ForTest(t, "fsync=off")
+			return func(name string) string { return server.URL(name) }
+		},
+		"mysql": func(t *testing.T) func(string) string {
+			server := mytest.ForTest(t)
+			return func(name string) string { return "mysql://" + server.DSN(name) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			url := start(t)
+			for n, crashed := 1, true; crashed; n++ {
+				s := subject{t, url(fmt.Sprint("new", n))}
+				crashed = crashes(n, func() { s.take() })
+				s.keelsonHas("")
+			}
+			s := subject{t, url("old")}
+			for n, crashed := 1, true; crashed; n++ {
+				crashed = false
+				for _, forward := range []bool{true, false} {
+					resume := func(want string) {
+						s.kineHas(want, true)
+						if !forward {
+							check(t, s.handBack(Export{}))
+							s.kineHas(want, false)
+						}
+						s.keelsonHas(want)
+					}
+					check(t, s.handBack(Export{Source: keys{"of-kine"}, Force: true}))
+					crashed = crashes(n, func() { s.take() }) || crashed
+					resume("of-kine")
+					s.write(keys{"of-kine", "of-keelson"})
+					crashed = crashes(n, func() { check(t, s.handBack(Export{})) }) || crashed
+					resume("of-kine of-keelson")
+				}
+			}
+		})
+	}
+}
+
+// TestStartDuringExport: of a start and an export that overlap, at most one succeeds.
+func TestStartDuringExport(t *testing.T) {
+	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
+	s.write(keys{"a"})
+	check(t, s.with(func(e Endpoint) error {
+		_, _, err := e.Take(t.Context(), quiet)
+		check(t, s.handBack(Export{}))
+		if e.Confirm(t.Context()) == nil {
+			t.Error("keelson serves after the export")
+		}
+		return err
+	}))
+	s.take()
+	afterStep = func() {
+		afterStep = func() {}
+		s.take()
+	}
+	if s.handBack(Export{}) == nil {
+		t.Error("the export succeeds after keelson has started")
+	}
+	if _, err := kine.OpenURL(t.Context(), s.url, kine.Options{WhileRunning: true}); err == nil {
+		t.Error("kine can use its table")
+	}
+	s.keelsonHas("a")
+}
+
+// TestOutsiders: the statements of k0s backup and of vcluster's restore fail after the takeover.
+func TestOutsiders(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "state.db")
+	s := subject{t, "sqlite://" + path}
+	check(t, s.handBack(Export{Source: keys{"a"}}))
+	for _, works := range []bool{true, false} {
+		table, err := openTable(path)
+		check(t, err)
+		_, backup := table.db.Exec("VACUUM INTO ?", filepath.Join(t.TempDir(), "backup"))
+		restore := table.db.QueryRow("SELECT seq FROM SQLITE_SEQUENCE WHERE name = 'kine'").Scan(new(int64))
+		if (backup == nil) != works || (restore == nil) != works {
+			t.Errorf("should work: %v; backup: %v; restore: %v", works, backup, restore)
+		}
+		check(t, table.db.Close())
+		s.keelsonHas("a")
+	}
+}
+
+// TestRefusedKeepsKine: kine's table stays usable if the takeover or an export is refused.
+func TestRefusedKeepsKine(t *testing.T) {
+	server := mytest.ForTest(t)
+	s := subject{t, "mysql://" + server.DSN("kine")}
+	check(t, s.handBack(Export{Source: keys{"a"}}))
+	for _, key := range []string{"ü", "\xff", "\x00", strings.Repeat("x", 631), apiCompactKey} {
+		if err := s.handBack(Export{Source: keys{key}, Force: true}); !errors.Is(err, ErrRefused) {
+			t.Errorf("%q: %v", key, err)
+		}
+		s.kineHas("a", false)
+	}
+	check(t, s.with(func(e Endpoint) error {
+		c, err := e.(shared).server.connect(t.Context(), false)
+		check(t, err)
+		_, err = c.db.Exec("ALTER TABLE kine ADD compressed int")
+		check(t, err)
+		if _, _, err := Take(t.Context(), e, quiet); !errors.Is(err, snapshot.ErrInvalid) {
+			t.Errorf("a table of a newer kine: %v", err)
+		}
+		if state, err := c.table.state(t.Context()); state != open {
+			t.Errorf("the table is in state %d: %v", state, err)
+		}
+		return c.db.Close()
+	}))
+}
