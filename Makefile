@@ -50,18 +50,23 @@ IMAGE ?= bin/keelson-image.tar
 IMAGE_REPOSITORY ?= localhost/keelson
 IMAGE_TAG ?= $(shell sed -n 's/^const Etcd = "\(.*\)"/\1/p' pkg/version/version.go)_keelson-$(VERSION)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+KINE_IMAGE = $(basename $(IMAGE))-kine.tar
+PACK_IMAGE = cd image && go run . -programs $(CURDIR)/bin/image -license $(CURDIR)/LICENSE \
+	-version '$(VERSION)' -commit '$(COMMIT)' -created $(SOURCE_DATE_EPOCH)
 
 .PHONY: image
-image: ## build bin/keelson-image.tar, a container image for amd64 and arm64
+image: ## build bin/keelson-image.tar and bin/keelson-image-kine.tar, container images for amd64 and arm64
 	@set -e; export GOWORK=off CGO_ENABLED=0 GOOS=linux GOFLAGS='-trimpath -buildvcs=false'; \
 	for GOARCH in amd64 arm64; do \
 		export GOARCH; programs=$(CURDIR)/bin/image/$$GOARCH/; \
 		go build -ldflags '$(LDFLAGS)' -o $$programs .; \
 		(cd test/tools/etcd && go build -ldflags '-s -w' -o $$programs go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3); \
+		(cd image && go build -ldflags '-s -w' -o $$programs ./sh); \
 	done
-	@cd image && go run . -programs $(CURDIR)/bin/image -license $(CURDIR)/LICENSE -out $(abspath $(IMAGE)) \
-		-tag '$(IMAGE_REPOSITORY)/etcd:$(IMAGE_TAG)' -version '$(VERSION)' -commit '$(COMMIT)' -created $(SOURCE_DATE_EPOCH)
+	@$(PACK_IMAGE) -out $(abspath $(IMAGE)) -tag '$(IMAGE_REPOSITORY)/etcd:$(IMAGE_TAG)'
+	@$(PACK_IMAGE) -out $(abspath $(KINE_IMAGE)) -tag '$(IMAGE_REPOSITORY)/kine:$(VERSION)' -kine
 	@echo '$(IMAGE): $(IMAGE_REPOSITORY)/etcd:$(IMAGE_TAG)'
+	@echo '$(KINE_IMAGE): $(IMAGE_REPOSITORY)/kine:$(VERSION)'
 
 .PHONY: image-name
 image-name: ## print the name of the image that make image builds
@@ -76,6 +81,7 @@ CHECKSUMS = cd bin/release && LC_ALL=C sh -c 'sha256sum -- keelson*' > SHA256SUM
 release: image $(NFPM) $(CYCLONEDX) ## build archives, packages, the image and checksums for all platforms, into bin/release
 	CYCLONEDX='$(CYCLONEDX)' $(RELEASE) $(PLATFORMS)
 	cp $(IMAGE) bin/release/keelson-image.tar
+	cp $(KINE_IMAGE) bin/release/keelson-image-kine.tar
 	$(CHECKSUMS)
 
 .PHONY: packages
@@ -266,6 +272,10 @@ test-restore: ## restore snapshots of a real etcd with keelson, into SQLite, Pos
 .PHONY: test-snapshot
 test-snapshot: ## take snapshots of keelson with etcdctl, and start etcd from them
 	$(MAKE) -C test snapshot
+
+.PHONY: test-kine
+test-kine: ## test keelson in kine's place, beside a real kine and kube-apiserver
+	$(MAKE) -C test kine
 
 .PHONY: test-apiserver
 test-apiserver: ## test a real kube-apiserver and kubectl on keelson

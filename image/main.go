@@ -39,6 +39,7 @@ type options struct {
 	version  string
 	commit   string
 	created  int64
+	kine     bool // the image replaces kine's
 }
 
 func main() {
@@ -51,6 +52,7 @@ func main() {
 	flag.StringVar(&o.version, "version", "", "keelson's version")
 	flag.StringVar(&o.commit, "commit", "", "keelson's commit")
 	flag.Int64Var(&o.created, "created", 0, "date of the image, as a Unix time")
+	flag.BoolVar(&o.kine, "kine", false, "build the image that replaces kine's; the programs include sh")
 	flag.Parse()
 	if err := build(o); err != nil {
 		log.Fatalf("image: %v", err)
@@ -95,6 +97,9 @@ func writeLayout(dir string, o options) (tarball.Manifest, error) {
 	)
 	for i, arch := range architectures {
 		img, err := newImage(arch, o)
+		if err == nil && o.kine {
+			img, err = inKinesPlace(img, filepath.Join(o.programs, arch))
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", arch, err)
 		}

@@ -24,3 +24,4 @@ jobs:
         run: |
           skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<< "$GITHUB_TOKEN"
           skopeo copy --all oci-archive:bin/keelson-image.tar "docker://$(make -s image-name)"
+          skopeo copy --all oci-archive:bin/keelson-image-kine.tar "docker://$IMAGE_REPOSITORY/kine:$GITHUB_REF_NAME"

@@ -47,7 +47,7 @@ func TestImage(t *testing.T) {
 	dir := harness.TempDir(t)
 	file := filepath.Join(dir, "image.tar")
 	makeImage(t, root, file)
-	a := open(t, file, filepath.Join(dir, "archive"))
+	a := open(t, file, filepath.Join(dir, "archive"), imageName(release))
 	for _, arch := range []string{"amd64", "arm64"} {
 		t.Run(arch, func(t *testing.T) {
 			fs := filepath.Join(dir, arch)
@@ -65,6 +65,11 @@ func TestImage(t *testing.T) {
 			})
 		})
 	}
+	t.Run("kine", func(t *testing.T) {
+		a := open(t, filepath.Join(dir, "image-kine.tar"), filepath.Join(dir, "kine-archive"), "localhost/keelson/kine:"+release)
+		fs := filepath.Join(dir, "kine")
+		inKinesPlace(t, container{fs: fs, config: a.unpack(t, runtime.GOARCH, fs)})
+	})
 	t.Run("again", func(t *testing.T) {
 		elsewhere := filepath.Join(dir, "checkout")
 		check(t, os.Mkdir(elsewhere, 0o755))
@@ -103,7 +108,7 @@ type archive struct {
 	index descriptor
 }
 
-func open(t *testing.T, file, dir string) archive {
+func open(t *testing.T, file, dir, want string) archive {
 	t.Helper()
 	f, err := os.Open(file)
 	check(t, err)
@@ -117,7 +122,7 @@ func open(t *testing.T, file, dir string) archive {
 		t.Fatalf("the archive has %d images", len(index.Manifests))
 	}
 	a := archive{dir: dir, index: index.Manifests[0]}
-	if name := a.index.Annotations["io.containerd.image.name"]; name != imageName(release) {
+	if name := a.index.Annotations["io.containerd.image.name"]; name != want {
 		t.Errorf("the image is called %q", name)
 	}
 	return a
@@ -195,8 +200,7 @@ func (a archive) inDockersList(t *testing.T, digests []string) {
 	t.Errorf("manifest.json has no image of %s: %s", want, content)
 }
 
-// extract unpacks the kinds of entries that the image has: directories, files and hard
-// links.
+// extract unpacks the kinds of entries that the image has: directories, files and links.
 func extract(t *testing.T, from io.Reader, dir string) {
 	t.Helper()
 	check(t, os.MkdirAll(dir, 0o755))
@@ -213,6 +217,8 @@ func extract(t *testing.T, from io.Reader, dir string) {
 			check(t, os.Chmod(path, header.FileInfo().Mode()))
 		case tar.TypeLink:
 			check(t, os.Link(filepath.Join(dir, header.Linkname), path))
+		case tar.TypeSymlink:
+			check(t, os.Symlink(header.Linkname, path))
 		case tar.TypeReg:
 			check(t, os.MkdirAll(filepath.Dir(path), 0o755)) // the archive does not list directories
 			f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, header.FileInfo().Mode())
