@@ -16,7 +16,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "version"}
+var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "kine", "version"}
 
 // runBy names the test that runs all the commands of a page.
 var runBy = map[string]struct{ file, name string }{
@@ -42,6 +42,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/continuous-backup.md": {"pkg/cmd/continuous_test.go", "TestContinuousBackupPage"},
 
 	"docs/kubernetes/managed-postgres.md": {"test/docs/kubernetes_test.go", "TestManagedPostgresPage"},
+	"docs/kine.md":                        {"test/docs/kine_test.go", "TestKinePage"},
 	"docs/kubernetes/k3s.md":              {"test/docs/kubernetes_test.go", "TestK3sPage"},
 	"docs/kubernetes/kind.md":             {"test/packages/kubernetes_test.go", "TestKindPage"},
 	"docs/kubernetes/minikube.md":         {"test/packages/kubernetes_test.go", "TestMinikubePage"},
@@ -58,6 +59,7 @@ var foreign = map[string]string{
 	"etcd-servers":             "kube-apiserver",
 	"ignore-preflight-errors":  "kubeadm",
 	"interactive":              "etcdctl",
+	"kine-image":               "Kamaji",
 	"patches":                  "kubeadm",
 	"tracing-config-file":      "kube-apiserver",
 	"user":                     "docker",
@@ -71,7 +73,7 @@ var (
 	variable = regexp.MustCompile(`\bKEELSON_([A-Z0-9_]*[A-Z0-9])\b`)
 	// invoked matches a keelson command and its flags; the command may have several
 	// words.
-	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|repair|get|ls|top|log|diff|undelete|web|version)\b)*)((?: [^\x60|#;&]*)?)`)
+	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|repair|get|ls|top|log|diff|undelete|web|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
 )
 
 // flagsOf returns the flags that the help of a command lists, and the help.

@@ -36,7 +36,16 @@ func TestK3sPage(t *testing.T) {
 	m.Run(page.Take(t, first, "echo"))
 	written, err := os.ReadFile(m.Path("/etc/rancher/k3s/config.yaml"))
 	check(t, err)
-	for _, file := range []string{strings.ReplaceAll(string(written), m.Root, ""), page.File(t, other)} {
+	var elections map[string][]string
+	check(t, yaml.Unmarshal([]byte(page.File(t, "Fewer writes on a single server")), &elections))
+	for _, name := range []string{"kube-controller-manager-arg", "kube-scheduler-arg", "kube-cloud-controller-manager-arg"} {
+		if !slices.Equal(elections[name], []string{"leader-elect=false"}) {
+			t.Errorf("%s is %q", name, elections[name])
+		}
+	}
+	// RKE2 has the same settings, and one for its static pod.
+	rke2, _, _ := strings.Cut(docspage.Open(t, "docs/kubernetes/rke2.md").File(t, "RKE2"), "kube-apiserver-extra-mount")
+	for _, file := range []string{strings.ReplaceAll(string(written), m.Root, ""), page.File(t, other), strings.ReplaceAll(rke2, "/rke2/", "/k3s/")} {
 		var settings map[string]string
 		check(t, yaml.Unmarshal([]byte(file), &settings))
 		for name := range settings {
