@@ -8,6 +8,47 @@ import (
 	"time"
 )
 
+// joinWithToken starts a cluster, replaces a disk, and then replaces a machine.
+func (ms *machines) joinWithToken() {
+	t, page, a, b, c, d := ms.t, ms.page, ms.all["a"], ms.all["b"], ms.all["c"], ms.all["d"]
+	a.Run(page.Take(t, clusterToken, "keelson token"))
+	if mode := a.Run("stat -c %a token"); mode != "600\n" {
+		t.Errorf("the token file has the mode %s", mode)
+	}
+	starts := map[*machine]string{}
+	for _, m := range []*machine{a, b, c, d} {
+		if m != a {
+			link(t, a.Path("token"), m.Path("token"))
+		}
+		socket := "unix://" + m.Path("client.sock") // the machines would share the default port
+		m.Setenv("KEELSON_LISTEN_CLIENT_URLS", socket)
+		m.Setenv("ETCDCTL_ENDPOINTS", socket)
+		m.Setenv("KEELSON_NAME", m.name)
+		m.Setenv("KEELSON_DATA_DIR", "data")
+		if m != d {
+			starts[m] = page.Take(t, clusterToken, "keelson --listen-peer-urls")
+			m.server = m.Serve(starts[m])
+		}
+	}
+	a.members("a", "b", "c")
+	c.Run("etcdctl put first 1")
+	out, _ := b.Try(page.Take(t, clusterToken, "keelson status")) // its verdict depends on this machine's load and disk
+	if !regexp.MustCompile(`(?ms)^\s*c\b`).MatchString(out) {
+		t.Errorf("the status lacks the node c:\n%s", out)
+	}
+
+	b.server.Kill()
+	b.Run("rm -r data")
+	b.Serve(starts[b])
+	b.has("first")
+
+	c.server.Kill()
+	a.Run(strings.Replace(page.Take(t, clusterReplace, "keelson member remove"), "<name>", "c", 1))
+	d.Serve(strings.Replace(starts[c], c.address, d.address, 1))
+	d.members("a", "b", "d")
+	d.has("first")
+}
+
 // restarts restarts the nodes one by one, and then all at once.
 func (ms *machines) restarts(start string) {
 	t, page, a := ms.t, ms.page, ms.all["a"]
@@ -48,12 +89,12 @@ func (m *machine) systemctl(command, service string) {
 
 // replaces loses c for good and replaces it by d. c, which was removed, must be refused.
 func (ms *machines) replaces(start, add, promote string) {
-	t, page, a, c, d := ms.t, ms.page, ms.all["a"], ms.all["c"], ms.all["d"]
+	t, a, c, d := ms.t, ms.all["a"], ms.all["c"], ms.all["d"]
 	c.server.Kill()
 	a.Run("etcdctl put second 2")
 	id := a.members("a", "b", "c")["c"].id
-	a.repeat(strings.Replace(page.Take(t, clusterReplace, "etcdctl member remove"), "<id>", id, 1), "unhealthy cluster")
-	a.repeat(page.Take(t, clusterReplace, "etcdctl member add d"), "unhealthy cluster")
+	a.repeat("etcdctl member remove "+id, "unhealthy cluster")
+	a.repeat("etcdctl member add d --learner --peer-urls=https://10.0.0.4:2380", "unhealthy cluster")
 	d.serve(d.joins(add, start))
 	a.promote(promote, a.members("a", "b", "d?")["d"].id)
 	a.members("a", "b", "d")
@@ -109,7 +150,7 @@ func (ms *machines) grows(start, add, promote string) {
 	a.Run(page.Take(t, clusterGrow, "etcdctl member add"))
 	b.serve(b.joins(add, start))
 	id := a.members("a", "b?")["b"].id
-	if out := a.Run(page.Take(t, clusterGrow, "etcdctl member list")); !strings.Contains(out, id+", started, b, ") {
+	if out := a.Run("etcdctl member list"); !strings.Contains(out, id+", started, b, ") {
 		t.Errorf("the members are %s", out)
 	}
 	a.promote(promote, id)

@@ -10,8 +10,10 @@ import (
 
 // The sections of docs/cluster.md.
 const (
-	clusterStart    = "Start a cluster"
-	clusterGrow     = "Grow from one node"
+	clusterToken    = "Start a cluster"
+	clusterSame     = "Identical settings"
+	clusterStart    = "With etcd's flags"
+	clusterGrow     = "Add a node by hand"
 	clusterReplace  = "Replace a lost node"
 	clusterDamaged  = "Replace the damaged node"
 	clusterRescue   = "Rescue the only node"
@@ -34,7 +36,12 @@ func TestClusterPage(t *testing.T) {
 	page.Leave(t, "TestWALDir of pkg/cmd runs it", clusterLog, "keelson check")
 	page.Leave(t, "TestSaveOfNode of pkg/cmd tests what it refuses", clusterDisk, "keelson snapshot save --data-dir")
 	promote := page.Take(t, clusterGrow, "etcdctl member promote")
+	page.Leave(t, "TestStatefulSet of test/cluster runs it, with DNS and an address for each node", clusterSame, "keelson")
 
+	t.Run("token", func(t *testing.T) {
+		t.Parallel()
+		newMachines(t, page, "a", "b", "c", "d").joinWithToken()
+	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		ms := newMachines(t, page, "a", "b", "c", "d")
