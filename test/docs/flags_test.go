@@ -16,7 +16,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "kine", "version"}
+var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "kine", "token", "version"}
 
 // runBy names the test that runs all the commands of a page.
 var runBy = map[string]struct{ file, name string }{
