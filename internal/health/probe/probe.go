@@ -134,15 +134,15 @@ func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report,
 	switch code := status.Code(err); {
 	case err == nil:
 	case code == codes.Unimplemented, code == codes.Unavailable: // package remote explains why a connection fails
-		if r, err = askOlder(ctx, c); err != nil && !isRefusal(err) {
+		if r, err = askOlder(ctx, c); err != nil && refusal(err) == nil {
 			return nil, err
 		}
 	case code == codes.DeadlineExceeded:
 		err = errors.New("no answer in time: the server is paused, overloaded or unreachable")
 	}
 	switch {
-	case isRefusal(err):
-		return nil, fmt.Errorf("%s: %w: %w", endpoint, ErrLogin, rpctypes.Error(err))
+	case refusal(err) != nil:
+		return nil, fmt.Errorf("%s: %w: %w", endpoint, ErrLogin, refusal(err))
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", endpoint, err)
 	}
@@ -150,9 +150,14 @@ func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report,
 	return r, nil
 }
 
-func isRefusal(err error) bool {
-	return slices.ContainsFunc([]error{rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserNotFound},
-		func(refusal error) bool { return errors.Is(rpctypes.Error(err), refusal) })
+// refusal returns the reason if err says that the server has refused the caller, or else nil.
+func refusal(err error) error {
+	for _, reason := range []error{rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserNotFound} {
+		if errors.Is(rpctypes.Error(err), reason) {
+			return reason
+		}
+	}
+	return nil
 }
 
 func askForReport(ctx context.Context, c remote.Config) (*health.Report, error) {
