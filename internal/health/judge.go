@@ -81,6 +81,9 @@ func (r *Report) judgeCluster() {
 			n.Lag = new(committed - min(committed, n.Applied))
 		}
 	}
+	if r.judgeWitness() {
+		return
+	}
 	voters := r.count((*Node).Votes)
 	majority := voters/2 + 1
 	answering := r.count(func(n *Node) bool { return n.Votes() && n.State == Up })
@@ -301,8 +304,8 @@ func (r *Report) addNotes() {
 	if r.Datastore == "memory" {
 		r.Notes = append(r.Notes, "The data is in memory only, and is lost when the server stops.")
 	}
-	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 {
-		r.Notes = append(r.Notes, "A cluster of two voting nodes stops when either fails.")
+	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
+		r.Notes = append(r.Notes, "A cluster of two voting nodes stops when either fails. To change that, add a witness: see docs/two-nodes.md.")
 	}
 	versions := make(map[string]bool)
 	for _, n := range r.Nodes {

@@ -97,6 +97,7 @@ type Node struct {
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
+	Witness      *Witness             `json:"witness,omitempty"`
 }
 
 // Disk is the file system of a data directory.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/witness"
 )
 
 // The gRPC method that returns a Report. Its request is a BoolValue, which is true to leave
@@ -70,6 +71,7 @@ type Reporter struct {
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
 	Members func() []*pb.Member
 	Conn    func(id uint64) *grpc.ClientConn
+	Witness func(context.Context) witness.State
 
 	// Only on a shared database.
 	Roster func() driver.Roster
@@ -98,9 +100,14 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	}
 	reading, stop := share(ctx, 0.8) // leaves time for the roster
 	defer stop()
+	var w witness.State
+	if p.Witness != nil {
+		asking.Go(func() { w = p.Witness(reading) })
+	}
 	self.TimeRead(reading, p.Fence)
 	metrics, err := p.read(&self)
 	asking.Wait()
+	self.Witness = witnessOf(w)
 	if err != nil {
 		return nil, err
 	}

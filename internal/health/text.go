@@ -21,6 +21,9 @@ func (r *Report) Summary() []Line {
 		return nil
 	}
 	lines := []Line{{"Failures", r.tolerance()}, {"Size", r.size()}, {"Alarms", r.alarmList()}, {"Certificates", r.firstExpiry()}}
+	if n := r.withWitness((*Witness).votes); n != nil {
+		lines = append(lines, Line{"Witness", n.Witness.Location})
+	}
 	if n := r.shipper(); n != nil {
 		text := "not being shipped"
 		if c := n.Continuous; c.Active && !c.Conflict {

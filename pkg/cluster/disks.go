@@ -51,7 +51,8 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	disks := n.peers.Disks(ctx)
 	disks[n.id.Node] = log.Disk()
 	var full []uint64
-	var names []string             // of these
+	var names []string // of these
+
 	voters := usableWitnesses(log) // which stores no entries, and so has room
 	room, up := voters, voters
 	for _, m := range log.Members().Members {

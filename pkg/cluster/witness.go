@@ -236,3 +236,16 @@ func (n witnessMetrics) Collect(ch chan<- prometheus.Metric) {
 func (n *Node) wantsWitness() bool {
 	return n.set.Witness != "" && n.set.Witness != witness.None && len(n.voters()) == 2
 }
+
+// CheckWitness reads the witness's record, for keelson status. If the cluster lacks the witness
+// that this node asks for, the result has its location and no ID.
+func (n *Node) CheckWitness(ctx context.Context) witness.State {
+	s := n.newest().WitnessState(ctx, true)
+	if s.ID == 0 && n.wantsWitness() {
+		s.Location = n.set.Witness
+		if problem := n.witness.problem.Load(); problem != nil {
+			s.Err = errors.New(*problem)
+		}
+	}
+	return s
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/witness"
 )
 
 // driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
@@ -18,6 +19,7 @@ type (
 	hasRoster interface{ Roster() driver.Roster }
 	hasPeers  interface {
 		PeerConn(id uint64) *grpc.ClientConn
+		CheckWitness(ctx context.Context) witness.State
 	}
 )
 
@@ -48,7 +50,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
-			p.Conn = n.PeerConn
+			p.Conn, p.Witness = n.PeerConn, n.CheckWitness
 		}
 	}
 	return p

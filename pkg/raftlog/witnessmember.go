@@ -115,7 +115,8 @@ func (l *Log) WitnessState(ctx context.Context, check bool) witness.State {
 	}
 	state := witness.State{Member: link.Member}
 	if check {
-		_, state.Err = l.node.access(ctx, link, nil)
+		r, err := l.node.access(ctx, link, nil)
+		state.Pin, state.Err = r.Pin, err
 	} else if err := link.problem.Load(); err != nil {
 		state.Err = *err
 	}

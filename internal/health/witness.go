@@ -1,0 +1,96 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/witness"
+)
+
+// Witness is what one node knows of its cluster's witness.
+type Witness struct {
+	Location string `json:"location"`
+	Votes    bool   `json:"votes"`               // false: the node has --witness, but the cluster has none yet
+	Alone    bool   `json:"running_alone"`       // this node leads, and the other could not take over
+	PinnedTo string `json:"pinned_to,omitempty"` // ID of the node that ran alone last, if the record still names it
+	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
+}
+
+func witnessOf(s witness.State) *Witness {
+	if s.Location == "" {
+		return nil
+	}
+	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone}
+	if s.Pin != 0 {
+		w.PinnedTo = FormatID(s.Pin)
+	}
+	if s.Err != nil {
+		w.Error = s.Err.Error()
+	}
+	return w
+}
+
+// withWitness returns a node whose Witness satisfies is, or nil.
+func (r *Report) withWitness(is func(*Witness) bool) *Node {
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Witness != nil && is(n.Witness) }); i >= 0 {
+		return &r.Nodes[i]
+	}
+	return nil
+}
+
+func (w *Witness) votes() bool  { return w.Votes }
+func (w *Witness) usable() bool { return w.Votes && w.Error == "" }
+
+// judgeWitness reports whether the cluster has a witness. It then stands in for the rules about
+// a majority of the nodes.
+func (r *Report) judgeWitness() bool {
+	if r.withWitness((*Witness).votes) == nil {
+		r.judgeMissingWitness()
+		return false
+	}
+	alone := r.withWitness(func(w *Witness) bool { return w.Alone })
+	if alone != nil {
+		r.add("alone", alone, alone.Label()+" is running alone: new writes have one copy, and there is no failover.",
+			"Bring the other node back, and do not cut this one's power until then. This clears a few seconds after that node has caught up.")
+	}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.Witness != nil && n.Witness.Votes && n.Witness.Error != "" {
+			r.add("witness", n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
+				"Restore its access to "+n.Witness.Location+". If that storage is lost, restart one node after the other with a new --witness.")
+		}
+	}
+	ready := r.count(func(n *Node) bool {
+		return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) && n.Witness != nil && n.Witness.usable()
+	})
+	if r.count(func(n *Node) bool { return n.Votes() && n.State == Unknown }) == 0 {
+		if r.Tolerates = new(0); ready == 2 && alone == nil {
+			r.Tolerates = new(1)
+		}
+	}
+	if !r.Serving() {
+		r.judgeNoLeader()
+	}
+	return true
+}
+
+// judgeNoLeader says why the nodes that answer cannot continue with the witness.
+func (r *Report) judgeNoLeader() {
+	if n := r.withWitness(func(w *Witness) bool { return w.PinnedTo != "" }); n != nil {
+		if pinned := r.Node(n.Witness.PinnedTo); pinned != nil && pinned.State != Up {
+			r.add("no-majority", nil, fmt.Sprintf("%s ran alone last and may have writes that %s lacks, so %[2]s does not take over.", pinned.Label(), n.Label()),
+				fmt.Sprintf(`Start %s with its own data, and check the network to it. Only if it is lost for good, see "What it cannot survive" in docs/two-nodes.md.`, pinned.Label()))
+			return
+		}
+	}
+	r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
+		"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the other one and the witness.")
+}
+
+func (r *Report) judgeMissingWitness() {
+	const text, next = "The witness has not been added, so the cluster stops when either node fails", "Run both nodes with the same --witness and with access to it. It is then added within seconds."
+	if n := r.withWitness(func(w *Witness) bool { return w.Error != "" }); n != nil {
+		r.add("no-witness", nil, text+": "+n.Witness.Error+".", next)
+	} else if r.withWitness(func(*Witness) bool { return true }) != nil {
+		r.add("no-witness", nil, text+".", next)
+	}
+}

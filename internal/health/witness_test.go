@@ -1,0 +1,38 @@
+package health
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestJudgeWitness(t *testing.T) {
+	well := Witness{Location: "/share", Votes: true}
+	up := func(id string, serving bool, w Witness) Node {
+		return Node{ID: id, Name: id, Role: Follower, State: Up, Serving: serving, Complete: true, Witness: &w}
+	}
+	down := Node{ID: "b", Name: "b", Role: Voter, State: Down}
+	for name, c := range map[string]struct {
+		a, b      Node
+		tolerates int
+		problems  []string
+	}{
+		"well":                 {up("a", true, well), up("b", true, well), 1, nil},
+		"an old pin":           {up("a", true, Witness{Votes: true, PinnedTo: "a"}), up("b", true, well), 1, nil},
+		"alone":                {up("a", true, Witness{Votes: true, Alone: true}), down, 0, []string{"alone", "down"}},
+		"the peer is back":     {up("a", true, Witness{Votes: true, Alone: true}), up("b", true, well), 0, []string{"alone"}},
+		"no access":            {up("a", true, well), up("b", true, Witness{Votes: true, Error: "denied"}), 0, []string{"witness"}},
+		"not added":            {up("a", true, Witness{Error: "flags differ"}), up("b", true, Witness{}), 0, []string{"no-witness"}},
+		"the pinned node died": {up("a", false, Witness{Votes: true, PinnedTo: "b"}), down, 0, []string{"no-majority", "down"}},
+		"an election":          {up("a", false, well), down, 0, []string{"no-leader", "down"}},
+	} {
+		r := Report{Datastore: Cluster, Nodes: []Node{c.a, c.b}}
+		r.Judge()
+		var codes []string
+		for _, p := range r.Problems {
+			codes = append(codes, p.Code)
+		}
+		if !slices.Equal(codes, c.problems) || *r.Tolerates != c.tolerates || len(r.Notes) > 0 {
+			t.Errorf("%s: tolerates %d, with %+v and %q", name, *r.Tolerates, r.Problems, r.Notes)
+		}
+	}
+}
