@@ -125,6 +125,9 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 	}
 	best, err := c.newest(ctx, primaries)
 	if err == nil {
+		err = c.checkCompacted(ctx, best, primaries)
+	}
+	if err == nil {
 		err = c.checkInUse(ctx, best, primaries)
 	}
 	if err != nil || c.trusts(best) {
@@ -144,6 +147,25 @@ func (c *comparison) choose(ctx context.Context, states []*hostState) (*hostStat
 		}
 	}
 	return best, c.checkUnreadable(best, states)
+}
+
+// checkCompacted refuses to leave a working host for best if best has compacted the newest
+// batch that the log has seen. best may continue that batch, or be an old primary without it.
+func (c *comparison) checkCompacted(ctx context.Context, best *hostState, primaries []*hostState) error {
+	i := slices.IndexFunc(primaries, func(h *hostState) bool { return h.host == c.current && h.complete })
+	position := int64(c.seen.Seen.Position)
+	if i < 0 || primaries[i] == best || !best.complete || position == 0 || position >= best.head.Position {
+		return nil
+	}
+	var l Lineage
+	if err := best.QueryRow(ctx, c.Lineage, position).Scan(&l.Epoch, &l.Batch); err != nil || len(l.Batch) > 0 {
+		return err
+	}
+	if same, err := c.contains(ctx, primaries[i], best); same || err != nil { // nodes of one cluster
+		return err
+	}
+	return fmt.Errorf("database hosts %v and %v both accept writes and may have diverged, but %s has compacted the records that would show it: "+
+		"stop every host except the real primary", primaries[i], best, best.host)
 }
 
 // losesWrites reports whether using h gives up writes that the log has seen. In a newer epoch

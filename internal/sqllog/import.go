@@ -155,7 +155,7 @@ func (im *Importer) Finish(ctx context.Context, head eventlog.Head) error {
 	if err == nil {
 		err = im.tx.Commit(ctx)
 		if err != nil && !errors.Is(err, eventlog.ErrUnknown) && !l.Errors.Class(err).NotDone {
-			err = fmt.Errorf("%w: the connection was lost during the commit; check whether the data is there: %w", eventlog.ErrUnknown, err)
+			err = fmt.Errorf("%w: the commit was not confirmed; check whether the data is there: %w", eventlog.ErrUnknown, err)
 		}
 	}
 	return errors.Join(err, im.Abort())

@@ -98,6 +98,42 @@ func TestGroupReplication(t *testing.T) {
 	}
 }
 
+// TestMemberOutsideGroup: a writable member is refused until it joins its group or gives up the
+// plugin. The check needs no global privilege.
+func TestMemberOutsideGroup(t *testing.T) {
+	programsIn(t, mytest.BinEnv)
+	s := mytest.ForTest(t, "server-id=1", "gtid-mode=ON", "enforce-gtid-consistency=ON", "plugin-load-add=group_replication.so",
+		"group-replication-start-on-boot=OFF", "group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa",
+		"group-replication-local-address=127.0.0.1:"+servertest.FreePort(t), "group-replication-bootstrap-group=ON")
+	d := administer(t, "mysql", s.DSN(""))
+	d.exec(t, "CREATE USER plain", "GRANT ALL ON d.* TO plain")
+	open := func() error {
+		at := strings.Replace(s.URL("d"), mytest.User+":"+mytest.Password, "plain", 1)
+		log, err := mysql.Open(t.Context(), mysql.Options{URL: at, Logger: sharedtest.Quiet()})
+		if err != nil {
+			return err
+		}
+		return log.Close()
+	}
+	follow := func(advice string) {
+		retryUntil(t, func() error {
+			err := open()
+			if err == nil {
+				t.Fatal("a member outside its group is used")
+			}
+			if strings.Contains(err.Error(), advice) {
+				return nil
+			}
+			return err
+		})
+		d.exec(t, advice)
+		retryUntil(t, open)
+	}
+	follow("START GROUP_REPLICATION")
+	d.exec(t, "STOP GROUP_REPLICATION", "SET GLOBAL read_only = OFF")
+	follow("UNINSTALL PLUGIN group_replication")
+}
+
 // TestReadOnlySchema: MySQL's READ ONLY database refuses writes for certain, and fails Head.
 func TestReadOnlySchema(t *testing.T) {
 	programsIn(t, mytest.BinEnv)

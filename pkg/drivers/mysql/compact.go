@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -11,8 +12,13 @@ const (
 	// before; each counts only what still exists.
 	lockKept = "SELECT freed FROM keelson_kept WHERE id = 1 FOR UPDATE"
 
-	selectDeleted = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM keelson_log FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN "
-	deleteRecords = "DELETE l FROM keelson_log l FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN " // only this form takes a hint
+	// deleteBytes limits a transaction. The binary log gets the whole deleted rows, and
+	// Group Replication refuses more than 150 MB by default.
+	deleteBytes = 8 << 20
+
+	selectDeleted = "SELECT COALESCE(MAX(seq), 0), COUNT(*), COALESCE(SUM(bytes), 0) FROM (SELECT seq, bytes, SUM(bytes) OVER (ORDER BY seq) AS total" +
+		" FROM keelson_log FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN (%s)) p WHERE total - bytes < ?"
+	deleteRecords = "DELETE l FROM keelson_log l FORCE INDEX (PRIMARY) WHERE seq > 0 AND seq IN (%s) AND seq <= ?" // only this form takes a hint
 	updateKept    = "UPDATE keelson_kept SET floor = GREATEST(floor, ?), deleted = deleted + ?, freed = freed + ? WHERE id = 1"
 
 	reportReader = "INSERT INTO keelson_reader (instance, seq, at) VALUES (?, ?, UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE seq = VALUES(seq), at = VALUES(at)"
@@ -27,21 +33,31 @@ const (
 )
 
 func (c conn) Delete(ctx context.Context, seqs []int64) (int64, error) {
-	in := "(" + numbers(seqs) + ")"
-	var freed, newest, records, bytes int64
-	err := c.Transaction(ctx, func() error {
+	for in := numbers(seqs); ; {
+		freed, bytes, err := c.deleteSome(ctx, in)
+		if err != nil || bytes < deleteBytes {
+			return freed + bytes, err
+		}
+	}
+}
+
+// deleteSome deletes the oldest of the listed records, until they reach deleteBytes. It returns
+// the bytes that were freed before, and now.
+func (c conn) deleteSome(ctx context.Context, in string) (freed, bytes int64, err error) {
+	var newest, records int64
+	err = c.Transaction(ctx, func() error {
 		if err := c.QueryRow(ctx, lockKept).Scan(&freed); err != nil {
 			return err
 		}
-		if err := c.QueryRow(ctx, selectDeleted+in).Scan(&newest, &records, &bytes); err != nil || records == 0 {
+		if err := c.QueryRow(ctx, fmt.Sprintf(selectDeleted, in), deleteBytes).Scan(&newest, &records, &bytes); err != nil || records == 0 {
 			return err
 		}
-		if err := c.Exec(ctx, deleteRecords+in); err != nil {
+		if err := c.Exec(ctx, fmt.Sprintf(deleteRecords, in), newest); err != nil {
 			return err
 		}
 		return c.Exec(ctx, updateKept, newest, records, bytes)
 	})
-	return freed + bytes, err
+	return freed, bytes, err
 }
 
 func (c conn) Report(ctx context.Context, seq int64, _ bool) (others int, err error) {

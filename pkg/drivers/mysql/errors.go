@@ -49,6 +49,10 @@ var errReadOnly = errors.New("the database is read-only")
 // errNotReady is the error of a node that is not connected to its Galera Cluster.
 var errNotReady = errors.New("the node is not connected to a majority of its Galera Cluster")
 
+// errOutsideGroup is the error of a writable server whose Group Replication is stopped.
+var errOutsideGroup = errors.New("the server is not online in a majority of its Group Replication group, so its writes would not reach the group: " +
+	"if it has left the group, run START GROUP_REPLICATION, or UNINSTALL PLUGIN group_replication to use it alone")
+
 // Error numbers, which are the same in MySQL and MariaDB unless a comment names one of
 // them.
 const (
@@ -71,6 +75,8 @@ const (
 	codeShutdown       = 1053
 	codePacket         = 1153
 	codeStatementMode  = 1665 // binlog_format=STATEMENT
+	codeFunctionInit   = 1123 // a plugin's function refuses to run
+	codeHookFailed     = 3100 // Group Replication has refused a commit
 	codeNotReady       = 1047 // a node that is not connected to its Galera Cluster
 )
 
@@ -98,7 +104,7 @@ var transientCodes = map[uint16]bool{
 	codeTooManyOfUser: true, codeUserLimit: true,
 	1317: true, 1927: true, 1969: true, 3024: true, // interrupted by an administrator or a limit
 	1412: true, 1615: true, // the table was rebuilt
-	3032: true, 3100: true, 3168: true, // offline, or not in its group yet
+	3032: true, codeHookFailed: true, 3168: true, // offline, or not in its group yet
 	3101: true, 3796: true, 3797: true, 3798: true, // Group Replication: a conflict, or no majority
 	8005: true, 9001: true, 9002: true, 9005: true, 9007: true, // TiDB
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -82,7 +83,11 @@ func (im importTx) SetClusterID(ctx context.Context, id string) error {
 }
 
 func (im importTx) Commit(ctx context.Context) error {
-	return im.Exec(context.WithoutCancel(ctx), "COMMIT")
+	err := im.Exec(context.WithoutCancel(ctx), "COMMIT")
+	if isCode(err, codeHookFailed) {
+		return fmt.Errorf("the old and new data together may exceed group_replication_transaction_size_limit; the server's log has the cause: %w", err)
+	}
+	return err
 }
 
 func (im importTx) Close() {

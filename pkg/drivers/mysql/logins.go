@@ -1,34 +1,47 @@
 package mysql
 
 import (
+	"crypto/tls"
 	"database/sql/driver"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 )
 
-// The pause before a refused password is sent again doubles between these limits.
+// The pause before a refused login is repeated doubles between these limits.
 const (
 	minLoginPause = 2 * time.Second
 	maxLoginPause = time.Minute
 )
 
 // logins spaces out attempts with a refused password, since max_password_errors and
-// FAILED_LOGIN_ATTEMPTS lock the account. A new password is tried at once.
+// FAILED_LOGIN_ATTEMPTS lock the account. It does the same for handshakes that keelson aborts,
+// since max_connect_errors blocks the whole machine. A new password or CA is tried at once.
 type logins struct {
 	mu      sync.Mutex
 	refused map[string]*refusal // mu; by host
 }
 
 type refusal struct {
-	password string
-	err      error
-	pause    time.Duration
-	tried    time.Time
+	cfg   *mysql.Config
+	err   error
+	pause time.Duration
+	tried time.Time
 }
 
-// try calls connect, or repeats the host's refusal of the same password.
+// applies reports whether cfg has the password and the CAs that failed.
+func (r *refusal) applies(cfg *mysql.Config) bool {
+	return r != nil && r.cfg.Passwd == cfg.Passwd && (r.cfg.TLS == nil || cfg.TLS == nil || r.cfg.TLS.RootCAs.Equal(cfg.TLS.RootCAs))
+}
+
+func isRefusal(err error) bool {
+	var unverified *tls.CertificateVerificationError
+	return isCode(err, codeAccessDenied) || errors.As(err, &unverified) || errors.Is(err, mysql.ErrNoTLS) || errors.Is(err, mysql.ErrCleartextPassword)
+}
+
+// try calls connect, or repeats the host's refusal of the same credentials.
 func (l *logins) try(cfg *mysql.Config, connect func() (driver.Conn, error)) (driver.Conn, error) {
 	if err := l.admit(cfg); err != nil {
 		return nil, err
@@ -37,13 +50,13 @@ func (l *logins) try(cfg *mysql.Config, connect func() (driver.Conn, error)) (dr
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch r := l.refused[cfg.Addr]; {
-	case !isCode(err, codeAccessDenied):
+	case !isRefusal(err):
 		delete(l.refused, cfg.Addr)
-	case r == nil || r.password != cfg.Passwd:
+	case !r.applies(cfg):
 		if l.refused == nil {
 			l.refused = make(map[string]*refusal)
 		}
-		l.refused[cfg.Addr] = &refusal{password: cfg.Passwd, err: err, pause: minLoginPause, tried: time.Now()}
+		l.refused[cfg.Addr] = &refusal{cfg: cfg, err: err, pause: minLoginPause, tried: time.Now()}
 	}
 	return conn, err
 }
@@ -53,7 +66,7 @@ func (l *logins) admit(cfg *mysql.Config) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.refused[cfg.Addr]
-	if r == nil || r.password != cfg.Passwd {
+	if !r.applies(cfg) {
 		return nil
 	}
 	if time.Since(r.tried) < r.pause {

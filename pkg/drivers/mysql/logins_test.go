@@ -1,6 +1,8 @@
 package mysql
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"database/sql/driver"
 	"testing"
 	"testing/synctest"
@@ -32,6 +34,34 @@ func TestRefusedPassword(t *testing.T) {
 		}
 		if try("new"); sent != 6 {
 			t.Error("the new password was not sent")
+		}
+	})
+}
+
+// TestRefusedCertificate: a handshake that fails is repeated rarely, and at once with a new CA.
+func TestRefusedCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l logins
+		handshakes := 0
+		try := func(ca string) {
+			roots := x509.NewCertPool()
+			roots.AddCert(&x509.Certificate{Raw: []byte(ca)})
+			if _, err := l.try(&mysql.Config{TLS: &tls.Config{RootCAs: roots}}, func() (driver.Conn, error) {
+				handshakes++
+				return nil, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
+			}); err == nil {
+				t.Fatal("no error")
+			}
+		}
+		for range 600 {
+			try("old")
+			time.Sleep(100 * time.Millisecond)
+		}
+		if handshakes != 5 {
+			t.Errorf("%d handshakes in a minute, want 5", handshakes)
+		}
+		if try("new"); handshakes != 6 {
+			t.Error("the new CA was not tried")
 		}
 	})
 }

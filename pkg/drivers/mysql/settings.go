@@ -28,6 +28,9 @@ const (
 	maxStatement = 1 << 30
 
 	codeSyntax = 1064
+
+	showMaster = "SHOW MASTER STATUS"
+	showBinlog = "SHOW BINARY LOG STATUS"
 )
 
 // watched are the global variables that readSettings reads.
@@ -138,6 +141,13 @@ func checkMember(ctx context.Context, s session) error {
 	if err != nil {
 		return fmt.Errorf("the Group Replication member does not reach a majority of its group, or is catching up: %w", err)
 	}
+	// A member that has restarted without joining blocks nothing. This function needs no privilege.
+	switch _, err := s.exec(ctx, "SELECT group_replication_get_communication_protocol()"); {
+	case isCode(err, codeFunctionInit):
+		return errOutsideGroup
+	case serverError(err) == nil: // else the server is older than 8.0.16
+		return err
+	}
 	return nil
 }
 
@@ -188,6 +198,9 @@ func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error
 // checkFilters looks for options that keep keelson's writes out of the binary log, and thus
 // from other nodes and replicas. They change only with a restart, which ends the connection.
 func (p *preparedConn) checkFilters(ctx context.Context) error {
+	if blocked, err := binlogBlocked(ctx, session{p}); blocked || err != nil {
+		return err
+	}
 	var do, ignore string
 	read := func(row []driver.Value) error {
 		if len(row) >= 4 {
@@ -195,9 +208,9 @@ func (p *preparedConn) checkFilters(ctx context.Context) error {
 		}
 		return nil
 	}
-	err := session{p}.query(ctx, "SHOW MASTER STATUS", read)
+	err := session{p}.query(ctx, showMaster, read)
 	if isCode(err, codeSyntax) { // MySQL 8.4
-		err = session{p}.query(ctx, "SHOW BINARY LOG STATUS", read)
+		err = session{p}.query(ctx, showBinlog, read)
 	}
 	if err != nil && serverError(err) == nil { // the privilege is optional
 		return err
@@ -219,6 +232,21 @@ func (p *preparedConn) checkFilters(ctx context.Context) error {
 	}
 	p.warnings = append(p.warnings, problem)
 	return nil
+}
+
+// binlogBlocked reports whether an earlier checkFilters is stuck behind a commit that waits for
+// disk space or a replica. The server keeps such a session even after its client has left, so
+// further checks would fail all reads and use up the server's connections.
+func binlogBlocked(ctx context.Context, s session) (blocked bool, err error) {
+	err = s.query(ctx, "SHOW PROCESSLIST", func(row []driver.Value) error {
+		seconds, _ := strconv.Atoi(text(row[5]))
+		blocked = blocked || seconds > 1 && len(row) > 7 && (text(row[7]) == showMaster || text(row[7]) == showBinlog)
+		return nil
+	})
+	if serverError(err) != nil { // a proxy may refuse it
+		err = nil
+	}
+	return blocked, err
 }
 
 // checkTables refuses tables without transactions, and a database that is READ ONLY.
