@@ -4,8 +4,28 @@ import (
 	"strings"
 	"testing"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
+
+func init() {
+	runBy["docs/kubernetes/rke2.md"] = runBy["docs/kubernetes/k3s.md"]
+	for _, page := range []string{"docs/kubernetes/k0s.md", "docs/kubernetes/vcluster.md"} {
+		runBy[page] = struct{ file, name string }{"test/docs/kine_test.go", "TestKineHostPages"}
+	}
+}
+
+// TestKineHostPages checks what it can without k0s and vcluster: that the configuration is
+// YAML, and that the image gets keelson under the name that selects kine's flags.
+func TestKineHostPages(t *testing.T) {
+	t.Parallel()
+	k0s := docspage.Open(t, "docs/kubernetes/k0s.md")
+	check(t, yaml.Unmarshal([]byte(k0s.File(t, "k0s")), new(map[string]any)))
+	if file := docspage.Open(t, "docs/kubernetes/vcluster.md").File(t, "vcluster"); !strings.HasSuffix(file, "/kine\n") {
+		t.Errorf("the image is built by\n%s", file)
+	}
+}
 
 // TestKinePage runs the commands of docs/kine.md, and starts a real kine afterwards.
 func TestKinePage(t *testing.T) {
@@ -15,7 +35,9 @@ func TestKinePage(t *testing.T) {
 	m.Mkdir("/run")
 	here := strings.NewReplacer("sqlite://", "sqlite://"+m.Root)
 	const etcdctl = "etcdctl --endpoints=unix:///run/kine.sock "
-	command := here.Replace(page.Take(t, "", "keelson kine"))
+	command := here.Replace(page.Take(t, "", "keelson kine --endpoint"))
+	m.Run(page.Take(t, "", "keelson kine --help"))
+	page.Leave(t, "it only names the command, whose defaults listen on all interfaces", "", "keelson kine")
 	server := m.Serve(command)
 	m.Run(etcdctl + "put greeting hello")
 	check(t, server.Stop())
