@@ -332,20 +332,53 @@ func TestJoinChecksAddress(t *testing.T) {
 	}
 }
 
-// TestJoinResumes: a node that stops after it was added continues, and holds up the next one until then.
+// TestJoinResumes: a node that stops after it was added holds up the next one, until it is removed
+// or continues.
 func TestJoinResumes(t *testing.T) {
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
 	a.start().serves().put("k")
-	working := b.cfg.ListenClientURLs
-	b.cfg.ListenClientURLs = a.cfg.ListenClientURLs // in use, which shows only after the node was added
-	b.join(a).start()
-	testaid.Eventually(t, "the start fails", func() bool { return closed(b.ended) })
+	stopHalfway := func() {
+		working := b.cfg.ListenClientURLs
+		b.cfg.ListenClientURLs = a.cfg.ListenClientURLs // in use, which shows only after the node was added
+		b.wipe().join(a).start()
+		testaid.Eventually(t, "the start fails", func() bool { return closed(b.ended) })
+		b.cfg.ListenClientURLs = working
+	}
+	stopHalfway()
 	c.join(a).start().waits("is still a learner")
-	b.cfg.ListenClientURLs = working
+	a.do("member remove", func(ctx context.Context, client *clientv3.Client) error {
+		list, err := client.MemberList(ctx)
+		for i := 0; err == nil && i < len(list.Members); i++ {
+			if m := list.Members[i]; m.PeerURLs[0] == b.url() {
+				_, err = client.MemberRemove(ctx, m.ID)
+			}
+		}
+		return err
+	})
+	oneCluster("k", a, c)
+	b.start().waits("no member lists it")
+	stopHalfway()
 	b.start()
 	oneCluster("k", all...)
+}
+
+// TestLeftoverClusterSize: --cluster-size=1 lets a node that sees only itself found a second cluster.
+// Once it sees the first, it stops, and the node with the writes does not.
+func TestLeftoverClusterSize(t *testing.T) {
+	t.Parallel()
+	all := newMachines(t, 2)
+	a, b := all[0], all[1]
+	for _, m := range all {
+		m.cfg.Cluster.ClusterSize = 1
+		m.join(m).start().serves()
+	}
+	a.put("k")
+	a.join(a, b).start()
+	testaid.Eventually(t, "an error", func() bool { return closed(a.ended) || strings.Contains(a.said(), "belongs to another cluster") })
+	b.join(a, b).start().refuses("belongs to another")
+	oneCluster("k", a, b.wipe().start())
 }
 
 // TestClusterSize: nodes with identical settings, behind a name whose answer is late and partial.
