@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/bench/internal/report"
 	"github.com/keelson-io/keelson/bench/internal/systems"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -114,7 +115,7 @@ func run(name string, s settings) error {
 		table += line
 	}
 	if s.readme != "" {
-		failures = errors.Join(failures, replaceTable(s.readme, name, table))
+		failures = errors.Join(failures, report.ReplaceTable(s.readme, "go run ./kube "+name, name, table))
 	}
 	return failures
 }
@@ -174,21 +175,6 @@ func (s suite) onSystem(ctx context.Context, system systems.System, releases []h
 }
 
 func row(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
-
-// replaceTable puts a table between its marks in a file.
-func replaceTable(file, name, table string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	begin, end := "<!-- table: go run ./kube "+name+" -->\n", "<!-- end of "+name+" -->\n"
-	before, rest, _ := strings.Cut(string(text), begin)
-	_, after, found := strings.Cut(rest, end)
-	if !found {
-		return fmt.Errorf("%s lacks the lines %q and %q", file, begin, end)
-	}
-	return os.WriteFile(file, []byte(before+begin+"\n"+table+"\n"+end+after), 0o644)
-}
 
 // percentile returns the duration that p percent of all do not exceed.
 func percentile(all []time.Duration, p int) time.Duration {

@@ -59,7 +59,7 @@ func postgresBin() (string, error) {
 
 // startPostgres starts a PostgreSQL on the files in dir, or on a new cluster with the
 // database.
-func startPostgres(ctx context.Context, dir, database, log string) (*postgres, error) {
+func startPostgres(ctx context.Context, dir, database, log string, flags ...string) (*postgres, error) {
 	bin, err := postgresBin()
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func startPostgres(ctx context.Context, dir, database, log string) (*postgres, e
 		return nil, err
 	}
 	defer func() { _ = out.Close() }()
-	cmd := command("postgres", "-D", data, "-k", dir, "-c", "listen_addresses=")
+	cmd := command("postgres", append([]string{"-D", data, "-k", dir, "-c", "listen_addresses="}, flags...)...)
 	cmd.SysProcAttr.Credential = credential
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
@@ -168,6 +168,12 @@ func (p *postgres) stop(signal os.Signal) {
 	<-p.done
 }
 
+// children returns the IDs of PostgreSQL's other processes.
+func (p *postgres) children() ([]string, error) {
+	list, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
+	return strings.Fields(string(list)), err
+}
+
 // usage returns the usage of all its processes, including those that have ended, without
 // their memory, most of which is shared.
 func (p *postgres) usage() (Usage, error) {
@@ -176,11 +182,11 @@ func (p *postgres) usage() (Usage, error) {
 	if err != nil {
 		return total, err
 	}
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
+	children, err := p.children()
 	if err != nil {
 		return total, err
 	}
-	for _, child := range strings.Fields(string(children)) {
+	for _, child := range children {
 		pid, err := strconv.Atoi(child)
 		if err != nil {
 			return total, err

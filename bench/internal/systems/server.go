@@ -80,8 +80,8 @@ func (s System) Start(ctx context.Context, program, dir string, pprof bool) (*Se
 	return srv, nil
 }
 
-// startAll starts the processes: the nodes of a cluster together, since they wait for
-// each other, other processes one by one.
+// startAll starts the processes: the instances on a database one by one, and others
+// together.
 func (s *Server) startAll(ctx context.Context) error {
 	for _, p := range s.places {
 		started, err := s.startProcess(p)
@@ -89,7 +89,7 @@ func (s *Server) startAll(ctx context.Context) error {
 			return err
 		}
 		s.processes = append(s.processes, started)
-		if s.Nodes == 0 {
+		if s.Nodes == 0 && s.tenants == 0 {
 			if err := started.waitReady(ctx); err != nil {
 				return err
 			}
@@ -110,6 +110,8 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 	switch {
 	case s.Nodes > 0:
 		return s.nodePlaces(data), nil
+	case s.tenants > 0:
+		return s.tenantPlaces(ctx, first)
 	case s.mariadb:
 		dir := filepath.Join(data, "my")
 		first.mariadb = mariadbSocket(dir)

@@ -33,6 +33,8 @@ type System struct {
 	// Limit is the memory of each process in bytes, including the page cache; 0: no limit.
 	Limit int64
 
+	tenants int // number of processes with separate data: see PerTenant
+
 	program string
 	slack   time.Duration // timer slack to inherit; 0: the kernel's default
 	// only lists the workloads for the system; empty: all.
@@ -59,6 +61,7 @@ type place struct {
 	postgres string // directory of PostgreSQL's socket
 	mariadb  string // MariaDB's socket
 	node     *node  // of a cluster, or nil
+	tenant   string // ends the name of a tenant's own database
 }
 
 // DataFile has the description of the data for a system that stores nothing.
@@ -158,7 +161,7 @@ func postgresSystems(name, how string, instances int, delay time.Duration) []Sys
 			postgres: &onPostgres{"kine", instances, delay},
 			args: func(p place) []string {
 				return []string{
-					"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0", "--endpoint", postgresURL(p.postgres, "kine"),
+					"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0", "--endpoint", postgresURL(p.postgres, "kine"+p.tenant),
 					// Without a limit, kine opens more than the 100 connections that
 					// PostgreSQL accepts, and fails.
 					"--datastore-max-open-connections", strconv.Itoa(90 / instances),
@@ -170,7 +173,7 @@ func postgresSystems(name, how string, instances int, delay time.Duration) []Sys
 			Doc:      "keelson" + doc,
 			postgres: &onPostgres{"keelson", instances, delay},
 			args: func(p place) []string {
-				return append(clientArgs(p), "--datastore", postgresURL(p.postgres, "keelson"))
+				return append(clientArgs(p), "--datastore", postgresURL(p.postgres, "keelson"+p.tenant))
 			},
 		},
 	}
