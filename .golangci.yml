@@ -74,7 +74,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/internal/health
         layer-transport:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services,
-            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,internal/witness,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote}/**"]
+            &transport "!${base-path}/{pkg/raftlog,internal/raftpeer,pkg/listen,pkg/historypb,pkg/backup,internal/continuous,internal/witness,pkg/snapshot/etcdfile,pkg/snapshot/kine,pkg/snapshot/remote,internal/tenant}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/raftlog
             - pkg: github.com/keelson-io/keelson/internal/raftpeer
@@ -85,6 +85,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/internal/witness
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/etcdfile
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/kine
+            - pkg: github.com/keelson-io/keelson/internal/tenant
             - pkg: github.com/keelson-io/keelson/pkg/snapshot/remote
             # Drivers and the layers below them use neither gRPC, Raft nor watchers.
             - pkg: google.golang.org/grpc
@@ -130,7 +131,7 @@ linters:
             - "!$test"
             - "!${base-path}/pkg/server/**" # maps keelson's errors to codes
             - "!${base-path}/{pkg/gateway,pkg/forward,pkg/cluster,internal/raftpeer}/**" # reject requests themselves
-            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/cli,internal/health,pkg/historypb}/**" # clients, and generated code
+            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/tenant,internal/cli,internal/health,pkg/historypb}/**" # clients, and generated code
           deny:
             - pkg: google.golang.org/grpc/codes
               desc: return a sentinel error, and map it in pkg/server/errors.go

@@ -39,6 +39,8 @@ type Request struct {
 	Level Level
 	Keys  []Access
 
+	ReadsAt int64 // the oldest revision that the request names for a read; 0 if it names none
+
 	// The request also shows the keys of these leases, or of all leases. With LeaseWrite it
 	// changes them.
 	Leases     []int64

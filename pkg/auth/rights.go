@@ -6,6 +6,8 @@ import (
 	"sort"
 
 	"go.etcd.io/etcd/api/v3/authpb"
+
+	"github.com/keelson-io/keelson/internal/rolemark"
 )
 
 // span holds the keys with from ≤ key < to. If to is empty, there is no upper bound.
@@ -65,6 +67,7 @@ type rights struct {
 	epoch       *epoch
 	root        bool // the user may do everything, whatever its roles allow
 	read, write spans
+	limits      rolemark.Limits
 }
 
 // rightsOf returns a user's rights. They are computed when they are first needed after
@@ -74,11 +77,13 @@ func (s *State) rightsOf(u *User) *rights {
 		return r
 	}
 	var read, write []span
+	var limits rolemark.Limits
 	for _, name := range u.Roles {
 		role, ok := s.Role(name)
 		if !ok {
 			continue
 		}
+		limits.Add(role.Permissions)
 		for _, p := range role.Permissions {
 			of := spanOf(p.Key, p.RangeEnd)
 			if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
@@ -89,7 +94,7 @@ func (s *State) rightsOf(u *User) *rights {
 			}
 		}
 	}
-	r := &rights{s.epoch, u.root, newSpans(read), newSpans(write)}
+	r := &rights{s.epoch, u.root, newSpans(read), newSpans(write), limits}
 	u.rights.Store(r)
 	return r
 }
@@ -120,6 +125,15 @@ func (s *State) Writable(user, key string) (from, to string, ok bool) {
 		return "", "", false
 	}
 	return set[i].from, set[i].to, true
+}
+
+// Limits returns the limits that keelson tenant has set for a user. The role root has none.
+func (s *State) Limits(user string) rolemark.Limits {
+	u, ok := s.User(user)
+	if !ok || u.root {
+		return rolemark.Limits{}
+	}
+	return s.rightsOf(u).limits
 }
 
 // EachWritable calls fn for each range that Writable can return, by user and key.

@@ -14,6 +14,7 @@ Run a server or a cluster:
 
 Back up, move and repair data:
   snapshot   save, inspect and restore backups
+  tenant     create, back up, restore and move the tenants of a shared server
   import     import the data of kine, etcd or another keelson
   export     write the data to a snapshot or another datastore
   verify     compare two copies of the data

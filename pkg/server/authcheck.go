@@ -66,11 +66,26 @@ func (s *Server) authorize(ctx context.Context, m *method, req any) (asked conte
 	if !m.perms.checkedByStore {
 		err = s.checkPermissions(asked)
 	}
+	if err == nil && request.ReadsAt > 0 {
+		err = s.checkOldest(request)
+	}
 	// This node may not know yet of a right that was granted.
 	if err != nil && who.refreshed && who.Known && s.catchUp(ctx) == nil && s.data.Newest().Store.Auth().Revision() != who.Revision {
 		err = rpctypes.ErrGRPCAuthOldRevision
 	}
 	return asked, who.refreshed, err
+}
+
+// checkOldest fails if r reads a revision from before its tenant arrived on this server. If the
+// limit changes afterwards, so does the auth revision, and the request is checked again. A limit
+// in the future was copied from other data, and is ignored.
+func (s *Server) checkOldest(r *auth.Request) error {
+	store := s.data.Newest().Store
+	oldest := store.Auth().Limits(r.User).Oldest
+	if current, _ := store.Revision(); r.ReadsAt < oldest && oldest <= current {
+		return rpctypes.ErrGRPCCompacted
+	}
+	return nil
 }
 
 // checkPermissions checks the request of ctx on the newest state of this node.

@@ -56,6 +56,9 @@ func keyPerms[Q any](check func(*Q) error, rule func(*Q, *auth.Request)) *permis
 
 func rangePerms(r *pb.RangeRequest, ask *auth.Request) {
 	ask.Read = true
+	if r.Revision > 0 && (ask.ReadsAt == 0 || r.Revision < ask.ReadsAt) {
+		ask.ReadsAt = r.Revision
+	}
 	ask.Keys = append(ask.Keys, auth.Access{Key: r.Key, End: r.RangeEnd})
 }
 

@@ -87,17 +87,24 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 	for i, k := range r.Ranges {
 		keys[i] = store.Keys{Key: k.Key, End: k.RangeEnd}
 	}
+	var hidden int64 // versions up to here belong to an earlier tenant
 	begin := func(p store.Past) error {
+		if created := g.Store.Auth().Limits(auth.UserOf(ctx)).Created; created <= p.Revision {
+			hidden, p.Oldest = created, max(p.Oldest, created)
+		}
 		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest}})
 	}
 	return historyStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
-		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, len(records))}
+		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, 0, len(records))}
 		for i := range records {
 			r := &records[i]
-			resp.Versions[i] = &historypb.Version{
+			if r.Revision.Main <= hidden {
+				continue
+			}
+			resp.Versions = append(resp.Versions, &historypb.Version{
 				Key: r.Key, Value: r.Value, ModRevision: r.Revision.Main, CreateRevision: r.CreateRevision, Lease: r.Lease,
 				Deleted: r.Kind == eventlog.KindDelete, Time: r.Time,
-			}
+			})
 		}
 		return send(resp)
 	}))

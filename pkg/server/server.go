@@ -262,6 +262,7 @@ func (s *Server) Register(g *grpc.Server) {
 		ProgressInterval: s.cfg.ProgressInterval,
 		FragmentBytes:    s.MaxMessageBytes(),
 		MayWatch:         s.authorizeWatch,
+		Oldest:           func(user string) int64 { return s.data.Newest().Store.Auth().Limits(user).Oldest },
 	}))
 	pb.RegisterLeaseServer(g, &leaseServer{Server: s})
 	pb.RegisterMaintenanceServer(g, &maintenanceServer{Server: s})

@@ -37,6 +37,9 @@ type watchOptions struct {
 	// MayWatch returns the user who creates a watch, or why the client of ctx must not
 	// create it: see Server.authorizeWatch. If MayWatch itself is nil, every client may.
 	MayWatch func(ctx context.Context, r *pb.WatchCreateRequest, also ...auth.Access) (user string, allowed func() error, err error)
+
+	// Oldest, unless nil, returns the oldest revision that a user may watch.
+	Oldest func(user string) int64
 }
 
 // watchServer is the gRPC watch service.
@@ -210,6 +213,9 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		PrevKV:         r.PrevKv,
 		Fragment:       r.Fragment,
 		ProgressNotify: r.ProgressNotify,
+	}
+	if s.opts.Oldest != nil {
+		req.Oldest = s.opts.Oldest(user)
 	}
 	for _, f := range r.Filters {
 		switch f {

@@ -219,6 +219,12 @@ func (ev *evaluation) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	if err := ev.checkPut(r); err != nil {
 		return nil, err
 	}
+	if revision, ok := ev.raisesTo(r); ok {
+		if revision < ev.main {
+			return &pb.PutResponse{Header: ev.header()}, nil
+		}
+		ev.main = revision
+	}
 	return ev.applyPut(r), nil
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -44,22 +45,31 @@ func (st *state) bytesBetween(from, to string) int64 {
 // its controllers run only while they can renew their leases.
 const updateReserveDivisor = 8
 
+// quotaOf returns the quota of a user: its own, or else the default. 0 means no limit.
+func (st *state) quotaOf(user string, byDefault int64) int64 {
+	if user == "" {
+		return 0
+	}
+	return cmp.Or(st.auth.Limits(user).Quota, byDefault)
+}
+
 // chargeUser fails if a put of this cost does not fit into the quota of the user who
 // makes the present request. Users with the role root have no quota.
 func (ev *evaluation) chargeUser(key string, cost int64) error {
-	if ev.quota.user <= 0 || ev.user == "" {
+	quota := ev.state.quotaOf(ev.user, ev.quota.user)
+	if quota <= 0 {
 		return nil
 	}
 	from, to, ok := ev.state.auth.Writable(ev.user, key)
 	if !ok {
 		return nil
 	}
-	limit := ev.quota.user
+	limit := quota
 	if _, there := ev.lookup(key); !there {
 		limit -= limit / updateReserveDivisor
 	}
 	if used := ev.state.bytesBetween(from, to); used+cost >= limit {
-		return &quotaError{Usage{ev.user, from, to, used, ev.quota.user}}
+		return &quotaError{Usage{ev.user, from, to, used, quota}}
 	}
 	return nil
 }
@@ -67,7 +77,7 @@ func (ev *evaluation) chargeUser(key string, cost int64) error {
 // chargeTxn is chargeUser for a transaction. The whole cost counts for each range into
 // which any of its branches may put a key.
 func (ev *evaluation) chargeTxn(r *pb.TxnRequest, cost int64) error {
-	if ev.quota.user <= 0 || ev.user == "" || cost == 0 {
+	if cost == 0 || ev.state.quotaOf(ev.user, ev.quota.user) <= 0 {
 		return nil
 	}
 	for _, ops := range [...][]*pb.RequestOp{r.Success, r.Failure} {
@@ -87,16 +97,15 @@ func (ev *evaluation) chargeTxn(r *pb.TxnRequest, cost int64) error {
 	return nil
 }
 
-// Usages returns how much of its quota each user uses in each range. It returns nothing
-// if there is no such quota.
+// Usages returns how much of its quota each user uses in each range. It leaves out
+// users without a quota.
 func (s *Store) Usages() []Usage {
-	if s.opt.UserQuotaBytes <= 0 {
-		return nil
-	}
 	var all []Usage
 	st := s.current()
 	st.auth.EachWritable(func(user, from, to string) {
-		all = append(all, Usage{user, from, to, st.bytesBetween(from, to), s.opt.UserQuotaBytes})
+		if quota := st.quotaOf(user, s.opt.UserQuotaBytes); quota > 0 {
+			all = append(all, Usage{user, from, to, st.bytesBetween(from, to), quota})
+		}
 	})
 	return all
 }

@@ -33,6 +33,9 @@ type Request struct {
 	Fragment        bool
 	ProgressNotify  bool
 
+	// Oldest is a compact revision for this watcher alone. It is ignored if it is in the future.
+	Oldest int64
+
 	// Allowed returns why the client may not see the watcher's events, by the newest state
 	// of the source; nil means that it always may. It is called before each response with
 	// events and after [Hub.Recheck], from several goroutines. An error cancels the
@@ -206,6 +209,9 @@ func (s *Stream) create(req Request) error {
 		return nil
 	}
 	now := max(current, h.published)
+	if req.Oldest <= now {
+		compacted = max(compacted, req.Oldest)
+	}
 	w := &watcher{
 		stream: s, span: newSpan(req.Key, req.End), key: req.Key, end: req.End, start: req.StartRevision,
 		prevKV: req.PrevKV, fragment: req.Fragment, allowed: req.Allowed, idle: true,

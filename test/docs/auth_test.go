@@ -16,17 +16,15 @@ const (
 	authAfter   = "After a restore or repair"
 	authTokens  = "Tokens"
 	authGateway = "The JSON gateway"
-	authTenants = "Many tenants"
-	authOpen    = "What a tenant keeps open"
 )
 
 // TestAuthPage runs every command of docs/auth.md on one keelson. It is restarted with
-// JWTs, for tenants, and after its password is lost.
+// JWTs, with TLS, and after its password is lost.
 func TestAuthPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/auth.md")
 	address := docspage.Addresses(t, 1)[0]
-	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/", " /tenant-a/", " tenant-a/")
+	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/")
 	m.Mkdir("/etc/keelson", "/var/lib", "/run/keelson", "/backup")
 	for name, password := range map[string]string{"root": `correct "horse" battery\staple`, "app": "secret of app"} {
 		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte(password+"\n"), 0o600))
@@ -87,21 +85,7 @@ func TestAuthPage(t *testing.T) {
 
 	link(t, ca.CA, m.Path("ca.crt"))
 	ca.Issue(m.Path("server.crt"), m.Path("server.key"), false, address)
-	ca.Issue(m.Path("tenant-a"), m.Path("tenant-a.key"), false) // the file's name is the common name
-	link(t, m.Path("tenant-a"), m.Path("tenant-a.crt"))
-	server = m.Serve(page.Take(t, authTenants, "keelson --data-dir="))
-	for _, command := range []string{"etcdctl role add", "etcdctl role grant-permission", "etcdctl user add", "etcdctl user grant-role"} {
-		m.Run(page.Take(t, authTenants, command))
-	}
-	page.Leave(t, "TestTenants of test/apiserver does", authTenants, "kube-apiserver")
-	page.Leave(t, "it is an error", authOpen, "keelson: the connections", "those that are not used")
-	look := "unset ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD\n" + page.Take(t, authTenants, "etcdctl --endpoints=")
-	m.Run("etcdctl put /tenant-a/key 1")
-	if out := m.Run(look); !strings.Contains(out, "tenant-a/key") {
-		t.Errorf("the tenant has %q", out)
-	}
-	refused(strings.Replace(look, "/tenant-a/", "/app/", 1), "permission denied")
-
+	server = m.Serve("keelson --data-dir=/var/lib/keelson" + socket + ",https://10.0.0.5:2379 --cert-file=server.crt --key-file=server.key --client-cert-auth --trusted-ca-file=ca.crt")
 	ca.Issue(m.Path("root"), m.Path("root.key"), false)
 	link(t, m.Path("root"), m.Path("root.crt"))
 	m.Run("unset ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD\n" + page.Take(t, authLost, "etcdctl --endpoints=") + " --interactive=false <<< new") // there is no terminal

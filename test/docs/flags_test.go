@@ -16,7 +16,8 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web", "kine", "token", "version"}
+var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web",
+	"tenant", "tenant create", "tenant list", "tenant backup", "tenant restore", "tenant move", "tenant resume", "tenant delete", "kine", "token", "version"}
 
 // runBy names the test that runs all the commands of a page.
 var runBy = map[string]struct{ file, name string }{
@@ -35,6 +36,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/postgres.md":   {"test/docs/postgres_test.go", "TestPostgresPage"},
 	"docs/restore.md":    {"test/docs/restore_test.go", "TestRestorePage"},
 	"docs/sql.md":        {"test/docs/sql_test.go", "TestSQLPage"},
+	"docs/tenants.md":    {"test/docs/tenants_test.go", "TestTenantsPage"},
 	"docs/tls.md":        {"test/docs/tls_test.go", "TestTLSPage"},
 	"docs/web.md":        {"test/docs/web_test.go", "TestWebPage"},
 	"docs/undelete.md":   {"test/docs/undelete_test.go", "TestUndeletePage"},
@@ -73,7 +75,7 @@ var (
 	variable = regexp.MustCompile(`\bKEELSON_([A-Z0-9_]*[A-Z0-9])\b`)
 	// invoked matches a keelson command and its flags; the command may have several
 	// words.
-	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|repair|get|ls|top|log|diff|undelete|web|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
+	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|import|export|verify|check|repair|get|ls|top|log|diff|undelete|web|tenant|create|list|backup|move|resume|delete|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
 )
 
 // flagsOf returns the flags that the help of a command lists, and the help.

@@ -1,5 +1,5 @@
-// Package transfer implements the commands that copy, compare or recover a whole datastore:
-// import, export, snapshot, verify, check and repair.
+// Package transfer implements the commands that copy, compare or recover data: import,
+// export, snapshot, verify, check, repair and tenant.
 package transfer
 
 import (
@@ -17,7 +17,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
-	return []*cobra.Command{newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ)}
+	return []*cobra.Command{newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
 }
 
 // warnIfNodeData warns if a migration reads the data directory of a cluster node: only the

@@ -27,8 +27,16 @@ var _ snapshot.Source = (*Source)(nil)
 
 // Open reads all keys and leases of the server. They are in a temporary file until Close.
 func Open(ctx context.Context, client *clientv3.Client, aside snapshot.Aside, report func(snapshot.Progress)) (src *Source, err error) {
-	s := &Source{}
-	if s.spool, err = newSpool(aside, databaseSize(ctx, client)); err != nil {
+	return OpenPrefix(ctx, client, "", aside, report)
+}
+
+// OpenPrefix is Open for the keys that begin with prefix, and their leases.
+func OpenPrefix(ctx context.Context, client *clientv3.Client, prefix string, aside snapshot.Aside, report func(snapshot.Progress)) (src *Source, err error) {
+	s, size := &Source{}, int64(0)
+	if prefix == "" {
+		size = databaseSize(ctx, client)
+	}
+	if s.spool, err = newSpool(aside, size); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -42,7 +50,7 @@ func Open(ctx context.Context, client *clientv3.Client, aside snapshot.Aside, re
 	}
 	var done snapshot.Progress
 	leases := make(map[int64]bool)
-	err = r.Each(ctx, "", "", func(kv *mvccpb.KeyValue) error {
+	err = r.Each(ctx, prefix, prefixEnd(prefix), func(kv *mvccpb.KeyValue) error {
 		p, err := s.spool.add(kv.Key, kv.Value, pairOf(kv, r.kine))
 		s.pairs = append(s.pairs, p)
 		if p.lease != 0 {
@@ -69,10 +77,18 @@ func Open(ctx context.Context, client *clientv3.Client, aside snapshot.Aside, re
 	}
 	if r.kine {
 		s.state.Leases = kineLeases(leases)
-	} else if s.state.Leases, err = readLeases(ctx, client, leases); err != nil {
+	} else if s.state.Leases, err = readLeases(ctx, client, leases, prefix == ""); err != nil {
 		return nil, fmt.Errorf("leases: %w", err)
 	}
 	return s, nil
+}
+
+// prefixEnd returns the end of a prefix, as Reader.Each takes it.
+func prefixEnd(prefix string) string {
+	if prefix == "" {
+		return ""
+	}
+	return clientv3.GetPrefixRangeEnd(prefix)
 }
 
 // databaseSize returns about how much there is to read, or 0 if the server does not
@@ -112,15 +128,17 @@ func kineLeases(ids map[int64]bool) (leases []snapshot.Lease) {
 	return leases
 }
 
-// readLeases returns all leases of the server. If a lease of a key has expired meanwhile,
-// it is returned with one second left, so that the key expires, too.
-func readLeases(ctx context.Context, client *clientv3.Client, needed map[int64]bool) (leases []snapshot.Lease, err error) {
-	all, err := client.Leases(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, l := range all.Leases {
-		needed[int64(l.ID)] = true
+// readLeases returns the needed leases, or all leases of the server. If a lease of a key has
+// expired meanwhile, it is returned with one second left, so that the key expires, too.
+func readLeases(ctx context.Context, client *clientv3.Client, needed map[int64]bool, all bool) (leases []snapshot.Lease, err error) {
+	if all {
+		listed, err := client.Leases(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range listed.Leases {
+			needed[int64(l.ID)] = true
+		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(needed)) {
 		l, err := client.TimeToLive(ctx, clientv3.LeaseID(id))

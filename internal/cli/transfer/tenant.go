@@ -1,0 +1,258 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/rolemark"
+	"github.com/keelson-io/keelson/internal/tenant"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+)
+
+const tenantHelp = `A tenant is a role with access to one prefix, and the users that hold it. These commands
+work on one tenant of a running server, while the others continue. Connect as a user with
+the role root. If a command is interrupted, run it again.`
+
+const tenantExamples = `  keelson tenant create shop --quota-bytes=1GiB
+  keelson tenant backup shop shop.db
+  keelson tenant restore shop shop.db --force
+  keelson tenant move shop --endpoints=https://10.0.0.5:2379 --to=https://10.0.0.6:2379 \
+    --cacert=ca.crt --cert=root.crt --key=root.key`
+
+// tenantName matches a name that is safe in a prefix and in a certificate.
+var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
+
+// tenantCommand is one run of a subcommand of keelson tenant.
+type tenantCommand struct {
+	cmd    *cobra.Command
+	access cli.AccessFlags
+	server tenant.Server
+	args   []string
+	force  bool
+}
+
+func newTenant(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "tenant",
+		Short:   "Create, back up, restore, move and delete the tenants of a shared server",
+		Long:    tenantHelp,
+		Example: tenantExamples,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return config.Usagef("unknown command %q: keelson tenant --help lists them", args[0])
+			}
+			return config.Usagef("name a command: keelson tenant create, list, backup, restore, move, resume or delete")
+		},
+	}
+	add := func(use, short, force string, run func(*tenantCommand, context.Context) error) *tenantCommand {
+		c := newTenantCommand(environ, use, short, force, run)
+		cmd.AddCommand(c.cmd)
+		return c
+	}
+	create := add("create NAME", "Create a tenant with its user, role and prefix, or change its quota", "take over existing keys under the prefix", (*tenantCommand).create).cmd.Flags()
+	create.String("prefix", "", "the tenant's key `prefix`, as in kube-apiserver's --etcd-prefix (default /NAME/)")
+	create.Int64("quota-bytes", 0, "`bytes` that the tenant may store, history included; 0 means the server's --quota-user-bytes")
+	add("list", "List the tenants", "", (*tenantCommand).list)
+	add("backup NAME FILE", "Save a tenant's keys, leases and settings as a snapshot", "replace an existing file", (*tenantCommand).backup)
+	restore := add("restore NAME FILE", "Restore a tenant from its backup, or from a snapshot of a whole server", "replace the tenant's keys", (*tenantCommand).restore).cmd.Flags()
+	restore.Int64("bump-revision", 1_000_000_000, "if the tenant has no keys here, raise the revision to that of the backup plus this `number`")
+	restore.String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
+	move := add("move NAME", "Move a tenant to another server", "", (*tenantCommand).move)
+	move.cmd.Flags().String("to", "", "`URL` of the destination server")
+	move.access.AddSecond(move.cmd.Flags())
+	add("resume NAME", "Abandon an interrupted move or restore, and let the tenant write again", "even if the data is partly restored, or in use on another server", (*tenantCommand).resume)
+	add("delete NAME", "Delete a tenant with its keys, users and role", "delete a tenant that has keys", (*tenantCommand).remove)
+	return cmd
+}
+
+func newTenantCommand(environ []string, use, short, force string, run func(*tenantCommand, context.Context) error) *tenantCommand {
+	c := &tenantCommand{cmd: &cobra.Command{Use: use, Short: short}}
+	f := c.cmd.Flags()
+	f.SortFlags = false
+	endpoints := f.String("endpoints", "127.0.0.1:2379", "the `server`: http://host:port, https://…, unix:///path")
+	c.access.Add(f)
+	if force != "" {
+		f.BoolVar(&c.force, "force", false, force)
+	}
+	c.cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if c.args = args; len(args) != strings.Count(use, " ") || len(args) > 0 && args[len(args)-1] == "" {
+			return config.Usagef("usage: %s", cmd.UseLine())
+		}
+		if err := c.access.Complete(f, environ); err != nil {
+			return err
+		}
+		ctx, stop := cli.Interruptible(cmd)
+		defer stop()
+		if !f.Changed("endpoints") {
+			*endpoints = cli.NearestServer(ctx, *endpoints, cli.PackagedServer)
+		}
+		client, err := c.access.Dial(ctx, cli.Location{Kind: cli.KindServer, Address: *endpoints}, false)
+		if err != nil {
+			return err
+		}
+		c.server = tenant.Server{Client: client}
+		if err = run(c, ctx); err != nil && ctx.Err() != nil {
+			err = errors.New("interrupted: run the command again to complete it")
+		}
+		return errors.Join(err, client.Close())
+	}
+	return c
+}
+
+// orForce adds advice to tenant.ErrHasKeys.
+func orForce(err error, advice string) error {
+	if errors.Is(err, tenant.ErrHasKeys) {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return err
+}
+
+// minTenantQuota catches a quota that was typed without its unit.
+const minTenantQuota = 1 << 20
+
+func (c *tenantCommand) create(ctx context.Context) error {
+	name, f := c.args[0], c.cmd.Flags()
+	if !tenantName.MatchString(name) || name == "root" {
+		return config.Usagef("%q cannot be the name of a tenant: use letters, digits, dots, dashes and underscores, and not root", name)
+	}
+	opt := tenant.CreateOptions{Prefix: f.Lookup("prefix").Value.String(), Force: c.force}
+	if opt.Prefix != "" && !strings.HasPrefix(opt.Prefix, "/") {
+		return config.Usagef("--prefix %s: begin it with a slash, as kube-apiserver does", opt.Prefix)
+	}
+	if quota, _ := f.GetInt64("quota-bytes"); f.Changed("quota-bytes") { // the flag exists
+		if opt.Quota = &quota; quota != 0 && quota < minTenantQuota {
+			return config.Usagef("--quota-bytes %d is too small: use at least 1MiB, or 0 for the server's default", quota)
+		}
+	}
+	t, err := c.server.Create(ctx, name, opt)
+	if err != nil {
+		return orForce(err, "choose another prefix, or add --force to give these keys to the tenant")
+	}
+	cli.Printf(c.cmd, "tenant %s: prefix %s, quota %s", t.Name, t.Prefix, quotaText(t))
+	status, err := c.server.AuthStatus(ctx)
+	if err == nil && !status.Enabled {
+		cli.Warnf(c.cmd, "authentication is off, so every client can use every key, and no quota applies")
+	}
+	return err
+}
+
+func quotaText(t *tenant.Tenant) string {
+	if t.Quota == 0 {
+		return "default"
+	}
+	return printable.Bytes(t.Quota)
+}
+
+func (c *tenantCommand) list(ctx context.Context) error {
+	all, err := c.server.List(ctx)
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(c.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NAME\tPREFIX\tKEYS\tQUOTA\tSTATE")
+	for _, t := range all {
+		keys, err := c.server.Keys(ctx, t)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", printable.Lines(t.Name), printable.Lines(t.Prefix), keys, quotaText(t), t.State())
+	}
+	return w.Flush()
+}
+
+func (c *tenantCommand) backup(ctx context.Context) error {
+	name, file := c.args[0], c.args[1]
+	if strings.Contains(file, "://") {
+		return config.Usagef("name a file, not a URL: %s", c.cmd.UseLine())
+	}
+	var count *tally
+	size, err := (&saveCommand{force: c.force}).write(file, func(part *os.File) error {
+		src, err := c.server.Backup(ctx, name, snapshot.Aside{Beside: filepath.Dir(file)})
+		if err == nil {
+			count, err = writeSnapshot(ctx, c.cmd, src, part, etcdfile.DefaultVersion, "saving")
+		}
+		return err
+	})
+	if err == nil {
+		cli.Printf(c.cmd, "saved tenant %s to %s: %s, revision %d, %d keys", name, file, printable.Bytes(size), count.state.Revision, count.keys)
+	}
+	return err
+}
+
+func (c *tenantCommand) restore(ctx context.Context) (err error) {
+	bump, _ := c.cmd.Flags().GetInt64("bump-revision") // the flag exists
+	if bump < 0 || bump > rolemark.MaxRevision/2 {
+		return config.Usagef("--bump-revision %d: use a number from 0 to %d", bump, int64(rolemark.MaxRevision/2))
+	}
+	from, err := cli.ParseLocation(c.args[1])
+	if err != nil {
+		return err
+	}
+	if from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
+		return config.Usagef("%s is not a snapshot: name a file, or an object in S3", from)
+	}
+	src, err := c.access.Open(ctx, c.cmd, from, false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, src.Close()) }()
+	changes, err := c.server.Restore(ctx, c.args[0], src, tenant.RestoreOptions{Force: c.force, Bump: bump})
+	if err == nil {
+		cli.Printf(c.cmd, "restored tenant %s from %s: %d keys written, %d deleted, %d unchanged", c.args[0], from, changes.Written, changes.Deleted, changes.Unchanged)
+	}
+	return orForce(err, "--force replaces them, so save them first with keelson tenant backup")
+}
+
+func (c *tenantCommand) move(ctx context.Context) (err error) {
+	to := c.cmd.Flags().Lookup("to").Value.String()
+	if to == "" {
+		return config.Usagef("--to is missing: name the destination server, such as https://10.0.0.6:2379")
+	}
+	c.access.TwoServers = true
+	client, err := c.access.Dial(ctx, cli.Location{Kind: cli.KindServer, Address: to}, true)
+	if err != nil {
+		return fmt.Errorf("the destination, which takes --to-user or --to-cert: %w", err)
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	switch moved, err := c.server.Move(ctx, c.args[0], tenant.Server{Client: client}, snapshot.Aside{}); {
+	case err != nil:
+		return orForce(err, "if the copy at the destination is not needed, remove it there with keelson tenant delete")
+	case moved:
+		cli.Printf(c.cmd, "moved tenant %s to %s: point its clients there now", c.args[0], to)
+	default:
+		cli.Printf(c.cmd, "tenant %s is already at %s, and not at %s", c.args[0], to, c.server)
+	}
+	return nil
+}
+
+func (c *tenantCommand) resume(ctx context.Context) error {
+	err := c.server.Resume(ctx, c.args[0], c.force)
+	if err == nil {
+		cli.Printf(c.cmd, "tenant %s is active", c.args[0])
+	}
+	return err
+}
+
+func (c *tenantCommand) remove(ctx context.Context) error {
+	switch keys, err := c.server.Remove(ctx, c.args[0], c.force); {
+	case errors.Is(err, tenant.ErrNotFound):
+		cli.Printf(c.cmd, "there is no tenant %s at %s: nothing was deleted", c.args[0], c.server)
+	case err != nil:
+		return orForce(err, "--force deletes them, so save them first with keelson tenant backup")
+	default:
+		cli.Printf(c.cmd, "deleted tenant %s and its %d keys", c.args[0], keys)
+	}
+	return nil
+}

@@ -1,0 +1,359 @@
+package tenant
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/rolemark"
+	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// backup is a tenant's keys and leases, with its role and users.
+type backup struct {
+	*remote.Source
+	accounts auth.State
+}
+
+// State implements snapshot.Source.
+func (b backup) State() snapshot.State {
+	state := b.Source.State()
+	state.Auth = b.accounts
+	return state
+}
+
+// Backup returns a tenant's data at one revision, while the tenant continues to write.
+func (s Server) Backup(ctx context.Context, name string, aside snapshot.Aside) (snapshot.Source, error) {
+	l, err := s.lock(ctx, name, true)
+	if err != nil {
+		return nil, err
+	}
+	defer l.unlock()
+	t, err := s.get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(t.allow(leaving), s.checkAlone(ctx, t, false)); err != nil {
+		return nil, err
+	}
+	return s.read(ctx, t, aside)
+}
+
+func (s Server) read(ctx context.Context, t *Tenant, aside snapshot.Aside) (snapshot.Source, error) {
+	holders, err := s.users(ctx, t.Name)
+	if err != nil {
+		return nil, err
+	}
+	var users []*authpb.User
+	for _, user := range slices.Sorted(maps.Keys(holders)) {
+		users = append(users, &authpb.User{Name: []byte(user), Roles: []string{t.Name}, Options: &authpb.UserAddOptions{NoPassword: true}})
+	}
+	permissions := []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: []byte(t.Prefix), RangeEnd: []byte(t.end())}}
+	if t.Quota > 0 {
+		permissions = append(permissions, &authpb.Permission{Key: []byte(rolemark.Key(rolemark.Quota, strconv.FormatInt(t.Quota, 10)))})
+	}
+	accounts, err := auth.Load(false, 1, users, []*authpb.Role{{Name: []byte(t.Name), KeyPermission: permissions}})
+	if err != nil {
+		return nil, err
+	}
+	keys, err := remote.OpenPrefix(ctx, s.Client, t.Prefix, aside, nil)
+	if err != nil {
+		return nil, err
+	}
+	return backup{keys, accounts}, nil
+}
+
+// find returns a tenant of a snapshot, and its users.
+func find(state snapshot.State, name string) (t *Tenant, users []string, err error) {
+	var others []*Tenant
+	var names []string
+	for _, has := range state.Auth.Roles() {
+		role, _ := state.Auth.Role(has)
+		if parsed := parse(has, role.Permissions); has == name {
+			t = parsed
+		} else if parsed != nil {
+			others, names = append(others, parsed), append(names, has)
+		}
+	}
+	if t == nil {
+		return nil, nil, fmt.Errorf("the backup has no tenant %s; its tenants are %v", name, names)
+	}
+	if t.allow(leaving) != nil {
+		return nil, nil, fmt.Errorf("the backup was taken while tenant %s was in the state %q: use another one", name, t.State())
+	}
+	for _, other := range others {
+		if other.Prefix < t.end() && t.Prefix < other.end() {
+			return nil, nil, fmt.Errorf("in the backup, the prefix %s overlaps the prefix %s of tenant %s", t.Prefix, other.Prefix, other.Name)
+		}
+	}
+	return t, slices.DeleteFunc(state.Auth.Users(), func(user string) bool { return !state.Auth.HasRole(user, name) }), nil
+}
+
+// RestoreOptions are the options of Restore.
+type RestoreOptions struct {
+	Force bool // replace existing keys
+	// Bump exceeds the number of revisions that the tenant's clients can have seen since the
+	// backup. It applies if the tenant has no keys on this server.
+	Bump int64
+}
+
+// Restore gives a tenant the keys that it has in src, which may also have other tenants.
+// Watchers of a tenant that has keys see the difference as ordinary writes. A tenant without
+// keys may come from another server, so its watchers must list again.
+func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, opt RestoreOptions) (Changes, error) {
+	saved, users, err := find(src.State(), name)
+	if err != nil {
+		return Changes{}, err
+	}
+	l, err := s.lock(ctx, name, false)
+	if err != nil {
+		return Changes{}, err
+	}
+	defer l.unlock()
+	t, err := l.receive(ctx, saved, users, opt.Force)
+	if err != nil {
+		return Changes{}, err
+	}
+	if t.mark(restoring) != noMove && t.mark(arriving) != noMove {
+		if err := errors.Join(t.allow(), s.checkEmpty(ctx, t, opt.Force)); err != nil {
+			return Changes{}, err
+		}
+	}
+	keys, err := s.Keys(ctx, t)
+	if err != nil {
+		return Changes{}, err
+	}
+	var changes Changes
+	switch state := t.State(); {
+	case state == deleting:
+		return changes, t.allow()
+	case state == restoring || keys > 0 && state != arriving && t.access != noAccess:
+		if err = l.enter(ctx, t, restoring, noMove, readOnly); err == nil {
+			changes, err = l.write(ctx, t, src)
+		}
+	default:
+		seen := src.State().Revision + opt.Bump
+		if changes, err = l.arrive(ctx, t, noMove, src, seen); err == nil {
+			err = l.hidePast(ctx, t, seen)
+		}
+	}
+	if err == nil {
+		err = l.activate(ctx, t)
+	}
+	if err != nil {
+		return changes, fmt.Errorf("%w; the tenant may be unable to write until you run the restore again", err)
+	}
+	return changes, nil
+}
+
+// receive returns the tenant that can take the keys of from, and claims it if it is missing.
+func (l *locked) receive(ctx context.Context, from *Tenant, users []string, force bool) (*Tenant, error) {
+	if err := errors.Join(l.checkStoppable(ctx, from), l.checkSupport(ctx, from.Name)); err != nil {
+		return nil, err
+	}
+	t, err := l.get(ctx, from.Name)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return l.claim(ctx, from.Name, from.Prefix, users, force)
+	case err != nil:
+		return nil, err
+	case t.Prefix != from.Prefix:
+		return nil, fmt.Errorf("tenant %s has the prefix %s at %s, not %s", t.Name, t.Prefix, l, from.Prefix)
+	}
+	return t, nil
+}
+
+// arrive gives t the users, quota and keys of src, at revisions above seen. The tenant has
+// no access meanwhile.
+func (l *locked) arrive(ctx context.Context, t *Tenant, id string, src snapshot.Source, seen int64) (Changes, error) {
+	from, users, err := find(src.State(), t.Name)
+	if err != nil {
+		return Changes{}, err
+	}
+	if err := l.enter(ctx, t, arriving, id, noAccess); err != nil {
+		return Changes{}, err
+	}
+	if err := l.hidePredecessor(ctx, t); err != nil {
+		return Changes{}, err
+	}
+	if t.Quota == 0 {
+		if err := l.setQuota(ctx, t, from.Quota); err != nil {
+			return Changes{}, err
+		}
+	}
+	if err := l.addUsers(ctx, t.Name, users); err != nil {
+		return Changes{}, err
+	}
+	if _, err := l.raise(ctx, t.Name, seen+1); err != nil {
+		return Changes{}, err
+	}
+	return l.write(ctx, t, src)
+}
+
+// hidePast makes the tenant's clients list again: to them, all revisions so far and all up to
+// seen become compacted. A client that has seen a revision resumes its watch at the next one.
+func (l *locked) hidePast(ctx context.Context, t *Tenant, seen int64) error {
+	oldest, err := l.raise(ctx, t.Name, seen+2)
+	if err != nil {
+		return err
+	}
+	return l.setMark(ctx, t, rolemark.Oldest, strconv.FormatInt(oldest, 10))
+}
+
+// raise raises the server's revision to at least this one, and returns the current one.
+func (s Server) raise(ctx context.Context, name string, revision int64) (int64, error) {
+	if _, err := s.Put(ctx, rolemark.RaiseKey+name, strconv.FormatInt(revision, 10)); err != nil {
+		return 0, err
+	}
+	resp, err := s.Delete(ctx, rolemark.RaiseKey+name)
+	if err != nil {
+		return 0, err
+	}
+	if resp.Header.Revision < revision {
+		return 0, fmt.Errorf("%s has not raised its revision to %d", s, revision)
+	}
+	return resp.Header.Revision, nil
+}
+
+// checkSupport fails if the server does not know package rolemark: it then stores a request
+// for a revision that it has passed.
+func (s Server) checkSupport(ctx context.Context, name string) error {
+	if _, err := s.Delete(ctx, rolemark.RaiseKey+name); err != nil {
+		return err
+	}
+	if _, err := s.Put(ctx, rolemark.RaiseKey+name, "1"); err != nil {
+		return err
+	}
+	resp, err := s.Delete(ctx, rolemark.RaiseKey+name)
+	if err == nil && resp.Deleted > 0 {
+		return fmt.Errorf("%s is etcd or an older keelson, which has no quotas or revisions per tenant: upgrade it first", s)
+	}
+	return err
+}
+
+// Move moves a tenant to another server, and deletes it on this one. It reports false if
+// the tenant had moved already.
+func (s Server) Move(ctx context.Context, name string, to Server, aside snapshot.Aside) (bool, error) {
+	src, err := s.lock(ctx, name, true)
+	if err != nil {
+		return false, err
+	}
+	defer src.unlock()
+	if src.mutex != nil {
+		if same, err := to.Get(ctx, src.mutex.Key()); err == nil && same.Count > 0 {
+			return false, fmt.Errorf("%s and %s serve the same data", s, to)
+		}
+	}
+	dst, err := to.lock(ctx, name, false)
+	if err != nil {
+		return false, err
+	}
+	defer dst.unlock()
+	t, err := s.get(ctx, name)
+	if errors.Is(err, ErrNotFound) {
+		if there, missing := to.get(ctx, name); missing == nil && there.State() == "active" {
+			return false, to.setMark(ctx, there, markOrigin, "")
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	if t.mark(moved) == "" {
+		err = copyTenant(ctx, t, src, dst, aside)
+	}
+	if err == nil {
+		err = switchOver(ctx, t, src, dst)
+	}
+	if err != nil && t.State() == leaving {
+		err = fmt.Errorf("%w; the tenant is read-only: run the move again, or abandon it with keelson tenant resume", err)
+	} else if err != nil && t.mark(moved) != "" {
+		err = fmt.Errorf("%w; the move is not complete: run it again", err)
+	}
+	return err == nil, err
+}
+
+// copyTenant is the first half of a move, which can still be abandoned.
+func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot.Aside) (err error) {
+	if err := errors.Join(t.allow(leaving), src.checkStoppable(ctx, t)); err != nil {
+		return err
+	}
+	holders, err := src.users(ctx, t.Name)
+	if err != nil {
+		return err
+	}
+	there, err := dst.receive(ctx, t, slices.Sorted(maps.Keys(holders)), false)
+	id := t.mark(leaving)
+	if err == nil && (id == "" || there.mark(arriving) != id) {
+		id = rand.Text()
+		if err = dst.checkEmpty(ctx, there, false); err == nil && there.allow() != nil {
+			err = fmt.Errorf("tenant %s is in the state %q at %s: %w", t.Name, there.State(), dst, ErrHasKeys)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := src.enter(ctx, t, leaving, id, readOnly); err != nil {
+		return err
+	}
+	data, err := src.read(ctx, t, aside)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, data.Close()) }()
+	at := data.State().Revision
+	if _, err := dst.arrive(ctx, there, id, data, at); err != nil {
+		return err
+	}
+	if err := dst.setMark(ctx, there, markOrigin, id); err != nil {
+		return err
+	}
+	late, err := src.Get(ctx, t.Prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithMinModRev(at+1), clientv3.WithLimit(1))
+	if err != nil {
+		return err
+	}
+	if len(late.Kvs) > 0 {
+		return fmt.Errorf("a user with the role root has written %q during the move", late.Kvs[0].Key)
+	}
+	return src.enter(ctx, t, moved, id, noAccess)
+}
+
+// switchOver is the second half of a move: the destination has all keys.
+func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
+	id := t.mark(moved)
+	there, err := dst.get(ctx, t.Name)
+	if errors.Is(err, ErrNotFound) || err == nil && (there.mark(markOrigin) != id || there.State() == deleting) {
+		return fmt.Errorf("tenant %s has left %s, but is not at %s: name the first destination, or undo the move with keelson tenant resume --force", t.Name, src, dst)
+	}
+	if err != nil {
+		return err
+	}
+	if there.access == noAccess {
+		if err := src.enter(ctx, t, moved, id, noAccess); err != nil {
+			return err
+		}
+		// Other tenants have advanced the source, and readers saw that until now.
+		last, err := src.Get(ctx, t.Prefix, clientv3.WithCountOnly())
+		if err != nil {
+			return err
+		}
+		if err := dst.hidePast(ctx, there, last.Header.Revision); err != nil {
+			return err
+		}
+		if err := dst.activate(ctx, there); err != nil {
+			return err
+		}
+	}
+	if _, err := src.remove(ctx, t); err != nil {
+		return err
+	}
+	return dst.setMark(ctx, there, markOrigin, "")
+}

@@ -1,0 +1,172 @@
+package tenant
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// writesAtOnce is how many writes run in parallel. One commit serves many of them.
+const writesAtOnce = 32
+
+// Changes says what a restore has done.
+type Changes struct{ Written, Deleted, Unchanged int }
+
+// version is the newest version of a key in a source.
+type version struct {
+	revision eventlog.Revision
+	sum      [sha256.Size]byte // of the value
+	lease    int64
+}
+
+// write makes the keys of t equal to those in src, and reads them back. Each change gets its
+// own revision: a client of kube-apiserver that resumes a watch within a revision would miss
+// the rest of it.
+func (l *locked) write(ctx context.Context, t *Tenant, src snapshot.Source) (Changes, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the keep-alives
+	want, prefix := map[string]version{}, []byte(t.Prefix)
+	err := src.Records(ctx, func(r *eventlog.Record) error {
+		if r.Kind == eventlog.KindDelete {
+			delete(want, string(r.Key))
+		} else if bytes.HasPrefix(r.Key, prefix) {
+			want[string(r.Key)] = version{r.Revision, sha256.Sum256(r.Value), r.Lease}
+		}
+		return nil
+	})
+	if err == nil {
+		err = l.grantLeases(ctx, t, src.State().Leases, want)
+	}
+	if err != nil {
+		return Changes{}, err
+	}
+	equal, extra, err := l.compare(ctx, t, want)
+	if err != nil {
+		return Changes{}, err
+	}
+	changes := Changes{Written: len(want) - len(equal), Deleted: len(extra), Unchanged: len(equal)}
+	if err := l.apply(ctx, src, want, equal, extra); err != nil {
+		return changes, err
+	}
+	if equal, extra, err = l.compare(ctx, t, want); err == nil && (len(equal) != len(want) || len(extra) > 0) {
+		err = fmt.Errorf("%d keys under %s have changed since they were written", len(want)-len(equal)+len(extra), t.Prefix)
+	}
+	return changes, err
+}
+
+// compare returns the server's keys that are as wanted, and those that are not wanted at all.
+func (l *locked) compare(ctx context.Context, t *Tenant, want map[string]version) (equal map[string]bool, extra []string, err error) {
+	r, err := remote.NewReader(ctx, l.Client)
+	if err != nil {
+		return nil, nil, err
+	}
+	equal = map[string]bool{}
+	err = r.Each(ctx, t.Prefix, t.end(), func(kv *mvccpb.KeyValue) error {
+		if v, ok := want[string(kv.Key)]; !ok {
+			extra = append(extra, string(kv.Key))
+		} else if v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value) {
+			equal[string(kv.Key)] = true
+		}
+		return nil
+	})
+	return equal, extra, err
+}
+
+// apply writes the keys that differ, and then deletes the extra ones. Keys with a lease are
+// written one after the other, since their order decides who holds a lock.
+func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string]version, equal map[string]bool, extra []string) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(writesAtOnce)
+	do := func(op clientv3.Op) error {
+		if err := l.do(ctx, op); err != nil {
+			return fmt.Errorf("key %q: %w", op.KeyBytes(), err)
+		}
+		return nil
+	}
+	err := src.Records(ctx, func(r *eventlog.Record) error {
+		v, ok := want[string(r.Key)]
+		if !ok || v.revision != r.Revision || equal[string(r.Key)] {
+			return nil
+		}
+		put := clientv3.OpPut(string(r.Key), string(r.Value), clientv3.WithLease(clientv3.LeaseID(v.lease)))
+		if v.lease != 0 {
+			return do(put)
+		}
+		group.Go(func() error { return do(put) })
+		return ctx.Err()
+	})
+	for _, key := range extra {
+		if err == nil && ctx.Err() == nil {
+			group.Go(func() error { return do(clientv3.OpDelete(key)) })
+		}
+	}
+	if first := group.Wait(); first != nil {
+		return first
+	}
+	return err
+}
+
+// grantLeases provides the leases of the wanted keys, and keeps them alive until ctx ends. It
+// updates the keys whose lease gets another ID.
+func (l *locked) grantLeases(ctx context.Context, t *Tenant, leases []snapshot.Lease, want map[string]version) error {
+	ids := map[int64]int64{} // a key whose lease is not in the source gets none
+	for _, v := range want {
+		ids[v.lease] = 0
+	}
+	for _, lease := range leases {
+		if _, needed := ids[lease.ID]; !needed {
+			continue
+		}
+		id, err := l.grantLease(ctx, t, lease)
+		if err == nil {
+			_, err = l.KeepAlive(ctx, id)
+		}
+		if err != nil {
+			return fmt.Errorf("lease %x: %w", lease.ID, err)
+		}
+		ids[lease.ID] = int64(id)
+	}
+	for key, v := range want {
+		v.lease = ids[v.lease]
+		want[key] = v
+	}
+	return nil
+}
+
+// grantLease keeps the ID of a lease, so that its holder can renew it, unless the ID is in
+// use for other keys or another TTL.
+func (l *locked) grantLease(ctx context.Context, t *Tenant, lease snapshot.Lease) (clientv3.LeaseID, error) {
+	id := clientv3.LeaseID(lease.ID)
+	_, err := clientv3.RetryLeaseClient(l.Client).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: lease.ID, TTL: lease.TTL})
+	if err = clientv3.ContextError(ctx, err); !errors.Is(err, rpctypes.ErrLeaseExist) {
+		return id, err
+	}
+	has, err := l.TimeToLive(ctx, id, clientv3.WithAttachedKeys())
+	if err != nil {
+		return 0, err
+	}
+	foreign := slices.ContainsFunc(has.Keys, func(key []byte) bool { return !bytes.HasPrefix(key, []byte(t.Prefix)) })
+	if !foreign && has.GrantedTTL == lease.TTL {
+		if _, err := l.KeepAliveOnce(ctx, id); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+			return id, err
+		}
+	}
+	granted, err := l.Grant(ctx, lease.TTL)
+	if err != nil {
+		return 0, err
+	}
+	return granted.ID, nil
+}
