@@ -121,6 +121,17 @@ $(KEELSON_CACHE)/minio-%/bin/minio:
 	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_MINIO to a minio program" >&2; exit 1; }
 	micromamba create -y -q -p $(KEELSON_CACHE)/minio-$* -c conda-forge 'minio-server=$*'
 
+HELM_VERSION = 4.2.0
+KEELSON_HELM ?= $(KEELSON_CACHE)/helm-$(HELM_VERSION)/bin/helm
+
+.PHONY: test-helm
+test-helm: build $(KEELSON_HELM) $(KEELSON_MINIO) ## install the Helm chart on a real kube-apiserver, and run its pods as processes; as root, with micromamba
+	cd test && KEELSON_BINARY=$(CURDIR)/bin/keelson KEELSON_HELM=$(KEELSON_HELM) KEELSON_MINIO=$(KEELSON_MINIO) go test -count=1 -timeout 60m -v ./helm
+
+$(KEELSON_CACHE)/helm-%/bin/helm:
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_HELM to a helm program" >&2; exit 1; }
+	micromamba create -y -q -p $(KEELSON_CACHE)/helm-$* -c conda-forge 'kubernetes-helm=$*'
+
 .PHONY: race
 race: ## run the other packages with the race detector
 	go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
@@ -324,6 +335,10 @@ bench-apiserver: ## compare the CPU time below a real kube-apiserver with etcd's
 bench-kube: ## compare consistent reads and kubectl commands through real kube-apiservers (8 minutes); bench/README.md
 	cd bench && go run ./kube -readme README.md -versions 1.36,1.37,1.38 reads
 	cd bench && go run ./kube -readme README.md tasks
+
+.PHONY: bench-hosted
+bench-hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes); bench/README.md
+	mkdir -p $(BENCH_DIR) && cd bench && go run ./hosted -dir $(BENCH_DIR) -readme README.md
 
 .PHONY: bench-edge
 bench-edge: ## measure the writes of an idle cluster (10 minutes)

@@ -43,13 +43,13 @@ var runBy = map[string]struct{ file, name string }{
 
 	"docs/continuous-backup.md": {"pkg/cmd/continuous_test.go", "TestContinuousBackupPage"},
 
-	"docs/kubernetes/managed-postgres.md": {"test/docs/kubernetes_test.go", "TestManagedPostgresPage"},
-	"docs/kine.md":                        {"test/docs/kine_test.go", "TestKinePage"},
-	"docs/kubernetes/k3s.md":              {"test/docs/kubernetes_test.go", "TestK3sPage"},
-	"docs/kubernetes/kind.md":             {"test/packages/kubernetes_test.go", "TestKindPage"},
-	"docs/kubernetes/minikube.md":         {"test/packages/kubernetes_test.go", "TestMinikubePage"},
-	"docs/kubernetes/kubeadm.md":          {"test/packages/kubernetes_test.go", "TestKubeadmPage"},
-	"docs/kubernetes/systemd.md":          {"test/packages/kubernetes_test.go", "TestKubernetesPage"},
+	"docs/kubernetes/helm.md":     {"test/helm/helm_test.go", "TestHelmPage"},
+	"docs/kine.md":                {"test/docs/kine_test.go", "TestKinePage"},
+	"docs/kubernetes/k3s.md":      {"test/docs/kubernetes_test.go", "TestK3sPage"},
+	"docs/kubernetes/kind.md":     {"test/packages/kubernetes_test.go", "TestKindPage"},
+	"docs/kubernetes/minikube.md": {"test/packages/kubernetes_test.go", "TestMinikubePage"},
+	"docs/kubernetes/kubeadm.md":  {"test/packages/kubernetes_test.go", "TestKubeadmPage"},
+	"docs/kubernetes/systemd.md":  {"test/packages/kubernetes_test.go", "TestKubernetesPage"},
 }
 
 // foreign lists flags of other programs that pages mention without the program's name.

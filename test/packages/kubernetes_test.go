@@ -165,25 +165,6 @@ etcd: {local: {dataDir: /var/lib/minikube/etcd}}
 	})
 }
 
-// TestManifests sends the manifests of docs/kubernetes/managed-postgres.md to a
-// kube-apiserver. A test in test/docs runs keelson as they describe.
-func TestManifests(t *testing.T) {
-	const section = "In Kubernetes"
-	page := docspage.Open(t, "docs/kubernetes/managed-postgres.md", section)
-	d := boot(t)
-	d.installFiles(t)
-	d.connect(t)
-	d.copyKubernetes(t)
-	d.shell(t, "systemctl start keelson")
-	d.write(t, "/root/kubeadm.yaml", "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n"+
-		"etcd: {external: {endpoints: ['unix:///run/keelson/keelson.sock']}}\n")
-	d.controlPlane(t, "kubeadm init --config=/root/kubeadm.yaml", func() {
-		d.write(t, "/root/keelson.yaml", page.File(t, section))
-		d.shell(t, "cd /root; touch db-ca.crt db-password server.crt server.key ca.crt; "+page.Take(t, section, "kubectl create secret"))
-		d.shell(t, "cd /root; "+page.Take(t, section, "kubectl apply")+" --dry-run=server --validate=strict")
-	})
-}
-
 // preflight runs kubeadm's check of the datastore. Its other checks would complain about
 // missing containers.
 func (d *debian) preflight(t *testing.T, initialize string) {

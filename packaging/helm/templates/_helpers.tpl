@@ -1,0 +1,63 @@
+{{/* The name of the Service, and the beginning of all other names. */}}
+{{- define "keelson.name" -}}
+{{ ternary .Release.Name (print .Release.Name "-keelson") (contains "keelson" .Release.Name) }}
+{{- end }}
+
+{{- define "keelson.selector" -}}
+app.kubernetes.io/name: keelson
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{- define "keelson.labels" -}}
+{{ include "keelson.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{/* Takes the root context and the end of the name. More labels may follow it. */}}
+{{- define "keelson.metadata" -}}
+{{- $root := first . -}}
+metadata:
+  name: {{ include "keelson.name" $root }}{{ last . }}
+  namespace: {{ quote $root.Release.Namespace }}
+  labels:
+    {{- include "keelson.labels" $root | nindent 4 }}
+{{- end }}
+
+{{/* The checks that the schema cannot make, or cannot explain. */}}
+{{- define "keelson.check" -}}
+{{- $name := include "keelson.name" . }}
+{{- if gt (len $name) 52 }}
+  {{- fail (printf "the name %s is too long for a StatefulSet: choose a shorter release name" $name) }}
+{{- end }}
+{{- if not .Values.image }}
+  {{- fail "image is missing: set it to the image that make image builds, in your registry" }}
+{{- end }}
+{{- range $mode := list "database" "bucket" }}
+  {{- $url := (get $.Values $mode).url }}
+  {{- if and (eq $.Values.mode $mode) (not $url) }}
+    {{- fail (printf "mode=%s needs %s.url" $mode $mode) }}
+  {{- else if and (ne $.Values.mode $mode) $url }}
+    {{- fail (printf "%s.url has no effect with mode=%s: set mode=%s, or remove it" $mode $.Values.mode $mode) }}
+  {{- end }}
+{{- end }}
+{{- if regexMatch "://[^/@]*:[^/]*@|[?&]password=" .Values.database.url }}
+  {{- fail "database.url has a password, which everybody who may read pods would see: put it into database.secret" }}
+{{- end }}
+{{- range $flag, $_ := .Values.settings }}
+  {{- if regexMatch "^(name|data-dir|datastore|listen-(client|metrics|peer)-urls|initial-.*|join|cluster-size|(token|cert|key|trusted-ca)-file)$" $flag }}
+    {{- fail (printf "settings.%s: the chart sets this flag itself" $flag) }}
+  {{- else if eq $flag "force-new-cluster" }}
+    {{- fail "settings.force-new-cluster would make each pod a cluster of its own" }}
+  {{- end }}
+{{- end }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
+  {{- if ne .mode $.Values.mode }}
+    {{- fail (printf "this release has mode=%s, and mode=%s would start without its data: install another release, and migrate the data" .mode $.Values.mode) }}
+  {{- end }}
+  {{- $pods := int .replicas }}
+  {{- if and (eq .mode "cluster") (gt $pods (int $.Values.replicas)) (ne $pods (int $.Values.cluster.shrinkFrom)) }}
+    {{- fail (printf "the cluster has %d members, and would lose fault tolerance or its quorum: remove the last members with etcdctl, then set cluster.shrinkFrom=%d" $pods $pods) }}
+  {{- end }}
+{{- end }}
+{{- end }}

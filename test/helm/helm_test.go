@@ -1,0 +1,203 @@
+package helm
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+const pageName = "docs/kubernetes/helm.md"
+
+// awaitReady waits until a release has n pods, all ready, and returns them.
+func (k *kubelet) awaitReady(release string, n int) (pods map[string]pod) {
+	k.t.Helper()
+	harness.Eventually(k.t, fmt.Sprint(n, " pods are ready"), func() bool {
+		pods = k.running(release)
+		return len(pods) == n && !slices.ContainsFunc(slices.Collect(maps.Values(pods)), func(p pod) bool { return !p.ready })
+	})
+	return pods
+}
+
+// replaced returns how many of the pods before are gone or have restarted.
+func replaced(before, after map[string]pod) (n int) {
+	for name, p := range before {
+		if after[name].process != p.process {
+			n++
+		}
+	}
+	return n
+}
+
+// TestHelmPage installs, upgrades, scales and heals a Raft cluster while a client writes.
+func TestHelmPage(t *testing.T) {
+	const section = "A Raft cluster"
+	page, k := docspage.Open(t, pageName, section), startCluster(t)
+	if set := page.Take(t, section, "IMAGE="); set != "IMAGE="+image {
+		t.Fatalf("the page has %s", set)
+	}
+	install := page.Take(t, section, "helm install")
+	k.run(install)
+	l := k.startLoad("keelson")
+	// settled checks that the pods are the voters, and how many of them are new.
+	var pods map[string]pod
+	settled := func(n, restarted int) {
+		t.Helper()
+		before := pods
+		if pods = k.awaitReady("keelson", n); replaced(before, pods) != restarted {
+			t.Fatalf("%d pods were replaced, want %d", replaced(before, pods), restarted)
+		}
+		if members := k.run(k.execPrefix(pods["keelson-0"]) + " etcdctl member list"); strings.Count(members, "\n") != n || strings.Count(members, ", false\n") != n {
+			t.Fatalf("want %d voters:\n%s", n, members)
+		}
+		l.verify()
+	}
+	settled(3, 0)
+	k.run("kubectl wait pdb/keelson --for=jsonpath={.status.disruptionsAllowed}=1 --timeout=3m")
+	k.run(page.Take(t, section, "helm upgrade") + " --set image=" + nextImage)
+	settled(3, 3)
+	k.run(page.Take(t, section, "helm upgrade"))
+	settled(5, 0)
+
+	k.refused("helm upgrade keelson packaging/helm --reuse-values --set replicas=3", "cluster.shrinkFrom=5")
+	k.refused("helm upgrade keelson packaging/helm --reuse-values --set mode=database,database.url=postgres://db/x", "without its data")
+	k.run(strings.ReplaceAll(page.Take(t, section, "for id in"), "kubectl exec keelson-0 --", k.execPrefix(pods["keelson-0"])))
+	k.run(page.Take(t, section, "helm upgrade"))
+	k.run(page.Take(t, section, "kubectl delete pvc data"))
+	settled(3, 2)
+
+	lose := page.Take(t, section, "kubectl delete pvc/")
+	for _, name := range []string{"keelson-1", "keelson-0"} { // the second has created the cluster
+		k.run(strings.ReplaceAll(lose, "keelson-1", name))
+		settled(3, 1)
+	}
+
+	k.run("helm uninstall keelson --wait; kubectl wait --for=delete pod/keelson-{0,1,2} --timeout=10m")
+	k.run(install)
+	settled(3, 3)
+}
+
+// TestPostgres runs the page's release on PostgreSQL, with TLS and a password.
+func TestPostgres(t *testing.T) {
+	const section = "On a database"
+	page, k := docspage.Open(t, pageName, section), startCluster(t)
+	ca := docspage.NewAuthority(t)
+	db := docspage.StartDatabase(t, ca, hostAddress)
+	k.run("echo 'hostssl all all 10.77.0.0/24 scram-sha-256' >> " + filepath.Join(db.Dir, "data", "pg_hba.conf"))
+	for _, statement := range []string{"CREATE DATABASE keelson", "ALTER USER keelson PASSWORD 'secret'", "SELECT pg_reload_conf()"} {
+		_, err := db.Query(statement)
+		check(t, err)
+	}
+	k.write("ca.crt", string(read(t, ca.CA)))
+	k.write("password", "secret\n")
+	k.write("database.yaml", strings.Replace(page.File(t, section), "db.example.com", hostAddress, 1))
+	k.run(page.Take(t, section, "kubectl create secret"))
+	k.run(page.Take(t, section, "helm install"))
+	l, before := k.startLoad("shared-keelson"), k.awaitReady("shared", 3)
+	l.verify()
+	k.run("helm upgrade shared packaging/helm --reuse-values --wait --set replicas=2,image=" + nextImage)
+	pods := k.awaitReady("shared", 2)
+	if n := replaced(before, pods); n != 3 {
+		t.Errorf("the upgrade has replaced %d pods", n)
+	}
+	l.verify()
+
+	check(t, db.Kill())
+	harness.Eventually(t, "the pods leave the Service", func() bool { return k.endpoint("shared-keelson") == "" })
+	for name, p := range pods {
+		harness.Eventually(t, name+" is alive", func() bool { return p.answers(p.Spec.Containers[0].LivenessProbe) })
+	}
+	check(t, db.Start())
+	if n := replaced(pods, k.awaitReady("shared", 2)); n != 0 {
+		t.Errorf("%d pods have restarted", n)
+	}
+	l.verify()
+}
+
+func TestMySQL(t *testing.T) {
+	k := startCluster(t)
+	db := harness.StartMySQL(t, "bind-address="+hostAddress, "port=13306", "skip-name-resolve=on")
+	_, err := db.Query("CREATE USER pods@'%' IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO pods@'%'")
+	check(t, err)
+	k.run("kubectl create secret generic db --from-literal=password=secret")
+	k.run("helm install keelson packaging/helm --wait --set image=$IMAGE,replicas=2,mode=database,database.secret=db " +
+		"--set 'database.url=mysql://pods@db.example.com:13306/keelson?ssl-mode=DISABLED&password-file=/etc/keelson/database/password'")
+	k.startLoad("keelson").verify()
+}
+
+// TestBucket replaces the pod of the page's release, and with it the only copy outside MinIO.
+func TestBucket(t *testing.T) {
+	const section, address = "On a bucket", hostAddress + ":19000"
+	page, k := docspage.Open(t, pageName, section), startCluster(t)
+	check(t, os.MkdirAll(k.dir+"/minio/backups", 0o700))
+	harness.StartProcess(t, k.dir, "minio", "env", "-i", "HOME="+k.dir, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=tester",
+		"MINIO_ROOT_PASSWORD=test-secret", os.Getenv("KEELSON_MINIO"), "server", "--address="+address, "minio")
+	harness.Eventually(t, "MinIO serves", func() bool {
+		resp, err := k.http.Get("http://" + address + "/minio/health/cluster")
+		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+	})
+	k.write("s3.env", "AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY=test-secret\nAWS_ENDPOINT_URL_S3=http://"+address+"\n")
+	k.run(page.Take(t, section, "kubectl create secret"))
+	k.run(page.Take(t, section, "helm install"))
+	l := k.startLoad("edge-keelson")
+	for _, replace := range []string{"kubectl delete pod edge-keelson-0", "helm upgrade edge packaging/helm --reuse-values --wait --set image=" + nextImage} {
+		before := k.awaitReady("edge", 1)
+		l.verify()
+		k.run(replace)
+		if replaced(before, k.awaitReady("edge", 1)) != 1 {
+			t.Errorf("%s: the pod is the same", replace)
+		}
+	}
+	l.verify()
+}
+
+// TestValues checks the refusals, and that a packaged chart has the alerts and the dashboard.
+func TestValues(t *testing.T) {
+	k := startCluster(t)
+	k.run("helm lint --strict packaging/helm --set image=$IMAGE; helm package packaging/helm")
+	const render = "helm template keelson keelson-*.tgz --set image=$IMAGE "
+	for values, said := range map[string]string{
+		"image=":                          "image is missing",
+		"replica=3":                       "replica",
+		"replicas=0":                      "minimum",
+		"mode=raft":                       "must be one of",
+		"mode=bucket":                     "needs bucket.url",
+		"database.url=postgres://db/x":    "set mode=database",
+		"settings.data-dir=/tmp":          "sets this flag itself",
+		"settings.force-new-cluster=true": "a cluster of its own",
+		"mode=database,database.url=postgres://u:secret@db/x": "has a password",
+	} {
+		k.refused(render+"--set "+values, said)
+	}
+	k.write("own.yaml", "tls: {secret: own}\ncluster: {tokenSecret: own}\nsettings: {quota-backend-bytes: 100000000000}\n")
+	if out := k.run(render + "--values own.yaml"); strings.Contains(out, "kind: Secret") || !strings.Contains(out, "bytes=100000000000") {
+		t.Errorf("with own Secrets and a large number:\n%s", out)
+	}
+	k.run(render + "--set monitoring.dashboard=true | kubectl apply --dry-run=server --validate=strict --filename=-")
+
+	var rule, alerts struct {
+		Groups any
+		Spec   struct{ Groups any }
+	}
+	check(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.alerts=true,monitoring.labels.a=b --show-only templates/monitoring.yaml")), &rule))
+	check(t, yaml.Unmarshal(read(t, k.dir+"/packaging/monitoring/alerts.yaml"), &alerts))
+	if alerts.Groups == nil || !reflect.DeepEqual(rule.Spec.Groups, alerts.Groups) {
+		t.Errorf("the PrometheusRule has %v", rule.Spec.Groups)
+	}
+	var dashboard struct{ Data map[string]string }
+	check(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.dashboard=true --show-only templates/monitoring.yaml")), &dashboard))
+	if got := dashboard.Data["keelson.json"]; !json.Valid([]byte(got)) || got != string(read(t, k.dir+"/packaging/monitoring/dashboard.json")) {
+		t.Errorf("the dashboard is %.200s", got)
+	}
+}
