@@ -91,6 +91,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 		for _, m := range members {
 			if n := Member(m); n.ID == self.ID {
 				self.Role, self.PeerURLs = n.Role, n.PeerURLs
+				if n.Name != "" { // a node may have published its host name in place of the default
+					self.Name = n.Name
+				}
 			} else if !alone {
 				r.Nodes = append(r.Nodes, n)
 				peer := &r.Nodes[len(r.Nodes)-1]

@@ -97,4 +97,8 @@ func TestStatefulSet(t *testing.T) {
 		}
 		return nil
 	})
+	harness.Eventually(t, "keelson status shows the host names", func() bool {
+		out, _ := exec.Command(harness.KeelsonBinary(t), "status", "--endpoints", all[0].Endpoint).Output() // its verdict depends on the load
+		return strings.Contains(string(out), "pod-0")
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/test/harness"
 )
 
 // joinWithToken starts a cluster, replaces a disk, and then replaces a machine.
@@ -32,10 +34,11 @@ func (ms *machines) joinWithToken() {
 	}
 	a.members("a", "b", "c")
 	c.Run("etcdctl put first 1")
-	out, _ := b.Try(page.Take(t, clusterToken, "keelson status")) // its verdict depends on this machine's load and disk
-	if !regexp.MustCompile(`(?ms)^\s*c\b`).MatchString(out) {
-		t.Errorf("the status lacks the node c:\n%s", out)
-	}
+	status := page.Take(t, clusterToken, "keelson status")
+	harness.Eventually(t, "the status has the node c", func() bool {
+		out, _ := b.Try(status) // its verdict depends on this machine's load and disk
+		return strings.Contains(out, "\nc ")
+	})
 
 	b.server.Kill()
 	b.Run("rm -r data")
