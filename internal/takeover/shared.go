@@ -178,7 +178,7 @@ func (e shared) Confirm(ctx context.Context) error {
 	}
 	s, err := c.look(ctx)
 	if err == nil && (s.table != fenced || s.supersedes != superseded) {
-		err = errors.New("keelson export has handed the data back to kine while this server started")
+		err = refusef("keelson export has handed the data back to kine while this server started")
 	}
 	return errors.Join(err, c.db.Close())
 }
@@ -252,6 +252,9 @@ func (c *connection) checkKineStopped(ctx context.Context) error {
 	options := c.options
 	options.WhileRunning = false
 	src, err := kine.OpenURL(ctx, c.source, options)
+	for tries := 1; errors.Is(err, kine.ErrRunning) && tries < 5; tries++ { // a busy server ends closed sessions late
+		src, err = kine.OpenURL(ctx, c.source, options)
+	}
 	if errors.Is(err, snapshot.ErrInvalid) { // nobody is using it, and it is about to be replaced
 		return nil
 	} else if err != nil {

@@ -2,7 +2,7 @@
 //
 // # The fence
 //
-// Invariant: at most one of kine and keelson can use the data. keelson first fences kine's
+// Invariant: kine cannot use its table while keelson has newer data. keelson first fences the
 // table by renaming its column "name". The ALTER TABLE waits for kine's open transactions,
 // and every later read or write of any kine fails. So the fenced table has every write that
 // kine has acknowledged. A Kamaji tenant on MySQL may not rename, lock or drop a table, or
@@ -37,7 +37,7 @@ import (
 )
 
 // ErrRefused: the state of the data needs a decision by the operator. Retrying does not help.
-var ErrRefused = errors.New("nothing was changed")
+var ErrRefused = errors.New("refused")
 
 func refusef(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
@@ -83,23 +83,23 @@ const (
 	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"
 )
 
-// Take calls e.Take until it succeeds, for example while the database starts, an old kine
-// exits, or another replica imports.
-func Take(ctx context.Context, e Endpoint, log *logrus.Entry) (datastore, dir string, err error) {
+// Retry calls fn, which calls Take or Confirm, until it succeeds: the database may be starting,
+// an old kine exiting, or another replica importing.
+func Retry(ctx context.Context, log *logrus.Entry, fn func() error) error {
 	var failingSince time.Time
 	var logged string
 	for {
-		datastore, dir, err = e.Take(ctx, log)
+		err := fn()
 		if failingSince.IsZero() {
 			failingSince = time.Now()
 		}
 		switch {
 		case err == nil:
-			return datastore, dir, nil
+			return nil
 		case ctx.Err() != nil:
-			return "", "", ctx.Err()
+			return ctx.Err()
 		case errors.Is(err, ErrRefused), errors.Is(err, snapshot.ErrInvalid), time.Since(failingSince) > retryLimit:
-			return "", "", err
+			return err
 		case err.Error() != logged:
 			logged = err.Error()
 			log.WithError(err).Warnf("cannot use the endpoint yet; retrying for up to %v", retryLimit)

@@ -247,7 +247,7 @@ func TestRefusedKeepsKine(t *testing.T) {
 		check(t, err)
 		_, err = c.db.Exec("ALTER TABLE kine ADD compressed int")
 		check(t, err)
-		if _, _, err := Take(t.Context(), e, quiet); !errors.Is(err, snapshot.ErrInvalid) {
+		if _, _, err := e.Take(t.Context(), quiet); !errors.Is(err, snapshot.ErrInvalid) {
 			t.Errorf("a table of a newer kine: %v", err)
 		}
 		if state, err := c.table.state(t.Context()); state != open {

@@ -53,14 +53,18 @@ func run(ctx context.Context, s *settings, environ []string) error {
 		return err
 	}
 	err = serve.RunWith(ctx, c, serve.Hooks{
-		Prepare: func(ctx context.Context, log *logrus.Entry) (err error) {
+		Prepare: func(ctx context.Context, log *logrus.Entry) error {
 			if len(s.idle) > 0 {
 				log.WithField("settings", s.idle).Info("these kine settings have no effect in keelson")
 			}
-			c.Server.Datastore, c.Server.DataDir, err = takeover.Take(ctx, endpoint, log)
-			return err
+			return takeover.Retry(ctx, log, func() (err error) {
+				c.Server.Datastore, c.Server.DataDir, err = endpoint.Take(ctx, log)
+				return err
+			})
 		},
-		Started: endpoint.Confirm,
+		Started: func(ctx context.Context) error {
+			return takeover.Retry(ctx, c.Server.Logger, func() error { return endpoint.Confirm(ctx) })
+		},
 	})
 	return errors.Join(err, endpoint.Close())
 }

@@ -41,7 +41,7 @@ func (h Hooks) start(ctx context.Context, c *config.Config) (*embed.Server, erro
 	server, err := embed.Start(ctx, c.Server)
 	if err == nil && h.Started != nil {
 		if err := h.Started(ctx); err != nil {
-			return nil, errors.Join(cmp.Or(ctx.Err(), err), server.Close())
+			return nil, errors.Join(err, server.Close())
 		}
 	}
 	return server, err
