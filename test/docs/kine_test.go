@@ -9,13 +9,6 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-func init() {
-	runBy["docs/kubernetes/rke2.md"] = runBy["docs/kubernetes/k3s.md"]
-	for _, page := range []string{"docs/kubernetes/k0s.md", "docs/kubernetes/vcluster.md"} {
-		runBy[page] = struct{ file, name string }{"test/docs/kine_test.go", "TestKineHostPages"}
-	}
-}
-
 // TestKineHostPages checks what it can without k0s and vcluster: that the configuration is
 // YAML, and that the image gets keelson under the name that selects kine's flags.
 func TestKineHostPages(t *testing.T) {
