@@ -78,7 +78,7 @@ func startCluster(t *testing.T) *kubelet {
 	check(t, err)
 	chroot, err := exec.LookPath("chroot")
 	check(t, err)
-	pki := harness.NewPKI(t, dir)
+	pki := harness.NewPKI(t, harness.TempDir(t))
 	c := &cluster{t: t, dir: dir, url: "https://" + address, etcdctl: harness.Tool(t, "etcdctl"), chroot: chroot}
 	c.http = &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig(t, read(t, pki.CA), read(t, pki.ClientCert), read(t, pki.ClientKey))}}
 	check(t, os.Mkdir(dir+"/bin", 0o755))

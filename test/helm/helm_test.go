@@ -76,6 +76,7 @@ func TestHelmPage(t *testing.T) {
 	k.run(page.Take(t, section, "helm upgrade"))
 	k.run(page.Take(t, section, "kubectl delete pvc data"))
 	settled(3, 2)
+	k.refused("helm upgrade keelson packaging/helm --reuse-values --set replicas=5", "left over")
 
 	lose := page.Take(t, section, "kubectl delete pvc/")
 	for _, name := range []string{"keelson-1", "keelson-0"} { // the second has created the cluster

@@ -58,6 +58,8 @@ metadata:
   {{- $pods := int .replicas }}
   {{- if and (eq .mode "cluster") (gt $pods (int $.Values.replicas)) (ne $pods (int $.Values.cluster.shrinkFrom)) }}
     {{- fail (printf "the cluster has %d members, and would lose fault tolerance or its quorum: remove the last members with etcdctl, then set cluster.shrinkFrom=%d" $pods $pods) }}
+  {{- else if and $.Values.cluster.shrinkFrom (lt $pods (int $.Values.replicas)) }}
+    {{- fail "cluster.shrinkFrom is left over, and would let a later upgrade drop members unchecked: set it to 0" }}
   {{- end }}
 {{- end }}
 {{- end }}
