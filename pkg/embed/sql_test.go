@@ -220,3 +220,29 @@ func TestLiveView(t *testing.T) {
 		}
 	})
 }
+
+// TestLiveViewHidesOldValues: PostgreSQL must not evaluate a reader's conditions on rows that
+// the view leaves out, because its errors quote the values.
+func TestLiveViewHidesOldValues(t *testing.T) {
+	t.Parallel()
+	s := postgresStore(t)
+	server, _ := start(t, s.cfg)
+	c, ctx := clientOf(t, server), t.Context()
+	noError(t, cmp.Or(
+		errorOf(c.Put(ctx, "deleted", "secret")), errorOf(c.Delete(ctx, "deleted")),
+		errorOf(c.Put(ctx, "number", "secret")), errorOf(c.Put(ctx, "number", "7")),
+		server.Close(),
+	))
+	s.selectLive += " WHERE convert_from(value, 'UTF8')::int > 5"
+	want := map[string]string{"number": "5=7"}
+	if got := s.live(t); !maps.Equal(got, want) {
+		t.Errorf("in new data the view has %q", got)
+	}
+
+	s.exec(t, "ALTER VIEW keelson.live RESET (security_barrier)")
+	server, _ = start(t, s.cfg)
+	noError(t, server.Close())
+	if got := s.live(t); !maps.Equal(got, want) {
+		t.Errorf("after an upgrade the view has %q", got)
+	}
+}

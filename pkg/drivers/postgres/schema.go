@@ -89,13 +89,17 @@ var migrations = []string{
 // replaceLive corrects the view of the first migration, which takes a record of a user or
 // role for a deletion of the key with the same bytes. The second byte of a header is the
 // kind: 1 is a put, 2 a delete. keelson never reads the view, so this is no new schema
-// version, and older releases still open the schema.
+// version, and older releases still open the schema. Without the barrier, a reader's
+// conditions also run on deleted and overwritten values, and their errors quote them.
 const (
-	replaceLive = "CREATE OR REPLACE VIEW keelson.live AS SELECT encode(key, 'escape') AS key, revision, value FROM keelson.log " +
+	replaceLive = "CREATE OR REPLACE VIEW keelson.live WITH (security_barrier) AS " +
+		"SELECT encode(key, 'escape') AS key, revision, value FROM keelson.log " +
 		"WHERE seq IN (SELECT max(seq) FROM keelson.log WHERE get_byte(header, 1) IN (1, 2) GROUP BY key) " +
 		"AND value IS NOT NULL ORDER BY log.key"
 
-	selectOldLive = "SELECT count(*) FROM pg_views WHERE schemaname = $1 AND viewname = 'live' AND definition NOT LIKE '%header%'"
+	selectOldLive = "SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace " +
+		"WHERE nspname = $1 AND relname = 'live' AND relkind = 'v' " +
+		"AND (pg_get_viewdef(c.oid) NOT LIKE '%header%' OR coalesce(reloptions::text, '') NOT LIKE '%security_barrier=true%')"
 
 	// Neither a reader of the view nor a missing standby may hold up the start.
 	impatient = "SET LOCAL lock_timeout = '500ms'; SET LOCAL synchronous_commit = local; "
@@ -189,7 +193,7 @@ func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 		})
 	}
 	if err != nil {
-		l.logger.WithError(err).WithField("sql", sql).Warn("cannot update the SQL view live, which may omit keys: run this statement as the owner of the view")
+		l.logger.WithError(err).WithField("sql", sql).Warn("cannot update the SQL view live, which may omit keys or reveal deleted values: run this statement as the owner of the view")
 	}
 }
 
