@@ -170,7 +170,7 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 		return nil
 	}
 	if batches > 0 {
-		c.Note("%s has the newest %d batches: the next start brings them to the database", sqlite.JournalName, batches)
+		c.Note("%s has the newest %d batches: the next start brings them to the database; the counts of records and keys omit them", sqlite.JournalName, batches)
 	}
 	file, readErr := os.ReadFile(filepath.Join(filepath.Dir(c.path), sqlite.JournalName))
 	if err != nil || readErr != nil { // without err, there is no journal

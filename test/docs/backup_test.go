@@ -19,7 +19,10 @@ func TestBackupsByHand(t *testing.T) {
 	m.Run("etcdctl --endpoints=unix:///run/keelson/keelson.sock put greeting hello")
 	m.Run(p.Take(t, byHand, "keelson snapshot save backup.db --endpoints"))
 	m.Run(p.Take(t, byHand, "etcdctl snapshot save") + " etcdctl.db --endpoints=unix:///run/keelson/keelson.sock")
-	m.Run(p.Take(t, byHand, "sqlite3 -readonly"))
+	m.Run("umask 022\n" + p.Take(t, byHand, "(umask"))
+	if open := m.Run("find /backup -type f -perm -004"); strings.TrimSpace(open) != "" {
+		t.Errorf("every user can read %s", open)
+	}
 	check(t, server.Stop())
 	m.Run(p.Take(t, byHand, "keelson snapshot save stopped.db"))
 	if out := m.Run(p.Take(t, byHand, "keelson snapshot status")); !strings.Contains(out, "REVISION") {

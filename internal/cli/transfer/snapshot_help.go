@@ -33,7 +33,8 @@ const saveExamples = `  # From the server on this machine
 
 const restoreHelp = `Restore writes the data of FILE into keelson's datastore. FILE is a snapshot from
 keelson, etcdctl or etcdutl, or etcd's db file. Restore checks everything that it reads.
-It restores all data, or changes nothing.
+If it rejects FILE, it changes nothing. If a restore with --force is interrupted, the old
+data may be gone already: run it again.
 
 FILE may be s3://bucket/prefix/name. The AWS variables supply the credentials and the
 endpoint (AWS_ENDPOINT_URL_S3).

@@ -89,6 +89,7 @@ func newRestore(environ []string) *cobra.Command {
 	for _, name := range clusterFlagNames {
 		f.AddFlag(r.data.Flags.Lookup(name))
 	}
+	f.Lookup("wal-dir").Usage = "`directory` for the restored node's Raft log, as on its server (default: the data directory, also with --force)"
 	return cmd
 }
 
