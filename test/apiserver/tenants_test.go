@@ -2,21 +2,22 @@ package apiserver
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net"
+	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -49,58 +50,44 @@ func TestTenants(t *testing.T) {
 		}
 	}
 	run(etcdctl, first, "put", "keelson:raise-revision/test", "5000000", "--command-timeout=3m")
-	start := func(name, address, through string) *cluster {
+	start := func(name, address, through string) configMapAPI {
 		run(keelson, address, "tenant", "create", name, "--quota-bytes=1GiB")
 		flags := append(files("--etcd-certfile=", name), "--etcd-prefix=/"+name, "--etcd-compaction-interval=0", "--etcd-cafile="+pki.CA)
-		return startOn(t, &harness.Server{Endpoint: "https://" + through}, flags...)
+		return newConfigMapAPI(t, startOn(t, &harness.Server{Endpoint: "https://" + through}, flags...))
 	}
 	front := startBalancer(t, first)
 	a, neighbor := start("a", first, front.Addr().String()), start("ab", second, second)
-	own, others := a.client.CoreV1().ConfigMaps("default"), neighbor.client.CoreV1().ConfigMaps("default")
-	create := func(name string) {
-		t.Helper()
-		_, err := own.Create(t.Context(), configMap(name, "saved"), metav1.CreateOptions{})
-		check(t, err)
-	}
-	undisturbed, err := others.Watch(t.Context(), metav1.ListOptions{})
-	check(t, err)
-	defer undisturbed.Stop()
+	undisturbed := neighbor.watch(neighbor.awaitCache(nil, 0))
 
-	create("changed")
-	create("deleted")
+	check(t, a.write("POST", "changed", "saved"))
+	check(t, a.write("POST", "deleted", "saved"))
 	backup := filepath.Join(dir, "a.db")
 	run(keelson, first, "tenant", "backup", "a", backup)
-	_, err = own.Update(t.Context(), configMap("changed", "later"), metav1.UpdateOptions{})
-	check(t, err)
-	check(t, own.Delete(t.Context(), "deleted", metav1.DeleteOptions{}))
-	create("added")
-	list, err := own.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
-	events, err := own.Watch(t.Context(), metav1.ListOptions{ResourceVersion: list.ResourceVersion})
-	check(t, err)
-	defer events.Stop()
+	check(t, a.write("PUT", "changed", "later"))
+	check(t, a.write("DELETE", "deleted", ""))
+	check(t, a.write("POST", "added", "later"))
+	seen := a.awaitCache(map[string]string{"changed": "later", "added": "later"}, 0)
+	next, changes := a.watch(seen), map[string]string{}
 	run(keelson, first, "tenant", "restore", "a", backup, "--force")
-	seen, changes := revisionOf(t, list.ResourceVersion), map[string]watch.EventType{}
 	for range 3 {
-		e := <-events.ResultChan()
-		object, ok := e.Object.(*corev1.ConfigMap)
-		if !ok || revisionOf(t, object.ResourceVersion) <= seen {
-			t.Fatalf("after revision %d: %v", seen, e)
+		kind, object := next()
+		if object.Metadata.ResourceVersion <= seen {
+			t.Fatalf("after revision %d: %s %v", seen, kind, object)
 		}
-		seen, changes[object.Name] = revisionOf(t, object.ResourceVersion), e.Type
+		seen, changes[object.Metadata.Name] = object.Metadata.ResourceVersion, kind
 	}
 	if got := fmt.Sprint(changes); got != "map[added:DELETED changed:MODIFIED deleted:ADDED]" {
 		t.Errorf("the restore looks like %s", got)
 	}
 	want := map[string]string{"changed": "saved", "deleted": "saved"}
-	a.awaitCache(t, want, seen)
+	a.awaitCache(want, seen)
 
 	var written atomic.Int64
-	stopped := make(chan struct{})
+	stopped := make(chan error, 1)
 	go func() {
-		defer close(stopped)
 		for {
-			if _, err := own.Create(t.Context(), configMap(fmt.Sprint("w", written.Load()), "saved"), metav1.CreateOptions{}); err != nil {
+			if err := a.write("POST", fmt.Sprint("w", written.Load()), "saved"); err != nil {
+				stopped <- err
 				return
 			}
 			written.Add(1)
@@ -108,48 +95,116 @@ func TestTenants(t *testing.T) {
 	}()
 	harness.Eventually(t, "the tenant writes", func() bool { return written.Load() > 3 })
 	run(keelson, first, "tenant", "move", "a", "--to=https://"+second)
-	<-stopped
+	t.Logf("the writer stops with %v", <-stopped)
 	for i := range written.Load() {
 		want[fmt.Sprint("w", i)] = "saved"
 	}
 	front.switchTo(second)
-	harness.Eventually(t, "the tenant writes to the second server", func() bool {
-		_, err := own.Update(t.Context(), configMap("changed", "moved"), metav1.UpdateOptions{})
-		return err == nil
-	})
+	harness.Eventually(t, "the tenant writes to the second server", func() bool { return a.write("PUT", "changed", "moved") == nil })
 	want["changed"] = "moved"
-	a.awaitCache(t, want, seen+written.Load())
+	a.awaitCache(want, seen+written.Load())
 
 	run(keelson, second, "tenant", "delete", "a", "--force")
-	_, err = others.Create(t.Context(), configMap("neighbor", "1"), metav1.CreateOptions{})
-	check(t, err)
-	if e := <-undisturbed.ResultChan(); e.Type != watch.Added {
-		t.Errorf("the neighbor's watch gets %v", e)
+	check(t, neighbor.write("POST", "neighbor", "1"))
+	if kind, object := undisturbed(); kind != "ADDED" || object.Metadata.Name != "neighbor" {
+		t.Errorf("the neighbor's watch gets %s %v", kind, object)
 	}
-	neighbor.awaitCache(t, map[string]string{"neighbor": "1"}, 0)
+	neighbor.awaitCache(map[string]string{"neighbor": "1"}, 0)
 }
 
-func revisionOf(t *testing.T, resourceVersion string) int64 {
-	t.Helper()
-	revision, err := strconv.ParseInt(resourceVersion, 10, 64)
+// configMapAPI reaches the ConfigMaps of the namespace default without client-go, whose retries
+// would hide an interrupted watch or repeat a write.
+type configMapAPI struct {
+	t      *testing.T
+	url    string
+	client *http.Client
+}
+
+// plainConfigMap is a ConfigMap, or a list of them.
+type plainConfigMap struct {
+	Metadata struct {
+		Name            string
+		ResourceVersion int64 `json:",string"`
+	}
+	Data  map[string]string
+	Items []plainConfigMap
+}
+
+func newConfigMapAPI(t *testing.T, c *cluster) configMapAPI {
+	pair, err := tls.LoadX509KeyPair(c.config.CertFile, c.config.KeyFile)
 	check(t, err)
-	return revision
+	ca, err := os.ReadFile(c.config.CAFile)
+	check(t, err)
+	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM(ca)
+	return configMapAPI{t, c.config.Host + "/api/v1/namespaces/default/configmaps", &http.Client{Transport: &http.Transport{TLSClientConfig: config}}}
 }
 
-// awaitCache waits until the watch cache has exactly these ConfigMaps, at this revision or a later one.
-func (c *cluster) awaitCache(t *testing.T, want map[string]string, revision int64) {
-	t.Helper()
-	harness.Eventually(t, fmt.Sprint("the cache has ", want), func() bool {
-		list, err := c.client.CoreV1().ConfigMaps("default").List(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
-		if err != nil {
+// send returns the body of a successful response.
+func (a configMapAPI) send(method, path, body string) (io.ReadCloser, error) {
+	r, err := http.NewRequestWithContext(a.t.Context(), method, a.url+path, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := a.client.Do(r)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		said, _ := io.ReadAll(resp.Body)
+		return nil, errors.Join(errors.New(string(said)), resp.Body.Close())
+	}
+	return resp.Body, nil
+}
+
+func (a configMapAPI) write(method, name, value string) error {
+	path, object := "/"+name, fmt.Sprintf(`{"metadata": {"name": %q}, "data": {"key": %q}}`, name, value)
+	switch method {
+	case http.MethodPost:
+		path = ""
+	case http.MethodDelete:
+		object = ""
+	}
+	body, err := a.send(method, path, object)
+	if err != nil {
+		return err
+	}
+	return body.Close()
+}
+
+// watch returns a function that waits for the next event after a revision.
+func (a configMapAPI) watch(revision int64) func() (string, plainConfigMap) {
+	body, err := a.send("GET", fmt.Sprint("?watch=1&resourceVersion=", revision), "")
+	check(a.t, err)
+	events := json.NewDecoder(body)
+	return func() (string, plainConfigMap) {
+		var event struct {
+			Type   string
+			Object plainConfigMap
+		}
+		check(a.t, events.Decode(&event))
+		return event.Type, event.Object
+	}
+}
+
+// awaitCache waits until the watch cache has exactly these ConfigMaps, at this revision or a
+// later one, which it returns.
+func (a configMapAPI) awaitCache(want map[string]string, revision int64) int64 {
+	a.t.Helper()
+	var list plainConfigMap
+	harness.Eventually(a.t, fmt.Sprint("the cache has ", want), func() bool {
+		body, err := a.send("GET", "?resourceVersion=0", "")
+		if list = (plainConfigMap{}); err != nil || errors.Join(json.NewDecoder(body).Decode(&list), body.Close()) != nil {
 			return false
 		}
 		got := map[string]string{}
 		for _, item := range list.Items {
-			got[item.Name] = item.Data["key"]
+			got[item.Metadata.Name] = item.Data["key"]
 		}
-		return maps.Equal(got, want) && revisionOf(t, list.ResourceVersion) >= revision
+		return maps.Equal(got, want) && list.Metadata.ResourceVersion >= revision
 	})
+	return list.Metadata.ResourceVersion
 }
 
 // balancer forwards TCP connections to one server at a time.
