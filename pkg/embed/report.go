@@ -23,12 +23,6 @@ type (
 	}
 )
 
-// reporting is the data for the services, with the reports on its health.
-type reporting struct {
-	current
-	*health.Reporter
-}
-
 // newReporter returns what answers keelson status.
 func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	b := s.backend

@@ -43,7 +43,8 @@ func (s *Server) build() error {
 	}
 	s.reporter = s.newReporter(registry)
 	cfg := server.Config{
-		Data:                 reporting{current{s.backend}, s.reporter},
+		Data:                 current{s.backend},
+		Report:               s.reporter.Report,
 		Leader:               s.backend.leader,
 		CheckJobs:            s.backend.jobs.Check,
 		ClientClusterID:      s.clusterID.Load,
@@ -84,7 +85,6 @@ func (s *Server) build() error {
 	s.api = api
 	s.grpc = grpc.NewServer(append(api.GRPCOptions(), listen.GRPCOptions()...)...)
 	api.Register(s.grpc)
-	api.RegisterReport(s.grpc)
 	client := set.withPprof(api.Handler())
 	if !set.NoGRPCGateway {
 		s.gateway = gateway.New(gateway.Config{

@@ -130,7 +130,7 @@ func callInternal[Q, R any](ctx context.Context, s *Server, method string, req *
 }
 
 // RegisterForwarded registers on g the service that answers requests which other nodes
-// pass on, and their requests for a health report. g is the server that only these nodes can reach.
+// pass on. g is the server that only these nodes can reach.
 func (s *Server) RegisterForwarded(g grpc.ServiceRegistrar) {
 	kv := &kvServer{Server: s}
 	answers := make(map[forward.Kind]forward.Method)
@@ -140,7 +140,6 @@ func (s *Server) RegisterForwarded(g grpc.ServiceRegistrar) {
 		}
 	}
 	s.node.Register(g, answers)
-	s.RegisterReport(g)
 }
 
 // answerForwarded answers requests of a method as if each had come alone.

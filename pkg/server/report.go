@@ -11,16 +11,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
-// reportingData is Data that also makes health reports. Data is released, so it cannot grow.
-type reportingData interface {
-	// Report returns the report as JSON. If alone is set, it covers only this server. If user
-	// is not empty, it names no other user.
-	Report(ctx context.Context, alone bool, user string) ([]byte, error)
-}
-
-// RegisterReport registers the service behind keelson status, which etcd does not have. The
-// conditions are those of Register, which must be called first.
-func (s *Server) RegisterReport(g grpc.ServiceRegistrar) {
+// registerReport registers the service behind keelson status, which etcd does not have.
+func (s *Server) registerReport(g grpc.ServiceRegistrar) {
 	handler := func(ctx context.Context, req any) (any, error) {
 		return s.report(ctx, req.(*wrapperspb.BoolValue).GetValue())
 	}
@@ -35,12 +27,10 @@ func (s *Server) RegisterReport(g grpc.ServiceRegistrar) {
 			return intercept(ctx, req, &grpc.UnaryServerInfo{Server: s, FullMethod: health.Method}, handler)
 		}}},
 	}, s)
-	s.rpcs.addMethods(map[string]grpc.ServiceInfo{health.Service: {Methods: []grpc.MethodInfo{{Name: "Report"}}}})
 }
 
 func (s *Server) report(ctx context.Context, alone bool) (*wrapperspb.BytesValue, error) {
-	data, ok := s.data.(reportingData)
-	if !ok {
+	if s.cfg.Report == nil {
 		return nil, unimplemented("this server makes no health reports")
 	}
 	before := s.data.Newest().Store.Auth()
@@ -48,7 +38,7 @@ func (s *Server) report(ctx context.Context, alone bool) (*wrapperspb.BytesValue
 	if err != nil {
 		return nil, err
 	}
-	report, err := data.Report(ctx, alone, tenant)
+	report, err := s.cfg.Report(ctx, alone, tenant)
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}

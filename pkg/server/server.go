@@ -79,6 +79,10 @@ type Config struct {
 	// only about those that are essential to clients.
 	CheckJobs func(essentialOnly bool) error
 
+	// Report, if set, returns the JSON report of keelson status. If alone is set, it covers only
+	// this server. If user is not empty, it names no other user.
+	Report func(ctx context.Context, alone bool, user string) ([]byte, error)
+
 	// Version is the etcd version that clients see, by which they choose features:
 	// version.Etcd.
 	Version string
@@ -272,6 +276,7 @@ func (s *Server) Register(g *grpc.Server) {
 	v3lockpb.RegisterLockServer(g, &lockServer{claims: newClaims(s)})
 	v3electionpb.RegisterElectionServer(g, &electionServer{claims: newClaims(s)})
 	healthpb.RegisterHealthServer(g, healthServer{s.health, s.stopping})
+	s.registerReport(g)
 	s.rpcs.addMethods(g.GetServiceInfo())
 }
 
