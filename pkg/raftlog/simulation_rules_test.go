@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -197,6 +198,43 @@ func TestWitnessMembers(t *testing.T) {
 		grow("2 3 (4) witness", "2 3 4")
 		if _, err := w.oracle.members.after(raftpb.ConfChangeAddNode, witnessChange(99)); !errors.Is(err, errCrowded) {
 			w.failf("a witness beside three nodes: %v", err)
+		}
+	}
+	if w, failure := runWorld(t, 1, false, func(w *world) { w.play(scenario{play: play}, 0) }); failure != nil {
+		t.Errorf("at %v: %v", w.now, failure)
+	}
+}
+
+// TestWitnessFormats: the entry, the snapshot and the mark each have what makes a version without
+// witnesses refuse them. This version finds no damage in such a mark.
+func TestWitnessFormats(t *testing.T) {
+	play := func(w *world, _, b *host) {
+		for _, e := range w.oracle.entries {
+			if bytes.Contains(e.Data, []byte(`"witness"`)) != (e.GetType() == raftpb.EntryConfChangeV2) {
+				w.failf("entry %s has the type %v", describeEntry(e), e.GetType())
+			}
+		}
+		var snapshot bytes.Buffer
+		if b.must(b.log.WriteSnapshot(context.Background(), &snapshot)); bytes.HasPrefix(snapshot.Bytes(), []byte(snapshotMagic)) {
+			w.failf("a snapshot begins like one without a witness")
+		}
+		w.plan.markEvery = 1
+		b.crash(false)
+		b.start()
+		for b.log.node.disk.members.Witness == nil {
+			w.progress()
+			b.must(b.log.Checkpoint(context.Background()))
+			w.progress()
+			b.must(b.shutDown())
+			_, err := Inspect(b.dir())
+			b.must(err)
+			if b.start(); w.now > time.Minute {
+				w.failf("no mark has the witness")
+			}
+		}
+		with, _ := markFile{Members: b.log.Members()}.checksum()
+		if without, _ := (markFile{Members: Members{Members: b.log.Members().Members}}).checksum(); with == without {
+			w.failf("the checksum of a mark does not cover the witness")
 		}
 	}
 	if w, failure := runWorld(t, 1, false, func(w *world) { w.play(scenario{play: play}, 0) }); failure != nil {
