@@ -26,10 +26,11 @@ import (
 type host struct {
 	w        *world
 	id       uint64
-	founders []Member // Options.Members
-	removed  bool     // it has stopped with ErrRemoved, and is never started again
-	access   access   // to the witness
-	*process          // the newest one
+	founders []Member      // Options.Members
+	removed  bool          // it has stopped with ErrRemoved, and is never started again
+	access   access        // to the witness
+	slowSync time.Duration // is added to the plan's syncTime
+	*process               // the newest one
 }
 
 // process is what a crash ends.
@@ -161,7 +162,7 @@ func (h *host) do(action func()) {
 	p.writes, p.applies = append(p.writes, n.appends.take()...), append(p.applies, n.applies.take()...)
 	h.serveWitness()
 	h.schedule(&p.loop, n.inputs.len() > 0, 200*time.Microsecond, h.think)
-	h.schedule(&p.disk, len(p.writes) > 0, h.w.plan.syncTime, h.write)
+	h.schedule(&p.disk, len(p.writes) > 0, h.w.plan.syncTime+h.slowSync, h.write)
 	h.schedule(&p.apply, len(p.applies) > 0 && !p.applying, time.Millisecond, h.applyNext)
 }
 

@@ -90,9 +90,10 @@ var scenarios = []scenario{
 	}},
 	{11, "the peer is cut off during an unpin", dataLoss, func(w *world, a, b *host) {
 		w.runAlone(a, b)
+		w.pauseWrites()
 		w.share.onRequest = func(h *host, swap *witness.Record) {
 			if h == a && swap == nil {
-				w.share.onRequest, a.access.held = nil, w.now+simTick
+				w.share.onRequest, a.access.held, w.plan.readOnly = nil, w.now+simTick, false
 				w.cut(a, b)
 			}
 		}
@@ -200,9 +201,19 @@ func TestWitnessMembers(t *testing.T) {
 			w.failf("a witness beside three nodes: %v", err)
 		}
 	}
-	if w, failure := runWorld(t, 1, false, func(w *world) { w.play(scenario{play: play}, 0) }); failure != nil {
-		t.Errorf("at %v: %v", w.now, failure)
+	mustPlay(t, play)
+}
+
+// TestWitnessSlowPeer: a pinned leader does not outrun a peer with a slower disk for good.
+func TestWitnessSlowPeer(t *testing.T) {
+	play := func(w *world, a, b *host) {
+		w.runAlone(a, b)
+		w.wait(2 * simElection)
+		b.slowSync = 50 * time.Millisecond
+		clear(w.links)
+		w.settle()
 	}
+	mustPlay(t, play)
 }
 
 // TestWitnessFormats: the entry, the snapshot and the mark each have what makes a version without
@@ -237,6 +248,11 @@ func TestWitnessFormats(t *testing.T) {
 			w.failf("the checksum of a mark does not cover the witness")
 		}
 	}
+	mustPlay(t, play)
+}
+
+func mustPlay(t *testing.T, play func(w *world, a, b *host)) {
+	t.Helper()
 	if w, failure := runWorld(t, 1, false, func(w *world) { w.play(scenario{play: play}, 0) }); failure != nil {
 		t.Errorf("at %v: %v", w.now, failure)
 	}
