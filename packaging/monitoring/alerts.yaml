@@ -18,6 +18,22 @@ groups:
           summary: "keelson on {{ $labels.instance }} has no leader, or no database: it takes no writes"
           runbook: "In a cluster, start nodes with their own data until a majority runs, and check the network between them. Do not use --force-new-cluster unless the majority is permanently lost. On PostgreSQL or MySQL, check that the database answers."
 
+      - alert: KeelsonRunningAlone
+        expr: keelson_witness_running_alone > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} runs without the other node: new writes have one copy, and there is no failover"
+          runbook: "Bring the other node back, or replace it. `keelson status` shows what is wrong with it. Until then, keep this machine running."
+
+      - alert: KeelsonWitnessUnusable
+        expr: keelson_witness_usable == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} cannot use the witness: it stops if the other node fails"
+          runbook: "Run `keelson status` for the cause. Both nodes need the same --witness, and access to it."
+
       - alert: KeelsonLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*keelson.*"}[15m]) > 3
         for: 5m

@@ -19,6 +19,20 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonDown", alertstate="firing", severity="critical", job="keelson-etcd", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonNoLeader", alertstate="firing", severity="critical", job="keelson-etcd", instance="b"}', value: 1}
 
+  - name: a node that runs alone, one that did so during a restart, and one without its witness
+    interval: 1m
+    input_series:
+      - {series: 'keelson_witness_running_alone{job="keelson", instance="a"}', values: '0 1x10'}
+      - {series: 'keelson_witness_running_alone{job="keelson", instance="b"}', values: '0x6 1 1 0 0'}
+      - {series: 'keelson_witness_usable{job="keelson", instance="a"}', values: '1x11'}
+      - {series: 'keelson_witness_usable{job="keelson", instance="c"}', values: '1 0x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonRunningAlone", alertstate="firing", severity="critical", job="keelson", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonWitnessUnusable", alertstate="firing", severity="warning", job="keelson", instance="c"}', value: 1}
+
   - name: elections again and again, and a single one
     interval: 1m
     input_series:

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// startServers starts a cluster, an instance on PostgreSQL and one on MariaDB, which
+// startServers starts two clusters, an instance on PostgreSQL and one on MariaDB, which
 // together have every metric. It loads them until the test ends, and returns the
 // addresses of their metrics.
 func startServers(t *testing.T) (metrics []string) {
@@ -37,6 +37,9 @@ func startServers(t *testing.T) (metrics []string) {
 		servers = append(servers, server("--name="+name, "--listen-peer-urls="+url, "--initial-advertise-peer-urls="+url,
 			"--initial-cluster", strings.Join(peers, ","), "--snapshot-schedule=@daily", "--snapshot-dir="+filepath.Join(dir, "backups"),
 			"--continuous-backup="+filepath.Join(dir, "log")))
+	}
+	for _, name := range []string{"d", "e"} {
+		servers = append(servers, server("--name="+name, "--witness="+dir, "--initial-cluster", "d=unix://"+dir+"/d,e=unix://"+dir+"/e"))
 	}
 	pki := harness.NewPKI(t, dir)
 	onPostgres := server("--datastore", harness.StartPostgres(t).URL("keelson"), "--cert-file="+pki.ServerCert, "--key-file="+pki.ServerKey,
