@@ -114,8 +114,9 @@ MINIO_VERSION = 2025.01.20
 KEELSON_MINIO ?= $(KEELSON_CACHE)/minio-$(MINIO_VERSION)/bin/minio
 
 .PHONY: test-minio
-test-minio: $(KEELSON_MINIO) ## test the continuous backup on a real MinIO, with a failure at each step; needs micromamba or KEELSON_MINIO
+test-minio: $(KEELSON_MINIO) ## test the continuous backup and the witness on a real MinIO, under faults; needs micromamba or KEELSON_MINIO
 	KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 20m -run MinIO ./internal/continuous
+	cd test && KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 30m -run MinIO ./cluster
 
 $(KEELSON_CACHE)/minio-%/bin/minio:
 	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_MINIO to a minio program" >&2; exit 1; }
@@ -371,6 +372,10 @@ bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)
 .PHONY: bench-cluster
 bench-cluster: ## compare three nodes with three nodes of etcd (3 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster*' -workloads '$(BENCH_CLUSTER)' -out results-cluster.json
+
+.PHONY: bench-witness
+bench-witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)
+	cd test && go test -run '^$$' -bench Witness -benchtime 5x -timeout 30m ./cluster
 
 .PHONY: bench-report
 bench-report: ## write the tables and plots of bench-all into bench/README.md

@@ -41,5 +41,5 @@ func TestWitnessOnMinIO(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	testWitness(t, httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address}), losses, true)
+	testWitness(t, httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address}), losses, 16)
 }

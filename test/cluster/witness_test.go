@@ -139,11 +139,11 @@ func (p *pair) disturb(shape int) (broken bool) {
 	return shape&3 != 0 && shape&12 != 0
 }
 
-// partitionAll tries every shape of partition. The cluster must serve unless the nodes have lost
+// partition tries so many of the 16 shapes of partition. The cluster must serve unless the nodes have lost
 // each other and one of them has also lost the witness. Its answers must always be true.
-func (p *pair) partitionAll(load *faults.Load, rnd *rand.Rand) {
+func (p *pair) partition(load *faults.Load, rnd *rand.Rand, shapes int) {
 	t := p.t
-	for _, shape := range rnd.Perm(16) {
+	for _, shape := range rnd.Perm(16)[:shapes] {
 		load.Flows("before a partition")
 		broken := p.disturb(shape)
 		if time.Sleep(faults.UpTo(rnd, 4*election)); !broken {
@@ -161,7 +161,7 @@ func (p *pair) partitionAll(load *faults.Load, rnd *rand.Rand) {
 
 // testWitness lets clients race through both nodes during faults, and checks that the history is
 // linearizable and that both nodes end with the same data.
-func testWitness(t *testing.T, storage http.Handler, losses []loss, partitions bool) {
+func testWitness(t *testing.T, storage http.Handler, losses []loss, shapes int) {
 	t.Parallel() // mostly waiting
 	rnd := faults.NewRandom(t)
 	p := startPair(t, storage)
@@ -171,17 +171,15 @@ func testWitness(t *testing.T, storage http.Handler, losses []loss, partitions b
 			load.Flows("before " + losses[at/2].name)
 			p.lose(losses[at/2], at%2 == 0, rnd)
 		}
-		if partitions {
-			p.partitionAll(load, rnd)
-		}
+		p.partition(load, rnd, shapes)
 		p.killTogether(load, p.nodes...)
 	}
 	p.finish(load, p.nodes...)
 }
 
+// TestWitnessFaults is the short form of TestWitnessOnMinIO.
 func TestWitnessFaults(t *testing.T) {
 	t.Parallel()
-	t.Run("directory", func(t *testing.T) { testWitness(t, nil, losses[:3], false) })
-	t.Run("bucket", func(t *testing.T) { testWitness(t, new(mockS3), losses[3:], false) })
-	t.Run("partitions", func(t *testing.T) { testWitness(t, new(mockS3), nil, true) })
+	t.Run("directory", func(t *testing.T) { testWitness(t, nil, losses[:3], 0) })
+	t.Run("bucket", func(t *testing.T) { testWitness(t, new(mockS3), losses[3:], 5) })
 }

@@ -41,6 +41,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/web.md":        {"test/docs/web_test.go", "TestWebPage"},
 	"docs/undelete.md":   {"test/docs/undelete_test.go", "TestUndeletePage"},
 
+	"docs/two-nodes.md":         {"test/docs/twonodes_test.go", "TestTwoNodesPage"},
 	"docs/continuous-backup.md": {"pkg/cmd/continuous_test.go", "TestContinuousBackupPage"},
 
 	"docs/kubernetes/helm.md":     {"test/helm/helm_test.go", "TestHelmPage"},
@@ -168,6 +169,9 @@ var ofClusters = []string{
 // pkg/embed checks them.
 const ofQuotas = "keelson_user_"
 
+// ofWitness begins the metrics that exist only with a witness. TestTwoNodesPage checks them.
+const ofWitness = "keelson_witness_"
+
 // ofKubernetes is a metric of kube-apiserver.
 const ofKubernetes = "etcd_request_duration_seconds"
 
@@ -193,7 +197,7 @@ func metricsAre(t *testing.T, metrics string, cluster bool) {
 		_, rest, _ := strings.Cut(after, "\n\n")
 		for _, found := range metric.FindAllStringSubmatch(text+rest, -1) {
 			name := found[1] + found[2]
-			if name == ofKubernetes || slices.Contains(mysqlTables, name) || strings.HasPrefix(name, ofQuotas) || strings.HasPrefix(name, onMySQL) != strings.Contains(metrics, onMySQL) {
+			if name == ofKubernetes || slices.Contains(mysqlTables, name) || strings.HasPrefix(name, ofQuotas) || strings.HasPrefix(name, ofWitness) || strings.HasPrefix(name, onMySQL) != strings.Contains(metrics, onMySQL) {
 				continue
 			}
 			if slices.Contains(ofClusters, name) == cluster && !strings.Contains(metrics, name+" ") {
