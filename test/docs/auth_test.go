@@ -43,6 +43,9 @@ func TestAuthPage(t *testing.T) {
 			t.Errorf("%s: %v, %s", command, err, out)
 		}
 	}
+	// Joining the lines would set a password that differs from the file's content.
+	check(t, os.WriteFile(m.Path("/etc/keelson/lines-password"), []byte("\nsecret\n"), 0o600))
+	refused(strings.Replace(add, "account root", "account lines", 1), "400")
 	m.Run("etcdctl user add root --no-password")
 	m.Run(grant)
 	refused(enable, "no password user")
@@ -92,7 +95,7 @@ func TestAuthPage(t *testing.T) {
 	m.Run("ETCDCTL_PASSWORD=new etcdctl user list")
 	check(t, server.Stop())
 
-	reset := page.Take(t, authLost, "keelson snapshot save")
+	reset := page.Take(t, authLost, "keelson check")
 	if out, err := m.Try(reset); err != nil || !strings.Contains(out, "authentication is off") {
 		t.Fatalf("the reset: %v, %s", err, out)
 	}
