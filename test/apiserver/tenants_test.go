@@ -1,7 +1,6 @@
 package apiserver
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -224,7 +223,7 @@ func startBalancer(t *testing.T, target string) *balancer {
 	accepting.Go(func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
 			b.mu.Lock()
-			if server, err := new(net.Dialer).DialContext(context.Background(), "tcp", b.target); err != nil {
+			if server, err := net.Dial("tcp", b.target); err != nil {
 				_ = client.Close()
 			} else {
 				b.open = append(b.open, client, server)
