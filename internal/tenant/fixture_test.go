@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -111,7 +112,7 @@ func (h host) dying(left *atomic.Int64) Server {
 	killed := status.Error(codes.Aborted, "killed")
 	intercept := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		name := method[strings.LastIndex(method, "/")+1:]
-		if strings.Contains(" Authenticate LeaseGrant LeaseRevoke Range RoleGet RoleList UserGet UserList AuthStatus ", " "+name+" ") {
+		if slices.Contains(strings.Fields("Authenticate LeaseGrant LeaseRevoke Range RoleGet RoleList UserGet UserList AuthStatus"), name) {
 			return invoke(ctx, method, req, reply, conn, opts...)
 		}
 		n := left.Add(-1)

@@ -192,8 +192,9 @@ func TestMove(t *testing.T) {
 	testaid.Eventually(t, "the tenant writes", func() bool { return written.Load() > 10 })
 	refused(t, errOf(from.Move(ctx, "a", from.Server, snapshot.Aside{})), "the same data")
 	equal(t, "moved", must(from.Move(ctx, "a", to.Server, snapshot.Aside{})), true)
-	<-stopped
-	<-stopped
+	for range 2 {
+		t.Log("a client stops with", <-stopped)
+	}
 	equal(t, "keys", to.dump("a"), fmt.Sprintf("counter=%d own=1 shared=1", written.Load()))
 	equal(t, "the source", from.state("a")+from.dump("a"), "none")
 	equal(t, "quota", must(to.get(ctx, "a")).Quota, quota)
