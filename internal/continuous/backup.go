@@ -234,6 +234,12 @@ func (b *Backup) describe(ctx context.Context, t *objects) (Timeline, error) {
 		}
 	}
 	d.Newest, d.Encrypted = Moment{d.tip.Revision, time.Unix(d.tip.Time, 0)}, d.tip.Keys != ""
+	if tipErr != nil && d.tip.End == start.End && len(t.log) > 1 { // the window ends with the previous object
+		if frames, _ := b.frames(ctx, t.log[len(t.log)-2].name); len(frames) > 0 && frames[0].ID == start.ID {
+			last := frames[len(frames)-1]
+			d.Newest = Moment{last.Revision, time.Unix(last.Time, 0)}
+		}
+	}
 	for _, f := range t.fulls {
 		m := Moment{f.revision, time.Unix(f.time, 0)}
 		if d.FullCopies = append(d.FullCopies, m); m.Revision > d.Newest.Revision || m.Revision == d.Newest.Revision && m.Time.After(d.Newest.Time) {

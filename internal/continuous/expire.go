@@ -111,10 +111,7 @@ func (k *keeper) compare(ctx context.Context, b *Backup, t *objects, base, c ful
 	if err != nil {
 		return err
 	}
-	q := Query{Aside: k.Aside, position: eventlog.Position(c.position)}
-	if c.position == 0 {
-		q.Revision = c.revision
-	}
+	q := Query{Aside: k.Aside, proof: true, position: eventlog.Position(c.position)}
 	src, err := b.load(ctx, t, base, q)
 	if err != nil {
 		return err

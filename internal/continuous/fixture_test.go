@@ -149,11 +149,19 @@ func (s *server) restart(opt Options) {
 
 func (s *server) put(key, value string) int64 {
 	s.Helper()
+	s.remember()
 	s.clock.Add(1)
 	resp, err := s.Store.Put(s.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 	must(s.T, err)
 	s.states[resp.Header.Revision] = s.live()
 	return resp.Header.Revision
+}
+
+// remember updates the state of the current revision, if that is one from put.
+func (s *server) remember() {
+	if revision, _ := s.Store.Revision(); s.states[revision] != "" {
+		s.states[revision] = s.live()
+	}
 }
 
 func (s *server) compact() {

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -15,7 +18,7 @@ import (
 // Query selects a state. The zero value is the newest one.
 type Query struct {
 	Timeline int64     // 0: the newest one that has the state
-	Revision int64     // the state at this revision
+	Revision int64     // the last state with this revision
 	At       time.Time // the state at the end of this second
 
 	// History adds every version from Since on. Reading begins at the newest full copy that is not
@@ -25,7 +28,8 @@ type Query struct {
 
 	Aside snapshot.Aside // for the downloaded segments
 
-	position eventlog.Position // the state at this position, for proofs
+	proof    bool // a server's test restore of the state at position
+	position eventlog.Position
 }
 
 // before reports whether a full copy can be the base of the state.
@@ -96,6 +100,20 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 		return nil, errors.New("the backup has no complete full copy, so nothing can be restored")
 	}
 	return nil, errors.New("that state is outside the restorable window, which keelson snapshot status shows")
+}
+
+// WarnOfSnapshots adds a warning to src if the location has a scheduled snapshot that fits its query better.
+func (b *Backup) WarnOfSnapshots(src *Source) {
+	q, best, newest := src.query, "", src.state.Revision
+	for name := range b.sizes {
+		_, revision, made, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix))
+		if ok && revision > newest && made.After(src.Time) && (q.At.IsZero() || !made.After(q.At)) {
+			best, newest = name, revision
+		}
+	}
+	if best != "" && q.Revision == 0 && q.Timeline == 0 {
+		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in the same location is newer than the restored state")
+	}
 }
 
 // checkGap refuses a time after the end of src if the server is known to have had later changes.

@@ -35,6 +35,7 @@ func TestEveryStateCanBeRestored(t *testing.T) {
 		case 0:
 			_, err = s.Store.LeaseGrant(t.Context(), i+1, 60)
 			must(t, err)
+			s.remember()
 			delete(times, s.clock.Load()-1) // a grant has no time
 			_, err = s.Store.Put(t.Context(), &pb.PutRequest{Key: []byte("leased"), Lease: i + 1})
 		case 1:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -31,6 +32,7 @@ type Source struct {
 	position eventlog.Position // of the last record that belongs to the state
 	seq      int64
 	reached  bool // the replay stopped at the selected state, and not at the end of the chain
+	complete bool // the selected revision is replayed; only changes without a revision can follow
 }
 
 // load reads a full copy, and replays the log on it.
@@ -57,7 +59,8 @@ func (b *Backup) load(ctx context.Context, t *objects, base fullCopy, q Query) (
 	if err = s.endBatch(p); err == nil {
 		err = s.loadLog(ctx, b, t, id, p)
 	}
-	s.state, s.reached = p.result(), errors.Is(err, errReached)
+	ended := err == nil || errors.Is(err, errDamaged) || errors.Is(err, agekey.ErrNoKey)
+	s.state, s.reached = p.result(), errors.Is(err, errReached) || s.complete && ended
 	if s.state.Compacted = s.state.Revision; q.History {
 		s.state.Compacted = base.revision
 	}
@@ -67,6 +70,8 @@ func (b *Backup) load(ctx context.Context, t *objects, base fullCopy, q Query) (
 	switch {
 	case err == nil || s.reached:
 		return s, nil
+	case errors.Is(err, errDamaged) && q.proof:
+		return nil, fmt.Errorf("%w; the states between revision %d and the next full copy cannot be restored, but the live data is not affected", err, s.state.Revision)
 	case errors.Is(err, errDamaged):
 		return nil, fmt.Errorf("%w; %s", err, s.lastRestorable())
 	}
@@ -183,7 +188,10 @@ func (s *Source) add(p *replay, r *eventlog.Record, written int64) error {
 
 func (s *Source) endBatch(p *replay) error {
 	p.endBatch()
-	if q := s.query; q.Revision != 0 && p.state.Revision >= q.Revision || q.position != 0 && s.position >= q.position {
+	q := s.query
+	s.complete = q.Revision != 0 && p.state.Revision >= q.Revision
+	// Users and leases change without a revision, so a restore continues up to the next one.
+	if s.complete && (q.History || p.state.Revision > q.Revision) || q.proof && s.position >= q.position {
 		return errReached
 	}
 	return nil

@@ -117,6 +117,7 @@ func (s *settings) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	b.WarnOfSnapshots(src)
 	for _, warning := range src.Warnings {
 		log.Warn(warning)
 	}
@@ -223,8 +224,11 @@ func (s *shipping) start(g *generation) {
 		opt.Now = time.Now
 	}
 	if b.node != nil {
-		name, _ := os.ReadFile(filepath.Join(set.place.Directory(), sqlitefile.BackupIDName)) // only restored nodes need one
+		name, err := os.ReadFile(filepath.Join(set.place.Directory(), sqlitefile.BackupIDName))
 		opt.NodeName = string(name)
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // only restored nodes have one
+			opt.Name = func(context.Context) (string, error) { return "", fmt.Errorf("%w: fix that, and restart", err) }
+		}
 	}
 	host, _ := os.Hostname()
 	opt.Server = set.Name + " on " + cmp.Or(host, "an unknown host")

@@ -79,7 +79,7 @@ func giveToOwner(to cli.Location, walDir string) error {
 	if owner.Uid == 0 {
 		return nil
 	}
-	err = chownEntries(to.Directory(), owner, sqlitefile.DatabaseName, sqlitefile.DatabaseName+".lock", nodefile.Name, "raft", "raft.new")
+	err = chownEntries(to.Directory(), owner, sqlitefile.DatabaseName, sqlitefile.DatabaseName+".lock", sqlitefile.BackupIDName, nodefile.Name, "raft", "raft.new")
 	if entries, readErr := os.ReadDir(walDir); readErr == nil {
 		err = errors.Join(err, chownEntries(walDir, owner, "wal"))
 		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "wal" && e.Name() != "lost+found" }) {

@@ -104,6 +104,7 @@ func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command,
 	if err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
+	r.continuous.WarnOfSnapshots(src)
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
 	}

@@ -1,0 +1,49 @@
+package continuous
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Users do not raise the revision, so the advised revision must include those that followed it.
+func TestAdvisedRevisionKeepsUsers(t *testing.T) {
+	s, m := filled(t)
+	revision, _ := s.Store.Revision()
+	_, err := s.Store.ChangeAuth(t.Context(), func(a *auth.State) ([]eventlog.Record, error) { return a.AddUser("root", nil, true) })
+	must(t, err)
+	must(t, s.flush())
+	want := s.live()
+	s.expect(Query{Revision: revision}, want)
+	s.put("later", "")
+	must(t, s.flush())
+	s.expect(Query{Revision: revision}, want)
+	logs := m.names("-log-")
+	m.objects[logs[len(logs)-1]] = nil
+	s.expect(Query{Revision: revision}, want)
+}
+
+func TestRunningServerAdvisesNoRestore(t *testing.T) {
+	s, m := filled(t)
+	m.objects[m.names("-log-")[0]] = nil
+	s.clock.Add(day)
+	err := s.keeper.round(t.Context())
+	if expectError(t, err, "test restore"); strings.Contains(err.Error(), "--revision") {
+		t.Error(err)
+	}
+	s.expect(Query{}, s.live())
+}
+
+func TestWindowEndsBeforeDamagedTip(t *testing.T) {
+	s, m := filled(t)
+	m.objects[m.names("-log-")[2]] = nil
+	b, err := Open(t.Context(), m, s.Keys)
+	must(t, err)
+	all, err := b.Timelines(t.Context())
+	must(t, err)
+	if revision, _ := s.Store.Revision(); all[0].Newest.Revision != revision-1 || all[0].Problem == "" {
+		t.Errorf("got %+v, want a problem and revision %d", all[0], revision-1)
+	}
+}
