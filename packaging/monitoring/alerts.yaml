@@ -145,6 +145,14 @@ groups:
           summary: "The continuous backup of {{ $labels.instance }} lacks the changes of the last {{ $value | humanizeDuration }}"
           runbook: "Fix the cause that `the continuous backup fails` names in the log. Shipping then catches up without a restart."
 
+      - alert: KeelsonContinuousBackupInactive
+        expr: max by (cluster) (keelson_continuous_backup_active) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No server of {{ $labels.cluster }} ships the continuous backup"
+          runbook: "Set --continuous-backup on every server, since only the leader ships. If all have it, check that there is a leader and that Prometheus scrapes it."
+
       - alert: KeelsonContinuousBackupConflict
         expr: keelson_continuous_backup_conflict > 0
         for: 1m

@@ -198,6 +198,17 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupIncomplete", alertstate="firing", severity="critical", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupUnverified", alertstate="firing", severity="warning", instance="a"}', value: 1}
 
+  - name: a leader without a continuous backup
+    interval: 1m
+    input_series:
+      - {series: 'keelson_continuous_backup_active{cluster="main", instance="a"}', values: '0x10'}
+      - {series: 'keelson_continuous_backup_active{cluster="other", instance="b"}', values: '1x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupInactive", alertstate="firing", severity="critical", cluster="main"}', value: 1}
+
   - name: certificates; the test begins at second 0
     interval: 1m
     input_series:
