@@ -128,7 +128,7 @@ func (l *Log) WitnessState(ctx context.Context, check bool) witness.State {
 func (l *Log) makeWayFor(ctx context.Context, m Member) error {
 	members := l.Members()
 	if _, err := members.after(raftpb.ConfChangeAddNode, change{Member: m}); !errors.Is(err, errCrowded) {
-		return nil //nolint:nilerr // the change itself reports any other refusal
+		return nil // the change itself reports any other refusal
 	}
 	if err := l.inLoop(ctx, func(raw *raft.RawNode) error {
 		s := raw.Status()
