@@ -186,8 +186,13 @@ test-object: ## test the output of keelson for all kinds of Kubernetes objects a
 kubernetes-table: ## generate the table of Kubernetes' kinds again, for the version in pkg/object/generate/go.mod
 	cd pkg/object/generate && go run . ../table.json.gz
 
+.PHONY: reference
+reference: ## generate docs/settings.md and docs/metrics.md from the code
+	go test ./pkg/cmd -run '^TestReference$$' -update
+	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
+
 .PHONY: proto
-proto: ## write the code of keelson's own gRPC service anew; needs protoc
+proto: ## regenerate the code of keelson's own gRPC service; needs protoc
 	mkdir -p $(KEELSON_CACHE)/bin
 	go build -o $(KEELSON_CACHE)/bin/ google.golang.org/protobuf/cmd/protoc-gen-go
 	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0

@@ -43,6 +43,9 @@ func NearestCommand(parent *cobra.Command, word string) string {
 	groups := append([]*cobra.Command{parent}, parent.Commands()...)
 	for distance := 0; distance <= min(2, len(word)/2); distance++ {
 		for _, group := range groups {
+			if group != parent && distance > 1 { // too many words are that close to some subcommand
+				continue
+			}
 			group.SuggestionsMinimumDistance = distance
 			if near := group.SuggestionsFor(word); len(near) > 0 {
 				return group.CommandPath() + " " + near[0]

@@ -172,7 +172,7 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 	code, stdout, _ := outcome(t, t.TempDir(), "--help-all")
 	for _, want := range []string{"kube-apiserver --etcd-servers=unix://", "etcdctl --endpoints", "Storage:", "TLS:", "--listen-client-urls", "KEELSON_DATA_DIR",
-		"cluster", "PostgreSQL", "  keelson --name=a", "  keelson --datastore=postgres://", "--snapshot-schedule='30 3"} {
+		"cluster", "PostgreSQL", "--join=https://", "  keelson --datastore=postgres://", "--snapshot-schedule='30 3"} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("the help does not say %q", want)
 		}

@@ -2,8 +2,12 @@ package cmd
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
+
+	"github.com/keelson-io/keelson/pkg/config"
 )
 
 // TestShortHelp: keelson --help fits two screens, and names every command and only real flags.
@@ -22,6 +26,19 @@ func TestShortHelp(t *testing.T) {
 	for _, found := range regexp.MustCompile(`(?m)^  --([a-z-]+)`).FindAllStringSubmatch(help, -1) {
 		if root.Flags().Lookup(found[1]) == nil {
 			t.Errorf("there is no flag --%s", found[1])
+		}
+	}
+}
+
+// TestHelpWidth: no line of any help is wider than a terminal.
+func TestHelpWidth(t *testing.T) {
+	texts := []string{rootHelp(nil, false), rootHelp(config.New().Groups(), true)}
+	for pending := New().Commands(); len(pending) > 0; pending = slices.Concat(pending[1:], pending[0].Commands()) {
+		texts = append(texts, commandHelp(pending[0]))
+	}
+	for line := range strings.SplitSeq(strings.Join(texts, ""), "\n") {
+		if utf8.RuneCountInString(line) > helpWidth {
+			t.Errorf("too wide: %s", line)
 		}
 	}
 }

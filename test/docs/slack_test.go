@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// TestTimerSlack: every thread of a server has the slack that configuration.md promises,
+// TestTimerSlack: every thread of a server has the slack that settings.md promises,
 // also the runtime's monitor, which starts before main.
 func TestTimerSlack(t *testing.T) {
 	if os.Getenv("KEELSON_RACE") != "" {

@@ -134,6 +134,7 @@ func TestPrometheus(t *testing.T) {
 			t.Errorf("only %d alerts were found", len(rules))
 		}
 	})
+	t.Run("reference", p.checkReference)
 	t.Run("etcd's own", func(t *testing.T) {
 		for _, name := range strings.Fields(ofEtcd) {
 			p.finds(t, name, name+`{job=~".*etcd.*", cluster="main"}`, nil)

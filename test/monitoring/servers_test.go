@@ -44,7 +44,8 @@ func startServers(t *testing.T) (metrics []string) {
 	pki := harness.NewPKI(t, dir)
 	onPostgres := server("--datastore", harness.StartPostgres(t).URL("keelson"), "--cert-file="+pki.ServerCert, "--key-file="+pki.ServerKey,
 		"--listen-client-urls=unix://client.sock,https://"+address, "--advertise-client-urls=https://"+address)
-	onMariaDB := server("--datastore", harness.StartMySQL(t).URL("keelson"), "--quota-user-bytes=10000000", "--bcrypt-cost=4")
+	onMariaDB := server("--datastore", harness.StartMySQL(t).URL("keelson"), "--quota-user-bytes=10000000", "--bcrypt-cost=4",
+		"--history-retention=1h")
 	servers = append(servers, onPostgres, onMariaDB)
 
 	started := make([]error, len(servers))

@@ -31,8 +31,10 @@ const getExamples = `  # From the keelson or etcd on this machine
   keelson get nodes --from=/var/lib/keelson
 
   # From the etcd of a kubeadm cluster
-  keelson get pods -A --from=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
-    --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key
+  keelson get pods -A --from=https://127.0.0.1:2379 \
+    --cacert=/etc/kubernetes/pki/etcd/ca.crt \
+    --cert=/etc/kubernetes/pki/etcd/peer.crt \
+    --key=/etc/kubernetes/pki/etcd/peer.key
 
   # What was there at an earlier revision or time; and a plain key
   keelson get deploy/web -n shop --revision=48211

@@ -38,7 +38,8 @@ const exportExamples = `  # A snapshot for etcdutl snapshot restore
   keelson export --from=http://127.0.0.1:2379 --to=snapshot.db
 
   # Into a running etcd without keys
-  keelson export --from=unix:///run/keelson/keelson.sock --to=https://10.0.0.1:2379 \
+  keelson export --from=unix:///run/keelson/keelson.sock \
+    --to=https://10.0.0.1:2379 \
     --to-cacert=ca.crt --to-cert=client.crt --to-key=client.key
 
   # Back to kine

@@ -16,27 +16,25 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-const importHelp = `Import copies data from another place into keelson's datastore. Revisions stay the same,
-so clients can go on with the resource versions that they know. It imports everything,
-or changes nothing.
+const importHelp = `Import copies data into keelson's datastore. Revisions stay the same, so clients can
+continue with the resource versions that they know. It imports everything, or changes nothing.
 
 From:
-  /var/lib/rancher/k3s         a directory of k3s, or an SQLite file of kine; stop the
-                               server first. Import does not change it
-  kine:postgres://…            kine's table in PostgreSQL or MySQL; the endpoint is
-  kine:mysql://…               written as for kine and k3s (--datastore-endpoint)
-  snapshot.db                  a snapshot of etcd or keelson
-  s3://bucket/name.db          a snapshot in S3-compatible storage; set AWS's variables:
-                               AWS_ACCESS_KEY_ID, AWS_ENDPOINT_URL_S3 …
-  /var/lib/etcd                the data directory of a stopped etcd
-  https://10.0.0.1:2379        a running server: etcd, keelson or kine; separate
-                               several endpoints with commas
-  /var/lib/keelson             keelson's data directory, while no server uses it
-  keelson.db                   its database, or a copy made with VACUUM INTO; import
-                               does not change it
-  postgres://…                 keelson's data in a database: any URL that --datastore
-                               accepts
-To: a data directory of keelson, or such a URL
+  /var/lib/rancher/k3s    the directory of a stopped k3s, or kine's SQLite file;
+                          import does not change it
+  kine:postgres://…       kine's table in PostgreSQL or MySQL, with the endpoint
+  kine:mysql://…          written as for kine and k3s (--datastore-endpoint)
+  snapshot.db             a snapshot of etcd or keelson
+  s3://bucket/name.db     a snapshot in S3-compatible storage; set
+                          AWS_ACCESS_KEY_ID, AWS_ENDPOINT_URL_S3 and so on
+  /var/lib/etcd           the data directory of a stopped etcd
+  https://10.0.0.1:2379   a running etcd, keelson or kine; separate several
+                          endpoints with commas
+  /var/lib/keelson        the data directory of a stopped keelson
+  keelson.db              its database, or a copy made with VACUUM INTO;
+                          import does not change it
+  postgres://…            keelson's data at any URL that --datastore accepts
+To: a keelson data directory, or a database URL
 
 Data from a server, and a database that cannot be read in place, is first copied to a
 temporary file. This is beside the data directory or, without enough space there, in
@@ -49,10 +47,12 @@ const importExamples = `  # Show what a stopped k3s has, and then import it
   # From the etcd of a kubeadm cluster; stop its kube-apiserver first
   keelson import --from=https://127.0.0.1:2379 --to=/var/lib/keelson \
     --cacert=/etc/kubernetes/pki/etcd/ca.crt \
-    --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key
+    --cert=/etc/kubernetes/pki/etcd/peer.crt \
+    --key=/etc/kubernetes/pki/etcd/peer.key
 
   # With a password that the process list does not show
-  KEELSON_FROM='kine:postgres://kine:secret@db/kine' keelson import --to=/var/lib/keelson`
+  KEELSON_FROM='kine:postgres://kine:secret@db/kine' \
+    keelson import --to=/var/lib/keelson`
 
 func newImport(environ []string) *cobra.Command {
 	cmd := &cobra.Command{

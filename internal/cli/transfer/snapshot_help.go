@@ -5,7 +5,8 @@ them, so each can restore the others' backups, with all keys, revisions, version
 leases, and the history since the last compaction.`
 
 const snapshotExamples = `  # A backup of a running server, and what is in it
-  keelson snapshot save /backup/keelson.db --endpoints=unix:///run/keelson/keelson.sock
+  keelson snapshot save /backup/keelson.db \
+    --endpoints=unix:///run/keelson/keelson.sock
   keelson snapshot status /backup/keelson.db -w table
 
   # Restore it into a new data directory, and start on that
@@ -29,7 +30,8 @@ const saveExamples = `  # From the server on this machine
 
   # Without a server
   keelson snapshot save backup.db --data-dir=/var/lib/keelson
-  KEELSON_DATASTORE=postgres://keelson@db/keelson keelson snapshot save backup.db --offline`
+  KEELSON_DATASTORE=postgres://keelson@db/keelson \
+    keelson snapshot save backup.db --offline`
 
 const restoreHelp = `Restore writes the data of FILE into keelson's datastore. FILE is a snapshot from
 keelson, etcdctl or etcdutl, or etcd's db file. Restore checks everything that it reads.
@@ -61,14 +63,15 @@ const restoreExamples = `  # Into a new data directory; clients of kube-apiserve
     --data-dir=/var/lib/keelson
 
   # Into PostgreSQL
-  KEELSON_DATASTORE=postgres://keelson@db/keelson keelson snapshot restore backup.db
+  KEELSON_DATASTORE=postgres://keelson@db/keelson \
+    keelson snapshot restore backup.db
 
   # Check whether a backup is complete, and how much it has
   keelson snapshot restore backup.db --dry-run
 
   # A new cluster: the same on every node, each with its own --name
   keelson snapshot restore backup.db --name=a --data-dir=/var/lib/keelson \
-    --initial-cluster=a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380`
+    --initial-cluster=a=https://a:2380,b=https://b:2380,c=https://c:2380`
 
 const statusHelp = `Status reads all of FILE and shows what is in it. Hash, revision, total keys, total size
 and version are the values that etcdutl prints. After etcdutl's --bump-revision, etcdutl

@@ -28,8 +28,8 @@ the role root. If a command is interrupted, run it again.`
 const tenantExamples = `  keelson tenant create shop --quota-bytes=1GiB
   keelson tenant backup shop shop.db
   keelson tenant restore shop shop.db --force
-  keelson tenant move shop --endpoints=https://10.0.0.5:2379 --to=https://10.0.0.6:2379 \
-    --cacert=ca.crt --cert=root.crt --key=root.key`
+  keelson tenant move shop --endpoints=https://10.0.0.5:2379 \
+    --to=https://10.0.0.6:2379 --cacert=ca.crt --cert=root.crt --key=root.key`
 
 // tenantName matches a name that is safe in a prefix and in a certificate.
 var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)

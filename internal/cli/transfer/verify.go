@@ -22,7 +22,7 @@ Nothing may write to either place meanwhile, or they will differ.`
 const verifyExamples = `  # Check that an import has copied everything
   keelson verify /var/lib/rancher/k3s /var/lib/keelson
 
-  # Check that an etcd has the keys and leases of another; its revisions are its own
+  # Check that two etcds have the same keys and leases, ignoring revisions
   keelson verify --values http://127.0.0.1:2379 http://127.0.0.1:12379`
 
 func newVerify(environ []string) *cobra.Command {
