@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"sync"
 )
 
@@ -102,6 +103,22 @@ func (s *Store) note(r Record) {
 	defer s.mu.Unlock()
 	if r.Serial > s.seen.Serial {
 		s.seen = r
+	}
+}
+
+// Fence makes the witness refuse all votes, after node was forced out of its cluster in term. Every
+// leader so far had the vote of node or of the witness, so none can pin the record either. A leader
+// that is pinned already does not read the record, and continues until it restarts.
+func (s *Store) Fence(ctx context.Context, node, term uint64) error {
+	for {
+		r, err := s.Read(ctx)
+		if err != nil {
+			return err
+		}
+		r.Term, r.Vote, r.Last, r.Pin = max(r.Term, term)+1, node, Entry{Term: math.MaxUint64}, node
+		if err := s.Swap(ctx, r); !errors.Is(err, ErrConflict) {
+			return err
+		}
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/writebehind"
@@ -72,6 +74,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
 		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost, and their revisions will be used again: restart kube-apiserver and all other clients, or their watches can miss changes. Changes to users and roles may be lost as well: review them, and check etcdctl auth status")
+	s.fenceWitness(ctx, opt)
 	err = renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),
@@ -90,6 +93,24 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	}
 	// No member is left that it could conflict with.
 	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, retiredFile)), durable.Sync(s.disk.dir))
+}
+
+// fenceTimeout limits how long forcing waits for the witness.
+const fenceTimeout = 15 * time.Second
+
+// fenceWitness keeps the other node from forming a majority with the witness. Forcing continues
+// without that, because the witness may be lost as well.
+func (s stored) fenceWitness(ctx context.Context, opt Options) {
+	w := s.members.Witness
+	if w == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
+	defer cancel()
+	if err := witness.NewStore(opt.openWitness(w.Location), s.id.Cluster, w.ID).Fence(ctx, s.id.Node, s.state.GetTerm()); err != nil {
+		opt.Logger.WithError(err).WithField("witness", w.Location).
+			Warn("cannot revoke the witness's vote: make sure that the other node stays off, or it may accept writes that are lost later")
+	}
 }
 
 // StoredMembers returns the members that ForceNewCluster would find in the Raft log of the
