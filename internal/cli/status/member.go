@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -223,8 +224,8 @@ func (m *removal) find(r *health.Report) (*health.Node, error) {
 	})
 	switch {
 	case len(found) == 0:
-		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return strings.EqualFold(n.Name, strings.TrimSpace(m.name)) }); i >= 0 {
-			return nil, config.Usagef("no member is named %q: did you mean %q?", m.name, r.Nodes[i].Name)
+		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return resembles(n, m.name) }); i >= 0 {
+			return nil, config.Usagef("no member is named %q: did you mean %q?", m.name, r.Nodes[i].Label())
 		}
 		return nil, nil
 	case len(found) > 1:
@@ -233,6 +234,18 @@ func (m *removal) find(r *health.Report) (*health.Node, error) {
 		return nil, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
 	}
 	return &found[0], nil
+}
+
+// resembles reports whether word is n's name in another case, or the address or host of a peer URL.
+func resembles(n health.Node, word string) bool {
+	word = strings.TrimRight(strings.TrimSpace(word), "/")
+	if _, address, ok := strings.Cut(word, "://"); ok {
+		word = address
+	}
+	return strings.EqualFold(n.Name, word) || slices.ContainsFunc(n.PeerURLs, func(peer string) bool {
+		u, err := url.Parse(peer)
+		return err == nil && (strings.EqualFold(u.Host+u.Path, word) || strings.EqualFold(u.Hostname(), word))
+	})
 }
 
 // keepsMajority refuses a removal after which the voters that are up would be too few. The leader
