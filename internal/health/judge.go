@@ -81,6 +81,7 @@ func (r *Report) judgeCluster() {
 			n.Lag = new(committed - min(committed, n.Applied))
 		}
 	}
+	r.judgeTokens()
 	if r.judgeWitness() {
 		return
 	}
@@ -100,6 +101,20 @@ func (r *Report) judgeCluster() {
 	default:
 		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
 			"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the peer URLs of all others.")
+	}
+}
+
+// judgeTokens finds two nodes that depend on a connection from before a token file changed.
+func (r *Report) judgeTokens() {
+	for i, a := range r.Nodes {
+		for _, b := range r.Nodes[i+1:] {
+			common := slices.ContainsFunc(a.TokenIDs, func(id string) bool { return slices.Contains(b.TokenIDs, id) })
+			if !common && len(a.TokenIDs) > 0 && len(b.TokenIDs) > 0 {
+				r.add("token", nil, fmt.Sprintf("%s and %s have no token in common, so they cannot reconnect after a restart.", a.Label(), b.Label()),
+					"Copy one node's --token-file to all others. keelson reads it without a restart.")
+				return
+			}
+		}
 	}
 }
 

@@ -94,6 +94,7 @@ type Node struct {
 
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
+	TokenIDs     []string             `json:"token_ids,omitempty"`    // of --token-file; not secret
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`

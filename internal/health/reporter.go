@@ -69,9 +69,10 @@ type Reporter struct {
 	NextBackup func(after time.Time) time.Time
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
-	Members func() []*pb.Member
-	Conn    func(id uint64) *grpc.ClientConn
-	Witness func(context.Context) witness.State
+	Members  func() []*pb.Member
+	Conn     func(id uint64) *grpc.ClientConn
+	Witness  func(context.Context) witness.State
+	TokenIDs func() []string // nil without TLS between the nodes
 
 	// Only on a shared database.
 	Roster func() driver.Roster
@@ -106,6 +107,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	var w witness.State
 	if p.Witness != nil {
 		asking.Go(func() { w = p.Witness(reading) })
+	}
+	if p.TokenIDs != nil {
+		self.TokenIDs = p.TokenIDs()
 	}
 	self.TimeRead(reading, p.Fence)
 	metrics, err := p.read(&self)

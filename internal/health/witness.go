@@ -12,6 +12,7 @@ type Witness struct {
 	Location string `json:"location"`
 	Votes    bool   `json:"votes"`               // false: the node has --witness, but the cluster has none yet
 	Alone    bool   `json:"running_alone"`       // this node leads, and the other could not take over
+	Local    bool   `json:"local,omitempty"`     // it is on this node's own disk
 	PinnedTo string `json:"pinned_to,omitempty"` // ID of the node that ran alone last, if the record still names it
 	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
 }
@@ -20,7 +21,7 @@ func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {
 		return nil
 	}
-	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone}
+	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.Local}
 	if s.Pin != 0 {
 		w.PinnedTo = FormatID(s.Pin)
 	}
@@ -59,17 +60,34 @@ func (r *Report) judgeWitness() bool {
 				"Restore its access to "+n.Witness.Location+". If that storage is lost, restart one node after the other with a new --witness.")
 		}
 	}
+	hosted := r.judgeLocalWitness()
 	ready := r.count(func(n *Node) bool {
 		return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) && n.Witness != nil && n.Witness.usable()
 	})
 	if r.count(func(n *Node) bool { return n.Votes() && n.State == Unknown }) == 0 {
-		if r.Tolerates = new(0); ready == 2 && alone == nil {
+		if r.Tolerates = new(0); ready == 2 && alone == nil && !hosted {
 			r.Tolerates = new(1)
 		}
 	}
 	if !r.Serving() {
 		r.judgeNoLeader()
 	}
+	return true
+}
+
+// judgeLocalWitness reports whether one node shares the witness from its own disk. If it is local to
+// both, they run on one machine, as in a trial.
+func (r *Report) judgeLocalWitness() bool {
+	host := r.withWitness(func(w *Witness) bool { return w.Local })
+	if host == nil {
+		return false
+	}
+	if r.withWitness(func(w *Witness) bool { return w.usable() && !w.Local }) == nil {
+		r.Notes = append(r.Notes, "The witness is on a local disk, which is only good for a trial: the cluster does not survive the loss of that machine.")
+		return false
+	}
+	r.add("local-witness", host, "The witness is on the disk of "+host.Label()+", so the cluster stops when that machine fails.",
+		"Restart one node after the other with a --witness in a bucket, or on a share of a third machine.")
 	return true
 }
 

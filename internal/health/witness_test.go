@@ -21,6 +21,7 @@ func TestJudgeWitness(t *testing.T) {
 		"alone":                {up("a", true, Witness{Votes: true, Alone: true}), down, 0, []string{"alone", "down"}},
 		"the peer is back":     {up("a", true, Witness{Votes: true, Alone: true}), up("b", true, well), 0, []string{"alone"}},
 		"no access":            {up("a", true, well), up("b", true, Witness{Votes: true, Error: "denied"}), 0, []string{"witness"}},
+		"shared by a node":     {up("a", true, Witness{Votes: true, Local: true}), up("b", true, well), 0, []string{"local-witness"}},
 		"not added":            {up("a", true, Witness{Error: "flags differ"}), up("b", true, Witness{}), 0, []string{"no-witness"}},
 		"the pinned node died": {up("a", false, Witness{Votes: true, PinnedTo: "b"}), down, 0, []string{"no-majority", "down"}},
 		"an election":          {up("a", false, well), down, 0, []string{"no-leader", "down"}},

@@ -18,6 +18,7 @@ type State struct {
 	Member
 	Pin   uint64 // of the record, if it was read just now
 	Alone bool   // this node leads, and its peer could not take over
+	Local bool   // it was found on a local disk just now
 	Err   error  // of this node's last access
 }
 

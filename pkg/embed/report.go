@@ -46,6 +46,9 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		if n, ok := b.node.(hasPeers); ok {
 			p.Conn, p.Witness = n.PeerConn, n.CheckWitness
 		}
+		if certs := s.peerCerts(); certs != nil {
+			p.TokenIDs = certs.TokenIDs
+		}
 	}
 	return p
 }

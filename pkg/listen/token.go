@@ -1,8 +1,10 @@
 package listen
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -71,6 +73,20 @@ func (c *Certs) loadToken(content []byte) (*certState, error) {
 			return err
 		},
 	}, nil
+}
+
+// TokenIDs identifies the tokens in use, and is empty without a TokenFile. The IDs are derived from
+// public keys, so they are not secret.
+func (c *Certs) TokenIDs() (ids []string) {
+	if c.files.TokenFile == "" {
+		return nil
+	}
+	state, _ := c.reload()
+	for _, ca := range state.authorities {
+		sum := sha256.Sum256(ca.RawSubjectPublicKeyInfo)
+		ids = append(ids, hex.EncodeToString(sum[:4]))
+	}
+	return ids
 }
 
 // tokenRejection explains a handshake in which either side refused the other's certificate.

@@ -1,0 +1,52 @@
+package cmd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// newPair is a trio without c. Its nodes are not started.
+func newPair(t *testing.T, scheme string) *trio {
+	c := &trio{t: t, dir: shortDir(t), nodes: make(map[string]*process)}
+	c.initial = fmt.Sprintf("--initial-cluster=a=%[1]s://%[2]s/pa,b=%[1]s://%[2]s/pb", scheme, c.dir)
+	return c
+}
+
+// The old node and the witness would otherwise be a majority beside the forced node.
+func TestForceFencesWitness(t *testing.T) {
+	t.Parallel()
+	c, share := newPair(t, "unix"), t.TempDir()
+	c.start("a", "--witness="+share)
+	c.start("b", "--witness="+share)
+	settles(t, exitOK, "status"+c.at("b"), "can lose 1 node", "The witness is on a local disk")
+	c.kill("a")
+	c.kill("b")
+	c.start("b", "--force-new-cluster")
+	settles(t, exitOK, "status"+c.at("b"), "this is the only server")
+	c.kill("b")
+	c.start("a", "--witness="+share)
+	settles(t, exitFailed, "status"+c.at("a"), "b ran alone last", "a does not take over")
+}
+
+func TestStatusComparesTokens(t *testing.T) {
+	t.Parallel()
+	const old, next = "kq3vX9tB7mZp2LwR8cYd4HnF6sJg1AeU", "Tz5oWb8NxC2iVr7QhM4yKd9GfP3uEa6S"
+	c := newPair(t, "unixs")
+	give := func(name string, tokens ...string) string {
+		file := filepath.Join(c.dir, name+".token")
+		if err := os.WriteFile(file, []byte(strings.Join(tokens, "\n")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return "--token-file=" + file
+	}
+	c.start("a", give("a", old))
+	c.start("b", give("b", old, next))
+	settles(t, exitOK, "status"+c.at("a"), "leader up", "follower up", allWell)
+	give("b", next)
+	settles(t, exitFailed, "status"+c.at("a"), "a and b have no token in common")
+	give("a", next)
+	settles(t, exitOK, "status"+c.at("a"), allWell)
+}
