@@ -76,13 +76,15 @@ func TestUndeleteApply(t *testing.T) {
 	revision := c.kubectl(t, "", "-n", "shop", "get", "cm/early", "-o", "jsonpath={.metadata.resourceVersion}")
 	contains(t, c.mustShell(t, `kubectl -n shop patch cm/early -p '{"data":{"a":"bad"}}' &&
 		keelson undelete cm/early -n shop --revision=`+revision+` | kubectl replace -f - && kubectl -n shop get cm/early -o jsonpath={.data}`), `{"a":"b"}`)
+	revision = c.kubectl(t, "", "-n", "shop", "get", "sts/db", "-o", "jsonpath={.metadata.resourceVersion}")
+	contains(t, c.mustShell(t, "keelson undelete sts/db -n shop --apply --dry-run --revision="+revision), "restore no dependents")
 	check(t, controllers.Stop())
 	check(t, c.api.Stop())
 	check(t, c.backend.Stop())
 }
 
-// restoreClaims: --apply completes a claim that kubectl has restored, and does not take a
-// volume that has gone to another claim.
+// restoreClaims: --apply completes a claim that kubectl has restored or created again, and does
+// not take a volume that has gone to another claim.
 func (c *cluster) restoreClaims(t *testing.T) {
 	t.Helper()
 	const (
@@ -93,6 +95,8 @@ func (c *cluster) restoreClaims(t *testing.T) {
 	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"spare"},"spec":{`+spec+`,"capacity":{"storage":"1Gi"},"hostPath":{"path":"/spare"}}}
 		{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},"spec":{`+spec+`,"resources":{"requests":{"storage":"1Gi"}}}}`, "create", "-f", "-")
 	c.mustShell(t, bound+" && "+remove+" && keelson undelete pvc/orders | kubectl create -f -")
+	contains(t, c.mustShell(t, "keelson undelete pvc/orders --apply && "+bound+" && "+remove), "given its retained volume spare")
+	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},"spec":{`+spec+`,"resources":{"requests":{"storage":"1Gi"}}}}`, "create", "-f", "-")
 	contains(t, c.mustShell(t, "keelson undelete pvc/orders --apply && "+bound+" && "+remove), "given its retained volume spare")
 	c.kubectl(t, "", "patch", "pv/spare", "-p", `{"spec":{"claimRef":{"namespace":"bank"}}}`)
 	contains(t, c.mustShell(t, "keelson undelete pvc/orders --apply"), "gets a new, empty volume: spare belongs to claim bank/orders")

@@ -53,6 +53,7 @@ const undeleteExamples = `  # A namespace that was deleted a moment ago, and fro
 const (
 	deletedEarlier = "deleted before their namespace or definition"
 	existsAgain    = "exist again"
+	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
 )
 
 // includeNames maps each reason to the value of --include that overrides it.
@@ -193,6 +194,8 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		u.skip(left, e)
 	case earlier:
 		u.skip(deletedEarlier, e)
+	case c.doomed && !u.applying:
+		u.skip(stillDeleting, e)
 	case c.exists && !u.applying:
 		u.skip(existsAgain, e)
 	default:

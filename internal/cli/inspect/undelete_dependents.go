@@ -5,24 +5,25 @@ import (
 	"math"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // workloadData lists the dependents that a workload's controller cannot bring back.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
 
-// collectDependents adds what the garbage collector deleted with custom resources and
-// workloads. Their controllers would replace it with empty volumes, new passwords or another
-// version. A namespace already comes with these objects.
+// collectDependents adds the objects that were deleted with custom resources, workloads and
+// Services, or are about to be. Their controllers would replace them with empty volumes, new
+// passwords or another version. A namespace already comes with these objects.
 func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
 	dataOnly := make(map[string]bool) // by UID, the workloads whose controllers recreate the rest
 	for key, c := range u.byKey {
 		namespace := u.parseKey(&c.Version).namespace
-		custom := c.resource.Name != "" && c.resource.Kind == ""
+		custom := c.custom()
 		dataOnly[c.uid] = !custom && !c.held && (c.resource.Group == "apps" || c.resource.Group == "batch")
-		if (custom || c.held || dataOnly[c.uid]) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
+		if (custom || c.held || dataOnly[c.uid] || u.manualService(c)) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
 			roots[key], namespaces[namespace], since[c.uid] = c, true, math.MaxInt64
 		}
 	}
@@ -44,29 +45,104 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 		e := u.parseKey(&past.Version{Key: key})
 		return e.resource.Name != "" && !noisy(e.resource) && u.byKey[e.key] == nil && (namespaces[""] || namespaces[e.namespace])
 	}
-	others := &undeleter{objectReader: u.objectReader, byKey: make(map[string]*candidate)}
-	deleted := make(map[*candidate]int64)
-	if !u.live {
-		err := u.Live(ctx, s, 0, func(v *past.Version) error { deleted[others.add(v)] = math.MaxInt64; return nil })
-		if err != nil {
-			return err
-		}
-	}
-	newest, _ := u.Revisions()
-	_, err = others.collectDeleted(ctx, s, newest, func(deletion) bool { return true }, func(c *candidate, d deletion) {
-		c.exists, deleted[c] = d.exists, d.revision
-	})
+	others, deleted, err := u.possibleDependents(ctx, s)
 	for found := true; found; { // dependents have dependents
 		found = false
-		for _, c := range others.candidates {
-			if dataOnly[c.owner] && !slices.Contains(workloadData, c.resource.Kind) {
+		for _, c := range others {
+			owner := u.deletedBy(c)
+			if dataOnly[owner] && !slices.Contains(workloadData, c.resource.Kind) {
 				continue
 			}
-			if began, owned := since[c.owner]; owned && c.uid != "" && deleted[c] >= began && u.byKey[string(c.Key)] == nil {
+			if began, owned := since[owner]; owned && c.uid != "" && deleted[c] >= began && u.byKey[string(c.Key)] == nil {
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
 				since[c.uid], found = began, true
 			}
 		}
 	}
+	u.collectUnreadable(others, func(c, root *candidate) bool { return deleted[c] >= since[root.uid] }, roots)
 	return err
+}
+
+// possibleDependents returns the selected objects that may have gone with an owner, and the
+// revisions of their deletions.
+func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([]*candidate, map[*candidate]int64, error) {
+	others := &undeleter{objectReader: u.objectReader, byKey: make(map[string]*candidate)}
+	remaining := &undeleter{objectReader: u.objectReader, byKey: make(map[string]*candidate)}
+	deleted := make(map[*candidate]int64)
+	err := u.Live(ctx, s, 0, func(v *past.Version) error {
+		if !u.live {
+			deleted[others.add(v)] = math.MaxInt64
+		} else if len(nested.List(u.peek(v).object.Fields, "metadata", "ownerReferences")) > 0 {
+			c := remaining.add(v)
+			c.doomed, deleted[c] = true, math.MaxInt64-1 // matches only an owner that was written again
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	newest, _ := u.Revisions()
+	_, err = others.collectDeleted(ctx, s, newest, func(deletion) bool { return true }, func(c *candidate, d deletion) {
+		c.exists, deleted[c] = d.exists, d.revision
+	})
+	return append(remaining.candidates, others.candidates...), deleted, err
+}
+
+// collectUnreadable handles objects whose owners are unknown, such as encrypted Secrets. If a
+// custom resource may have owned one, it is added, so that it fails and holds the resource back.
+// Workloads rarely own one and never replace it, so they only get a warning.
+func (u *undeleter) collectUnreadable(others []*candidate, deletedAfter func(c, root *candidate) bool, roots map[string]*candidate) {
+	var names []string
+	for _, c := range others {
+		if c.uid != "" || !slices.Contains(workloadData, c.resource.Kind) {
+			continue
+		}
+		e, suspect, needed := u.peek(&c.Version), false, false
+		for _, root := range roots {
+			namespace := u.parseKey(&root.Version).namespace
+			if e.err != nil && (namespace == "" || namespace == e.namespace) && deletedAfter(c, root) {
+				suspect, needed = true, needed || root.custom()
+			}
+		}
+		if suspect {
+			names = append(names, fullTitle(e))
+		}
+		if needed {
+			u.byKey[e.key], u.candidates = c, append(u.candidates, c)
+		}
+	}
+	if len(names) > 0 {
+		u.notef("%d unreadable objects, such as %s, may belong to the restored objects; for encrypted ones, use --encryption-provider-config; "+
+			"to restore an object without its dependents, use --revision", len(names), names[0])
+	}
+}
+
+// deletedBy returns the UID of the object whose deletion also deletes c. The API server deletes
+// Endpoints with their Service, without an owner reference.
+func (u *undeleter) deletedBy(c *candidate) string {
+	if c.resource.Kind == "Endpoints" && c.owner == "" {
+		e := u.parseKey(&c.Version)
+		if service := u.byKey[u.prefix+"services/specs/"+e.namespace+"/"+e.name]; service != nil && u.manualService(service) {
+			return service.uid
+		}
+	}
+	return c.owner
+}
+
+// manualService reports whether c is a Service whose endpoints no controller recreates.
+func (u *undeleter) manualService(c *candidate) bool {
+	return c.resource.Kind == "Service" && len(nested.Map(u.peek(&c.Version).object.Fields, "spec", "selector")) == 0
+}
+
+func (c *candidate) custom() bool { return c.resource.Name != "" && c.resource.Kind == "" }
+
+// noteNoDependents warns that a past version comes without the objects that its controller
+// would replace with new ones.
+func (u *undeleter) noteNoDependents() {
+	for _, c := range u.candidates {
+		if e := u.parseKey(&c.Version); (c.custom() || c.resource.Kind == "StatefulSet") && u.byKey[u.prefix+"namespaces/"+e.namespace] == nil {
+			u.notef("--revision and --at restore no dependents; if %s owned claims or Secrets that are gone, name them as well", fullTitle(e))
+			return
+		}
+	}
 }

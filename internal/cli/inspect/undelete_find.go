@@ -32,6 +32,7 @@ type candidate struct {
 	resource object.Resource
 	earlier  bool // it was deleted before its namespace or definition
 	exists   bool // it was deleted, and exists again
+	doomed   bool // it still exists, but its owner was deleted
 	held     bool // see manifest.Held
 
 	uid, owner string // owner is the UID of its first owner
@@ -63,6 +64,8 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 		if err := u.collectDependents(ctx); err != nil {
 			u.notef("cannot tell which objects were deleted with their owners: %s", err)
 		}
+	} else if u.applying {
+		u.noteNoDependents()
 	}
 	// Dependents precede their owners, whose controllers would otherwise create new ones.
 	owners, held := make(map[string]string), make(map[string]bool)

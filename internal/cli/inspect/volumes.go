@@ -26,6 +26,7 @@ type volume struct {
 // volumes decides whether a restored claim gets its volume back.
 type volumes struct {
 	byName     map[string]volume
+	stale      bool            // the source is a backup
 	hidden     bool            // the user may not read volumes
 	liveClaims map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
 }
@@ -36,7 +37,7 @@ func (u *undeleter) readVolumes(ctx context.Context) (*volumes, error) {
 	if err := u.checkBindings(ctx); err != nil {
 		return nil, err
 	}
-	v := &volumes{byName: make(map[string]volume), liveClaims: make(map[string]bool)}
+	v := &volumes{stale: !u.live, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
 	each := func(kind string, fn func(*entry)) error {
 		r, err := u.resource(ctx, kind)
 		if err != nil {
@@ -84,6 +85,9 @@ func (v *volumes) keepsVolume(name string, claim *entry) (keeps bool, note strin
 		return true, ""
 	case exists && one.uid == "": // free, or already reserved
 		return true, ""
+	case !one.retained && v.stale:
+		return false, fmt.Sprintf("volume %s is missing or not retained in this source, so claim %s is printed for a new, empty volume; "+
+			"the volume may have changed since: use --apply, which asks the API server", escape(name), escape(claim.name))
 	case !one.retained:
 		return false, fmt.Sprintf("volume %s is gone or not retained, so claim %s gets a new, empty volume", escape(name), escape(claim.name))
 	}

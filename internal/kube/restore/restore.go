@@ -29,6 +29,7 @@ type Object struct {
 	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
 	UID      string         // the one it had
 	Owners   []any          // the owner references it had
+	Doomed   bool           // the garbage collector will delete it, if it still has that UID
 	Err      error          // why it cannot be created; the manifest then only names it
 
 	resource resource
@@ -243,7 +244,7 @@ func (r *restorer) awaitsController(o *Object, err error) bool {
 
 // keep handles an object that already exists.
 func (r *restorer) keep(ctx context.Context, o *Object) error {
-	if deleting(o.current) {
+	if deleting(o.current) || o.Doomed && nested.String(o.current, "metadata", "uid") == o.UID {
 		o.current = nil
 		return errors.New("it is still being deleted")
 	}

@@ -71,24 +71,26 @@ func (r *restorer) volumeMissing(name string) error {
 	return fmt.Errorf("its volume %s was not restored", name)
 }
 
-// unblockClaim reserves the volume for a claim that was restored with kubectl and waits for it.
+// unblockClaim reserves the volume for a pending claim, which kubectl has restored or a controller
+// has created again.
 func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
-	name := nested.String(claim.Manifest, "spec", "volumeName")
-	if name != "" && name != nested.String(claim.current, "spec", "volumeName") {
+	name, current := nested.String(claim.Manifest, "spec", "volumeName"), nested.String(claim.current, "spec", "volumeName")
+	if name == "" {
+		return nil
+	}
+	if nested.String(claim.current, "status", "phase") == "Pending" && (current == "" || current == name) {
+		volume, err := r.get(ctx, volumePath(name))
+		if err != nil && kube.Code(err) != http.StatusForbidden {
+			return err
+		}
+		if retained(volume) && released(volume) && refersTo(nested.Map(volume, "spec", "claimRef"), claim) {
+			return r.reserve(ctx, claim, volume)
+		}
+	}
+	if current != name {
 		r.report(claim.Title, "does not use its former volume "+name)
-		return nil
 	}
-	if name == "" || nested.String(claim.current, "status", "phase") != "Pending" {
-		return nil
-	}
-	volume, err := r.get(ctx, volumePath(name))
-	if kube.Code(err) == http.StatusForbidden {
-		return nil
-	}
-	if err != nil || !retained(volume) || !released(volume) || !refersTo(nested.Map(volume, "spec", "claimRef"), claim) {
-		return err
-	}
-	return r.reserve(ctx, claim, volume)
+	return nil
 }
 
 func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string]any) error {

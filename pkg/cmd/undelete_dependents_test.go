@@ -1,0 +1,53 @@
+package cmd
+
+import "testing"
+
+const ownedByArgo = `"ownerReferences":[{"apiVersion":"test.io/v1","kind":"Ship","name":"argo","uid":"argo"}],`
+
+func TestUndeleteUnreadableDependents(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	keys := []string{"/registry/secrets/shop/old", "/registry/test.io/ships/shop/argo", "/registry/deployments/shop/web", "/registry/secrets/shop/password"}
+	s.put(keys[0], "k8s:enc:aescbc:v1:key:0123456789abcdef0123456789abcdef")
+	s.object(keys[1], "test.io/v1", "Ship", `"uid":"argo",`, "") // 3
+	s.object(keys[2], "apps/v1", "Deployment", `"uid":"web",`, "")
+	s.put(keys[3], "k8s:enc:aescbc:v1:key:0123456789abcdef0123456789abcdef")
+	for _, key := range keys {
+		s.remove(key)
+	}
+	s.undeletes("/registry/test.io/ships/shop/argo", "argo", exitFailed, "1 objects cannot be read", "secret/password: encrypted", "--revision")
+	s.undeletes("/registry/test.io/ships/shop/argo --revision=3", "argo", exitOK)
+	s.undeletes("deploy/web -n shop", "web", exitOK, "1 unreadable objects, such as secret/password -n shop")
+}
+
+func TestUndeleteDependentsNotYetDeleted(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const ship, claim = "/registry/test.io/ships/shop/argo", "/registry/persistentvolumeclaims/shop/data"
+	s.object(ship, "test.io/v1", "Ship", `"uid":"argo",`, "")
+	s.object(claim, "v1", "PersistentVolumeClaim", `"uid":"data",`+ownedByArgo, "")
+	s.remove(ship)
+	s.undeletes(ship, "argo", exitOK, "1 PersistentVolumeClaim (still being deleted")
+	s.remove(claim)
+	s.undeletes(ship, "data argo", exitOK)
+}
+
+func TestUndeleteServiceWithoutSelector(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const service, endpoints = "/registry/services/specs/shop/db", "/registry/services/endpoints/shop/db"
+	s.object(service, "v1", "Service", `"uid":"service",`, "")
+	s.object(endpoints, "v1", "Endpoints", `"uid":"endpoints",`, "")
+	s.remove(service)
+	s.remove(endpoints)
+	s.undeletes("svc/db -n shop", "db db", exitOK)
+}
+
+func TestUndeleteVolumeOfBackup(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/persistentvolumeclaims/shop/c", "v1", "PersistentVolumeClaim", `"uid":"u",`, `,"spec":{"volumeName":"v"}`)
+	s.object("/registry/persistentvolumes/v", "v1", "PersistentVolume", "", `,"spec":{"claimRef":{"namespace":"shop","name":"c","uid":"u"}}`)
+	s.stop()
+	prints(t, exitOK, "undelete pvc/c -n shop --from="+s.dir, "may have changed since", "use --apply")
+}
