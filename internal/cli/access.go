@@ -55,10 +55,10 @@ func AddAccessFlags(cmd *cobra.Command, second bool) *AccessFlags {
 	a := &AccessFlags{}
 	f := cmd.Flags()
 	a.Add(f)
-	f.BoolVar(&a.noSnapshot, "no-snapshot", false, "read a server's keys in pages, at one revision and without history: for kine, proxies, and users without the right to a snapshot")
+	f.BoolVar(&a.noSnapshot, "no-snapshot", false, "read a server's keys in pages, at one revision and without history: for kine, proxies, and users who may not take snapshots")
 	f.BoolVar(&a.WhileRunning, "while-running", false, "read kine's PostgreSQL or MySQL even if it seems to be in use; later writes will be missing")
-	f.BoolVar(&a.WithoutAuth, "without-auth", false, "leave out users and roles: everybody who reaches the data may do everything")
-	f.BoolVar(&a.SkipHashCheck, "skip-hash-check", false, "accept a file without a checksum at its end, such as a copy of etcd's db, and check its structure instead; if there is a checksum, it must be right")
+	f.BoolVar(&a.WithoutAuth, "without-auth", false, "leave out users and roles: anyone who can reach the data has full access")
+	f.BoolVar(&a.SkipHashCheck, "skip-hash-check", false, "accept a file without a trailing checksum, such as a copy of etcd's db, and check its structure instead; a checksum that is present must match")
 	if second {
 		a.AddSecond(f)
 	}
@@ -67,10 +67,10 @@ func AddAccessFlags(cmd *cobra.Command, second bool) *AccessFlags {
 
 // AddSecond adds the flags of a second server.
 func (a *AccessFlags) AddSecond(f *pflag.FlagSet) {
-	f.StringVar(&a.to.cacert, "to-cacert", "", "as --cacert, for the second place")
-	f.StringVar(&a.to.cert, "to-cert", "", "as --cert, for the second place")
-	f.StringVar(&a.to.key, "to-key", "", "as --key, for the second place")
-	f.StringVar(&a.to.user, "to-user", "", "as --user, for the second of two servers, which never gets --user; its password is in KEELSON_TO_PASSWORD")
+	f.StringVar(&a.to.cacert, "to-cacert", "", "like --cacert, for the second location")
+	f.StringVar(&a.to.cert, "to-cert", "", "like --cert, for the second location")
+	f.StringVar(&a.to.key, "to-key", "", "like --key, for the second location")
+	f.StringVar(&a.to.user, "to-user", "", "like --user, for the second of two servers, which never receives --user; set its password in KEELSON_TO_PASSWORD")
 }
 
 // ClientConfig returns the configuration for a client of the first or the second server.

@@ -41,7 +41,7 @@ func (a *AccessFlags) Dial(ctx context.Context, p Location, second bool) (*clien
 	}
 	err = fmt.Errorf("%s: %w: nothing was changed", p, remote.ErrNoLeader)
 	if !second {
-		err = fmt.Errorf("%w, since its data may be stale: start the other members; if they are lost for good, save this node's data with keelson snapshot save, and use that file, which may lack the latest writes", err)
+		err = fmt.Errorf("%w, since its data may be stale: start the other members; if they are permanently lost, save this node's data with keelson snapshot save, and use that file, which may lack the latest writes", err)
 	}
 	return nil, errors.Join(err, client.Close())
 }
@@ -53,13 +53,13 @@ type ServerFlags struct {
 
 // Add registers the flags, except --endpoints.
 func (s *ServerFlags) Add(f *pflag.FlagSet) {
-	f.StringVar(&s.CACert, "cacert", "", "`file` with the CA of the server's certificate; the variable ETCDCTL_CACERT works, too, as for all of these flags")
+	f.StringVar(&s.CACert, "cacert", "", "`file` with the CA of the server's certificate; each connection flag can also be set by a variable, such as ETCDCTL_CACERT")
 	f.StringVar(&s.Cert, "cert", "", "`file` with this client's certificate")
 	f.StringVar(&s.Key, "key", "", "`file` with the key of that certificate")
 	f.BoolVar(&s.InsecureSkipTLSVerify, "insecure-skip-tls-verify", false, "do not check the server's certificate: for tests only")
 	f.StringVar(&s.User, "user", "", "`name`, or name:password, if the server has users")
 	f.StringVar(&s.Password, "password", "", "`password`; ETCDCTL_PASSWORD is safer, since ps does not show it")
-	f.DurationVar(&s.DialTimeout, "dial-timeout", 5*time.Second, "how much `time` connecting may take")
+	f.DurationVar(&s.DialTimeout, "dial-timeout", 5*time.Second, "maximum `time` to wait for a connection")
 }
 
 // serverFlagNames are the flags of ServerFlags.

@@ -104,7 +104,7 @@ var BrokenURL = regexp.MustCompile(`^[^./].*:.*@`)
 
 func diskLocation(path string) (Location, error) {
 	if path == "" {
-		return Location{}, config.Usagef("the name of a place is empty")
+		return Location{}, config.Usagef("the location is empty")
 	}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) && BrokenURL.MatchString(path) {
@@ -208,7 +208,7 @@ func (p Location) Explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, datalog.ErrExists):
-		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it for good, so save it first with keelson snapshot save", p)
+		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it permanently, so save it first with keelson snapshot save", p)
 	case errors.Is(err, datalog.ErrInUse):
 		return fmt.Errorf("%s: nothing was changed: %w", p, err)
 	case errors.Is(err, snapshot.ErrInvalid), errors.Is(err, eventlog.ErrUnknown):

@@ -37,13 +37,13 @@ func NewMetrics() *Metrics {
 	m.restorable = gauge("restorable", "1 if the current timeline has a full copy.")
 	m.timeline = gauge("timeline", "The timeline that this server ships to.")
 	m.revision = gauge("revision", "The newest revision that this server has shipped.")
-	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest state that a test restore reproduced with the hash of the live data; 0 is never.")
-	m.checked = gauge("last_check_timestamp_seconds", "The same, but also counts checks of checksums and order without a private key.")
-	m.failures = counter("failures_total", "Failed attempts to ship, copy, merge, remove or prove.")
+	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest state that a test restore reproduced with the hash of the live data; 0 if there is none.")
+	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest state that passed a test restore or, without a private key, a check of checksums and order.")
+	m.failures = counter("failures_total", "Failed attempts to ship, copy, merge, remove or verify.")
 	m.requests = counter("requests_total", "Calls to the directory or bucket.")
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the directory or bucket.")
 	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not shipped.",
+		Name: prefix + "lag_seconds", Help: "Age of the oldest change that has not been shipped.",
 	}, func() float64 {
 		if oldest := m.oldest.Load(); oldest != nil {
 			return time.Since(*oldest).Seconds()

@@ -104,7 +104,7 @@ func (c *ClusterConfig) Members() (members []clusterspec.Member, err error) {
 		}
 		for _, m := range members {
 			if slices.Contains(m.PeerURLs, u.String()) {
-				return nil, fmt.Errorf("--initial-cluster: %s is listed twice: every node needs a URL of its own", u)
+				return nil, fmt.Errorf("--initial-cluster: %s is listed twice: every node needs its own URL", u)
 			}
 		}
 		members[at].PeerURLs = append(members[at].PeerURLs, u.String())

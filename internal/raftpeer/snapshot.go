@@ -66,7 +66,7 @@ func (ps *Peers) sendSnapshot(p *peer) {
 	}
 	if errors.Is(err, ErrStuck) || status.Code(err) == codes.ResourceExhausted { // pause, or Raft retries at once
 		if !p.refused.Swap(true) {
-			logger.WithError(err).Warnf("the node's disk has no room for the snapshot that it needs to catch up: free space there; trying again every %v", diskFullPause)
+			logger.WithError(err).Warnf("the node's disk has too little space for the snapshot that it needs to catch up: free space there; trying again every %v", diskFullPause)
 		}
 		p.failLater(node)
 		return

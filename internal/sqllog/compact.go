@@ -98,7 +98,7 @@ func (l *Log) reportLoop(ctx context.Context) {
 		if err == nil {
 			reported, reportedSeq = time.Now(), seq
 		} else if l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
-			l.Logger.WithError(err).Warn("cannot tell other instances how far this one has read")
+			l.Logger.WithError(err).Warn("cannot publish this instance's read position to other instances")
 		}
 	}, func() { l.bestEffort(ctx, l.SQL.Leave, l.Instance) }) // else the report soon expires
 }

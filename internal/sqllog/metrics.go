@@ -28,10 +28,10 @@ func (m Metrics) Bool(name, help string, value func() bool) prometheus.Collector
 // Common returns the metrics that every driver has.
 func (m Metrics) Common(pool func() sql.DBStats, lessor func() bool) []prometheus.Collector {
 	return []prometheus.Collector{
-		m.Func("pool_max_connections", "The most connections that the pool may have.", func() float64 { return float64(pool().MaxOpenConnections) }),
-		m.Func("pool_connections", "Connections of the pool, including those being made.", func() float64 { return float64(pool().OpenConnections) }),
-		m.Func("pool_used_connections", "Connections of the pool that are in use.", func() float64 { return float64(pool().InUse) }),
-		m.Func("pool_waits_total", "How often no connection was free, so that a caller had to wait for one.", func() float64 { return float64(pool().WaitCount) }),
+		m.Func("pool_max_connections", "Maximum number of connections in the pool.", func() float64 { return float64(pool().MaxOpenConnections) }),
+		m.Func("pool_connections", "Connections in the pool, including those being opened.", func() float64 { return float64(pool().OpenConnections) }),
+		m.Func("pool_used_connections", "Pool connections in use.", func() float64 { return float64(pool().InUse) }),
+		m.Func("pool_waits_total", "Number of times a caller had to wait for a free connection.", func() float64 { return float64(pool().WaitCount) }),
 		m.Func("pool_wait_seconds_total", "Time spent waiting for a connection.", func() float64 { return pool().WaitDuration.Seconds() }),
 		m.Bool("lessor", "Whether this instance is the one that expires leases.", lessor),
 	}

@@ -79,7 +79,7 @@ type Export struct {
 const (
 	alreadyKines = "kine's table is current already; nothing was changed"
 	unfencedOnly = "keelson had not imported kine's table yet; kine can use it again"
-	hasData      = "there is data at the destination; --force replaces it for good"
+	hasData      = "there is data at the destination; --force replaces it permanently"
 	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"
 )
 

@@ -30,21 +30,21 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		return c
 	}
 	m := &Metrics{
-		lastSuccess:     gauge("last_success_timestamp_seconds", "When the newest backup was made, as far as this server knows; 0 is never."),
+		lastSuccess:     gauge("last_success_timestamp_seconds", "Time of the newest backup known to this server; 0 if there is none."),
 		size:            gauge("last_size_bytes", "Size of the newest backup that this server has made."),
-		duration:        gauge("last_duration_seconds", "How long the newest backup of this server took."),
+		duration:        gauge("last_duration_seconds", "Duration of the newest backup that this server has made."),
 		next:            gauge("next_timestamp_seconds", "When the next backup is due."),
 		active:          gauge("active", "Whether it was this server's turn when a backup was last due."),
-		ahead:           gauge("ahead", "Backups with later revisions than the newest backup: of other or lost data. They are kept until the data reaches their revisions."),
+		ahead:           gauge("ahead", "Backups with later revisions than the newest backup, which come from different or lost data. They are kept until the data reaches their revisions."),
 		future:          gauge("future", "Backups whose names have a date in the future."),
 		unconfirmed:     gauge("unconfirmed", "1 if the server started with new, empty data beside backups of earlier data, until these are restored or moved away."),
 		successes:       counter("successes_total", "Backups made."),
 		failures:        counter("failures_total", "Failed attempts to make a backup."),
-		removalFailures: counter("removal_failures_total", "How often old backups, or the remains of failed ones, could not be removed."),
+		removalFailures: counter("removal_failures_total", "Failed attempts to remove old or incomplete backups."),
 	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "keelson", Subsystem: "backup", Name: "age_seconds",
-		Help: "Time since the newest backup, as far as this server knows; infinite if there is none.",
+		Help: "Time since the newest backup known to this server; infinite if there is none.",
 	}, m.age))
 	return m
 }

@@ -81,7 +81,7 @@ func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
 		case slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(learner.PeerURLs, u) }):
 			former = append(former, m)
 		case m.Learner:
-			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is gone for good, remove member %x", m.PeerURLs, m.ID)
+			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x", m.PeerURLs, m.ID)
 		}
 	}
 	for _, m := range former {

@@ -75,9 +75,9 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	noRoom := room < majority && up >= majority
 	if n.noRoom.Swap(noRoom) != noRoom {
 		if noRoom {
-			n.log.WithField("nodes", names).Warn("no majority of the nodes has free disk space: writes are refused with the alarm NOSPACE; reads, deletes and compaction go on. Free space on the full disks, or delete keys and compact: writes then go on without a restart")
+			n.log.WithField("nodes", names).Warn("no majority of the nodes has free disk space: writes are refused with the alarm NOSPACE; reads, deletes and compaction continue. Free space on the full disks, or delete keys and compact: writes then resume without a restart")
 		} else {
-			n.log.Info("a majority of the nodes has free disk space again: writes go on")
+			n.log.Info("a majority of the nodes has free disk space again: writes resume")
 		}
 	}
 	log.Avoid(full)
@@ -90,7 +90,7 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 		n.log.WithError(err).Warn("this node's disk is full, and handing the leadership to a node with free space failed; trying again")
 		return
 	}
-	n.log.WithField("nodes", names).Warn("this node's disk is full: it has handed the leadership to a node with free space, and writes go on")
+	n.log.WithField("nodes", names).Warn("this node's disk is full: it has transferred leadership to a node with free space, and writes continue")
 }
 
 // Full reports whether this node raises the alarm NOSPACE for a full disk. The leader,

@@ -42,7 +42,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	_, err := os.Stat(used)
 	switch {
 	case err == nil && n.set.ForceNewCluster:
-		n.log.Warnf("--force-new-cluster is ignored, because it was already set at an earlier start: remove it from the settings. Only if the majority is lost for good, stop this node, delete %s, and start it with the flag", used)
+		n.log.Warnf("--force-new-cluster is ignored, because it was already set at an earlier start: remove it from the settings. Only if the majority is permanently lost, stop this node, delete %s, and start it with the flag", used)
 		return nil
 	case err == nil:
 		return errors.Join(os.Remove(used), durable.Sync(filepath.Dir(used)))
@@ -67,7 +67,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	}
 	why := found.running(n.id.Node, members.Members)
 	if silent := found.names(probeSilent); why == "" && silent != "" && !confirmed {
-		why = fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. Use the flag on one node only, and only if the majority is lost for good. In that case stop the other nodes, delete %s, and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
+		why = fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. Use the flag on one node only, and only if the majority is permanently lost. In that case stop the other nodes, delete %s, and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
 			silent, used, confirmation)
 	}
 	if why != "" {

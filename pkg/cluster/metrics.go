@@ -17,7 +17,7 @@ func (n *Node) Metrics() []prometheus.Collector {
 		n.trips.seconds, peerTraffic{n.id.Node, n.peers}, witnessMetrics{n},
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "keelson", Name: "uncompared_nodes_total",
-			Help: "How often --corrupt-check-time could not compare a node's data with the leader's.",
+			Help: "Number of times --corrupt-check-time could not compare a node's data with the leader's.",
 		}, func() float64 { return float64(n.uncompared.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "keelson", Name: "raft_log_bytes",

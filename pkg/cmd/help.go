@@ -7,10 +7,10 @@ cluster, or in a PostgreSQL, MySQL or MariaDB database that servers share.`
 // commands lists the commands by purpose, which cobra's alphabetical list does not.
 const commands = `
 Run a server or a cluster:
-  status     show whether everything is all right
+  status     show the health of a server or cluster
   member     list and remove the members of a cluster
   token      create the secret that the nodes share
-  kine       run the server in kine's place, with its flags and data
+  kine       run as a replacement for kine, with its flags and data
 
 Back up, move and repair data:
   snapshot   save, inspect and restore backups
@@ -22,10 +22,10 @@ Back up, move and repair data:
   repair     recover a damaged data directory
 
 Inspect Kubernetes objects, without an API server:
-  get, ls    print or list objects, also from a backup
+  get, ls    print or list objects, even from a backup
   log, diff  show what changed, when, and which program changed it
   undelete   restore deleted objects
-  top        show what fills the store
+  top        show storage usage
   web        browse objects and changes in a web UI
 `
 

@@ -44,50 +44,50 @@ func (c *Config) group(title string) *pflag.FlagSet {
 func (c *Config) storageFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&c.ConfigFile, "config-file", "", "YAML `file` with flag names (without dashes) as keys")
-	f.StringVar(&s.Name, "name", s.Name, "`name` of this member; with --token-file or --join, the default stands for the host name")
-	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, for one keelson at a time (default ./<name>.keelson)")
-	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "import the data of an etcd that used the data directory before, if there is any; etcd's files are moved aside")
+	f.StringVar(&s.Name, "name", s.Name, "`name` of this member; with --token-file or --join, the default is replaced by the host name")
+	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, used by one server at a time (default ./<name>.keelson)")
+	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "import any etcd data found in the data directory; etcd's files are moved aside")
 	f.StringVar(&s.Datastore, "datastore", s.Datastore, "datastore `URL`, or its scheme alone: "+drivers.Usage())
 }
 
 func (c *Config) clientFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	listVar(f, &s.ListenClientURLs, "listen-client-urls", "comma-separated `URLs` to serve gRPC and HTTP on: http, https, unix, unixs (default unix://<data-dir>/"+embed.DefaultSocketName+","+embed.DefaultClientURL+")")
-	listVar(f, &s.AdvertiseClientURLs, "advertise-client-urls", "`URLs` of this server in the member list, for clients (default: those client URLs that other machines can reach)")
+	listVar(f, &s.AdvertiseClientURLs, "advertise-client-urls", "client `URLs` to publish in the member list (default: the client URLs that other machines can reach)")
 	listVar(f, &s.ListenClientHTTPURLs, "listen-client-http-urls", "additional client `URLs`, which are not in the member list; etcd serves only HTTP there")
 	listVar(f, &s.ListenMetricsURLs, "listen-metrics-urls", "additional `URLs` that serve only /metrics and the health checks")
-	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, octal `mode` (default 0600, with a group 0660)")
+	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, as an octal `mode` (default 0600, or 0660 with a group)")
 	f.StringVar(&s.SocketGroup, "unix-socket-group", "", "`group` of unix sockets, name or number")
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
-	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "also serve the JSON API, at /v3/ of the client URLs")
+	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "serve the JSON API under /v3/ on the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"
-	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` that HTTP requests without TLS may name, against DNS rebinding (default all)")
+	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in HTTP requests without TLS, to prevent DNS rebinding (default all)")
 	listVar(f, &s.CORS, "cors", "`origins`, such as https://ui.example.com, whose web pages may use the JSON API (default: the server's own)")
 	f.DurationVar(&s.WatchProgressNotifyInterval, "watch-progress-notify-interval", s.WatchProgressNotifyInterval, "`time` between the progress notifications of an idle watch")
 	f.DurationVar(&s.GRPCKeepAliveMinTime, "grpc-keepalive-min-time", s.GRPCKeepAliveMinTime, "shortest `time` between pings; a client that pings more often is disconnected")
-	f.DurationVar(&s.GRPCKeepAliveInterval, "grpc-keepalive-interval", s.GRPCKeepAliveInterval, "the server pings an idle client after this `time`; 0 is never")
-	f.DurationVar(&s.GRPCKeepAliveTimeout, "grpc-keepalive-timeout", s.GRPCKeepAliveTimeout, "`time` a client has to answer that ping; 0 leaves it to gRPC")
-	f.DurationVar(&s.DrainTimeout, "drain-timeout", s.DrainTimeout, "`time` that running requests have to finish when the server stops")
+	f.DurationVar(&s.GRPCKeepAliveInterval, "grpc-keepalive-interval", s.GRPCKeepAliveInterval, "idle `time` after which the server pings a client; 0 disables pings")
+	f.DurationVar(&s.GRPCKeepAliveTimeout, "grpc-keepalive-timeout", s.GRPCKeepAliveTimeout, "`time` a client has to answer that ping; 0 uses the gRPC default")
+	f.DurationVar(&s.DrainTimeout, "drain-timeout", s.DrainTimeout, "`time` allowed for in-flight requests to finish at shutdown")
 }
 
 func (c *Config) tlsFlags(f *pflag.FlagSet) {
 	t := &c.Server.TLS
-	f.StringVar(&t.CertFile, "cert-file", "", "certificate `file` for https and unixs URLs; this and all other certificate files are read again when they change")
+	f.StringVar(&t.CertFile, "cert-file", "", "certificate `file` for https and unixs URLs; all certificate files are reloaded when they change")
 	f.StringVar(&t.KeyFile, "key-file", "", "key `file` of the certificate")
-	f.StringVar(&t.TrustedCAFile, "trusted-ca-file", "", "CA `file`: clients must show a certificate signed by this CA")
-	f.BoolVar(&t.ClientCertAuth, "client-cert-auth", false, "clients must show a certificate; needs --trusted-ca-file, which implies it")
+	f.StringVar(&t.TrustedCAFile, "trusted-ca-file", "", "CA `file`: clients must present a certificate signed by this CA")
+	f.BoolVar(&t.ClientCertAuth, "client-cert-auth", false, "require client certificates; needs --trusted-ca-file, which implies it")
 	listVar(f, &t.AllowedHostnames, "client-cert-allowed-hostname", "host `names`: a client's certificate must be valid for one of them")
-	f.StringVar(&t.CRLFile, "client-crl-file", "", "`file` of revoked certificates: clients that show one are refused")
+	f.StringVar(&t.CRLFile, "client-crl-file", "", "`file` of revoked certificates: clients that present one are refused")
 	f.BoolVar(&t.Auto, "auto-tls", false, "without --cert-file, create a self-signed certificate: <data-dir>/fixtures/client/cert.pem")
-	f.UintVar(&c.Server.SelfSignedCertValidity, "self-signed-cert-validity", c.Server.SelfSignedCertValidity, "`years` that a self-signed certificate is valid")
-	f.StringVar(&t.MinVersion, "tls-min-version", t.MinVersion, "oldest TLS `version`: TLS1.2 or TLS1.3")
-	f.StringVar(&t.MaxVersion, "tls-max-version", "", "newest TLS `version`: TLS1.2 or TLS1.3 (default the newest)")
+	f.UintVar(&c.Server.SelfSignedCertValidity, "self-signed-cert-validity", c.Server.SelfSignedCertValidity, "validity of a self-signed certificate, in `years`")
+	f.StringVar(&t.MinVersion, "tls-min-version", t.MinVersion, "minimum TLS `version`: TLS1.2 or TLS1.3")
+	f.StringVar(&t.MaxVersion, "tls-max-version", "", "maximum TLS `version`: TLS1.2 or TLS1.3 (default the newest)")
 	listVar(f, &t.CipherSuites, "cipher-suites", "TLS 1.2 cipher suites by their IANA `names` (default Go's)")
 }
 
 func (c *Config) authFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.StringVar(&s.AuthToken, "auth-token", s.AuthToken, "`type` of the tokens that users get when they log in: simple, or jwt,sign-method=RS256,priv-key=file,pub-key=file,ttl=5m")
+	f.StringVar(&s.AuthToken, "auth-token", s.AuthToken, "`type` of authentication token: simple, or jwt,sign-method=RS256,priv-key=file,pub-key=file,ttl=5m")
 	f.Var((*secondsValue)(&s.AuthTokenTTL), "auth-token-ttl", "`seconds` that a simple token stays valid after its last use")
 	f.UintVar(&s.BcryptCost, "bcrypt-cost", s.BcryptCost, "`cost` of hashing a password, 4 to 31: each step doubles the time")
 }
@@ -96,78 +96,78 @@ func (c *Config) authFlags(f *pflag.FlagSet) {
 // except that without any of them there is no cluster.
 func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	s := &c.Server.Cluster
-	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the secret from keelson token, which replaces the peer certificates; it is read again when it changes")
-	listVar(f, &s.Join, "join", "peer `URLs` of a cluster to which this node adds itself, or in which it replaces its lost self; ignored once it is a member")
-	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes that --join leads to; if all of them answer and none has a cluster, they create one")
-	f.StringVar(&s.Witness, "witness", "", "`location` of the third vote that lets a cluster of two nodes lose either one: s3://bucket/prefix or a directory on a share, the same on both nodes; none removes it")
+	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the secret from keelson token, used instead of peer certificates; reloaded when it changes")
+	listVar(f, &s.Join, "join", "peer `URLs` of a cluster to join, as a new member or to replace this node's lost member; ignored once the node has joined")
+	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes that --join points to; if all of them respond and none belongs to a cluster, they create one")
+	f.StringVar(&s.Witness, "witness", "", "`location` of the third vote that lets a two-node cluster survive the loss of either node: s3://bucket/prefix or a shared directory, the same on both nodes; none removes it")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster when this one joins it, as comma-separated name=peer-URL; makes this server a cluster node (default with peer URLs: this node alone)")
-	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "`domain` whose SRV records _etcd-server-ssl._tcp, or _etcd-server._tcp for http, name all nodes, in place of --initial-cluster")
-	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` that is added to the service in these records, after a dash")
+	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "`domain` whose SRV records _etcd-server-ssl._tcp, or _etcd-server._tcp for http, list all nodes, instead of --initial-cluster")
+	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` appended to the service name in the SRV records, after a dash")
 	f.StringVar(&s.InitialClusterState, "initial-cluster-state", s.InitialClusterState, "`state` of the cluster when this node joins: new, or existing after etcdctl member add")
-	f.StringVar(&s.InitialClusterToken, "initial-cluster-token", s.InitialClusterToken, "unique `name` from which new data derives its cluster ID, also without a cluster; existing data keeps its ID")
-	listVar(f, &s.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "`URLs` at which the other nodes reach this one (default: its own in --initial-cluster)")
+	f.StringVar(&s.InitialClusterToken, "initial-cluster-token", s.InitialClusterToken, "unique `name` that determines the cluster ID of new data, even on a single server; existing data keeps its ID")
+	listVar(f, &s.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "`URLs` at which the other nodes reach this one (default: its entry in --initial-cluster)")
 	listVar(f, &s.ListenPeerURLs, "listen-peer-urls", "`URLs` to listen on for the other nodes (default: the advertised ones); makes this server a cluster node")
-	f.StringVar(&s.WALDir, walDirFlag, "", "`directory` for the Raft log outside the data directory, such as on a faster disk (default: its present place; at first, the data directory)")
+	f.StringVar(&s.WALDir, walDirFlag, "", "`directory` for the Raft log outside the data directory, such as on a faster disk (default: its current location, initially the data directory)")
 	f.Var((*millisecondsValue)(&s.HeartbeatInterval), "heartbeat-interval", "`milliseconds` between the leader's heartbeats")
 	f.Var((*millisecondsValue)(&s.ElectionTimeout), "election-timeout", "`milliseconds` without a heartbeat after which a new leader is elected")
-	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "`number` of entries in the Raft log after which it drops those that the database has")
-	f.DurationVar(&s.CorruptCheckTime, "corrupt-check-time", s.CorruptCheckTime, "`time` between comparisons of all nodes' data by the leader; 0 is never")
-	f.Var(c.gates, gatesFlag, "etcd's feature `gates`, as comma-separated Name=true: with InitialCorruptCheck a node compares its data with that of the others after its start; the rest have no effect")
-	f.Var((*invertedBool)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that costs the majority is always refused")
+	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "`number` of entries in the Raft log after which entries already in the database are dropped")
+	f.DurationVar(&s.CorruptCheckTime, "corrupt-check-time", s.CorruptCheckTime, "`time` between checks in which the leader compares the data of all nodes; 0 disables them")
+	f.Var(c.gates, gatesFlag, "etcd's feature `gates`, as comma-separated Name=true: with InitialCorruptCheck a node compares its data with the other nodes after startup; other gates have no effect")
+	f.Var((*invertedBool)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that would lose quorum is always refused")
 	f.Lookup("strict-reconfig-check").NoOptDefVal = "true"
-	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "continue as the only member after the majority is lost for good; refused while a majority answers, and ignored if left on; never start the other nodes again with their data")
+	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "continue as the only member after quorum is permanently lost; refused while a majority responds, and ignored if left set; never restart the other nodes with their old data")
 	t := &s.PeerTLS
 	f.StringVar(&t.CertFile, "peer-cert-file", "", "certificate `file` of this node, for https peer URLs; the node uses it both as server and as client")
 	f.StringVar(&t.KeyFile, "peer-key-file", "", "key `file` of that certificate")
-	f.StringVar(&t.TrustedCAFile, "peer-trusted-ca-file", "", "CA `file`: nodes must show a certificate signed by this CA")
-	f.BoolVar(&t.ClientCertAuth, "peer-client-cert-auth", false, "nodes must show a certificate; needs --peer-trusted-ca-file, which implies it")
+	f.StringVar(&t.TrustedCAFile, "peer-trusted-ca-file", "", "CA `file`: nodes must present a certificate signed by this CA")
+	f.BoolVar(&t.ClientCertAuth, "peer-client-cert-auth", false, "require peer certificates; needs --peer-trusted-ca-file, which implies it")
 	listVar(f, &t.AllowedHostnames, "peer-cert-allowed-hostname", "host `names`: a node's certificate must be valid for one of them")
 	listVar(f, &t.AllowedCNs, "peer-cert-allowed-cn", "common `names`: a node's certificate must have one of them")
-	f.StringVar(&t.CRLFile, "peer-crl-file", "", "`file` of revoked certificates: nodes that show one are refused")
-	f.BoolVar(&t.Auto, "peer-auto-tls", false, "without --peer-cert-file, create a self-signed certificate; without --peer-trusted-ca-file, everybody who reaches this node can act as a node")
+	f.StringVar(&t.CRLFile, "peer-crl-file", "", "`file` of revoked certificates: nodes that present one are refused")
+	f.BoolVar(&t.Auto, "peer-auto-tls", false, "without --peer-cert-file, create a self-signed certificate; without --peer-trusted-ca-file, anyone who can reach this node can act as a node")
 }
 
 func (c *Config) limitFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "`bytes` of data beyond which writes are refused; 0 is 2 GiB, negative is no quota")
-	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "`bytes` that each user may store under the keys that the user may write, history included; beyond it only this user's writes are refused; 0 is no quota")
-	f.UintVar(&s.MaxRequestBytes, "max-request-bytes", s.MaxRequestBytes, "largest request in `bytes`")
-	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "largest `number` of operations in a transaction")
-	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "largest `number` of streams on one connection")
-	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; negative is no limit (default: what the control groups allow, or half of the machine's)")
-	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of values cached in memory; others are read from disk when needed (default: 33554432, less with little memory, and unused values expire)")
-	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; further ones wait until there is room; negative is no limit (default 536870912, less with little memory)")
-	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers, which saves CPU time; its own is 50us (default: 1ms with 2 to 4 processors)")
+	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "`bytes` of data beyond which writes are refused; 0 means 2 GiB, and a negative value disables the quota")
+	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "`bytes` that each user may store under their writable keys, including history; above it, only that user's writes are refused; 0 disables the quota")
+	f.UintVar(&s.MaxRequestBytes, "max-request-bytes", s.MaxRequestBytes, "maximum request size in `bytes`")
+	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "maximum `number` of operations in a transaction")
+	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "maximum `number` of streams per connection")
+	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
+	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of values cached in memory; others are read from disk when needed (default: 33554432, less on low-memory systems; unused values expire)")
+	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; further responses wait for free capacity; a negative value means no limit (default 536870912, less on low-memory systems)")
+	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to save CPU time; the kernel's default is 50us (default: 1ms with 2 to 4 processors)")
 }
 
 func (c *Config) compactionFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode`: periodic (by time) or revision (by number)")
-	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of the history to keep: 5m or a number of hours for periodic, a number for revision; 0 is off, as kube-apiserver needs it, which does its own compaction")
-	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` for which keelson log, diff, undelete and web find versions that were compacted, deleted Secrets included; clients do not see them; 0 deletes them (default: none are kept, but an existing history continues until it expires)")
-	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` that these versions may take on disk, compressed; the oldest are dropped first, also when the disk is nearly full")
-	f.BoolVar(&s.HistoryEvents, "history-events", false, "keep versions of Kubernetes' events and leases, too")
+	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of the history to keep: 5m or a number of hours for periodic, a number for revision; 0 disables it, as required for kube-apiserver, which runs its own compaction")
+	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets, for keelson log, diff, undelete and web; clients cannot see them; 0 deletes them (default: none are kept, but an existing history continues until it expires)")
+	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` of disk space for the compressed history; the oldest versions are dropped first, and are also dropped when the disk is nearly full")
+	f.BoolVar(&s.HistoryEvents, "history-events", false, "also keep versions of Kubernetes events and leases")
 }
 
 func (c *Config) backupFlags(f *pflag.FlagSet) {
 	b := &c.Server.Backup
-	f.StringVar(&b.Schedule, "snapshot-schedule", "", "`times` of backups: five fields as for cron, @hourly, @daily, @every 6h; local time, or after CRON_TZ=Europe/Berlin (default never)")
-	f.StringVar(&b.Dir, "snapshot-dir", "", "`place` of backups: a directory or s3://bucket/prefix (default <data-dir>/snapshots)")
-	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "how many backups are kept, or how long: a `number`, or 30d or 72h; 0 keeps all")
+	f.StringVar(&b.Schedule, "snapshot-schedule", "", "backup `schedule`: five cron fields, @hourly, @daily or @every 6h; in local time unless prefixed with a zone, as in CRON_TZ=Europe/Berlin (default never)")
+	f.StringVar(&b.Dir, "snapshot-dir", "", "`location` of backups: a directory or s3://bucket/prefix (default <data-dir>/snapshots)")
+	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "`number` of backups to keep, or a duration such as 30d or 72h; 0 keeps all")
 	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server (default AWS_ENDPOINT_URL_S3 or AWS); credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's files")
 	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION, or the region that the server reports)")
 	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` of the S3 server's certificate (default: the system's CAs)")
-	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket into the path of URLs, not into the host name")
+	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket in the URL path instead of the host name")
 }
 
 func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	b := &c.Server.Backup
-	f.StringVar(&b.Continuous, "continuous-backup", "", "`place` to ship every change to: a directory, or s3://bucket/prefix with the --snapshot-s3 flags (default none)")
+	f.StringVar(&b.Continuous, "continuous-backup", "", "`location` to ship every change to: a directory, or s3://bucket/prefix with the --snapshot-s3 flags (default none)")
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is shipped")
-	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that leases and Kubernetes' Events and Leases may wait")
+	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that changes to leases, Kubernetes Events and Kubernetes Leases may wait before they are shipped")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "`time` for which past states can be restored")
-	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "without data, restore the continuous backup before serving; fail if it cannot be read")
-	f.StringVar(&b.EncryptTo, "backup-encrypt-to", "", "age public `keys` (age1…), or files of them, separated by commas: encrypt the continuous backup and scheduled snapshots")
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if there is no data, restore the continuous backup before serving; fail if it cannot be read")
+	f.StringVar(&b.EncryptTo, "backup-encrypt-to", "", "age public `keys` (age1…), or files of them, separated by commas, that encrypt the continuous backup and scheduled snapshots")
 	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the age private keys that decrypt backups")
 	f.StringVar(&b.S3SSE, "snapshot-s3-sse", "", "`kind` of server-side encryption to request: AES256, aws:kms or aws:kms:KEY-ID (default: the bucket's setting)")
 }
@@ -177,15 +177,15 @@ func (c *Config) diagnosticFlags(f *pflag.FlagSet) {
 	f.StringVar(&l.Level, "log-level", l.Level, "`level`: debug, info, warn, error, panic or fatal")
 	f.StringVar(&l.Format, "log-format", l.Format, "`format`: json, console, or auto (console on a terminal)")
 	listVar(f, &l.Outputs, "log-outputs", "stderr, stdout or `files`")
-	f.DurationVar(&c.Server.WarningUnaryRequestDuration, "warning-unary-request-duration", c.Server.WarningUnaryRequestDuration, "log a request that takes longer than this `time`; 0 logs none")
-	f.Var((*metricsValue)(&c.Server.ExtensiveMetrics), "metrics", "`detail` of the metrics: basic, or extensive with histograms of each method's time")
+	f.DurationVar(&c.Server.WarningUnaryRequestDuration, "warning-unary-request-duration", c.Server.WarningUnaryRequestDuration, "log a request that takes longer than this `time`; 0 disables this logging")
+	f.Var((*metricsValue)(&c.Server.ExtensiveMetrics), "metrics", "`detail` of the metrics: basic, or extensive to add a latency histogram per method")
 	f.BoolVar(&c.Server.EnablePprof, "enable-pprof", false, "serve /debug/pprof/ on the client and metrics URLs")
 	t := &c.Server.Tracing
 	f.BoolVar(&t.Enable, "enable-distributed-tracing", false, "send traces of requests to an OpenTelemetry collector")
 	f.StringVar(&t.Address, "distributed-tracing-address", t.Address, "`host:port` of the collector, for OTLP over gRPC without TLS")
 	f.StringVar(&t.ServiceName, "distributed-tracing-service-name", t.ServiceName, "`name` of the service in traces, the same for all servers")
 	f.StringVar(&t.InstanceID, "distributed-tracing-instance-id", "", "unique `name` of this server in traces (default none)")
-	f.IntVar(&t.SamplingRate, "distributed-tracing-sampling-rate", 0, "`number` of requests of a million that are traced, besides those that belong to a recorded trace, such as kube-apiserver's")
+	f.IntVar(&t.SamplingRate, "distributed-tracing-sampling-rate", 0, "`number` of requests per million to trace, in addition to those that belong to a recorded trace, such as kube-apiserver's")
 }
 
 // listType is the pflag type of a list, which in a file may be a YAML list.

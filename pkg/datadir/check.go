@@ -254,7 +254,7 @@ func forcedNote(in *raftlog.Inspection) string {
 // ends compares the end of the database with the end of the Raft log.
 func (c *checker) ends(in *raftlog.Inspection, position eventlog.Position) {
 	if in.Durable != nil && position < *in.Durable {
-		c.Found(KindRaft, "raft", "the database ends at position %d, but the Raft log goes on from position %d: this node has lost the records between them", position, *in.Durable)
+		c.Found(KindRaft, "raft", "the database ends at position %d, but the Raft log continues from position %d: this node has lost the records between them", position, *in.Durable)
 	}
 	if in.Reached != nil && position > *in.Reached {
 		c.Found(KindRaft, "raft", "the end of the Raft log is lost: the log ends at position %d, but the database is at %d", *in.Reached, position)

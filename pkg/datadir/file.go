@@ -65,7 +65,7 @@ func (databaseCopy) History() archive.Blobs { return nil }
 
 // Check implements driver.Offline.
 func (c databaseCopy) Check(context.Context, check.Progress) (*check.Report, error) {
-	return nil, fmt.Errorf("%s is a copy of a database: put it into a directory of its own as %s, and name that", c, sqlite.FileName)
+	return nil, fmt.Errorf("%s is a copy of a database: put it in a separate directory as %s, and specify that directory", c, sqlite.FileName)
 }
 
 // Target implements driver.Offline.

@@ -224,7 +224,7 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		current, compacted := next.store.Revision()
 		b.log.WithFields(logrus.Fields{
 			"revision": current, "compacted": compacted, "took": time.Since(start).Round(time.Millisecond).String(),
-		}).Info("the data is open again: requests are served, and clients begin their watches anew")
+		}).Info("the data is open again: requests are served, and clients restart their watches")
 	}
 }
 
@@ -236,7 +236,7 @@ func (b *backend) logFailure(cause error) {
 		return
 	}
 	if errors.Is(cause, eventlog.ErrLost) {
-		log.Error("the database has lost acknowledged writes, as after a failover to a standby that lagged behind, or after a restore. Clients will list anew; compare important data with other sources. Unless a restore was the cause, a synchronous standby prevents this")
+		log.Error("the database has lost acknowledged writes, as after a failover to a standby that lagged behind, or after a restore. Clients will list again; compare important data with other sources. Unless a restore was the cause, a synchronous standby prevents this")
 		return
 	}
 	log.Error("opening the data again; requests wait meanwhile")

@@ -27,7 +27,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 	}
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "keelson", Name: "reopens_total",
-		Help: "How often the server opened its data again while running: the database had lost acknowledged writes, a compaction had removed records that this instance had not read, or the node had received the leader's data.",
+		Help: "Number of times the server reopened its data while running, because the database had lost acknowledged writes, a compaction had removed records that this instance had not read, or the node had received the leader's data.",
 	}, func() float64 { return float64(b.reopened.Load()) }))
 	if b.history != nil {
 		registry.MustRegister(
@@ -56,7 +56,7 @@ func fileDescriptors() []prometheus.Collector {
 		read       func() (uint64, error)
 	}{
 		{"os_fd_used", "The number of open file descriptors.", runtime.FDUsage},
-		{"os_fd_limit", "How many file descriptors may be open.", runtime.FDLimit},
+		{"os_fd_limit", "The maximum number of open file descriptors.", runtime.FDLimit},
 	} {
 		if _, err := m.read(); err != nil {
 			continue

@@ -138,5 +138,5 @@ func (s *settings) checkMembers(src *etcdfile.Reader) error {
 	if err != nil || members <= 1 || len(nodes) > 1 {
 		return err
 	}
-	return fmt.Errorf("%w: this etcd is one of %d members, and the others would go on without it: remove the others first, or restore one snapshot on every node", ErrConfig, members)
+	return fmt.Errorf("%w: this etcd is one of %d members, and the others would continue without it: remove the others first, or restore one snapshot on every node", ErrConfig, members)
 }

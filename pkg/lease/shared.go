@@ -96,7 +96,7 @@ func (l *Lessor) checkpointLoop(ctx context.Context) {
 		err := l.shared.NoteLeases(ctx, left)
 		jobs.Report(ctx, jobs.LeaseDeadlines, err)
 		if err != nil && ctx.Err() == nil {
-			l.log.WithError(err).Warnf("cannot tell other instances the time that %d leases have left", len(left))
+			l.log.WithError(err).Warnf("cannot publish the remaining TTL of %d leases to other instances", len(left))
 		}
 	}
 }

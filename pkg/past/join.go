@@ -83,7 +83,7 @@ func Join(ctx context.Context, parts []Part, aside snapshot.Aside, leave func(p 
 		}
 	}
 	if j.joined == nil {
-		return nil, errors.New("none of the places can be read")
+		return nil, errors.New("none of the sources can be read")
 	}
 	return j.joined.finish(), nil
 }

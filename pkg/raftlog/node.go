@@ -389,7 +389,7 @@ func (n *node) save(ctx context.Context, m *raftpb.Message) error {
 type errBroken string
 
 func (e errBroken) Error() string {
-	return "Raft cannot go on: this node seems to have lost data that it had acknowledged to other nodes. If so, " + joinAgain + ": " + string(e)
+	return "Raft cannot continue: this node seems to have lost data that it had acknowledged to other nodes. If so, " + joinAgain + ": " + string(e)
 }
 
 // quiet logs raft's information at the level debug: the node itself logs what an

@@ -33,7 +33,7 @@ var ErrNotEmpty = errors.New("raft: the data directory is not empty: a node with
 // ErrInterrupted: Interrupt was called before the log was closed.
 var ErrInterrupted = fmt.Errorf("%w: %w", eventlog.ErrClosed, eventlog.ErrInterrupted)
 
-var errNoAnswer = errors.New("raft: no leader has answered: this node is cut off from the majority of the nodes, or an election is under way")
+var errNoAnswer = errors.New("raft: no leader has answered: this node is cut off from the majority of the nodes, or an election is in progress")
 
 // The defaults of Options, which are etcd's.
 const (

@@ -137,7 +137,7 @@ func (s *claims) release(ctx context.Context, c *claim) {
 		Success: []*pb.RequestOp{del(c.key)},
 	})
 	if err != nil {
-		s.log.WithError(err).WithField("lease", c.lease).Warn("cannot delete the lock or election key of a client that has gone: the key stays until its lease ends")
+		s.log.WithError(err).WithField("lease", c.lease).Warn("cannot delete the lock or election key of a disconnected client: the key stays until its lease ends")
 	}
 }
 

@@ -316,7 +316,7 @@ func (s *Server) samples() []sample {
 			labels: prometheus.Labels{"server_go_version": runtime.Version()}},
 		{name: "etcd_cluster_version", help: "The version of the cluster.", value: 1,
 			labels: prometheus.Labels{"cluster_version": minorVersion(s.cfg.Version)}},
-		{name: "keelson_build_info", help: "What this keelson was built from.", value: 1,
+		{name: "keelson_build_info", help: "Build information for this binary.", value: 1,
 			labels: prometheus.Labels{"version": version.Version(), "commit": version.Commit()}},
 		{name: "etcd_server_quota_backend_bytes", help: "The quota on the size of the database, in bytes.", value: float64(s.cfg.QuotaBytes)},
 		{name: "etcd_network_client_grpc_received_bytes_total", help: "The total number of bytes received from gRPC clients.", counter: true, value: float64(s.traffic.received.Load())},
@@ -342,8 +342,8 @@ func (s *Server) samples() []sample {
 		{name: "etcd_debugging_lease_renewed_total", help: "The number of renewed leases.", counter: true, value: float64(leases.Renewed)},
 		{name: "etcd_debugging_server_lease_expired_total", help: "The number of expired leases.", counter: true, value: float64(leases.Expired)},
 		{name: "keelson_leases", help: "The number of leases held.", value: float64(leases.Leases)},
-		{name: "keelson_response_bytes", help: "The memory that large responses take until they are sent, in bytes.", value: float64(responses.held.Load())},
-		{name: "keelson_responses_waiting", help: "The number of large responses that wait until there is memory for them.", value: float64(responses.waiting.Load())},
+		{name: "keelson_response_bytes", help: "Memory held by large responses until they are sent, in bytes.", value: float64(responses.held.Load())},
+		{name: "keelson_responses_waiting", help: "The number of large responses waiting for memory.", value: float64(responses.waiting.Load())},
 		{name: "keelson_watch_ring_events", help: "The number of recent events kept for watchers.", value: float64(watches.RingEvents)},
 		{name: "keelson_watch_ring_bytes", help: "The size of the recent events kept for watchers, in bytes.", value: float64(watches.RingBytes)},
 	}
@@ -378,10 +378,10 @@ func (s *Server) collectMembers(ch chan<- prometheus.Metric) {
 
 var (
 	usageLabels = []string{"user", "key"}
-	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "The size of the range of keys that the user may write, beginning with this key, with its history, in bytes.", usageLabels, nil)
+	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "The size of the user's writable key range that starts at this key, including history, in bytes.", usageLabels, nil)
 	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota for this range of keys, in bytes.", usageLabels, nil)
-	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "The memory that the connections and watches of the user take, in bytes.", []string{"user"}, nil)
-	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases of the user.", []string{"user"}, nil)
+	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "Memory used by the user's connections and watches, in bytes.", []string{"user"}, nil)
+	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases that the user holds.", []string{"user"}, nil)
 )
 
 // collectUsers reports each user's quota usage, memory for connections and watches, and leases.

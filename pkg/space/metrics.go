@@ -10,10 +10,10 @@ func (w *Watch) Metrics() []prometheus.Collector {
 		}, func() float64 { return value(w.Stats()) })
 	}
 	return []prometheus.Collector{
-		gauge("total_bytes", "Size of the data's file system.", func(s Stats) float64 { return float64(s.Total) }),
-		gauge("free_bytes", "Free space of the data's file system.", func(s Stats) float64 { return float64(s.Free) }),
+		gauge("total_bytes", "Size of the file system that holds the data.", func(s Stats) float64 { return float64(s.Total) }),
+		gauge("free_bytes", "Free space on the file system that holds the data.", func(s Stats) float64 { return float64(s.Free) }),
 		gauge("reserve_bytes", "Disk space that is held in reserve for a full disk.", func(s Stats) float64 { return float64(s.Reserve) }),
-		gauge("full", "Whether the data's disk is full.", func(s Stats) float64 {
+		gauge("full", "Whether the data disk is full.", func(s Stats) float64 {
 			if s.Full {
 				return 1
 			}

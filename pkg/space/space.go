@@ -101,7 +101,7 @@ func New(dir string, log *logrus.Entry) *Watch { return startWatch(dir, log, "")
 
 // NewOfNode is New for a node of a cluster, which continues while most nodes have room.
 func NewOfNode(dir string, log *logrus.Entry) *Watch {
-	return startWatch(dir, log, ", unless a majority of the cluster's nodes has room")
+	return startWatch(dir, log, ", unless a majority of the cluster's nodes has free space")
 }
 
 func startWatch(dir string, log *logrus.Entry, unless string) *Watch {
@@ -173,10 +173,10 @@ func (w *Watch) raiseAlarm() {
 	}
 	log := w.log.WithFields(logrus.Fields{"free": w.free.Load(), "needed": w.needed()})
 	if w.free.Load() >= w.floor() {
-		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction go on. Raise the quota, or free space or inodes outside the data directory; never remove files inside it. Writes then resume without a restart")
+		log.Warn("a write found no space although the disk has some: a quota or the inodes of the file system are used up. Writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction continue. Raise the quota, or free space or inodes outside the data directory; never remove files inside it. Writes then resume without a restart")
 		return
 	}
-	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction go on. Free space outside the data directory, or delete keys and compact. Writes then resume without a restart")
+	log.Warn("the disk is full: writes are refused with the alarm NOSPACE" + w.alarmCondition + "; reads, deletes and compaction continue. Free space outside the data directory, or delete keys and compact. Writes then resume without a restart")
 }
 
 // Reserve is how many bytes there are to give up.
@@ -222,7 +222,7 @@ func (w *Watch) GiveUp() bool {
 		w.log.WithField("file", path).Warn("a write found no space: a file of the disk reserve was removed for it")
 		return true
 	}
-	w.warn("the disk has no space left: deletes and compactions are refused, too; free space on it", errReserveEmpty)
+	w.warn("the disk has no space left: even deletes and compactions are refused; free space on it", errReserveEmpty)
 	return false
 }
 
@@ -273,7 +273,7 @@ func (w *Watch) clearAlarm() {
 	w.mu.Lock()
 	clear(w.lastErrors) // log each error again if it comes back
 	w.mu.Unlock()
-	w.log.WithField("free", w.free.Load()).Info("the disk has free space again: writes go on")
+	w.log.WithField("free", w.free.Load()).Info("the disk has free space again: writes resume")
 }
 
 func (w *Watch) reservePath(i int) string { return filepath.Join(w.dir, fmt.Sprintf(reserveName, i+1)) }

@@ -411,7 +411,7 @@ func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespons
 		return resp, nil
 	}
 	if r.Action == pb.AlarmRequest_DEACTIVATE && r.Alarm == pb.AlarmType_NOSPACE && s.opt.DiskFull() {
-		s.opt.Logger.Warn("the alarm NOSPACE cannot be disarmed while the disk is full: free space on the disk, and the alarm ends")
+		s.opt.Logger.Warn("the alarm NOSPACE cannot be disarmed while the disk is full: free space on the disk, and the alarm clears")
 	}
 	return submitFor(ctx, s, 0, func(ev *evaluation) (*pb.AlarmResponse, error) {
 		alarms := ev.alarm(r)

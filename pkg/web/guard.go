@@ -97,7 +97,7 @@ func (g *guard) hasCookie(r *http.Request) bool {
 func (g *guard) redeemToken(w http.ResponseWriter, r *http.Request) {
 	if !g.hasCookie(r) {
 		if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
-			http.Error(w, "This address lets somebody in once, and was used. Start keelson web again for another one.", http.StatusForbidden)
+			http.Error(w, "This single-use address has already been used. Restart keelson web to get a new one.", http.StatusForbidden)
 			return
 		}
 		http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})

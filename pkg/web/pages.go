@@ -40,7 +40,7 @@ func (p *Page) Handler() http.Handler {
 			files.ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "Use the address that keelson web has printed. If somebody has used it, start keelson web again.", http.StatusForbidden)
+		http.Error(w, "Use the address that keelson web has printed. If it has already been used, restart keelson web.", http.StatusForbidden)
 	}))
 }
 

@@ -139,7 +139,7 @@ func (w *Log) Add(data []byte, batch *eventlog.Batch, own bool) (stale, err erro
 	case w.head.Position > batch.Base:
 		return w.stale(batch), nil
 	case w.head.Position < batch.Base:
-		return nil, fmt.Errorf("%w: the database is at position %d, but the Raft log goes on from position %d: the database is an older copy, or has lost durable writes",
+		return nil, fmt.Errorf("%w: the database is at position %d, but the Raft log continues from position %d: the database is an older copy, or has lost durable writes",
 			eventlog.ErrCorrupt, w.head.Position, batch.Base)
 	}
 	if err := batch.Check(w.head.Seq); err != nil {

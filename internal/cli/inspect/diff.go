@@ -24,20 +24,20 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-const diffHelp = `Diff compares objects or keys at two revisions or times, or in two places, such as a
-backup and a running server. By default it compares the last compaction with now.
+const diffHelp = `Diff compares objects or keys at two revisions or times, or in two locations, such as
+a backup and a running server. By default it compares the last compaction with now.
 
 Without names it compares all objects of the namespace except events and leases. The
 exit code is 0 if nothing differs, 1 if something does, and 2 after an error.`
 
-const diffExamples = `  # What was changed since the last compaction, and in the last two minutes
+const diffExamples = `  # Changes since the last compaction, and in the last two minutes
   keelson diff -n shop --summary
   keelson diff deploy/web -n shop --at=2m
 
   # Between two revisions
   keelson diff deploy/web -n shop --revision=48211 --to-revision=48230
 
-  # This backup and now
+  # Between a backup and the running server
   keelson diff -n shop --from=backup.db --to=http://127.0.0.1:2379`
 
 // comparison holds the two sides of a diff.
@@ -53,13 +53,13 @@ type comparison struct {
 func newDiff(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "diff [TYPE[/NAME]…]",
-		Short:   "Compare objects at two revisions or times, or in two places",
+		Short:   "Compare objects at two revisions or times, or in two locations",
 		Long:    diffHelp,
 		Example: diffExamples,
 	}
 	flags, m := addObjectFlags(cmd), &comparison{}
 	f := cmd.Flags()
-	f.StringVar(&m.to, "to", "", "second `place` (default the same as the first)")
+	f.StringVar(&m.to, "to", "", "second `location` (default the same as the first)")
 	f.Int64Var(&m.revision[0], "revision", 0, "first `revision`")
 	f.StringVar(&m.at[0], "at", "", "first `time`, instead of --revision: "+timeFormats)
 	f.Int64Var(&m.revision[1], "to-revision", 0, "second `revision` (default the newest)")

@@ -18,15 +18,15 @@ import (
 const getHelp = `Get prints objects as kubectl does, without an API server. It reads a running server
 (keelson, etcd or kine), a data directory, a database or a backup, and changes nothing.
 
-Names are kubectl's: deploy/web, pods, svc,cm, crd/ships.example.com. "all" means every
+Use kubectl names: deploy/web, pods, svc,cm, crd/ships.example.com. "all" means every
 object of the namespace. Get prints a single named object as YAML and a list as a table;
--o chooses another format. Data of other programs is found by its key.`
+-o chooses another format. To read other programs' data, specify its key.`
 
 const getExamples = `  # From the keelson or etcd on this machine
   keelson get deploy/web -n shop
   keelson get pods -A -o wide
 
-  # From a backup, and from the data directory of a server that is stopped
+  # From a backup, and from the data directory of a stopped server
   keelson get cm,svc -n shop -o yaml --from=backup.db
   keelson get nodes --from=/var/lib/keelson
 
@@ -36,7 +36,7 @@ const getExamples = `  # From the keelson or etcd on this machine
     --cert=/etc/kubernetes/pki/etcd/peer.crt \
     --key=/etc/kubernetes/pki/etcd/peer.key
 
-  # What was there at an earlier revision or time; and a plain key
+  # An object at an earlier revision or time, and a plain key
   keelson get deploy/web -n shop --revision=48211
   keelson get deploy/web -n shop --at=10:15
   keelson get /config/app`
@@ -52,7 +52,7 @@ const lsExamples = `  keelson ls -n shop
 func newGet(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "get TYPE[/NAME] [NAME…]",
-		Short:   "Print objects without an API server, also from a backup",
+		Short:   "Print objects without an API server, even from a backup",
 		Long:    getHelp,
 		Example: getExamples,
 		Args: func(_ *cobra.Command, args []string) error {

@@ -25,15 +25,15 @@ including deleted ones: when it was written, which program wrote it, and which f
 changed.
 
 A store keeps the versions since the last compaction and the one before it, and
-kube-apiserver compacts every five minutes. Backups have older versions: name --from
-several times, or a directory of them, to read them as one history.
+kube-apiserver compacts every five minutes. Backups have older versions: repeat --from,
+or specify a directory of backups, to read them as one history.
 
-keelson notes the time of every write. Programs, and the times of other stores, come from
-managedFields. If these are missing, log prints the times of the backups before and after
+keelson records the time of every write. Program names, and times in other stores, come
+from managedFields. If these are missing, log prints the times of the backups before and after
 the change, or "unknown"; it never guesses.
 
-In a running cluster most changes are those that controllers note in the status of
-objects: --no-status leaves them out.
+In a running cluster most changes are status updates by controllers.
+--no-status leaves them out.
 
 Events and leases appear only if you name them.`
 
@@ -47,14 +47,14 @@ const logExamples = `  keelson log deploy/web -n shop
 func newLog(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "log [TYPE[/NAME]…]",
-		Short:   "Print what was changed, when, and by which program",
+		Short:   "Show what changed, when, and which program changed it",
 		Long:    logHelp,
 		Example: logExamples,
 	}
 	flags := addObjectFlags(cmd)
 	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
-	noStatus := cmd.Flags().Bool("no-status", false, "leave out what was changed in status")
-	cmd.Flags().StringVar(&flags.since, "since", "", "leave out changes before this `time`: "+timeFormats)
+	noStatus := cmd.Flags().Bool("no-status", false, "omit changes to status")
+	cmd.Flags().StringVar(&flags.since, "since", "", "omit changes before this `time`: "+timeFormats)
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		write, ok := logFormats[*format]
 		if !ok {

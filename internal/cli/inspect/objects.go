@@ -69,9 +69,9 @@ func addSourceFlags(cmd *cobra.Command) *objectFlags {
 	o := &objectFlags{access: cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true, Unpack: true}} // the command only reads
 	f := cmd.Flags()
 	f.SortFlags, o.arguments = false, f.Args
-	f.StringArrayVar(&o.from, "from", nil, "`place` to read: a server, data directory, database, snapshot or continuous backup, or a directory of snapshots; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
-	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; without the flag it is detected if /registry has no objects")
-	f.StringVar(&o.encryption, "encryption-provider-config", "", "kube-apiserver's `file` with its encryption keys")
+	f.StringArrayVar(&o.from, "from", nil, "`source` to read: a server, data directory, database, snapshot or continuous backup, or a directory of snapshots; several are read as one history; or KEELSON_FROM (default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
+	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; by default it is detected if /registry has no objects")
+	f.StringVar(&o.encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file`")
 	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")
 	f.String(cli.IdentityFlag, "", "`file` with the private keys of encrypted backups; or KEELSON_BACKUP_IDENTITY_FILE")
 	o.access.Add(f)

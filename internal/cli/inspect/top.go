@@ -19,10 +19,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
-const topHelp = `Top shows what fills the store, by resource and namespace: the number and size of
+const topHelp = `Top shows storage usage by resource and namespace: the number and size of
 objects, and of old versions that the next compaction can free. The retained history is not
-counted. With --writes it shows which program has written how much since the last
-compaction. Kubernetes does not record who deletes an object, so deletions are from
+counted. With --writes it shows how much each program has written since the last
+compaction. Kubernetes does not record who deletes an object, so deletions appear under
 "unknown".`
 
 const topExamples = `  keelson top
@@ -32,13 +32,13 @@ const topExamples = `  keelson top
 func newTop(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "top",
-		Short:   "Show what fills the store, and which programs write how much",
+		Short:   "Show storage usage, and how much each program writes",
 		Long:    topHelp,
 		Example: topExamples,
 		Args:    cli.NoArgs,
 	}
 	flags := addSourceFlags(cmd)
-	writes := cmd.Flags().Bool("writes", false, "show which program wrote how much since the last compaction")
+	writes := cmd.Flags().Bool("writes", false, "show how much each program has written since the last compaction")
 	show := cmd.Flags().Int("show", 20, "number of lines to print; 0 prints all")
 	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		if *show < 0 {

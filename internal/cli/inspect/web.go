@@ -32,25 +32,24 @@ import (
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
-const webHelp = `Web shows the content of a store as a page in a browser: a search, what takes up the space,
-the latest changes and deletions, and objects with their versions and the command that
-restores one. It only reads. --from works as for keelson get; the page of a running server
-is updated with its changes.
+const webHelp = `Web serves a read-only UI for a store. It offers search, storage usage, recent changes and
+deletions, and each object's versions with the command that restores them. --from works as
+for keelson get. For a running server, the page updates as the data changes.
 
-It prints the page's address, with which one browser can open the page. Values of Secrets
-are masked without --show-secrets.`
+It prints an address that only one browser can use. Secret values are masked unless you
+pass --show-secrets.`
 
 const webExamples = `  keelson web
   keelson web --from=backup.db
 
-  # On another machine: there, and here with a tunnel
+  # Run it on a remote machine, then open a tunnel from your own
   keelson web --listen=127.0.0.1:8379
   ssh -L 8379:127.0.0.1:8379 node-1`
 
 func newWeb(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "web",
-		Short:   "Show the store as a page in a browser, also a backup",
+		Short:   "Browse a store or a backup in a web UI",
 		Long:    webHelp,
 		Example: webExamples,
 		Args:    cli.NoArgs,

@@ -58,14 +58,14 @@ func (s *settings) flags() *flag.FlagSet {
 	f.StringVar(&s.endpoint, "endpoint", "", "`URL` of the database: sqlite://, postgres://, mysql:// or memory:// (default sqlite://db/state.db)")
 	f.StringVar(&s.listen, "listen-address", "0.0.0.0:2379", "`address` for clients: host:port or unix://path")
 	f.StringVar(&s.database.CAFile, "ca-file", "", "CA `file` of the database")
-	f.StringVar(&s.database.CertFile, "cert-file", "", "certificate `file` to show to the database")
+	f.StringVar(&s.database.CertFile, "cert-file", "", "certificate `file` to present to the database")
 	f.StringVar(&s.database.KeyFile, "key-file", "", "key `file` of that certificate")
 	f.BoolVar(&s.database.SkipVerify, "skip-verify", false, "do not verify the certificate of MySQL")
 	f.IntVar(&s.database.MaxConnections, "datastore-max-open-connections", 0, "`number` of pooled connections to the database, if lower than 8")
-	f.StringVar(&s.certFile, "server-cert-file", "", "certificate `file` to show to clients")
+	f.StringVar(&s.certFile, "server-cert-file", "", "certificate `file` to present to clients")
 	f.StringVar(&s.keyFile, "server-key-file", "", "key `file` of that certificate")
-	f.StringVar(&s.trustedCAFile, "trusted-ca-file", "", "CA `file`: clients must show a certificate signed by this CA")
-	f.StringVar(&s.metrics, "metrics-bind-address", ":8080", "`address` for metrics; 0 is none")
+	f.StringVar(&s.trustedCAFile, "trusted-ca-file", "", "CA `file`: clients must present a certificate signed by this CA")
+	f.StringVar(&s.metrics, "metrics-bind-address", ":8080", "`address` for metrics; 0 disables them")
 	f.BoolVar(&s.profiling, "metrics-enable-profiling", false, "serve /debug/pprof/ on both addresses")
 	f.BoolVar(&s.plainMetrics, "metrics-ignore-tls-config", false, "serve metrics without TLS")
 	f.DurationVar(&s.notifyInterval, "watch-progress-notify-interval", 5*time.Second, "`time` between the progress notifications of an idle watch")
@@ -75,8 +75,8 @@ func (s *settings) flags() *flag.FlagSet {
 	return f
 }
 
-var help = `Serve in kine's place, with kine's flags and defaults. A keelson binary that is named kine does the same.
-The first start takes over kine's data, and any kine that still runs on it fails from then on. The way back is keelson export.
+var help = `Run as a replacement for kine, with kine's flags and defaults. A keelson binary named kine does the same.
+The first start takes over kine's data, and any kine that still runs on it fails from then on. To return to kine, use keelson export.
 
 Every flag is also a variable, such as KINE_LISTEN_ADDRESS. Set keelson's own options with their variables, such as KEELSON_SNAPSHOT_SCHEDULE.
 
@@ -129,7 +129,7 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	}
 	for _, suffix := range ownedVariables {
 		if cli.LookupEnviron(environ, config.EnvPrefix+suffix) != "" {
-			return nil, nil, config.Usagef("%s%s cannot be used in kine's place, where --endpoint names the data: unset it", config.EnvPrefix, suffix)
+			return nil, nil, config.Usagef("%s%s cannot be used in kine mode, where --endpoint selects the data: unset it", config.EnvPrefix, suffix)
 		}
 	}
 	args, err := s.serverArgs()

@@ -26,7 +26,7 @@ const Name = "kine"
 func Command(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                Name + " [flags]",
-		Short:              "Serve in kine's place, with its flags and its data",
+		Short:              "Run as a replacement for kine, with its flags and data",
 		Long:               help,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {

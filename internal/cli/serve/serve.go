@@ -100,7 +100,7 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	case <-ctx.Done():
 		// A second signal from here on ends the process at once.
 		restore()
-		log.Info("stopping after the requests under way; a second signal stops at once")
+		log.Info("stopping after in-flight requests finish; a second signal stops at once")
 	case <-server.Done():
 	}
 	notify(log, daemon.SdNotifyStopping)

@@ -18,9 +18,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
-const statusHelp = `Status shows whether everything is all right: each node or instance, how many more may fail,
+const statusHelp = `Status reports the health of each node or instance, how many more failures can be tolerated,
 the size, free disk space, alarms, certificates and backups. Each problem comes with the next
-step. One endpoint is enough, and it needs no majority.
+step. One endpoint is enough, and no quorum is needed.
 
 The exit code is 0 if all is well, 1 if there is a problem, and 4 if no problem was found but
 not everything could be checked.`
@@ -47,7 +47,7 @@ func addFlags(cmd *cobra.Command, timeout time.Duration) *flags {
 	f := &flags{}
 	f.Add(cmd.Flags())
 	cmd.Flags().StringSliceVar(&f.endpoints, "endpoints", nil, "client `URLs` of servers; by default "+defaultEndpoint+", or the packaged service's socket")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "how much `time` the command may take")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "maximum `time` for the command")
 	_ = cmd.Flags().MarkHidden("dial-timeout") // accepted as etcdctl's; --timeout covers it
 	return f
 }
@@ -103,7 +103,7 @@ var errUnhealthy = errors.New("there are problems")
 func newStatus(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Show whether everything is all right",
+		Short:   "Show the health of a server or cluster",
 		Long:    statusHelp,
 		Example: "  keelson status\n  keelson status --endpoints=unix:///run/keelson/keelson.sock -o json",
 		Args:    cli.NoArgs,

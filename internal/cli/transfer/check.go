@@ -23,14 +23,14 @@ history. In a data directory it also checks SQLite's file and write-ahead log, a
 Raft log of a cluster node. Each finding is one line, which also says what to do. Check
 changes nothing.
 
-Name the data as for the server: with --data-dir, --datastore, --config-file, or the
-server's variables. No server may use a data directory meanwhile: stop the server, or
-check a copy of all files. Servers that share a database go on; check reads one state
-of their data.
+Select the data as for the server: with --data-dir, --datastore, --config-file, or the
+server's variables. No server may use a data directory during the check: stop the
+server, or check a copy of all files. Servers that share a database can keep running;
+check reads a consistent view of their data.
 
 With --objects, check looks only for Kubernetes objects that cannot be decoded. A single
 one makes kubectl get and controllers fail for its whole resource. This check reads a
-running server, or any place that keelson get accepts (--from).
+running server, or any source that keelson get accepts (--from).
 
 The exit code is 0 if all is well, 1 if check found something or could not read the
 data, and 2 if the command line is wrong. With --objects it is 4 if no damage was found,

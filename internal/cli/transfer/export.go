@@ -19,11 +19,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-const exportHelp = `Export writes the data of a place in a form that etcd accepts. The place is any that
-import can read.
+const exportHelp = `Export writes data in a form that etcd accepts. It reads any source that import can
+read.
 
 To a file: a snapshot with everything, including revisions and history. etcdutl snapshot
-restore makes an etcd from it. This is the way back to etcd for a kube-apiserver. Every
+restore creates an etcd from it. Use this to move a kube-apiserver back to etcd. Every
 etcd from 3.6 on accepts it; for an older one use --etcd-version.
 
 To a running server: keys, leases, users and roles, with new revisions, since no server
@@ -31,8 +31,8 @@ lets clients choose them. First stop kube-apiserver and all other clients that k
 resource versions; afterwards they must list again. At the end, export reads the data back
 and compares it.
 
-To kine:ENDPOINT: kine's table, with the live keys at their revisions and no history. This
-is the way back from keelson kine, and needs no --from: stop keelson, export, start kine.`
+To kine:ENDPOINT: kine's table, with the live keys at their revisions and no history. Use
+this to revert from keelson kine. It needs no --from: stop keelson, export, start kine.`
 
 const exportExamples = `  # A snapshot for etcdutl snapshot restore
   keelson export --from=http://127.0.0.1:2379 --to=snapshot.db
@@ -167,7 +167,7 @@ func exportToServer(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags,
 	case err != nil:
 		return fmt.Errorf("%s: %w; use --existing to continue from there", to, err)
 	}
-	cli.Printf(cmd, "%s has what lives in %s, with revisions of its own: %d keys, %d leases; %s",
+	cli.Printf(cmd, "%s has the live data of %s, with new revisions: %d keys, %d leases; %s",
 		to, from, count.keys, len(count.state.Leases), time.Since(count.began).Round(10*time.Millisecond))
 	return nil
 }

@@ -37,10 +37,10 @@ From:
 To: a keelson data directory, or a database URL
 
 Data from a server, and a database that cannot be read in place, is first copied to a
-temporary file. This is beside the data directory or, without enough space there, in
-TMPDIR or /var/tmp.`
+temporary file. The file is created next to the data directory or, if there is not
+enough space, in TMPDIR or /var/tmp.`
 
-const importExamples = `  # Show what a stopped k3s has, and then import it
+const importExamples = `  # Preview the data of a stopped k3s, then import it
   keelson import --from=/var/lib/rancher/k3s --dry-run
   keelson import --from=/var/lib/rancher/k3s --to=/var/lib/keelson
 

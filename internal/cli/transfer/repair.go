@@ -11,12 +11,12 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-const repairHelp = `Repair recovers what is intact in the data directory of a single server: after damage to
+const repairHelp = `Repair recovers the intact data in the data directory of a single server after damage to
 SQLite's write-ahead log, the journal or single records, or the loss of one of these
 files. Stop the server first.
 
 Repair builds a new database, verifies it as check does, and only then installs it. The
-original files stay in a subdirectory. It needs free space of twice the data's size.
+original files stay in a subdirectory. It needs free space of twice the data size.
 
 It prints which revisions are lost, or that this is unknown. If any may be lost, it raises
 the revision and marks it as compacted, so that clients list everything again. It changes

@@ -4,12 +4,12 @@ const snapshotHelp = `Snapshots are files in etcd's format. keelson, etcdctl and
 them, so each can restore the others' backups, with all keys, revisions, versions and
 leases, and the history since the last compaction.`
 
-const snapshotExamples = `  # A backup of a running server, and what is in it
+const snapshotExamples = `  # Back up a running server, and inspect the backup
   keelson snapshot save /backup/keelson.db \
     --endpoints=unix:///run/keelson/keelson.sock
   keelson snapshot status /backup/keelson.db -w table
 
-  # Restore it into a new data directory, and start on that
+  # Restore it into a new data directory, and start the server
   keelson snapshot restore /backup/keelson.db --data-dir=/var/lib/keelson
   keelson --data-dir=/var/lib/keelson`
 
@@ -17,14 +17,14 @@ const saveHelp = `Save writes a snapshot of a running server, keelson or etcd, t
 --datastore, --config-file or --offline it reads keelson's data without a server; then no
 server may use the data directory.
 
-FILE appears when it is complete, synced to disk, and its checksum is verified. Until
+FILE appears only once it is complete, synced to disk and verified by checksum. Until
 then its name has the suffix .part- and a number; a save that was killed leaves such a
-file. An existing FILE is replaced only with --force, and a SQLite database never.`
+file. An existing FILE is replaced only with --force. A SQLite database is never replaced.`
 
 const saveExamples = `  # From the server on this machine
   keelson snapshot save backup.db
 
-  # With TLS, as etcdctl
+  # With TLS, using etcdctl's flags
   keelson snapshot save backup.db --endpoints=https://10.0.0.5:2379 \
     --cacert=ca.crt --cert=client.crt --key=client.key
 
@@ -45,12 +45,12 @@ FILE may also be a directory or an S3 prefix. From a continuous backup, restore 
 newest state, or the one that --at or --revision selects, and always raises the revision.
 From scheduled snapshots, it takes the newest one.
 
-Name the target as for the server: with --data-dir, --datastore, --config-file, or the
+Select the target as for the server: with --data-dir, --datastore, --config-file, or the
 server's variables. Existing data is replaced only with --force, and a data directory
 that a server uses is never replaced.
 
 The restored data has the keys, revisions, versions, leases and compact revision of the
-snapshot. Leases start again with their full time. Some clients, such as those of a
+snapshot. Leases restart with their full TTL. Some clients, such as those of a
 kube-apiserver, may have seen later revisions; they would miss new events with the same
 revisions. Use --bump-revision and --mark-compacted to make them list again.`
 
@@ -66,20 +66,20 @@ const restoreExamples = `  # Into a new data directory; clients of kube-apiserve
   KEELSON_DATASTORE=postgres://keelson@db/keelson \
     keelson snapshot restore backup.db
 
-  # Check whether a backup is complete, and how much it has
+  # Check whether a backup is complete, and show its size
   keelson snapshot restore backup.db --dry-run
 
-  # A new cluster: the same on every node, each with its own --name
+  # A new cluster: run this on every node, each with its own --name
   keelson snapshot restore backup.db --name=a --data-dir=/var/lib/keelson \
     --initial-cluster=a=https://a:2380,b=https://b:2380,c=https://c:2380`
 
-const statusHelp = `Status reads all of FILE and shows what is in it. Hash, revision, total keys, total size
+const statusHelp = `Status reads all of FILE and summarizes it. Hash, revision, total keys, total size
 and version are the values that etcdutl prints. After etcdutl's --bump-revision, etcdutl
 counts one more key. The hash depends only on the content, not on who wrote the file.
 Status also verifies the checksum at the end of the file.
 
 For the directory or S3 prefix of a continuous backup, status lists the timelines and the
-window that each can restore. It reads only their ends; restore --dry-run checks the rest.`
+window that each can restore. It reads only the ends of each; restore --dry-run checks the rest.`
 
 const statusExamples = `  keelson snapshot status backup.db
   keelson snapshot status backup.db -w json`

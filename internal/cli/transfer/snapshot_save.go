@@ -59,7 +59,7 @@ func newSave(environ []string) *cobra.Command {
 	cmd.Flags().StringSliceVar(&s.server.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "the `server`: http://host:port, https://…, unix:///path")
 	s.server.Add(cmd.Flags())
 	s.data = cli.AddDataFlags(cmd)
-	cmd.Flags().BoolVar(&s.offline, "offline", false, "read the data without a server, from the place that the server's variables name")
+	cmd.Flags().BoolVar(&s.offline, "offline", false, "read the data without a server, from the location set by the server's environment variables")
 	cmd.Flags().BoolVar(&s.force, "force", false, "replace an existing file")
 	return cmd
 }
@@ -182,10 +182,10 @@ func (s *saveCommand) checkWritable(file string) error {
 		return errors.New("a snapshot cannot go to stdout: it must be synced and verified in a file; for a file with the name - write ./-")
 	}
 	if isDatabaseFile(file) {
-		return fmt.Errorf("%s is a file of a SQLite database, such as that of a data directory, so a snapshot never takes its place: choose another name", file)
+		return fmt.Errorf("%s is a file of a SQLite database, such as that of a data directory, so a snapshot never replaces it: choose another name", file)
 	}
 	if isServerFile(file) {
-		return fmt.Errorf("%s is among a server's own files, such as its Raft log or history, so no snapshot is written there: choose another place", file)
+		return fmt.Errorf("%s is among a server's own files, such as its Raft log or history, so no snapshot is written there: choose another location", file)
 	}
 	info, err := os.Lstat(file)
 	switch {

@@ -38,7 +38,7 @@ func newStatus() *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:     "status FILE",
-		Short:   "Show what is in a snapshot, and whether it is complete",
+		Short:   "Summarize a snapshot, and check that it is complete",
 		Long:    statusHelp,
 		Example: statusExamples,
 		Args:    oneFile,

@@ -61,9 +61,9 @@ type copyFlags struct {
 
 func addCopyFlags(cmd *cobra.Command, force string) *copyFlags {
 	b := &copyFlags{}
-	cmd.Flags().StringVar(&b.from, "from", "", "the `place` to read from, or KEELSON_FROM")
-	cmd.Flags().StringVar(&b.to, "to", "", "the `place` to write to, or KEELSON_TO")
-	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "read and check everything, print how much it is, and write nothing; if --to is given, it is checked, too, and the exit code is 1 if it would be refused")
+	cmd.Flags().StringVar(&b.from, "from", "", "the `source` to read from, or KEELSON_FROM")
+	cmd.Flags().StringVar(&b.to, "to", "", "the `destination` to write to, or KEELSON_TO")
+	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "read and check everything, print the totals, and write nothing; --to is also checked if given, and the exit code is 1 if it would be refused")
 	cmd.Flags().BoolVar(&b.force, "force", false, force)
 	return b
 }
@@ -101,7 +101,7 @@ func flagLocation(cmd *cobra.Command, flag, text string, environ []string) (cli.
 	case cli.LookupEnviron(environ, variable) != "":
 		text = cli.LookupEnviron(environ, variable)
 	default:
-		return cli.Location{}, config.Usagef("--%s is missing: name a place; %s --help lists the possible ones", flag, cmd.CommandPath())
+		return cli.Location{}, config.Usagef("--%s is missing: specify a location; %s --help lists the supported types", flag, cmd.CommandPath())
 	}
 	return cli.ParseLocation(text)
 }

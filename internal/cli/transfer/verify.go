@@ -11,13 +11,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-const verifyHelp = `Verify compares two places key by key: values, create and mod revisions, versions,
+const verifyHelp = `Verify compares two sources key by key: values, create and mod revisions, versions,
 leases, users and roles, the current and the compact revision, and all older versions.
-Each place is one that import can read. Alarms are not compared, and neither is the order
-of changes within a revision. The exit code is 0 if the places are equal, 1 if they
+It reads any source that import can read. Alarms are not compared, and neither is the order
+of changes within a revision. The exit code is 0 if the sources are equal, 1 if they
 differ, and 2 if they could not be compared.
 
-Nothing may write to either place meanwhile, or they will differ.`
+Stop all writes to both sources during the comparison, or they will differ.`
 
 const verifyExamples = `  # Check that an import has copied everything
   keelson verify /var/lib/rancher/k3s /var/lib/keelson
@@ -32,7 +32,7 @@ func newVerify(environ []string) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:     "verify PLACE PLACE",
-		Short:   "Compare the data of two places",
+		Short:   "Compare two copies of the data",
 		Long:    verifyHelp,
 		Example: verifyExamples,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -43,7 +43,7 @@ func newVerify(environ []string) *cobra.Command {
 		},
 	}
 	access := cli.AddAccessFlags(cmd, true)
-	cmd.Flags().BoolVar(&values, "values", false, "compare only keys, values and leases: a server that was written to key by key has other revisions")
+	cmd.Flags().BoolVar(&values, "values", false, "compare only keys, values and leases: a server that was written to key by key has different revisions")
 	cmd.Flags().IntVar(&show, "show", 10, "how many differences to print")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, stop := cli.Interruptible(cmd)

@@ -159,7 +159,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 				return readErr
 			}
 			if nested.String(updated, "metadata", "uid") != nested.String(o.current, "metadata", "uid") {
-				return errors.New("somebody has replaced the object")
+				return errors.New("the object has been replaced")
 			}
 		}
 		if updated != nil {

@@ -79,7 +79,7 @@ func (place) Validate(cfg *driver.Config) error {
 
 // Open implements driver.Location.
 func (place) Open(_ context.Context, cfg *driver.Config, _ driver.Server) (driver.Backend, error) {
-	cfg.Logger.Warn("the data is only in memory and is lost when this server ends; to keep data, remove --datastore=memory")
+	cfg.Logger.Warn("the data is only in memory and is lost when this server exits; to keep data, remove --datastore=memory")
 	id := eventlog.NewBatchID()
 	return &store{name: hex.EncodeToString(id[:8])}, nil
 }

@@ -364,7 +364,7 @@ func (l *Log) checkpointAll(pragma string) error {
 		l.wal.copied.Store(max(res[2], 0))
 		l.checkpoints.notBefore = time.Now().Add(retryWait)
 		l.logger.WithField("wal_bytes", wal).
-			Warn("another process reads the database in a long transaction: the WAL grows until it ends")
+			Warn("another process holds a long read transaction: the WAL grows until that transaction ends")
 		return nil
 	}
 	l.wal.frames.Store(0)

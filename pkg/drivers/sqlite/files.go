@@ -68,11 +68,11 @@ func (p *fileSet) checkFiles() error {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("%w: somebody has removed %s; later writes may be lost", eventlog.ErrFailed, path)
+			return fmt.Errorf("%w: %s has been removed; later writes may be lost", eventlog.ErrFailed, path)
 		case err != nil:
 			return fmt.Errorf("%w: %w", eventlog.ErrFailed, err)
 		case !os.SameFile(info, opened):
-			return fmt.Errorf("%w: somebody has replaced %s by another file; later writes may be lost", eventlog.ErrFailed, path)
+			return fmt.Errorf("%w: %s has been replaced by another file; later writes may be lost", eventlog.ErrFailed, path)
 		}
 	}
 	return nil

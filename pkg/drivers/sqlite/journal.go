@@ -279,7 +279,7 @@ func (l *Log) takeJournal(copied bool) error {
 		l.logger.WithField("batches", len(j.Batches)).Info("took the newest writes from the journal")
 	}
 	if j.Torn {
-		l.logger.Warn("dropped the incomplete newest entry of the journal. After a power cut, nobody had acknowledged it; otherwise the disk may be failing, and the last write may be lost")
+		l.logger.Warn("dropped the incomplete newest entry of the journal. If this follows a power cut, the entry was never acknowledged; otherwise the disk may be failing, and the last write may be lost")
 	}
 	if j.Corrected {
 		l.logger.Warn("corrected one byte in the newest entry of the journal, and lost nothing; the cause is a power cut or a failing disk")

@@ -17,8 +17,8 @@ func Metrics(stats func() Stats) []prometheus.Collector {
 	}
 	return []prometheus.Collector{
 		gauge("wal_bytes", "Size of the write-ahead log file.", func(s Stats) float64 { return float64(s.WALBytes) }),
-		gauge("pages", "Pages of the database file.", func(s Stats) float64 { return float64(s.Pages) }),
-		gauge("free_pages", "Free pages of the database file.", func(s Stats) float64 { return float64(s.FreePages) }),
+		gauge("pages", "Pages in the database file.", func(s Stats) float64 { return float64(s.Pages) }),
+		gauge("free_pages", "Free pages in the database file.", func(s Stats) float64 { return float64(s.FreePages) }),
 		counter("checkpoints_total", "Completed checkpoints.", func(s Stats) float64 { return float64(s.Checkpoints) }),
 		counter("checkpoint_seconds_total", "Time spent in checkpoints.", func(s Stats) float64 { return s.CheckpointTime.Seconds() }),
 	}
