@@ -49,7 +49,7 @@ func newExport(environ []string) *cobra.Command {
 	var existing bool
 	var version string
 	cmd := &cobra.Command{
-		Use:     "export --from=PLACE --to=PLACE",
+		Use:     "export --from=SOURCE --to=DESTINATION",
 		Short:   "Write the data to a snapshot, into a running etcd, or back to kine",
 		Long:    exportHelp,
 		Example: exportExamples,

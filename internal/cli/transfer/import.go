@@ -56,7 +56,7 @@ const importExamples = `  # Preview the data of a stopped k3s, then import it
 
 func newImport(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "import --from=PLACE --to=PLACE",
+		Use:     "import --from=SOURCE --to=DESTINATION",
 		Short:   "Import the data of kine, etcd or another keelson",
 		Long:    importHelp,
 		Example: importExamples,
