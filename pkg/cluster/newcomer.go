@@ -43,29 +43,35 @@ var firstNodePause = callersTime
 //
 // Invariant: of two nodes that ask each other, at most one founds. Describe records the caller
 // under the same lock under which found decides. So either the caller sees Founding, or the callee
-// has to survey the caller first, and both then rank each other alike. Nothing is stored: a founder
-// that dies before it has written its identity has served nobody, and one that dies later comes
-// back as a member.
+// has to survey that same process first, and both then rank each other alike. Nothing is stored: a
+// founder that dies before it has written its identity has served nobody, and one that dies later
+// comes back as a member.
 type newcomer struct {
 	self profile // read-only
 
 	mu       sync.Mutex
-	callers  map[string]time.Time // mu; by address
-	founding bool                 // mu
+	callers  map[string]lastCall // mu; by address
+	founding bool                // mu
+}
+
+// lastCall is the newest call from an address.
+type lastCall struct {
+	at      time.Time
+	process string // empty if the caller is a member
 }
 
 func (c *newcomer) describe(_ context.Context, caller profile) (profile, error) {
 	if c.self.Founding { // it waits for no other newcomer
 		return c.self, nil
 	}
-	return c.heard(addresses(caller.PeerURLs)), nil
+	return c.heard(addresses(caller.PeerURLs), caller.Process), nil
 }
 
 // called reports whether the node has a caller, and waits up to limit for one.
 func (c *newcomer) called(ctx context.Context, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for len(c.heard(nil).Callers) == 0 {
+	for len(c.knownCallers()) == 0 {
 		select {
 		case <-ctx.Done():
 			return false
@@ -75,17 +81,19 @@ func (c *newcomer) called(ctx context.Context, limit time.Duration) bool {
 	return true
 }
 
-// heard records callers, and returns the node's profile.
-func (c *newcomer) heard(callers []string) profile {
+func (c *newcomer) knownCallers() []string { return c.heard(nil, "").Callers }
+
+// heard records the addresses of a calling process, and returns the node's profile.
+func (c *newcomer) heard(callers []string, process string) profile {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.callers == nil {
-		c.callers = map[string]time.Time{}
+		c.callers = map[string]lastCall{}
 	}
-	maps.DeleteFunc(c.callers, func(_ string, last time.Time) bool { return time.Since(last) > callerMemory })
+	maps.DeleteFunc(c.callers, func(_ string, last lastCall) bool { return time.Since(last.at) > callerMemory })
 	for _, address := range callers {
 		if _, again := c.callers[address]; again || len(c.callers) < maxCallers {
-			c.callers[address] = time.Now()
+			c.callers[address] = lastCall{time.Now(), process}
 		}
 	}
 	p := c.self
@@ -126,8 +134,9 @@ func (c *newcomer) found(s *survey, size int) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for address := range c.callers {
-		if !s.asked[address] {
+	for address, last := range c.callers {
+		// Since it answered, the node at that address may have restarted with data.
+		if !s.asked[address] || !slices.ContainsFunc(s.waiting, func(p profile) bool { return p.Process == last.process }) {
 			return fmt.Errorf("%s has just called", address)
 		}
 	}
@@ -157,7 +166,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 		if first && !c.called(ctx, firstNodePause-time.Since(began)) {
 			return n.identify(ctx)
 		}
-		s := n.survey(ctx, slices.Concat(targets, c.heard(nil).Callers), c.self)
+		s := n.survey(ctx, slices.Concat(targets, c.knownCallers()), c.self)
 		switch {
 		case len(s.members) > 0 && hasData:
 			return n.errOwnData()
@@ -185,7 +194,7 @@ func (n *Node) serveNewcomer(c *newcomer) (stop func()) {
 	// A Raft stream comes from a cluster that counts this address as a member, even if --join does
 	// not lead to that cluster at the moment.
 	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
-		c.heard(raftpeer.CallerAddresses(s.Context()))
+		c.heard(raftpeer.CallerAddresses(s.Context()), "")
 		return status.Error(noDataCode, "this node has no data, and is waiting to join")
 	}))
 	serveJoin(server, map[string]func(context.Context, profile) (profile, error){methodDescribe: c.describe})
@@ -235,7 +244,7 @@ func (n *Node) resumeJoin(ctx context.Context) error {
 	c := &newcomer{self: profile{PeerURLs: n.self.PeerURLs, Cluster: n.id.Cluster, ID: n.id.Node}}
 	defer n.serveNewcomer(c)()
 	return n.retry(ctx, func() error {
-		s := n.survey(ctx, append(addresses(n.set.Join), c.heard(nil).Callers...), profile{})
+		s := n.survey(ctx, append(addresses(n.set.Join), c.knownCallers()...), profile{})
 		for _, p := range s.members {
 			if _, listed := (raftlog.Members{Members: p.Members}).Member(n.id.Node); listed && p.Cluster == n.id.Cluster {
 				n.joined = p.Members

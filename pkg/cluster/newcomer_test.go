@@ -58,7 +58,7 @@ func simulateFounding(t *testing.T, rnd *rand.Rand, size, count int) (founders i
 			start(i)
 		case x.survey == nil:
 			x.survey = &survey{asked: map[string]bool{}, failures: map[string]error{}}
-			x.toAsk = append(x.heard(nil).Callers, address(x))
+			x.toAsk = append(x.knownCallers(), address(x))
 			for _, other := range rnd.Perm(count)[:size-rnd.IntN(2)] {
 				x.toAsk = append(x.toAsk, address(nodes[other]))
 			}
@@ -84,6 +84,41 @@ func simulateFounding(t *testing.T, rnd *rand.Rand, size, count int) (founders i
 		}
 	}
 	return founders
+}
+
+// A node can restart with data after it has answered a survey that is still waiting for others.
+func TestRestartDuringSurvey(t *testing.T) {
+	node := func(process, host string, hasData bool) *newcomer {
+		return &newcomer{self: profile{Process: process, PeerURLs: []string{"http://" + host + ":1"}, HasData: hasData}}
+	}
+	ask := func(from *newcomer, nodes ...*newcomer) *survey {
+		s := &survey{asked: map[string]bool{}}
+		for _, to := range nodes {
+			p, _ := to.describe(t.Context(), from.self)
+			s.asked[addresses(p.PeerURLs)[0]] = true
+			s.add(p)
+		}
+		return s
+	}
+	a, empty, restored := node("1", "a", false), node("2", "b", false), node("3", "b", true)
+	outdated := ask(a, a, empty)
+	if err := restored.found(ask(restored, a, restored), 2); err != nil {
+		t.Fatal(err)
+	}
+	if a.found(outdated, 2) == nil {
+		t.Error("both nodes have founded a cluster")
+	}
+
+	a = node("1", "a", false)
+	outdated = ask(a, a, empty)
+	_, _ = a.describe(t.Context(), profile{PeerURLs: empty.self.PeerURLs}) // a member has no Process
+	if a.found(outdated, 2) == nil {
+		t.Error("a node has founded a cluster after a call from a member")
+	}
+	ask(empty, a)
+	if err := a.found(ask(a, a, empty), 2); err != nil {
+		t.Errorf("once that node is empty again: %v", err)
+	}
 }
 
 func TestJoinSettings(t *testing.T) {
