@@ -2,17 +2,24 @@ package witness
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/continuous"
 )
 
 // maxCalls limits the calls to one location. On a share that hangs, each occupies a thread for good.
 const maxCalls = 16
+
+// probeLifetime is how long a probe counts. Permissions and gateways change while a node runs, and
+// the status must notice that before a failover does.
+const probeLifetime = 5 * time.Second
 
 var errUnconditional = errors.New("the storage ignores conditional writes (If-None-Match), so both nodes could become the leader: use other storage for --witness")
 
@@ -38,12 +45,15 @@ func ParseLocation(text string) (string, error) {
 type storage struct {
 	bucket continuous.Bucket
 	err    error         // why there is no bucket
-	probed atomic.Bool   // it has refused to replace an object
 	calls  chan struct{} // holds a token for each running call
+
+	probed     atomic.Pointer[time.Time] // when it last refused to replace an object
+	unwritable atomic.Bool               // a write has failed, and none has succeeded since
 }
 
 // Open returns the bucket at a directory or an s3:// URL, without accessing it. Its calls return
-// when their context ends, and fail unless the storage has been seen to refuse a second create.
+// when their context ends, and fail unless the storage has just been seen to refuse a second create.
+// After a failed write, reads also fail until the storage accepts a new object.
 func Open(location string) Bucket {
 	s := &storage{calls: make(chan struct{}, maxCalls)}
 	s.bucket, s.err = continuous.NewBucket(location, continuous.S3FromEnvironment())
@@ -52,7 +62,13 @@ func Open(location string) Bucket {
 
 // Create implements Bucket.
 func (s *storage) Create(ctx context.Context, name string, data []byte) error {
-	_, err := s.call(ctx, func() ([]byte, error) { return nil, s.bucket.Create(ctx, name, data) })
+	_, err := s.call(ctx, func() ([]byte, error) { return nil, s.create(ctx, name, data) })
+	return err
+}
+
+func (s *storage) create(ctx context.Context, name string, data []byte) error {
+	err := s.bucket.Create(ctx, name, data)
+	s.unwritable.Store(err != nil && !errors.Is(err, fs.ErrExist))
 	return err
 }
 
@@ -98,10 +114,17 @@ func (s *storage) check(ctx context.Context) error {
 			return fmt.Errorf("%s does not exist: mount the share, or create the directory on it", dir)
 		}
 	}
-	if s.probed.Load() {
+	if s.unwritable.Load() { // a full bucket can pass the probe, whose object exists
+		if err := s.create(ctx, "keelson-probe-"+rand.Text(), []byte("keelson tests writes with this object.\n")); err != nil {
+			return err
+		}
+	}
+	if at := s.probed.Load(); at != nil && time.Since(*at) < probeLifetime {
 		return nil
 	}
 	err := continuous.Probe(ctx, s.bucket, errUnconditional)
-	s.probed.Store(err == nil)
+	if err == nil {
+		s.probed.Store(new(time.Now()))
+	}
 	return err
 }

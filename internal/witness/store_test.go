@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 func must(t *testing.T, err error) {
@@ -149,9 +150,46 @@ func TestUnconditionalStorageIsRefused(t *testing.T) {
 	}
 }
 
+// Storage can change after the start. Reads must then fail, because the status relies on them.
+func TestStorageThatChanges(t *testing.T) {
+	var mode atomic.Value
+	var objects sync.Map
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, exists := objects.Load(r.URL.Path)
+		switch {
+		case r.Method == http.MethodGet:
+			w.WriteHeader(http.StatusNotFound)
+		case mode.Load() == "unconditional":
+		case exists && mode.Load() != "read-only":
+			w.WriteHeader(http.StatusPreconditionFailed)
+		case mode.Load() != "sound":
+			w.WriteHeader(http.StatusForbidden)
+		default:
+			objects.Store(r.URL.Path, true)
+		}
+	}))
+	defer server.Close()
+	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
+	s := Open("s3://bucket/prefix").(*storage)
+	for _, change := range []string{"sound", "read-only", "sound", "unconditional", "sound", "full", "sound"} {
+		mode.Store(change)
+		if change == "full" { // only a new object reveals it
+			if s.Create(t.Context(), "record", nil) == nil {
+				t.Fatal("the full storage has accepted an object")
+			}
+		} else {
+			s.probed.Store(new(time.Now().Add(-probeLifetime)))
+		}
+		if _, err := s.Get(t.Context(), "record"); errors.Is(err, fs.ErrNotExist) != (change == "sound") {
+			t.Errorf("%s: %v", change, err)
+		}
+	}
+}
+
 func TestCallThatHangs(t *testing.T) {
 	s := Open(t.TempDir()).(*storage)
-	s.probed.Store(true)
 	hang := make(chan struct{})
 	defer close(hang)
 	ctx, cancel := context.WithCancel(t.Context())
