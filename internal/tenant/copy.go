@@ -102,13 +102,15 @@ func find(state snapshot.State, name string) (t *Tenant, users []string, err err
 type RestoreOptions struct {
 	Force bool // replace existing keys
 	// Bump exceeds the number of revisions that the tenant's clients can have seen since the
-	// backup. It applies if the tenant has no keys on this server.
+	// backup. It applies if they must list again.
 	Bump int64
+	// Relist makes them list again even if the backup may be from this server.
+	Relist bool
 }
 
 // Restore gives a tenant the keys that it has in src, which may also have other tenants.
-// Watchers of a tenant that has keys see the difference as ordinary writes. A tenant without
-// keys may come from another server, so its watchers must list again.
+// Watchers see the difference as ordinary writes. If the tenant has no keys, or the backup is
+// ahead of this server, they may know another server's revisions, and must list again.
 func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, opt RestoreOptions) (Changes, error) {
 	saved, users, err := find(src.State(), name)
 	if err != nil {
@@ -133,15 +135,13 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		return Changes{}, err
 	}
 	var changes Changes
+	seen := src.State().Revision + opt.Bump
 	switch state := t.State(); {
 	case state == deleting:
 		return changes, t.allow()
 	case state == restoring || keys > 0 && state != arriving && t.access != noAccess:
-		if err = l.enter(ctx, t, restoring, noMove, readOnly); err == nil {
-			changes, err = l.write(ctx, t, src)
-		}
+		changes, err = l.overwrite(ctx, t, src, seen, opt.Relist)
 	default:
-		seen := src.State().Revision + opt.Bump
 		if changes, err = l.arrive(ctx, t, noMove, src, seen); err == nil {
 			err = l.hidePast(ctx, t, seen)
 		}
@@ -153,6 +153,33 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		return changes, fmt.Errorf("%w; the tenant may be unable to write until you run the restore again", err)
 	}
 	return changes, nil
+}
+
+// overwrite restores a tenant that has keys, and leaves its users and quota alone. To make its
+// clients list again, it ends their watches and writes at revisions above seen.
+func (l *locked) overwrite(ctx context.Context, t *Tenant, src snapshot.Source, seen int64, relist bool) (Changes, error) {
+	now, err := l.Get(ctx, t.Prefix, clientv3.WithCountOnly())
+	if err != nil {
+		return Changes{}, err
+	}
+	// Without access, an interrupted run has chosen to relist, and may have raised the revision.
+	if !relist && t.access != noAccess && now.Header.Revision >= src.State().Revision {
+		if err := l.enter(ctx, t, restoring, noMove, readOnly); err != nil {
+			return Changes{}, err
+		}
+		return l.write(ctx, t, src)
+	}
+	if err := l.enter(ctx, t, restoring, noMove, noAccess); err != nil {
+		return Changes{}, err
+	}
+	if _, err := l.raise(ctx, t.Name, seen+1); err != nil {
+		return Changes{}, err
+	}
+	changes, err := l.write(ctx, t, src)
+	if err != nil {
+		return changes, err
+	}
+	return changes, l.hidePast(ctx, t, seen)
 }
 
 // receive returns the tenant that can take the keys of from, and claims it if it is missing.
@@ -290,7 +317,11 @@ func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot
 	if err != nil {
 		return err
 	}
-	there, err := dst.receive(ctx, t, slices.Sorted(maps.Keys(holders)), false)
+	users := slices.Sorted(maps.Keys(holders))
+	there, err := dst.receive(ctx, t, users, false)
+	if err == nil {
+		err = dst.checkHolders(ctx, t.Name, users)
+	}
 	id := t.mark(leaving)
 	if err == nil && (id == "" || there.mark(arriving) != id) {
 		id = rand.Text()
@@ -331,7 +362,11 @@ func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
 	id := t.mark(moved)
 	there, err := dst.get(ctx, t.Name)
 	if errors.Is(err, ErrNotFound) || err == nil && (there.mark(markOrigin) != id || there.State() == deleting) {
-		return fmt.Errorf("tenant %s has left %s, but is not at %s: name the first destination, or undo the move with keelson tenant resume --force", t.Name, src, dst)
+		otherwise := "undo the move with keelson tenant resume --force"
+		if t.State() == deleting {
+			otherwise = "remove the rest of the original with keelson tenant delete"
+		}
+		return fmt.Errorf("tenant %s has left %s, but is not at %s: name the first destination, or %s", t.Name, src, dst, otherwise)
 	}
 	if err != nil {
 		return err

@@ -73,17 +73,8 @@ func (l *locked) claim(ctx context.Context, name, prefix string, users []string,
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(l.checkAlone(ctx, t, true), l.checkUsers(ctx, name, users)); err != nil {
+	if err := errors.Join(l.checkAlone(ctx, t, true), l.checkUsers(ctx, name, users), l.checkHolders(ctx, name, users)); err != nil {
 		return nil, err
-	}
-	holders, err := l.users(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	for user := range holders {
-		if !slices.Contains(users, user) {
-			return nil, fmt.Errorf("the role %s exists at %s, and the user %s holds it: delete the role, or choose another name", name, l, user)
-		}
 	}
 	if err := l.checkEmpty(ctx, t, force); err != nil {
 		return nil, err
@@ -131,6 +122,17 @@ func (s Server) checkUsers(ctx context.Context, role string, users []string) err
 		}
 	}
 	return nil
+}
+
+// checkHolders fails if anybody except these users holds the role.
+func (s Server) checkHolders(ctx context.Context, role string, users []string) error {
+	holders, err := s.users(ctx, role)
+	for user := range holders {
+		if !slices.Contains(users, user) {
+			return fmt.Errorf("the user %s already holds a role %s at %s, and would get the tenant's keys: revoke that role first", user, role, s)
+		}
+	}
+	return err
 }
 
 // addUsers gives users a role. Those that are missing are added without a password.

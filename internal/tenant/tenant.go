@@ -130,6 +130,7 @@ func (t *Tenant) allow(allowed ...string) error {
 	}
 	command := "move"
 	switch {
+	case t.mark(moved) != "": // a move ends with a deletion
 	case state == deleting:
 		command = "delete"
 	case t.mark(state) == noMove:

@@ -270,6 +270,14 @@ func TestKilled(t *testing.T) {
 				equal(t, "an old read", errOf(there.Get(t.Context(), "/a/k", clientv3.WithRev(forced.Bump))), rpctypes.ErrCompacted)
 			}
 		},
+		"restore on a replacement": func(t *testing.T, from, to host) (run, func()) {
+			must(from.raise(t.Context(), "a", 1000))
+			saved, there := from.backup("a"), to.add("a", "early=1")
+			return func(_, s Server) error { return errOf(s.Restore(t.Context(), "a", saved, forced)) }, func() {
+				equal(t, "restored", to.state("a")+" "+to.dump("a"), "active "+keys)
+				equal(t, "an old read", errOf(there.Get(t.Context(), "/a/k", clientv3.WithRev(forced.Bump))), rpctypes.ErrCompacted)
+			}
+		},
 		"move": func(t *testing.T, from, to host) (run, func()) {
 			here, there, want := from.login("a"), to.login("a"), keys
 			return func(s, d Server) error {
@@ -340,4 +348,54 @@ func TestLostLock(t *testing.T) {
 	must(h.Revoke(ctx, l.session.Lease()))
 	equal(t, "remove", errOf(l.remove(ctx, must(h.get(ctx, "a")))), errLockLost)
 	equal(t, "left", h.state("a")+" "+h.dump("a"), "active k=1")
+}
+
+// TestRestoreOnReplacement: the tenant's clients have reached a new server, and written to it,
+// before the restore. They know revisions of the old server, so they must list again.
+func TestRestoreOnReplacement(t *testing.T) {
+	t.Parallel()
+	for _, ahead := range []bool{false, true} {
+		from, to, ctx := newHost(t), newHost(t), t.Context()
+		from.add("a", "k=1")
+		must(from.raise(ctx, "a", 1000))
+		saved, a, opt := from.backup("a"), to.add("a", "early=1"), forced
+		next := saved.State().Revision + 1
+		if opt.Relist = ahead; ahead { // the revisions do not show that this is another server
+			must(to.raise(ctx, "a", 2000))
+		}
+		must(to.Restore(ctx, "a", saved, opt))
+		equal(t, "restored", to.state("a")+" "+to.dump("a"), "active k=1")
+		refused(t, errOf(a.Get(ctx, "/a/k", clientv3.WithRev(next))), "compacted")
+		resp := <-a.Watch(ctx, "/a/", clientv3.WithPrefix(), clientv3.WithRev(next))
+		refused(t, resp.Err(), "compacted")
+		if revision := must(a.Get(ctx, "/a/k")).Kvs[0].ModRevision; revision <= opt.Bump {
+			t.Errorf("the key has revision %d", revision)
+		}
+	}
+}
+
+// TestMoveToStranger: the destination has another customer's tenant of this name, still empty.
+func TestMoveToStranger(t *testing.T) {
+	t.Parallel()
+	from, to, ctx := newHost(t), newHost(t), t.Context()
+	from.add("a", "k=1")
+	to.add("a")
+	to.login("stranger")
+	must(to.UserGrantRole(ctx, "stranger", "a"))
+	refused(t, errOf(from.Move(ctx, "a", to.Server, snapshot.Aside{})), "user stranger")
+	equal(t, "after the refusal", from.state("a")+" "+to.state("a")+to.dump("a"), "active active")
+	must(to.UserRevokeRole(ctx, "stranger", "a"))
+	must(from.Move(ctx, "a", to.Server, snapshot.Aside{}))
+}
+
+// TestMoveKilledWhileDeleting: such a move cannot be undone, so no message may advise that.
+func TestMoveKilledWhileDeleting(t *testing.T) {
+	t.Parallel()
+	h, other, ctx := newHost(t), newHost(t), t.Context()
+	h.add("a", "k=1")
+	equal(t, "enter", h.enter(ctx, must(h.get(ctx, "a")), moved, "id", noAccess), nil)
+	equal(t, "enter", h.enter(ctx, must(h.get(ctx, "a")), deleting, noMove, noAccess), nil)
+	refused(t, h.Resume(ctx, "a", true), "tenant move again")
+	refused(t, errOf(h.Move(ctx, "a", other.Server, snapshot.Aside{})), "keelson tenant delete")
+	must(h.Remove(ctx, "a", false))
 }

@@ -67,7 +67,7 @@ func newTenant(environ []string) *cobra.Command {
 	add("list", "List the tenants", "", (*tenantCommand).list)
 	add("backup NAME FILE", "Save a tenant's keys, leases and settings as a snapshot", "replace an existing file", (*tenantCommand).backup)
 	restore := add("restore NAME FILE", "Restore a tenant from its backup, or from a snapshot of a whole server", "replace the tenant's keys", (*tenantCommand).restore).cmd.Flags()
-	restore.Int64("bump-revision", 1_000_000_000, "if the tenant has no keys here, raise the revision to that of the backup plus this `number`")
+	restore.Int64("bump-revision", 1_000_000_000, "raise the revision to that of the backup plus this `number`, so that clients list again; automatic if the tenant has no keys here, or the backup is ahead of the server")
 	restore.String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
 	move := add("move NAME", "Move a tenant to another server", "", (*tenantCommand).move)
 	move.cmd.Flags().String("to", "", "`URL` of the destination server")
@@ -208,7 +208,7 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	changes, err := c.server.Restore(ctx, c.args[0], src, tenant.RestoreOptions{Force: c.force, Bump: bump})
+	changes, err := c.server.Restore(ctx, c.args[0], src, tenant.RestoreOptions{Force: c.force, Bump: bump, Relist: c.cmd.Flags().Changed("bump-revision")})
 	if err == nil {
 		cli.Printf(c.cmd, "restored tenant %s from %s: %d keys written, %d deleted, %d unchanged", c.args[0], from, changes.Written, changes.Deleted, changes.Unchanged)
 	}
