@@ -11,6 +11,7 @@ mode: cluster
 replicas: 3
 
 cluster:
+  # Kubernetes rejects changes to these two. To grow the volumes, edit the PersistentVolumeClaims.
   size: 8Gi
   storageClass: ""
   # An existing Secret with the key `token`, from `keelson token`. By default, the chart creates one.

@@ -202,3 +202,20 @@ func TestValues(t *testing.T) {
 		t.Errorf("the dashboard is %.200s", got)
 	}
 }
+
+// TestLeftoverData: neither a new bucket nor a reinstallation silently leaves the data behind.
+func TestLeftoverData(t *testing.T) {
+	k := startCluster(t)
+	// No pod is needed, and none can be created without its service account.
+	const chart = " packaging/helm --set image=$IMAGE,serviceAccountName=missing"
+	k.run("helm install keelson" + chart + ",replicas=5; helm uninstall keelson")
+	k.refused("helm install keelson"+chart, "set replicas=5")
+	k.refused("helm install keelson"+chart+",mode=bucket,bucket.url=s3://b/old", "without its data")
+	k.run("helm install keelson" + chart + ",replicas=5; helm uninstall keelson; kubectl delete configmap keelson")
+
+	k.run("helm install keelson" + chart + ",mode=bucket,bucket.url=s3://b/old")
+	const upgrade = "helm upgrade keelson packaging/helm --reuse-values --set bucket.url="
+	k.run(upgrade + "s3://b/old/")
+	k.refused(upgrade+"s3://b/new", "delete the ConfigMap keelson")
+	k.run("kubectl delete configmap keelson; " + upgrade + "s3://b/new")
+}

@@ -55,9 +55,12 @@ metadata:
   {{- if ne .mode $.Values.mode }}
     {{- fail (printf "this release has mode=%s, and mode=%s would start without its data: install another release, and migrate the data" .mode $.Values.mode) }}
   {{- end }}
+  {{- if and .bucket (ne (toString .bucket) (trimSuffix "/" $.Values.bucket.url)) }}
+    {{- fail (printf "the data is in %s, and the pod would start without it: keep bucket.url, or delete the ConfigMap %s if the new location has the data" .bucket $name) }}
+  {{- end }}
   {{- $pods := int .replicas }}
   {{- if and (eq .mode "cluster") (gt $pods (int $.Values.replicas)) (ne $pods (int $.Values.cluster.shrinkFrom)) }}
-    {{- fail (printf "the cluster has %d members, and would lose fault tolerance or its quorum: remove the last members with etcdctl, then set cluster.shrinkFrom=%d" $pods $pods) }}
+    {{- fail (printf "the cluster has %d members, and would lose fault tolerance or its quorum: set replicas=%d, or remove the last members with etcdctl and then set cluster.shrinkFrom=%d" $pods $pods $pods) }}
   {{- else if and $.Values.cluster.shrinkFrom (lt $pods (int $.Values.replicas)) }}
     {{- fail "cluster.shrinkFrom is left over, and would let a later upgrade drop members unchecked: set it to 0" }}
   {{- end }}

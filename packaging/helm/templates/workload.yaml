@@ -3,8 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 {{ include "keelson.metadata" (list . "") }}
+{{- if eq .Values.mode "cluster" }}
+  annotations: {helm.sh/resource-policy: keep} # it describes the volumes, which outlive the release
+{{- end }}
 data:
   mode: {{ .Values.mode }}
+  {{- with .Values.bucket.url }}
+  bucket: {{ trimSuffix "/" . | quote }}
+  {{- end }}
   replicas: {{ quote $replicas }}
 ---
 apiVersion: apps/v1
