@@ -21,7 +21,7 @@ func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {
 		return nil
 	}
-	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.Local}
+	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk}
 	if s.Pin != 0 {
 		w.PinnedTo = FormatID(s.Pin)
 	}

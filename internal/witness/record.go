@@ -16,10 +16,10 @@ type Member struct {
 // State is what a node knows of its cluster's witness. It is zero if there is none.
 type State struct {
 	Member
-	Pin   uint64 // of the record, if it was read just now
-	Alone bool   // this node leads, and its peer could not take over
-	Local bool   // it was found on a local disk just now
-	Err   error  // of this node's last access
+	Pin     uint64 // of the record, if it was read just now
+	Alone   bool   // this node leads, and its peer could not take over
+	OwnDisk bool   // it was found on a local disk just now
+	Err     error  // of this node's last access
 }
 
 // Entry names an entry of the Raft log.

@@ -241,7 +241,7 @@ func (n *Node) wantsWitness() bool {
 // that this node asks for, the result has its location and no ID.
 func (n *Node) CheckWitness(ctx context.Context) witness.State {
 	s := n.newest().WitnessState(ctx, true)
-	s.Local = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
+	s.OwnDisk = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
 	if s.ID == 0 && n.wantsWitness() {
 		s.Location = n.set.Witness
 		if problem := n.witness.problem.Load(); problem != nil {
