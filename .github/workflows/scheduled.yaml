@@ -8,4 +8,4 @@ jobs:
   test:
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["upstream", "kubernetes", "galera", "minio", "image", "packages"]'
+      jobs: '["upstream", "kubernetes", "galera", "minio", "helm", "kine", "image", "packages"]'

@@ -73,7 +73,7 @@ func (c *settings) advertiseListeners(host string, join []listen.URL) error {
 		if !u.Wildcard() {
 			continue
 		}
-		own := ""
+		var own string
 		if c.ClusterSize > 0 && len(join) == 1 && join[0].Network() == "tcp" && net.ParseIP(join[0].Host()) == nil {
 			// The name of a StatefulSet's pod, which outlasts its address.
 			label, _, _ := strings.Cut(host, ".")

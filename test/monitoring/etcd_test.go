@@ -61,7 +61,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 // names returns the names of a server's metrics.
 func names(t *testing.T, s *harness.Server) map[string]bool {
 	t.Helper()
-	_, err := connect(t, s).Put(t.Context(), "key", "value") // some metrics appear with the first request
+	_, err := connect(t, s, "").Put(t.Context(), "key", "value") // some metrics appear with the first request
 	check(t, err)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", s.Socket)

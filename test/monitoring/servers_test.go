@@ -56,8 +56,8 @@ func startServers(t *testing.T) (metrics []string) {
 	wg.Wait()
 	check(t, errors.Join(started...))
 
-	cluster, full := connect(t, servers[0]), connect(t, onPostgres)
-	addTenant(t, connect(t, onMariaDB))
+	cluster, full := connect(t, servers[0], ""), connect(t, onPostgres, "")
+	addTenant(t, onMariaDB)
 	_, err := pb.NewMaintenanceClient(full.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE})
 	check(t, err)
 	ctx, stop := context.WithCancel(t.Context())
@@ -99,10 +99,10 @@ func load(ctx context.Context, c *clientv3.Client) error {
 	return err
 }
 
-// addTenant creates a user with a quota.
-func addTenant(t *testing.T, c *clientv3.Client) {
+// addTenant creates a user with a quota, a lease and a watch.
+func addTenant(t *testing.T, s *harness.Server) {
 	t.Helper()
-	ctx := t.Context()
+	ctx, c := t.Context(), connect(t, s, "")
 	must := func(_ any, err error) {
 		t.Helper()
 		check(t, err)
@@ -114,11 +114,16 @@ func addTenant(t *testing.T, c *clientv3.Client) {
 		must(c.UserGrantRole(ctx, user, role))
 	}
 	must(c.AuthEnable(ctx))
+	tenant := connect(t, s, "tenant")
+	must(tenant.Grant(ctx, 3600))
+	created := <-tenant.Watch(ctx, "/tenant/key", clientv3.WithCreatedNotify())
+	check(t, created.Err())
 }
 
-func connect(t *testing.T, s *harness.Server) *clientv3.Client {
+// connect logs in as user, unless that is empty.
+func connect(t *testing.T, s *harness.Server, user string) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + s.Socket}, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + s.Socket}, Username: user, Password: "password", Logger: zap.NewNop()})
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c

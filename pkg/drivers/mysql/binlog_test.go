@@ -65,11 +65,11 @@ func TestBlockedBinaryLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The first commit waits for a replica, and the second holds the binary log behind it.
-	done := make(chan error, 2)
+	done := make(chan struct{}, 2)
 	for i, statement := range []string{"UPDATE keelson_lessor SET turns = turns + 1", "UPDATE keelson_log SET fence = fence + 1"} {
 		go func() {
-			_, err := db.Exec(statement)
-			done <- err
+			_, _ = db.Exec(statement) // fails when the server is killed
+			done <- struct{}{}
 		}()
 		for waiting, deadline := 0, time.Now().Add(2*time.Minute); waiting <= i; time.Sleep(50 * time.Millisecond) {
 			err := db.QueryRow("SELECT COUNT(*) FROM information_schema.processlist WHERE state = 'Commit' OR state LIKE '%semi-sync%'").Scan(&waiting)
