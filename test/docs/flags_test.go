@@ -71,7 +71,6 @@ var foreign = map[string]string{
 	"patches":                  "kubeadm",
 	"tracing-config-file":      "kube-apiserver",
 	"user":                     "docker",
-	"initial":                  "what names of flags begin with",
 }
 
 var (
