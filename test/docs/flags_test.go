@@ -71,6 +71,7 @@ var foreign = map[string]string{
 	"patches":                  "kubeadm",
 	"tracing-config-file":      "kube-apiserver",
 	"user":                     "docker",
+	"initial":                  "a prefix of flag names",
 }
 
 var (
