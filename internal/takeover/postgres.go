@@ -68,7 +68,7 @@ func poolParam(opt Options) string {
 }
 
 const selectSchema = `SELECT COALESCE((SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('kine')),
-	current_schema(), ''), current_user`
+	current_schema(), ''), current_user = 'keelson' OR to_regnamespace('keelson_public') IS NOT NULL`
 
 func (p postgres) connect(ctx context.Context, create bool) (*connection, error) {
 	u, err := libpq.Parse(p.url)
@@ -83,13 +83,14 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 	}
 	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	db := stdlib.OpenDB(*config)
-	var schema, user string
-	err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &user)
+	var schema string
+	var avoid bool
+	err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &avoid)
 	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "3D000" && create { // no such database
 		maintenance := config.Copy()
 		maintenance.Database = "postgres"
 		if err = execOnce(ctx, stdlib.OpenDB(*maintenance), "CREATE DATABASE "+pgx.Identifier{config.Database}.Sanitize()); err == nil {
-			err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &user)
+			err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &avoid)
 		}
 	}
 	if err == nil && schema == "" {
@@ -98,7 +99,7 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 	if err != nil { // the driver's message has one line for each address
 		return nil, errors.Join(fmt.Errorf("PostgreSQL: %s", strings.Join(strings.Fields(err.Error()), " ")), db.Close())
 	}
-	own := ownSchema(schema, user)
+	own := ownSchema(schema, avoid)
 	state, head := pgx.Identifier{schema, stateTable}.Sanitize(), pgx.Identifier{own, "head"}.Sanitize()
 	return &connection{
 		table:  table{db, &postgresDialect},
@@ -113,10 +114,11 @@ var plainSchema = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
 
 // ownSchema returns keelson's schema for the kine table in schema. Clusters that share a
 // database differ in their search_path. A schema with the user's name would come first in the
-// default search_path, and kine would create a new table there.
-func ownSchema(schema, user string) string {
+// default search_path, and kine would create a new table there. So avoid is set for the user
+// keelson, and for every user once that one has taken over.
+func ownSchema(schema string, avoid bool) string {
 	switch {
-	case schema == "public" && user != "keelson":
+	case schema == "public" && !avoid:
 		return "keelson"
 	case plainSchema.MatchString(schema):
 		return "keelson_" + schema

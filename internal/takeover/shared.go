@@ -116,7 +116,22 @@ func (c *connection) conflict(s status) error {
 
 func (c *connection) lost() error {
 	return refusef("keelson has taken over from kine here, but its data is missing, and kine's table is stale: restore keelson's data. "+
-		"To use the stale table and lose all later writes, run this in the database: %s", c.setSupersedes(0))
+		"If the database user has changed, try the former one first. To use the stale table and lose all later writes, run this in the database: %s", c.setSupersedes(0))
+}
+
+// checkSuperseding refuses if kine's table has lost the rows that an export wrote. keelson's
+// data is then stale, but may be the last copy, and an import would erase it.
+func (c *connection) checkSuperseding(ctx context.Context, s status) error {
+	if !s.pending() || s.position == 0 {
+		return nil
+	}
+	if s.table != missing {
+		if empty, err := c.empty(ctx); err != nil || !empty {
+			return err
+		}
+	}
+	return refusef("the data was handed back to kine, but kine's table is missing or empty: restore it. " +
+		"To use keelson's stale data and lose all later writes, run keelson export --force --to=kine:ENDPOINT")
 }
 
 // Take implements Endpoint.
@@ -126,7 +141,13 @@ func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, e
 		return "", "", err
 	}
 	defer func() { err = errors.Join(err, c.db.Close()) }()
-	s, err := c.prepare(ctx)
+	s, err := c.look(ctx)
+	if err == nil { // before prepare, whose new table would be in the way of a restore
+		err = c.checkSuperseding(ctx, s)
+	}
+	if err == nil {
+		s, err = c.prepare(ctx)
+	}
 	switch {
 	case err != nil:
 	case s.pending():
@@ -194,7 +215,14 @@ func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sa
 	if err != nil {
 		return "", err
 	}
-	switch own := opt.Source == nil; {
+	own := opt.Source == nil
+	if err := c.checkSuperseding(ctx, s); own && err != nil {
+		if !opt.Force || !errors.Is(err, ErrRefused) {
+			return "", err
+		}
+		return c.export(ctx, log, s, opt)
+	}
+	switch {
 	case own && s.table == missing && s.position == 0:
 		return "", refusef(noData)
 	case own && s.table == open && (s.pending() || s.position == 0):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	neturl "net/url"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -255,4 +256,49 @@ func TestRefusedKeepsKine(t *testing.T) {
 		}
 		return c.db.Close()
 	}))
+}
+
+// exec runs a statement in the database of a server.
+func (s subject) exec(statement string) {
+	s.t.Helper()
+	check(s.t, s.with(func(e Endpoint) error {
+		c, err := e.(shared).server.connect(s.t.Context(), true)
+		check(s.t, err)
+		return execOnce(s.t.Context(), c.db, statement)
+	}))
+}
+
+// TestTableLostAfterExport: keelson's data is then the last copy. It is neither erased nor
+// used without --force.
+func TestTableLostAfterExport(t *testing.T) {
+	for _, url := range []string{pgtest.ForTest(t, "fsync=off").URL("kine"), "mysql://" + mytest.ForTest(t).DSN("kine")} {
+		s := subject{t, url}
+		s.write(keys{"a"})
+		for _, statement := range []string{"DROP TABLE kine", "DELETE FROM kine"} {
+			check(t, s.handBack(Export{}))
+			s.exec(statement)
+			start := s.with(func(e Endpoint) error {
+				_, _, err := e.Take(t.Context(), quiet)
+				return err
+			})
+			if export := s.handBack(Export{}); !errors.Is(start, ErrRefused) || !errors.Is(export, ErrRefused) {
+				t.Fatalf("after %s: start: %v; export: %v", statement, start, export)
+			}
+			check(t, s.handBack(Export{Force: true}))
+			s.kineHas("a", false)
+			s.keelsonHas("a")
+		}
+	}
+}
+
+// TestUserNamedKeelson: other users find the schema of this one.
+func TestUserNamedKeelson(t *testing.T) {
+	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
+	s.write(keys{"a"})
+	s.exec("CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'secret'")
+	u, err := neturl.Parse(s.url)
+	check(t, err)
+	u.User = neturl.UserPassword("admin", "secret")
+	check(t, subject{t, u.String()}.handBack(Export{}))
+	s.kineHas("a", false)
 }
