@@ -104,14 +104,16 @@ func TestStatusOfOneServer(t *testing.T) {
 
 func TestStatusOfQuotaAndAlarms(t *testing.T) {
 	t.Parallel()
-	w := newWatched(t, "--quota-backend-bytes=1MiB")
+	w := newWatched(t)
 	c, value := connect(t, w.endpoint), strings.Repeat("v", 30<<10)
-	var r health.Report
-	for i := 0; len(r.Problems) == 0 || r.Problems[0].Code != "quota"; i++ {
+	for i := range 40 {
 		must(t, errOf(c.Put(t.Context(), fmt.Sprint("k", i), value)))
-		out, _, _ := keelson(t, nil, "status", "--endpoints="+w.endpoint, "--timeout=1m", "-o", "json")
-		must(t, json.Unmarshal([]byte(out), &r))
 	}
+	w.start(t) // the size is only an estimate while writes are in the journal
+	var r health.Report
+	must(t, json.Unmarshal([]byte(settles(t, exitOK, w.status+" -o json")), &r))
+	w.start(t, fmt.Sprint("--quota-backend-bytes=", r.Nodes[0].InUse*10/9))
+	c = connect(t, w.endpoint)
 	settles(t, exitFailed, w.status, "of its quota", "higher --quota-backend-bytes", "Alarms: none")
 	fill := func() {
 		for i := 0; errOf(c.Put(t.Context(), "last", value)) == nil; i++ {
@@ -201,8 +203,10 @@ func TestStatusOfBackups(t *testing.T) {
 func TestStatusOfContinuousBackup(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
-	first := newWatched(t, "--continuous-backup="+dir+"/one")
+	first := newWatched(t)
 	must(t, errOf(connect(t, first.endpoint).Put(t.Context(), "k", "v")))
+	first.start(t, "--continuous-backup="+dir+"/one")
+	first.says("has a new full copy") // other data may take over a backup without keys
 	settles(t, exitOK, first.status, "Continuous backup: 0 s behind", allWell)
 	second := newWatched(t)
 	must(t, errOf(connect(t, second.endpoint).Put(t.Context(), "other", "data")))
