@@ -188,7 +188,7 @@ func TestImportCutOff(t *testing.T) {
 			t.Errorf("before step %d, again: %+v, %q, %v", step, head, value, err)
 		}
 	}
-	if got, want := strings.Join(outcomes, " "), "before before before refused refused refused refused after after"; got != want {
+	if got, want := strings.Join(outcomes, " "), "before before before refused refused refused refused refused after after"; got != want {
 		t.Errorf("what is there when it ends before each step: %s, want %s", got, want)
 	}
 }
