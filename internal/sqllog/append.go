@@ -101,7 +101,7 @@ func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, erro
 	}
 	a := encode(batch, base)
 	a.Guard = guard
-	return a, nil
+	return a, l.failIfRetired(guard) // RaiseGuard may have adopted it
 }
 
 // send retries a for as long as it is certain that no attempt had an effect.

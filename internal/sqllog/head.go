@@ -82,10 +82,11 @@ func (l *Log) queryHead(ctx context.Context) (h Head, err error) {
 		}
 		return l.failIfLost(seen.Lost(h.Place, h.Epoch))
 	})
-	if err == nil {
-		l.observeHead(h)
+	if err != nil {
+		return h, err
 	}
-	return h, err
+	l.observeHead(h)
+	return h, l.failIfRetired(h.Guard)
 }
 
 func (l *Log) observeHead(h Head) {

@@ -41,6 +41,10 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	if err != nil {
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
 	}
+	if ld.head.Guard&Retired != 0 {
+		l.bestEffort(ctx, l.SQL.Leave, l.Instance) // else an export would take this instance for a running one
+		return eventlog.Head{}, l.Fail(errRetired)
+	}
 	l.observeHead(ld.head)
 	l.delivered(ld.Head)
 	if err := l.Commits.ProveDurable(ctx, ld.Head); err != nil {

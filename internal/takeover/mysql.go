@@ -103,6 +103,6 @@ func (m mysqlServer) connect(ctx context.Context, create bool) (*connection, err
 		source: "mysql://" + m.dsn, options: kine.Options{WhileRunning: true, TLS: secure},
 		datastore: m.datastore,
 		state:     tableName{"`" + stateTable + "`", stateTable}, head: tableName{"keelson_log", "keelson_log"},
-		position: "SELECT position FROM keelson_log WHERE seq = 0",
+		headRow: "seq = 0",
 	}, nil
 }

@@ -106,7 +106,7 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 		source: p.url, options: kine.Options{WhileRunning: true},
 		datastore: p.url + p.pool + "&schema=" + own,
 		state:     tableName{state, state}, head: tableName{head, head},
-		position: "SELECT position FROM " + head,
+		headRow: "id = 1",
 	}, nil
 }
 

@@ -1,13 +1,17 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -69,6 +73,9 @@ func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export, last 
 	if err == nil {
 		err = tx.Commit()
 	}
+	if myErr, ok := errors.AsType[*mysql.MySQLError](err); ok && myErr.Number == 1062 { // duplicate entry
+		err = cmp.Or(refuseTwins(live), err)
+	}
 	if step(err) != nil {
 		return "", fmt.Errorf("write the table kine: %w", err)
 	}
@@ -96,6 +103,20 @@ func (t *table) liveKeys(ctx context.Context, src snapshot.Source) (map[string]e
 		}
 	}
 	return live, nil
+}
+
+// refuseTwins names two keys that are equal in the default collation of kine's table on MySQL.
+func refuseTwins(live map[string]eventlog.Revision) error {
+	seen := map[string]string{}
+	for key := range live {
+		folded := strings.ToLower(strings.TrimRight(key, " "))
+		if twin, ok := seen[folded]; ok {
+			return refusef("kine cannot store both %q and %q in this database, which ignores case and trailing spaces: delete one of them first",
+				min(key, twin), max(key, twin))
+		}
+		seen[folded] = key
+	}
+	return nil
 }
 
 // rowWriter inserts rows in batches.

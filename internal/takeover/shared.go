@@ -8,6 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -42,7 +43,7 @@ type connection struct {
 	datastore string // the URL of keelson's data
 
 	state, head tableName
-	position    string // selects the position of keelson's log from head
+	headRow     string // the condition for the row of head that has the position of keelson's log
 }
 
 // tableName names a table in statements, and for dialect.columns.
@@ -65,7 +66,7 @@ func (c *connection) look(ctx context.Context) (s status, err error) {
 	if s.supersedes, err = c.number(ctx, c.state, "SELECT supersedes FROM "+c.state.quoted); err != nil {
 		return s, err
 	}
-	if s.position, err = c.number(ctx, c.head, c.position); err != nil {
+	if s.position, err = c.number(ctx, c.head, "SELECT position FROM "+c.head.quoted+" WHERE "+c.headRow); err != nil {
 		return s, err
 	}
 	s.table, err = c.table.state(ctx)
@@ -199,7 +200,7 @@ func (e shared) Confirm(ctx context.Context) error {
 	}
 	s, err := c.look(ctx)
 	if err == nil && (s.table != fenced || s.supersedes != superseded) {
-		err = refusef("keelson export has handed the data back to kine while this server started")
+		err = refusef("a restore or an export has handed the data back to kine while this server started")
 	}
 	return errors.Join(err, c.db.Close())
 }
@@ -304,9 +305,16 @@ func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.
 	return src, err
 }
 
-// release unfences the table, which supersedes position. If a keelson has started meanwhile,
-// it fences the table again. One that starts later fails in Confirm.
+// release retires keelson's log, which stops replicas that the export cannot see, and unfences
+// the table, which supersedes position. If a keelson has started or written meanwhile, it fences
+// the table again. One that starts later fails in Confirm.
 func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64) error {
+	if position > 0 {
+		retire := fmt.Sprintf("UPDATE %s SET fence = fence | %d WHERE %s AND position = %d", c.head.quoted, int64(sqllog.Retired), c.headRow, position)
+		if _, err := c.db.ExecContext(ctx, retire); step(err) != nil {
+			return fmt.Errorf("mark keelson's data as stale: %w", err)
+		}
+	}
 	if err := c.unfence(ctx); err != nil {
 		return err
 	}

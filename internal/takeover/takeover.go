@@ -18,7 +18,8 @@
 //	         unfence              export
 //
 // If the table is not fenced and keelson has data that it does not supersede, both may have
-// acknowledged writes. Only the operator can choose, so keelson refuses to start.
+// acknowledged writes. Only the operator can choose, so keelson refuses to start, and
+// Watch stops one that runs.
 //
 // shared.go and file.go say how "pending" is recorded in a database server and on disk.
 package takeover
@@ -61,6 +62,9 @@ type Endpoint interface {
 	// HandBack makes kine's table the current data, and returns a line for the user. After
 	// an error or a crash it may be called again.
 	HandBack(ctx context.Context, log *logrus.Entry, opt Export) (string, error)
+
+	// unfenced reports whether kine can use its table. It changes nothing.
+	unfenced(ctx context.Context) (bool, error)
 
 	// Close releases the endpoint, after the server has stopped.
 	Close() error

@@ -243,6 +243,13 @@ func TestRefusedKeepsKine(t *testing.T) {
 		}
 		s.kineHas("a", false)
 	}
+	for _, twin := range []string{"b", "B "} {
+		err := s.handBack(Export{Source: keys{twin, "c", "B"}, Force: true})
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), fmt.Sprintf(`"B" and %q`, twin)) {
+			t.Errorf("%q: %v", twin, err)
+		}
+		s.kineHas("a", false)
+	}
 	check(t, s.with(func(e Endpoint) error {
 		c, err := e.(shared).server.connect(t.Context(), false)
 		check(t, err)

@@ -13,7 +13,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/takeover"
 	"github.com/keelson-io/keelson/pkg/version"
@@ -52,6 +54,9 @@ func run(ctx context.Context, s *settings, environ []string) error {
 	if err != nil {
 		return err
 	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var watcher errgroup.Group
 	err = serve.RunWith(ctx, c, serve.Hooks{
 		Prepare: func(ctx context.Context, log *logrus.Entry) error {
 			if len(s.idle) > 0 {
@@ -62,9 +67,21 @@ func run(ctx context.Context, s *settings, environ []string) error {
 				return err
 			})
 		},
-		Started: func(ctx context.Context) error {
-			return takeover.Retry(ctx, c.Server.Logger, func() error { return endpoint.Confirm(ctx) })
+		Started: func(ctx context.Context) error { // ctx ends with the server
+			log := c.Server.Logger
+			if err := takeover.Retry(ctx, log, func() error { return endpoint.Confirm(ctx) }); err != nil {
+				return err
+			}
+			watcher.Go(func() error {
+				if err := takeover.Watch(ctx, log, endpoint); err != nil {
+					log.WithError(err).Error("keelson has to stop")
+					stop()
+					return &cli.LoggedError{Err: err}
+				}
+				return nil
+			})
+			return nil
 		},
 	})
-	return errors.Join(err, endpoint.Close())
+	return errors.Join(err, watcher.Wait(), endpoint.Close())
 }

@@ -17,6 +17,7 @@ const (
 	updateName = "UPDATE keelson_name SET name = ? WHERE id = 1"
 
 	updateReplaced = "UPDATE keelson_kept SET floor = ?, deleted = ?, freed = ? WHERE id = 1"
+	unretire       = "UPDATE keelson_log SET fence = " + sqllog.Unretired + " WHERE seq = 0"
 )
 
 // The cluster ID is row 2 of keelson_name, so that an import can set it in its transaction.
@@ -69,7 +70,7 @@ func (p pool) BeginImport(ctx context.Context) (sqllog.ImportTx, error) {
 }
 
 func (im importTx) Clear(ctx context.Context, seq, bytes int64, name string) error {
-	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline"); err != nil {
+	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline", unretire); err != nil {
 		return err
 	}
 	if err := im.Exec(ctx, updateName, cmp.Or(name, newName())); err != nil {

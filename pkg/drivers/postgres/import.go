@@ -33,7 +33,10 @@ const (
 )
 
 // clearData deletes instead of truncating, which would disturb open snapshots.
-var clearData = []string{"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline"}
+var clearData = []string{
+	"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline",
+	"UPDATE keelson.head SET fence = " + sqllog.Unretired + " WHERE id = 1",
+}
 
 const updateName = "UPDATE keelson.name SET name = coalesce(nullif($1, ''), substr(replace(gen_random_uuid()::text, '-', ''), 1, 16)) WHERE id = 1"
 

@@ -1,0 +1,70 @@
+package takeover
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// openLog opens keelson's data like a server with --datastore. An export sees it only after Load.
+func (s subject) openLog() (log eventlog.Log) {
+	check(s.t, s.with(func(e Endpoint) error {
+		c, err := e.(shared).server.connect(s.t.Context(), false)
+		check(s.t, err)
+		if c.sql == &postgresDialect {
+			log, err = pgdriver.Open(s.t.Context(), pgdriver.Options{URL: c.datastore, Logger: quiet})
+		} else {
+			log, err = mysql.Open(s.t.Context(), mysql.Options{URL: c.datastore, Logger: quiet})
+		}
+		return errors.Join(err, c.db.Close())
+	}))
+	s.t.Cleanup(func() { _ = log.Close() }) // it may have failed or be closed
+	return log
+}
+
+// TestReplicaMissedByExport: after an export, keelson's data serves no write, read or start until
+// the next takeover.
+func TestReplicaMissedByExport(t *testing.T) {
+	for readers, url := range map[string]string{
+		"keelson_public.reader": pgtest.ForTest(t, "fsync=off").URL("kine"),
+		"keelson_reader":        "mysql://" + mytest.ForTest(t).DSN("kine"),
+	} {
+		s := subject{t, url}
+		s.write(keys{"a"})
+		for range 2 {
+			var batch eventlog.Batch
+			load := func(log eventlog.Log) error {
+				head, err := log.Load(t.Context(), func(*eventlog.Record) error { return nil })
+				if err == nil {
+					batch = eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position, Records: []eventlog.Record{{
+						Seq: head.Seq + 1, Position: head.Position + 1, Kind: eventlog.KindPut, Key: []byte("b"), Value: []byte{},
+						Revision: eventlog.Revision{Main: 100}, CreateRevision: 100, Version: 1,
+					}}}
+				}
+				return errors.Join(err, log.Close())
+			}
+			check(t, load(s.openLog()))
+			writer, reader := s.openLog(), s.openLog()
+			_, err := writer.Head(t.Context())
+			check(t, err)
+
+			s.exec("DELETE FROM " + readers) // on a busy machine, Close may leave its report behind
+			check(t, s.handBack(Export{}))
+			_, read := reader.Head(t.Context())
+			for name, err := range map[string]error{"write": writer.Append(t.Context(), &batch), "read": read, "start": load(s.openLog())} {
+				if !errors.Is(err, eventlog.ErrFailed) || !strings.Contains(err.Error(), "start keelson kine") {
+					t.Errorf("%s after the export: %v", name, err)
+				}
+			}
+			check(t, errors.Join(writer.Close(), reader.Close()))
+			s.kineHas("a", false)
+			s.keelsonHas("a")
+		}
+	}
+}
