@@ -289,6 +289,17 @@ func TestJoin(t *testing.T) {
 	c.start().refuses("a different token")
 }
 
+// TestJoinNamesOnlyItself: the replacement of the first node has the same settings as the others.
+func TestJoinNamesOnlyItself(t *testing.T) {
+	t.Parallel()
+	all := newMachines(t, 2)
+	member, replacement := all[0], all[1]
+	member.start().serves().put("k")
+	replacement.join(replacement).start().waits("add the peer URL of a running member to --join")
+	replacement.join(replacement, member).start()
+	oneCluster("k", all...)
+}
+
 // TestJoinKeepsOwnData: a node never trades its data for that of a cluster.
 func TestJoinKeepsOwnData(t *testing.T) {
 	t.Parallel()

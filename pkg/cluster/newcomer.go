@@ -185,7 +185,8 @@ func (n *Node) findCluster(ctx context.Context) error {
 		case len(s.failures) > 0:
 			return fmt.Errorf("no member of a cluster answers at --join: %w", s.err())
 		}
-		return cmp.Or(s.founder(), errors.New("no node of --join belongs to a cluster: start the first node without --join, or all with --cluster-size"))
+		return cmp.Or(s.founder(), errors.New("no node of --join belongs to a cluster: add the peer URL of a running member to --join. "+
+			`Do not remove the flag, or this node starts a second, empty cluster. If there is no cluster yet, see "Start a cluster" in docs/cluster.md`))
 	})
 }
 
