@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -46,6 +47,25 @@ func (b *Backup) RestoredName(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return RestoredName(names[0]), nil
+}
+
+// Reaches reports whether the data with this name has shipped to the backup, and a restore of the
+// newest state gets at least this revision.
+func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool, error) {
+	names, err := b.dataNames(ctx)
+	if err != nil || !slices.Contains(names, name) {
+		return false, err
+	}
+	timelines, err := b.Timelines(ctx)
+	for _, t := range slices.Backward(timelines) {
+		if t.Problem != "" {
+			return false, fmt.Errorf("timeline %d: %s", t.Number, t.Problem)
+		}
+		if len(t.FullCopies) > 0 {
+			return t.Newest.Revision >= revision, err
+		}
+	}
+	return false, err
 }
 
 // related reports whether the server's data has shipped to b, or was restored from data that has.

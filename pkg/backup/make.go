@@ -31,7 +31,7 @@ func (b *Backups) backup(ctx context.Context) error {
 		"took": took.Round(time.Millisecond).String(), "removed": removed,
 	}).Info("backup done")
 	if b.origin.unconfirmed() {
-		b.warnOfNewData()
+		b.warnOfNewData(ctx)
 	}
 	return nil
 }

@@ -42,6 +42,10 @@ type Origin struct {
 
 	// Restore returns the shell command that restores the backup at a path or URL.
 	Restore func(backup string) string
+
+	// Newer, if not nil, returns the location of another backup that has the data with this ID at
+	// this revision or a later one, or "" if there is none.
+	Newer func(ctx context.Context, id string, revision int64) string
 }
 
 const (
@@ -170,7 +174,7 @@ func (b *Backups) decide(ctx context.Context, backups map[string][]backupName, m
 		}
 	}
 	o.later = b.lostAgain(markers, me, newest)
-	b.setRestore(newest)
+	b.setRestore(ctx, newest)
 }
 
 // lost returns the newest of found that has lost data. found has the ID of n, which was the newest
@@ -191,7 +195,7 @@ func (o *origin) lost(n backupName, found []backupName) (newest backupName, ok b
 	return newest, ok
 }
 
-func (b *Backups) setRestore(newest backupName) {
+func (b *Backups) setRestore(ctx context.Context, newest backupName) {
 	was := b.origin.restore
 	if newest == was {
 		return
@@ -200,15 +204,18 @@ func (b *Backups) setRestore(newest backupName) {
 	b.last, b.recalls = time.Time{}, false // it was of other names
 	b.opt.Metrics.setUnconfirmed(b.origin.unconfirmed())
 	if b.origin.unconfirmed() {
-		b.warnOfNewData()
+		b.warnOfNewData(ctx)
 	} else {
 		b.log.Info("no backups of lost data are left beside this data; backups get their regular names")
 	}
 }
 
-func (b *Backups) warnOfNewData() {
+func (b *Backups) warnOfNewData(ctx context.Context) {
 	place := strings.TrimSuffix(b.opt.Place.String(), "/") + "/"
 	path := place + b.origin.restore.String()
+	if newer := b.opt.Origin.Newer; newer != nil {
+		path = cmp.Or(newer(ctx, b.origin.restore.id, b.origin.restore.revision), path)
+	}
 	b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(
 		"this server started with new, empty data, but backups of earlier data exist. If a volume is not mounted, mount it and restart. " +
 			"If the data is lost, stop the clients and all servers, then run the restore command, in a cluster each node's own; it discards what was written since. " +

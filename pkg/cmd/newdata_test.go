@@ -92,11 +92,7 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 		finds(t, filepath.Dir(line.Backup)+"/*", "precious", "get", "/k", "--revision=2")
 	}
 
-	shell := exec.Command("sh", "-c", fmt.Sprintf("keelson() { \"$0\" \"$@\"; }; %s", line.Restore), os.Args[0])
-	shell.Dir, shell.Env = t.TempDir(), append(command(dir).Env, env...)
-	if out, err := shell.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", line.Restore, err, out)
-	}
+	runLogged(t, dir, env, line.Restore)
 	server, s = serve()
 	if done := server.says("backup done"); strings.Contains(done, "unconfirmed") {
 		t.Errorf("after the restore: %s", done)
@@ -107,6 +103,54 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 		t.Errorf("the revision is not raised by the time: %v, %v", got, err)
 	}
 	stop(server)
+}
+
+// TestLostDataBesideBothBackups: the logged command restores whichever backup has the later write.
+func TestLostDataBesideBothBackups(t *testing.T) {
+	t.Parallel()
+	for _, newer := range []string{"continuous", "snapshots"} {
+		t.Run(newer, func(t *testing.T) {
+			t.Parallel()
+			p := &continuousPage{T: t, dir: shortDir(t)}
+			data, log := "--data-dir="+p.dir+"/data", p.dir+"/log"
+			ships, snapshots := []string{data, "--continuous-backup=" + log}, []string{data, "--snapshot-dir=daily", "--snapshot-schedule=@every 1s"}
+			both := append(ships, snapshots[1:]...)
+			server, c := p.serve(both...)
+			p.put(c, log, "a")
+			server.says(`-2-20`) // the snapshot of revision 2
+			kill(server)
+			if newer == "continuous" {
+				server, c = p.serve(ships...)
+				p.put(c, log, "b")
+			} else {
+				server, c = p.serve(snapshots...)
+				_, err := c.Put(t.Context(), "b", "")
+				must(t, err)
+				server.says(`-3-20`)
+			}
+			kill(server)
+			must(t, os.RemoveAll(p.dir+"/data"))
+
+			server, c = p.serve(both...)
+			_, err := c.Put(t.Context(), "bootstrap", "") // its backup repeats a warning from before the server was ready
+			must(t, err)
+			var line struct{ Restore string }
+			must(t, json.Unmarshal([]byte(server.says("started with new, empty data")), &line))
+			kill(server)
+			runLogged(t, p.dir, nil, line.Restore)
+			_, c = p.serve(both...)
+			p.expect(c, "ab")
+		})
+	}
+}
+
+// runLogged runs a shell command from a server's log, in another directory.
+func runLogged(t *testing.T, dir string, env []string, logged string) {
+	shell := exec.Command("sh", "-c", fmt.Sprintf("keelson() { \"$0\" \"$@\"; }; %s", logged), os.Args[0])
+	shell.Dir, shell.Env = t.TempDir(), append(command(dir).Env, env...)
+	if out, err := shell.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", logged, err, out)
+	}
 }
 
 // TestEmptyBackupIsNotTheNewest: older releases made regular backups of an empty store.

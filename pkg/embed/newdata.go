@@ -2,6 +2,7 @@ package embed
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -41,7 +43,32 @@ func (b *backend) origin() *backup.Origin {
 			return current
 		},
 		Restore: b.set.restoreCommand,
+		Newer:   b.newerBackup,
 	}
+}
+
+// newerBackup returns the location of the continuous backup, unless a snapshot of the data with
+// this ID and revision has more.
+func (b *backend) newerBackup(ctx context.Context, id string, revision int64) string {
+	bucket := b.set.continuous.bucket
+	if bucket == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	found, err := continuous.Open(ctx, bucket, b.set.backupKeys)
+	reaches := false
+	if err == nil {
+		reaches, err = found.Reaches(ctx, id, revision)
+	}
+	switch {
+	case errors.Is(err, continuous.ErrNoBackup):
+	case err != nil:
+		b.log.WithError(err).Warn("the continuous backup cannot be read, and may be newer than the snapshots: check it with keelson snapshot status before you restore a snapshot")
+	case reaches:
+		return bucket.String()
+	}
+	return ""
 }
 
 // restoreCommand returns the shell command that replaces this server's data with a backup.
