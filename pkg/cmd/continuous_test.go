@@ -132,11 +132,11 @@ func TestContinuousBackupPage(t *testing.T) {
 	server.says("run keelson snapshot restore with --force")
 	kill(server)
 	restore := p.next()
-	if _, errs, code := keelson(t, nil, restore...); code != exitFailed || !strings.Contains(errs, "outside the restorable window") {
+	if _, errs, code := keelson(t, nil, append(restore, "--at=10m")...); code != exitFailed || !strings.Contains(errs, "outside the restorable window") {
 		t.Errorf("before the first backup: exit code %d, %s", code, errs)
 	}
-	for _, step := range [][2]string{{"--at=" + time.Now().Format(time.RFC3339), "abc"}, {fmt.Sprint("--revision=", first), "a"}} {
-		mustRun(t, append(restore[:len(restore)-1], step[0])...)
+	for _, step := range [][2]string{{"--at=" + time.Now().Format(time.RFC3339), "abc"}, {"", "abc"}, {fmt.Sprint("--revision=", first), "a"}} {
+		mustRun(t, append(restore, strings.Fields(step[0])...)...)
 		server, c = p.serve(start...)
 		p.expect(c, step[1])
 		p.put(c, bucket, "a")
