@@ -59,8 +59,8 @@ func TestMoves(t *testing.T) {
 	k3s, here := newKine(t), t.TempDir()
 	dir, file, again := filepath.Join(here, "data"), filepath.Join(here, "snapshot.db"), filepath.Join(here, "again")
 	counts := "revision 5, compacted 2, 2 keys, 3 versions in 3 revisions, 1 leases"
-	says(t, exitOK, "nothing was written; there is in "+k3s, "import", "--from", k3s, "--dry-run")
-	says(t, exitOK, counts, "import", "--from", k3s, "--to", dir)
+	says(t, exitOK, "nothing was written; "+k3s, "import", "--from", k3s, "--dry-run")
+	prints(t, exitOK, "import --from="+k3s+" --to="+dir, "copied everything from "+k3s, counts)
 	says(t, exitOK, "the same: ", "verify", k3s, dir)
 	says(t, exitFailed, "has data already: nothing was changed; --force", "import", "--from", k3s, "--to", dir)
 	prints(t, exitOK, "import --force --from="+k3s+" --to="+dir, counts, authOff)

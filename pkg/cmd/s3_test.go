@@ -38,7 +38,7 @@ func TestFromS3(t *testing.T) {
 		args, want string
 	}{
 		{exitOK, "get cm -n shop -o name --from=s3://backups/production/a.db", "configmap/a\n"},
-		{exitOK, "import --dry-run --from=s3://backups/production/a.db", "there is in s3://backups/production/a.db: revision 2,"},
+		{exitOK, "import --dry-run --from=s3://backups/production/a.db", "s3://backups/production/a.db contains revision 2,"},
 		{exitFailed, "get cm --from=s3://backups/none.db", "s3://backups: read none.db: "},
 		{exitFailed, "get cm --from=s3://backups/cut.db", "s3://backups/cut.db: "},
 		{exitFailed, "get cm --from=s3://backups", "s3://backups/cut.db: "},

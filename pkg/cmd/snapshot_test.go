@@ -103,7 +103,7 @@ func TestSnapshotThereAndBack(t *testing.T) {
 		t.Errorf("status: %+v; want %d keys", first, keys)
 	}
 	to := filepath.Join(work, "data")
-	if out := mustRun(t, "snapshot", "restore", file, "--data-dir", to, "--dry-run"); !strings.Contains(out, fmt.Sprintf("%d keys", keys)) {
+	if out := mustRun(t, "snapshot", "restore", file, "--data-dir", to, "--dry-run"); !strings.Contains(out, " is intact: ") || !strings.Contains(out, fmt.Sprintf("%d keys", keys)) {
 		t.Errorf("dry run: %s", out)
 	}
 	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {

@@ -171,7 +171,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	warnIfAuthOff(cmd, r.force, kept)
 	current, compacted := sink.Revision()
 	if r.dryRun {
-		cli.Printf(cmd, "%s is whole: revision %d, compacted %d, %s", from, current, compacted, count)
+		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)
 		return wouldRefuse(refused)
 	}
 	if r.plan != nil {

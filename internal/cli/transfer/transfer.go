@@ -44,13 +44,13 @@ func copyAll(ctx context.Context, cmd *cobra.Command, src snapshot.Source, sink 
 func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, sink snapshot.Sink) error {
 	count, err := copyAll(ctx, cmd, src, sink, "reading")
 	if err == nil {
-		cli.Printf(cmd, "nothing was written; there is in %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
 	}
 	return err
 }
 
 func printCopied(cmd *cobra.Command, from cli.Location, count *tally) {
-	cli.Printf(cmd, "moved everything of %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
 }
 
 // copyFlags say where data comes from and where it goes.
