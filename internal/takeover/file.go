@@ -31,6 +31,7 @@ const (
 	keptSuffix = ".before-keelson" // kine's fenced file
 	lockSuffix = ".keelson.lock"
 	newSuffix  = ".keelson.new" // a file that an export is writing
+	oldSuffix  = ".old"         // after dirSuffix: the data directory after an export
 )
 
 // notice replaces kine's file after the import. It is not a database, so k0s backup and
@@ -232,6 +233,8 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", err
 	case own && !hasOwn && state == missing:
 		return "", refusef(noData)
+	case own && !hasOwn && state == open && !exists(f.dir()+oldSuffix):
+		return "", refusef(neverTaken)
 	case own && !hasOwn && state == open:
 		return alreadyKines, nil
 	case own && !hasOwn && state == fenced:
@@ -251,9 +254,9 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", err
 	}
 	if hasOwn {
-		old := f.dir() + ".old"
+		old := f.dir() + oldSuffix
 		for n := 2; exists(old); n++ {
-			old = fmt.Sprint(f.dir(), ".old", n)
+			old = fmt.Sprint(f.dir(), oldSuffix, n)
 		}
 		if err := f.rename(f.dir(), old); err != nil {
 			return "", err

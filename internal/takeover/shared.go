@@ -226,7 +226,9 @@ func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sa
 	switch {
 	case own && s.table == missing && s.position == 0:
 		return "", refusef(noData)
-	case own && s.table == open && (s.pending() || s.position == 0):
+	case own && s.table == open && s.position == 0:
+		return "", refusef(neverTaken)
+	case own && s.table == open && s.pending():
 		return alreadyKines, nil
 	case own && s.table == fenced && s.pending():
 		return unfencedOnly, c.release(ctx, log, s.position)

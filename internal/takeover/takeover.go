@@ -81,7 +81,8 @@ type Export struct {
 
 // Messages that files and database servers have in common.
 const (
-	alreadyKines = "kine's table is current already; nothing was changed"
+	alreadyKines = "kine's table is current already; nothing was changed. To export other data, name its source with --from"
+	neverTaken   = "keelson has no data there, only kine does, so nothing was exported: name a source with --from, such as the destination of keelson import"
 	unfencedOnly = "keelson had not imported kine's table yet; kine can use it again"
 	hasData      = "there is data at the destination; --force replaces it permanently"
 	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"

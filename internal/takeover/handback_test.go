@@ -1,0 +1,36 @@
+package takeover
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+// TestExportWithoutTakeover: after keelson import, the newer data is elsewhere, so an export needs a source.
+func TestExportWithoutTakeover(t *testing.T) {
+	for name, url := range map[string]func(*testing.T) string{
+		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state.db") },
+		"postgres": func(t *testing.T) string { return pgtest.ForTest(t, "fsync=off").URL("kine") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := subject{t, url(t)}
+			check(t, s.handBack(Export{Source: keys{"old"}}))
+			for _, force := range []bool{false, true} {
+				if err := s.handBack(Export{Force: force}); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "--from") {
+					t.Errorf("force %t: %v", force, err)
+				}
+			}
+			s.kineHas("old", false)
+			check(t, s.handBack(Export{Source: keys{"old", "new"}, Force: true}))
+			s.kineHas("old new", false)
+
+			s.take()
+			for range 2 { // after a takeover, an export can be repeated
+				check(t, s.handBack(Export{}))
+			}
+		})
+	}
+}
