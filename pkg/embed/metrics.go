@@ -27,7 +27,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 	}
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "keelson", Name: "reopens_total",
-		Help: "Number of times the server reopened its data while running, because the database had lost acknowledged writes, a compaction had removed records that this instance had not read, or the node had received the leader's data.",
+		Help: "Times that the server reopened its data while running, for example after a restore. The log gives the reason.",
 	}, func() float64 { return float64(b.reopened.Load()) }))
 	if b.history != nil {
 		registry.MustRegister(

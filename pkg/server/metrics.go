@@ -378,7 +378,7 @@ func (s *Server) collectMembers(ch chan<- prometheus.Metric) {
 
 var (
 	usageLabels = []string{"user", "key"}
-	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "The size of the user's writable key range that starts at this key, including history, in bytes.", usageLabels, nil)
+	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "Bytes that count toward the user's quota, including history. The label key is the start of the key range.", usageLabels, nil)
 	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota for this range of keys, in bytes.", usageLabels, nil)
 	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "Memory used by the user's connections and watches, in bytes.", []string{"user"}, nil)
 	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases that the user holds.", []string{"user"}, nil)
