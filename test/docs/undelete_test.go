@@ -29,7 +29,7 @@ func TestUndeletePage(t *testing.T) {
 	}
 	prints(page.Take(t, "Which objects are restored", "keelson undelete ns/shop --include"), "ConfigMap")
 	prints(page.Take(t, "Restore with kubectl", "keelson undelete ns/shop"), "Namespace")
-	m.Run(page.Take(t, "Undelete", "keelson snapshot save") + " now.db --endpoints=$ETCDCTL_ENDPOINTS && etcdctl compact 5")
+	m.Run(page.Take(t, "Undelete", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS && etcdctl compact 5")
 	prints("keelson undelete ns/shop --from=now.db", "Namespace")
 	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "Undelete", "keelson undelete ns/shop --apply --dry-run", "keelson undelete ns/shop --apply")
 	check(t, server.Stop())
