@@ -263,6 +263,11 @@ func testFailover(t *testing.T, f *failover) {
 	f.progress(200)
 	// No writes for a moment, so that everything acknowledged is replicated.
 	f.end()
+	for _, i := range f.instances { // cancelled puts may still be queued, and this one waits behind them
+		if _, err := i.client(t).Put(t.Context(), "drained", ""); err != nil {
+			t.Fatal(err)
+		}
+	}
 	f.caughtUp()
 	before := f.newest()
 	watching := faults.NewWatchers(t)
