@@ -164,7 +164,9 @@ func TestPowerCut(t *testing.T) {
 				const sector = 512
 				torn := append(old, make([]byte, len(written)-len(old))...)
 				for at := 0; at < len(torn); at += sector {
-					if h.random.IntN(8) > 0 {
+					// The second sector has the receipt. A newer one is written only after its commit
+					// is durable, so it cannot exist beside the earlier WAL.
+					if h.random.IntN(8) > 0 && at != sector {
 						copy(torn[at:at+sector], written[at:])
 					}
 				}
