@@ -72,7 +72,7 @@ func TestHelmPage(t *testing.T) {
 
 	k.refused("helm upgrade keelson packaging/helm --reuse-values --set replicas=3", "cluster.shrinkFrom=5")
 	k.refused("helm upgrade keelson packaging/helm --reuse-values --set mode=database,database.url=postgres://db/x", "without its data")
-	k.run(strings.ReplaceAll(page.Take(t, section, "for id in"), "kubectl exec keelson-0 --", k.execPrefix(pods["keelson-0"])))
+	k.run(strings.ReplaceAll(page.Take(t, section, "kubectl exec keelson-0 -- keelson member remove"), "kubectl exec keelson-0 --", k.execPrefix(pods["keelson-0"])))
 	k.run(page.Take(t, section, "helm upgrade"))
 	k.run(page.Take(t, section, "kubectl delete pvc data"))
 	settled(3, 2)
