@@ -35,8 +35,8 @@ type etcdFlag struct {
 
 // Reasons that several ignored or rejected flags share.
 const (
-	fixedValue            = "keelson uses fixed values for this"
-	noDiscovery           = "the node would begin a cluster of its own: name the nodes with --initial-cluster, or use --discovery-srv"
+	fixedValue            = "keelson uses a fixed value for this setting"
+	noDiscovery           = "the node would create a separate cluster: list the nodes in --initial-cluster, or use --discovery-srv"
 	discoveryOnly         = "only used with a discovery service"
 	noBatchDelay          = "waiting requests are committed together, without a delay"
 	incrementalCompaction = "compaction works in small steps with a time budget"
@@ -56,7 +56,7 @@ var etcdFlags = []etcdFlag{
 	{name: "listen-peer-urls"},
 	{name: "listen-client-urls"},
 	{name: "max-snapshots", support: ignored, kind: "uint", defValue: "5", reason: "keelson keeps no snapshot files"},
-	{name: "max-wals", support: ignored, kind: "uint", defValue: "5", reason: "the size of the log is always limited"},
+	{name: "max-wals", support: ignored, kind: "uint", defValue: "5", reason: "keelson limits the size of the Raft log by itself"},
 	{name: "memory-mlock", support: ignored, kind: "bool", defValue: "false", reason: "keelson does not lock memory: to prevent swapping, turn swap off"},
 	{name: "quota-backend-bytes"},
 	{name: "backend-bbolt-freelist-type", support: ignored, kind: "string", defValue: "map", reason: "keelson has no bbolt file"},
@@ -100,13 +100,13 @@ var etcdFlags = []etcdFlag{
 	{name: "pre-vote", support: ignored, kind: "bool", defValue: "true", reason: "nodes always use pre-vote"},
 	{name: "auto-compaction-retention"},
 	{name: "auto-compaction-mode"},
-	{name: "v2-deprecation", support: ignored, kind: "string", defValue: "write-only-drop-data", reason: "etcd ignores it, too"},
+	{name: "v2-deprecation", support: ignored, kind: "string", defValue: "write-only-drop-data", reason: "etcd also ignores this setting"},
 
 	{name: "cert-file"},
 	{name: "key-file"},
 	{name: "client-cert-auth"},
-	{name: "client-cert-file", support: ignored, kind: "string", reason: "the server makes no connections as a client of its own"},
-	{name: "client-key-file", support: ignored, kind: "string", reason: "the server makes no connections as a client of its own"},
+	{name: "client-cert-file", support: ignored, kind: "string", reason: "the server never connects to its own client URLs"},
+	{name: "client-key-file", support: ignored, kind: "string", reason: "the server never connects to its own client URLs"},
 	{name: "client-crl-file"},
 	{name: "client-cert-allowed-hostname"},
 	{name: "trusted-ca-file"},
@@ -114,15 +114,15 @@ var etcdFlags = []etcdFlag{
 	{name: "peer-cert-file"},
 	{name: "peer-key-file"},
 	{name: "peer-client-cert-auth"},
-	{name: "peer-client-cert-file", support: rejected, kind: "string", reason: "a node uses one certificate as server and client: --peer-cert-file"},
-	{name: "peer-client-key-file", support: rejected, kind: "string", reason: "a node uses one certificate as server and client: --peer-cert-file"},
+	{name: "peer-client-cert-file", support: rejected, kind: "string", reason: "a node uses --peer-cert-file for both incoming and outgoing connections"},
+	{name: "peer-client-key-file", support: rejected, kind: "string", reason: "a node uses --peer-cert-file for both incoming and outgoing connections"},
 	{name: "peer-trusted-ca-file"},
 	{name: "peer-cert-allowed-cn"},
 	{name: "peer-cert-allowed-hostname"},
 	{name: "peer-auto-tls"},
 	{name: "self-signed-cert-validity"},
 	{name: "peer-crl-file"},
-	{name: "peer-skip-client-san-verification", support: ignored, kind: "bool", defValue: "false", reason: "keelson never checks a peer's source address; while users are enabled, its certificate must be valid for a member's peer URL"},
+	{name: "peer-skip-client-san-verification", support: ignored, kind: "bool", defValue: "false", reason: "keelson never checks a peer's source address; while authentication is on, a peer's certificate must be valid for a member's peer URL"},
 	{name: "cipher-suites"},
 	{name: "cors"},
 	{name: "host-whitelist"},
@@ -142,7 +142,7 @@ var etcdFlags = []etcdFlag{
 	{name: "log-outputs"},
 	{name: "log-level"},
 	{name: "log-format"},
-	{name: "enable-log-rotation", support: rejected, kind: "bool", defValue: "false", reason: "the log file would fill the disk: let journald, the container runtime or logrotate do it (SIGHUP reopens the files of --log-outputs)"},
+	{name: "enable-log-rotation", support: rejected, kind: "bool", defValue: "false", reason: "the log file would fill the disk: rotate it with journald, the container runtime or logrotate (SIGHUP reopens the --log-outputs files)"},
 	{name: "log-rotation-config-json", support: ignored, kind: "string", defValue: `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, reason: "keelson does not rotate log files"},
 	{name: "warning-unary-request-duration"},
 
@@ -180,7 +180,7 @@ var etcdFlags = []etcdFlag{
 	{name: "debug", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "use --log-level=debug"},
 	{name: "log-output", removed: true, support: ignored, kind: "string", defValue: "default", reason: "use --log-outputs"},
 	{name: "log-package-levels", removed: true, support: ignored, kind: "string", reason: "use --log-level"},
-	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node serves requests that need no leader at once"},
+	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node does not wait for the cluster before it serves requests that need no leader"},
 }
 
 // isEtcdFlag reports whether etcd has the flag. Only those are read from ETCD_* variables.

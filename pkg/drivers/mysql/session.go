@@ -30,7 +30,7 @@ type variable struct {
 	reader   bool // only set for those
 }
 
-// variables are set if the server has them. docs/mysql.md lists them.
+// variables are set if the server has them.
 var variables = []variable{
 	// Arguments are escaped byte by byte. In gbk, big5 or sjis, a backslash can be the
 	// second half of a character.

@@ -28,7 +28,7 @@ type variable struct {
 	tolerated   []string // other values that need no warning
 }
 
-// variables are set if the server has them. docs/postgres.md lists them.
+// variables are set if the server has them.
 var variables = []variable{
 	{"default_transaction_isolation", "read committed", []string{"read uncommitted"}}, // stricter levels abort concurrent statements
 	{"exit_on_error", "off", nil},                        // would make the outcome of a failed append unknown
