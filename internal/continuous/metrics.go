@@ -32,18 +32,18 @@ func NewMetrics() *Metrics {
 		m.collectors = append(m.collectors, c)
 		return c
 	}
-	m.active = gauge("active", "1 if this server is the one that ships the log.")
-	m.conflict = gauge("conflict", "1 if this server does not ship because the backup has other data or needs encryption.")
-	m.restorable = gauge("restorable", "1 if the current timeline has a full copy.")
-	m.timeline = gauge("timeline", "The timeline that this server ships to.")
-	m.revision = gauge("revision", "The newest revision that this server has shipped.")
-	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest state that a test restore reproduced with the hash of the live data; 0 if there is none.")
-	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest state that passed a test restore or, without a private key, a check of checksums and order.")
-	m.failures = counter("failures_total", "Failed attempts to ship, copy, merge, remove or verify.")
-	m.requests = counter("requests_total", "Calls to the directory or bucket.")
-	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the directory or bucket.")
+	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
+	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup, because the backup holds different data or requires encryption.")
+	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
+	m.timeline = gauge("timeline", "The number of the continuous backup's timeline that this server writes to.")
+	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
+	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest backed-up state whose test restore had the same hash as the live data; 0 if there is none.")
+	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, only checksums and order are tested.")
+	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
+	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
+	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
 	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: prefix + "lag_seconds", Help: "Age of the oldest change that has not been shipped.",
+		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup.",
 	}, func() float64 {
 		if oldest := m.oldest.Load(); oldest != nil {
 			return time.Since(*oldest).Seconds()

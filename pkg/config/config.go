@@ -5,6 +5,26 @@
 // The flags are the only list of settings. A variable is the flag's name in
 // capitals with underscores and a prefix; a key of the file is the flag's
 // name.
+//
+// # Adding a flag
+//
+// For a complete example, run git grep -n -i 'drain-\?timeout'.
+//
+//  1. Add a field to Config in pkg/embed/config.go. The zero value means the default, which
+//     setDefaults fills in. If 0 must mean "off", translate it with zeroIsOff in this file.
+//  2. Refuse bad values in or next to resolveLimits. The error names the flag and says what
+//     to write.
+//  3. Add a line to flags.go. If etcd has the flag, reduce its row in etcd.go to the name,
+//     and update docs/flags.md.
+//  4. Use the field in pkg/embed/serve.go or generation.go. Test a wrong value in this
+//     package, and the flag's effect in pkg/embed.
+//  5. Describe the flag on the page of its topic, and run make reference.
+//
+// A cluster flag goes into ClusterConfig in internal/driver/cluster.go, and is validated in
+// pkg/cluster/settings.go. Give it a row in FlagsForNodes, or a single server ignores it
+// silently. Define a process-wide flag in this file and apply it in internal/cli/serve, so
+// that embedding keelson never alters the host program. The flags of subcommands are under
+// internal/cli.
 package config
 
 import (

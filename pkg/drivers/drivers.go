@@ -1,4 +1,25 @@
 // Package drivers has the list of datastores.
+//
+// # Adding a datastore
+//
+// A datastore is a package below pkg/drivers. Package memory is the smallest example. A
+// production SQL driver takes 2,500 to 3,000 lines.
+//
+//  1. Implement eventlog.Log, and call logtest.Run in its test. pkg/eventlog/memlog is the
+//     reference.
+//  2. Implement the interfaces of internal/driver. Embed driver.Sole if only one server
+//     uses the log, and driver.Remote if the data is not on a local disk. Snapshots use
+//     eventlog.Scan, restores use datalog.Target and datalog.Import, and the history uses
+//     archive.Blobs.
+//  3. If servers share the database, build on internal/sqllog. Implement driver.SharedLog
+//     and lease.Notes, and run the suite in pkg/drivers/sharedlog/sharedtest.
+//  4. Add the driver to [All], test/harness/datastore.go and bench/internal/systems. Add a
+//     target like on-mysql to test/Makefile, and call it from .ci/run.
+//  5. Add the driver's metric prefix in packaging/monitoring. Write its page, register the
+//     page in test/docs/flags_test.go, and name the datastore in pkg/cmd/help.go.
+//
+// A driver in another module uses the aliases in pkg/datastore, and appends itself to [All]
+// before the server starts.
 package drivers
 
 import (

@@ -57,7 +57,7 @@ func (s *Server) watchCertificates() {
 type expiryCollector struct{ server *Server }
 
 var certExpiry = prometheus.NewDesc("keelson_certificate_expiration_timestamp_seconds",
-	"When the certificate in use expires, as a Unix time; if a file has several, the earliest expiry.", []string{"certificate"}, nil)
+	"When the certificate in use expires, as a Unix time. If a file holds several certificates, the earliest expiry counts.", []string{"certificate"}, nil)
 
 // Describe implements prometheus.Collector.
 func (e expiryCollector) Describe(ch chan<- *prometheus.Desc) { ch <- certExpiry }

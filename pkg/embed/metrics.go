@@ -37,7 +37,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 			}, func() float64 { return float64(b.history.Stats().Bytes) }),
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "keelson", Subsystem: "history", Name: "oldest_timestamp_seconds",
-				Help: "When the oldest of the kept versions were compacted, in Unix time; 0 if there are none.",
+				Help: "When the oldest version in the history was compacted, as a Unix time; 0 if the history is empty.",
 			}, func() float64 { return float64(max(0, b.history.Stats().Oldest.Unix())) }),
 		)
 	}
@@ -88,7 +88,7 @@ func newCommitMetrics() *commitMetrics {
 	return &commitMetrics{
 		requests: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "keelson", Subsystem: "commit", Name: "requests",
-			Help: "Requests committed together.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),
+			Help: "Number of requests committed together in one batch.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),
 		}),
 		duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "keelson", Subsystem: "commit", Name: "duration_seconds",

@@ -20,6 +20,26 @@
 //
 // Package logtest has the suite that every driver must pass. Package memlog is the
 // reference driver.
+//
+// # Adding a kind of record
+//
+// A server stops when it reads a kind that it does not know. Nothing may write a new kind
+// until every server is upgraded.
+//
+//  1. Add the constant to this file with the next free number. Update newestKind and
+//     Kind.String.
+//  2. In encoding.go, return a new format number from formatOf, and accept that number when
+//     decoding. Otherwise older releases report damage.
+//  3. Add an example to encoding_test.go and logtest/cases.go. Add the kind to the model in
+//     pkg/store/model_test.go.
+//  4. Emit the record in pkg/store/eval.go, and apply it in state.apply. Call
+//     garbage.retire for each record that it makes obsolete. If watchers or the lessor need
+//     the record, pass it on in pkg/store/commit.go.
+//  5. Add the kind's rules to pkg/check/index.go. Decide how internal/repair/report.go
+//     reports the loss of such a record.
+//  6. If the record must survive a snapshot, add a field to State in internal/mvcc. Fill
+//     the field in pkg/store/export.go, and write it in pkg/snapshot/datalog and
+//     pkg/snapshot/etcdfile. Otherwise a restore drops the record silently.
 package eventlog
 
 import (

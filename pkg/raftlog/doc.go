@@ -27,4 +27,16 @@
 // Only the leader appends. A reader on any node asks the leader which index
 // is committed (ReadIndex, §6.4 of the Raft dissertation; the leader confirms
 // with a majority that it still is one) and waits until it is applied here.
+//
+// # The simulation
+//
+// The simulation runs real nodes on a simulated clock, disk and network, with power cuts
+// and lost messages. It does not cover the gRPC transport or pkg/cluster. One seed
+// determines a whole run, so a failure can be replayed:
+//
+//	KEELSON_SEED=162 go test ./pkg/raftlog -run 'Simulation$' -v
+//
+// After a change, also set KEELSON_SEEDS=1000 to try more seeds. If a seed finds a bug, add
+// the seed to simRegressions. Later changes may alter that run, so also add a transcript or
+// a unit test.
 package raftlog

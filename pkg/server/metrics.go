@@ -1,3 +1,13 @@
+// To add a metric:
+//
+//  1. Define it in metrics.go of pkg/server, pkg/embed, pkg/cluster, pkg/space or
+//     pkg/backup, or in a driver's Metrics. Test its line in /metrics.
+//  2. If etcd has the metric, use etcd's name. Otherwise start the name with keelson, use
+//     bytes and seconds as units, and end a counter's name with _total.
+//  3. If operators should watch the metric, add a panel or an alert in
+//     packaging/monitoring.
+//  4. Run make reference to update docs/metrics.md.
+
 package server
 
 import (
@@ -378,7 +388,7 @@ func (s *Server) collectMembers(ch chan<- prometheus.Metric) {
 
 var (
 	usageLabels = []string{"user", "key"}
-	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "Bytes that count toward the user's quota, including history. The label key is the start of the key range.", usageLabels, nil)
+	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "Bytes that count toward the user's quota, including old versions. The label named key holds the start of the key range.", usageLabels, nil)
 	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota for this range of keys, in bytes.", usageLabels, nil)
 	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "Memory used by the user's connections and watches, in bytes.", []string{"user"}, nil)
 	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases that the user holds.", []string{"user"}, nil)

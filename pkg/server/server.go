@@ -16,6 +16,25 @@
 //
 // A panic in a handler ends the process, as in etcd: the store's state could not be
 // trusted afterwards, and its log makes a restart safe.
+//
+// # Adding an RPC
+//
+// etcd's source is the specification, and LeaseGrant is a good example. To find the source:
+//
+//	go list -m -f '{{.Dir}}' go.etcd.io/etcd/server/v3
+//
+// Then:
+//
+//  1. Write the method in its service's file, and give it a row in methods.go. If the
+//     method changes data, set leader in that row.
+//  2. Add its permissions to authperms.go. Add the error for unauthorized callers to
+//     refusals in auth_test.go.
+//  3. Check the request in validate.go, in etcd's order. Map new errors to a code and
+//     etcd's message in errors.go.
+//  4. Implement any new store operation in pkg/store, and add it to the interface Store in
+//     data.go.
+//  5. Write a test in test/contract, and make it pass on a real etcd first. List the test
+//     in test/claims.md.
 package server
 
 import (

@@ -1,4 +1,18 @@
 // Package version says which keelson this is.
+//
+// # Supporting a new version of etcd
+//
+//  1. Require the new modules in go.mod of the root, test, test/tools/etcd,
+//     test/tools/upstream and bench, and run go mod tidy in each. test/apiserver keeps the
+//     version that Kubernetes requires. Then add the new RPCs, as pkg/server describes.
+//  2. Set [Etcd], and EtcdVersion in test/harness/tools.go. For a new minor version, also
+//     set storageVersion in pkg/server/server.go, and newestVersion and Versions in
+//     pkg/snapshot/etcdfile/format.go.
+//  3. Put etcd's flags into helpNames in pkg/config/config_test.go, and give each new flag
+//     a row in pkg/config/etcd.go.
+//  4. Run the suites for client behavior and snapshots. Remove each difference, or list it
+//     with its reason in docs/compatibility.md.
+//  5. Find the old version number in tests and pages with git grep -n -F, and update it.
 package version
 
 import (

@@ -42,7 +42,7 @@ func metrics(stats func() Stats) []prometheus.Collector {
 	}, func() bool { return stats().Lessor }),
 		m.Func("pool_opened_total", "Connections that the pool has made.", func() float64 { return float64(stats().Opened) }),
 		m.Func("pool_acquires_total", "How often a connection was taken from the pool.", func() float64 { return float64(stats().Acquires) }),
-		m.Func("unnotified_appends_total", "Batches that were not announced to other instances, because the database refused the notification.", func() float64 { return float64(stats().Unnotified) }),
-		m.Bool("listening", "Whether notifications of other instances' writes arrive. If not, this instance polls more often.", func() bool { return stats().Listening }),
+		m.Func("unnotified_appends_total", "Batches of writes that were not announced to other instances, because the database refused the notification.", func() float64 { return float64(stats().Unnotified) }),
+		m.Bool("listening", "Whether this instance receives notifications of other instances' writes. Without notifications, it polls more often.", func() bool { return stats().Listening }),
 	)
 }

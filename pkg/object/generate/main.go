@@ -1,6 +1,19 @@
 // Command generate writes pkg/object's table from the source of k8s.io/api in many releases,
 // and from the resources that kube-apiserver serves. It parses that source and compiles none of
 // it. It is a module of its own, because its test requires Kubernetes' modules.
+//
+// # Supporting a new version of Kubernetes
+//
+//  1. Add the release to current in this file, and raise toolchain if necessary. Compare
+//     prefixes with SpecialDefaultResourcePrefixes of k8s.io/kubernetes/pkg/kubeapiserver.
+//     To match a newer kubectl, update this module's go.mod.
+//  2. Run make kubernetes-table test-object. If it stops at a type with a custom JSON
+//     encoding, add that type to messages.go and to ownForm in pkg/object/proto.go.
+//  3. Add a module next to the newest test/tools/kubernetes-*, and move storage.go there.
+//     Set KubeVersion and KubeReleases in test/harness, and run make -C test apiserver
+//     storage.
+//  4. Drop the oldest release: move test/apiserver/go.mod to the next release. Update the
+//     versions in .ci/run, the Makefile and docs/compatibility.md.
 package main
 
 import (
