@@ -84,7 +84,7 @@ func NewS3(opt S3Options) (*S3, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
 	}
-	s := &S3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"), cached: new(atomic.Pointer[cachedClient])}
+	s := &S3{bucket: u.Host, prefix: path.Clean("/" + u.Path)[1:], cached: new(atomic.Pointer[cachedClient])}
 	if s.sse, err = parseSSE(opt.SSE); err != nil {
 		return nil, err
 	}

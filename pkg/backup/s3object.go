@@ -3,11 +3,14 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -17,6 +20,8 @@ import (
 // clientLifetime is how long the calls in this file reuse credentials. They are too frequent to
 // ask a metadata service each time.
 const clientLifetime = 5 * time.Minute
+
+var errNotS3 = errors.New("the response is not from S3: check the endpoint and any proxy in front of it")
 
 type cachedClient struct {
 	*minio.Client
@@ -37,10 +42,15 @@ func (s *S3) call(ctx context.Context, what string, f func(*minio.Client) error)
 	err := f(c.Client)
 	switch response := minio.ToErrorResponse(err); {
 	case err == nil:
+	case response.StatusCode == http.StatusNotFound && response.XMLName.Local == "": // minio has made up the code
+		err = errNotS3
 	case response.Code == "NoSuchKey":
 		err = fs.ErrNotExist
 	case response.StatusCode == http.StatusPreconditionFailed:
 		err = fs.ErrExist
+	case errors.Is(err, fs.ErrNotExist): // minio reads the credentials for each request; their file is not the object
+		err = fmt.Errorf("read the credentials: %s", err.Error())
+		fallthrough
 	default:
 		s.cached.Store(nil)
 	}
@@ -62,17 +72,35 @@ func (s *S3) Create(ctx context.Context, name string, data []byte) error {
 // Get returns an object. The error is fs.ErrNotExist if the bucket exists and the object does not.
 func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
 	var data bytes.Buffer
-	err := s.call(ctx, "read "+name, func(c *minio.Client) error {
-		body, info, _, err := minio.Core{Client: c}.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
-		if err != nil {
-			return err
+	err := s.call(ctx, "read "+name, func(c *minio.Client) (err error) {
+		for range s3Tries { // minio repeats a request, but not a download that breaks off
+			body, info, _, getErr := minio.Core{Client: c}.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
+			if getErr != nil {
+				return getErr
+			}
+			data.Reset()
+			data.Grow(int(min(max(info.Size, 0), 16<<20)) + bytes.MinRead)
+			_, err = io.Copy(&data, body)
+			_ = body.Close() // only read
+			if strings.HasPrefix(info.ContentType, "text/html") && bytes.HasPrefix(bytes.TrimSpace(data.Bytes()), []byte("<")) {
+				return errNotS3
+			}
+			if err == nil {
+				break
+			}
 		}
-		defer body.Close()
-		data.Grow(int(min(max(info.Size, 0), 16<<20)) + bytes.MinRead)
-		_, err = io.Copy(&data, body)
 		return err
 	})
+	if errors.Is(err, errNotS3) && s.lacks(ctx, name) { // some proxies replace every error page
+		err = s.explain("read "+name, fs.ErrNotExist)
+	}
 	return data.Bytes(), err
+}
+
+// lacks reports whether a listing shows that an object does not exist.
+func (s *S3) lacks(ctx context.Context, name string) bool {
+	names, err := s.List(ctx, name)
+	return err == nil && !slices.Contains(names, name)
 }
 
 // Sizes returns the size of each object by name, without those in subdirectories.
@@ -96,6 +124,13 @@ func (s *S3) Delete(ctx context.Context, name string) error {
 	return s.call(ctx, "remove "+name, func(c *minio.Client) error {
 		return c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{})
 	})
+}
+
+// IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.
+func IsFull(err error) bool {
+	var response minio.ErrorResponse
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		errors.As(err, &response) && (response.StatusCode == http.StatusInsufficientStorage || strings.HasSuffix(response.Code, "QuotaExceeded"))
 }
 
 func (s *S3) putOptions() minio.PutObjectOptions {

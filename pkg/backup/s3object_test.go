@@ -1,0 +1,101 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+)
+
+func TestS3UnreadableIsNotMissing(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	if err := place.Create(t.Context(), "a", []byte("content")); err != nil {
+		t.Fatal(err)
+	}
+	page := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Last-Modified", "Fri, 25 Dec 2026 10:00:00 GMT")
+		_, _ = io.WriteString(w, "<html><body>Back soon</body></html>")
+	}
+	for _, proxy := range []http.HandlerFunc{http.NotFound, page} {
+		for _, lists := range []bool{false, true} {
+			s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+				if lists && r.URL.Query().Has("list-type") {
+					return false
+				}
+				proxy(w, r)
+				return true
+			})
+			if _, err := place.Get(t.Context(), "a"); !errors.Is(err, errNotS3) {
+				t.Errorf("an object that exists: %v", err)
+			}
+			if _, err := place.Get(t.Context(), "b"); errors.Is(err, fs.ErrNotExist) != lists {
+				t.Errorf("a missing object, with listings %t: %v", lists, err)
+			}
+		}
+	}
+}
+
+func TestS3MissingCredentialsAreNoMissingObject(t *testing.T) {
+	place, file := newStorage(t, false).place(t, S3Options{}), filepath.Join(t.TempDir(), "credentials")
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	t.Setenv("AWS_PROFILE", "")
+	t.Setenv("AWS_CONFIG_FILE", file+".none")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
+	text := "[default]\naws_access_key_id=" + accessKey + "\naws_secret_access_key=" + secretKey
+	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), place.Create(t.Context(), "a", []byte("a")), os.Remove(file)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := place.Get(t.Context(), "a"); err == nil || errors.Is(err, fs.ErrNotExist) {
+		t.Error(err)
+	}
+}
+
+func TestS3BrokenDownloadIsRepeated(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	if err := place.Create(t.Context(), "a", []byte("content")); err != nil {
+		t.Fatal(err)
+	}
+	var cut atomic.Bool
+	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+		if cut.Swap(true) {
+			return false
+		}
+		w.Header().Set("Last-Modified", "Fri, 25 Dec 2026 10:00:00 GMT")
+		w.Header().Set("Content-Length", "7")
+		_, _ = io.WriteString(w, "con")
+		return true
+	})
+	if data, err := place.Get(t.Context(), "a"); err != nil || string(data) != "content" {
+		t.Errorf("%q, %v", data, err)
+	}
+}
+
+func TestS3ListsWhereItWrites(t *testing.T) {
+	s := newStorage(t, false)
+	for _, prefix := range []string{"/a//b", "/c/./d/", "/."} {
+		place := s.place(t, S3Options{URL: S3Scheme + bucket + prefix})
+		if err := place.Create(t.Context(), "x", []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		if sizes, err := place.Sizes(t.Context()); err != nil || sizes["x"] != 1 {
+			t.Errorf("%s: %v, %v", prefix, sizes, err)
+		}
+	}
+}
+
+func TestS3IsFull(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	for code, full := range map[string]bool{"XMinioAdminBucketQuotaExceeded": true, "QuotaExceeded": true, "AccessDenied": false} {
+		s.setFault(func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, code); return true })
+		if err := place.Create(t.Context(), "a", []byte("a")); IsFull(err) != full {
+			t.Errorf("%s: %v", code, err)
+		}
+	}
+}
