@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,8 @@ type Backups struct {
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.
 func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (found Backups, err error) {
 	isS3 := strings.HasPrefix(location, backup.S3Scheme)
-	if isS3 && strings.HasSuffix(strings.TrimSuffix(location, agekey.Suffix), ".db") {
+	name := strings.TrimSuffix(path.Base(location), agekey.Suffix)
+	if _, _, _, scheduled := backup.ParseName(name); isS3 && scheduled {
 		return found, nil
 	}
 	if !isS3 {
@@ -41,6 +43,9 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 		defer Location{Kind: KindS3, Address: location}.StartWait(ctx).End()
 	}
 	sizes, err := bucket.Sizes(ctx)
+	if isS3 && len(sizes) == 0 && strings.HasSuffix(name, ".db") { // an object, which may be readable without a listing
+		return found, nil
+	}
 	if err != nil {
 		return found, fmt.Errorf("%w: %w", ErrUnlisted, err)
 	}

@@ -27,7 +27,7 @@ func TestFromS3(t *testing.T) {
 	storage := s3mem.New()
 	must(t, storage.CreateBucket("backups"))
 	const name = "keelson-00000000000000aa-2-20260102T060000Z.db"
-	for name, content := range map[string][]byte{"production/a.db": backup, "cut.db": backup[:len(backup)/2], "plain/db": backup[:len(backup)-sha256.Size], "hourly/" + name: backup, "hourly/keelson.try": nil} {
+	for name, content := range map[string][]byte{"production/a.db": backup, "cut.db": backup[:len(backup)/2], "plain/db": backup[:len(backup)-sha256.Size], "hourly/" + name: backup, "hourly/keelson.try": nil, "state.db/" + name: backup} {
 		_, err := storage.PutObject("backups", name, map[string]string{"Last-Modified": "Mon, 02 Jan 2006 15:04:05 GMT"}, bytes.NewReader(content), int64(len(content)), nil)
 		must(t, err)
 	}
@@ -47,6 +47,7 @@ func TestFromS3(t *testing.T) {
 		{exitOK, "log cm -n shop --from=s3://backups/hourly", "configmap/a -n shop"},
 		{exitOK, "log cm -n shop --from=s3://backups/hourly/keelson-*.db --from=s3://backups/production/a.db", "configmap/a -n shop"},
 		{exitOK, "snapshot restore s3://backups/production/a.db --data-dir=data", "restored s3://backups/production/a.db into "},
+		{exitOK, "snapshot restore s3://backups/state.db --data-dir=data", "restored s3://backups/state.db/" + name},
 		{exitFailed, "snapshot restore s3://backups/cut.db --data-dir=data", "nothing was changed"},
 		{exitFailed, "snapshot restore s3://backups/plain/db --data-dir=data", "the file has no checksum"},
 		{exitUsage, "export --from=s3://backups/production/a.db --to=s3://backups/b.db", "export cannot write to"},
