@@ -232,6 +232,9 @@ func (s *shipping) start(g *generation) {
 	}
 	host, _ := os.Hostname()
 	opt.Server = set.Name + " on " + cmp.Or(host, "an unknown host")
+	if set.Backup.IdentityFile != "" && set.backupKeys.Encrypts() && !set.backupKeys.CanDecrypt() {
+		b.log.Warn("--backup-identity-file has no private key for --backup-encrypt-to, so it cannot restore what is shipped now")
+	}
 	switch bucket := opt.Bucket.(type) {
 	case *backup.S3:
 		if !bucket.Secure() && !set.backupKeys.Encrypts() {
