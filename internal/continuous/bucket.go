@@ -137,18 +137,29 @@ func (d Directory) Get(ctx context.Context, name string) ([]byte, error) {
 
 // Sizes implements Bucket. A missing directory is an error: its volume may not be mounted.
 func (d Directory) Sizes(context.Context) (map[string]int64, error) {
-	entries, err := os.ReadDir(string(d))
-	sizes := make(map[string]int64, len(entries))
-	for _, e := range entries {
-		switch info, err := os.Stat(filepath.Join(string(d), e.Name())); {
-		case errors.Is(err, fs.ErrNotExist): // deleted meanwhile
-		case err != nil:
-			return nil, err
-		case info.Mode().IsRegular():
-			sizes[e.Name()] = info.Size()
+	return fileSizes(string(d), os.Stat)
+}
+
+// fileSizes lists dir again if a file vanishes meanwhile. Its replacement was stored first, but
+// perhaps after the names were read, and a chain without both would seem to end early.
+func fileSizes(dir string, stat func(string) (fs.FileInfo, error)) (map[string]int64, error) {
+	for try := 1; ; try++ {
+		entries, err := os.ReadDir(dir)
+		sizes, vanished := make(map[string]int64, len(entries)), false
+		for _, e := range entries {
+			switch info, err := stat(filepath.Join(dir, e.Name())); {
+			case errors.Is(err, fs.ErrNotExist):
+				vanished = true
+			case err != nil:
+				return nil, err
+			case info.Mode().IsRegular():
+				sizes[e.Name()] = info.Size()
+			}
+		}
+		if err != nil || !vanished || try == 3 {
+			return sizes, err
 		}
 	}
-	return sizes, err
 }
 
 // Delete implements Bucket.
