@@ -39,6 +39,7 @@ func (n *node) hurry(gone uint64) {
 // tickOnce is called by the loop once in a heartbeat interval.
 func (n *node) tickOnce() {
 	n.sayFarewell()
+	n.watchStall()
 	if n.starts || n.tickWitness() { // else raft would campaign, too early
 		return
 	}

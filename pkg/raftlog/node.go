@@ -59,6 +59,7 @@ type node struct {
 	unasked  []byte          // see askRaft
 	campaign campaign        // see hurry
 	farewell *farewell       // see leave
+	stall    stall           // see watchStall
 	halted   error           // ends the loop
 
 	// What the loop lets others know.
