@@ -58,6 +58,8 @@ type Shipper struct {
 	Options
 	local bool // the bucket is a directory, which a mount can replace at any time
 
+	standbyPause time.Duration // between the checks of watchLeader
+
 	progress   atomic.Pointer[progress] // timeline 0 before the first attach
 	wanted     atomic.Int64             // a position that the keeper waits for
 	restorable atomic.Int64             // the newest timeline known to have a full copy
@@ -87,6 +89,7 @@ func NewShipper(opt Options) *Shipper {
 	_, local := opt.Bucket.(Directory)
 	opt.Bucket = counted{opt.Bucket, opt.Metrics}
 	s := &Shipper{Options: opt, local: local, audited: time.Now(), keep: make(chan struct{}, 1)}
+	s.standbyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
 	s.progress.Store(&progress{next: make(chan struct{})})
 	return s
 }
@@ -118,6 +121,9 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 	defer keeping.Wait()
 	defer cancel()
 	keeping.Go(func() { (&keeper{Shipper: s}).run(ctx) })
+	if s.Shared {
+		keeping.Go(func() { s.watchLeader(ctx) })
+	}
 	tick := min(s.Interval, time.Second)
 	var logged time.Time
 	for failures, final, woken := 0, false, false; ; {

@@ -4,7 +4,42 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
+
+// watchLeader logs an error while another server leads and changes do not reach the backup. That
+// server may lack the flag, or have another location, and then cannot know that it should ship here.
+func (s *Shipper) watchLeader(ctx context.Context) {
+	for shipped := eventlog.Position(0); ; {
+		due := s.Store.Position()
+		select {
+		case <-time.After(s.standbyPause):
+		case <-ctx.Done():
+			return
+		}
+		leads, err := s.Leads()
+		if leads || err != nil || shipped >= due {
+			continue
+		}
+		if shipped, err = (&Backup{bucket: s.Bucket}).shipped(ctx); shipped < due && ctx.Err() == nil {
+			log := s.Log
+			if err != nil {
+				log = log.WithError(err)
+			}
+			log.Error("changes do not reach the continuous backup: give every server the same --continuous-backup, and run keelson status")
+		}
+	}
+}
+
+// shipped lists the backup, and returns the end of its newest timeline.
+func (b *Backup) shipped(ctx context.Context) (eventlog.Position, error) {
+	if err := b.list(ctx); err != nil || b.newest() == nil {
+		return 0, err
+	}
+	newest, err := b.describe(ctx, b.newest())
+	return newest.tip.End.Position, err
+}
 
 // finishStandby reports whether the backup has the urgent changes of a stopping server that does
 // not lead. The leader may have stopped first, and a successor takes seconds. So if nobody ships
@@ -17,11 +52,8 @@ func (s *Shipper) finishStandby(ctx context.Context) bool {
 	b, err := &Backup{bucket: s.Bucket}, error(nil)
 	tick := min(s.Interval, time.Second) / 2
 	for try := 0; ctx.Err() == nil; try++ {
-		var newest Timeline
-		if err = b.list(ctx); err == nil && b.newest() != nil {
-			newest, err = b.describe(ctx, b.newest())
-		}
-		shipped := newest.tip.End.Position
+		var shipped eventlog.Position
+		shipped, err = b.shipped(ctx)
 		if urgent, _ := s.Tap.pending(shipped); err == nil && (shipped >= head || !urgent) {
 			return true
 		}

@@ -1,6 +1,17 @@
 package continuous
 
-import "testing"
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
 
 // stopStandby stops a server that has the same log and never leads.
 func (s *server) stopStandby(bucket Bucket) (complete bool) {
@@ -40,4 +51,34 @@ func TestStandbyShipsWhatNobodyElseDoes(t *testing.T) {
 	s.sync()
 	s.expect(Query{}, s.live())
 	s.expectReasons(reasonFirst)
+}
+
+func TestStandbyReportsIdleLeader(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, newMemBucket(), "a")
+	// watch runs a standby for many checks.
+	watch := func() (complains bool) {
+		logger, hook := test.NewNullLogger()
+		var checks atomic.Int64
+		opt := s.Options
+		opt.Metrics, opt.Shared, opt.Log, opt.Interval = NewMetrics(), true, logrus.NewEntry(logger), time.Hour
+		opt.Leads = func() (bool, error) { checks.Add(1); return false, nil }
+		standby := NewShipper(opt)
+		standby.standbyPause = time.Millisecond
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan bool)
+		go func() { done <- standby.Run(ctx, nil) }()
+		testaid.Eventually(t, "the standby checks", func() bool { return checks.Load() > 50 })
+		cancel()
+		<-done
+		return hook.LastEntry() != nil && strings.Contains(hook.LastEntry().Message, "the same --continuous-backup")
+	}
+	for _, key := range []string{"without a backup", "after the leader has stopped shipping"} {
+		if s.put(key, ""); !watch() {
+			t.Errorf("no error %s", key)
+		}
+		if s.sync(); watch() {
+			t.Error("an error although the leader has shipped everything")
+		}
+	}
 }
