@@ -82,6 +82,7 @@ func (r *Report) judgeCluster() {
 		}
 	}
 	r.judgeTokens()
+	r.judgeFormation()
 	if r.judgeWitness() {
 		return
 	}
@@ -101,6 +102,21 @@ func (r *Report) judgeCluster() {
 	default:
 		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
 			"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the peer URLs of all others.")
+	}
+}
+
+// judgeFormation finds a rival cluster, and members that are missing from the list.
+func (r *Report) judgeFormation() {
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Rival != "" }); i >= 0 {
+		n := &r.Nodes[i]
+		r.add("rival", n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
+			"Stop the cluster that is not wanted, and keep its data directories. If both are wanted, correct --join or the other cluster's members.")
+	}
+	// A member list that is not confirmed may be incomplete.
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {
+		n := &r.Nodes[i]
+		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
+			"Start the missing nodes, or see their logs. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 }
 
@@ -297,11 +313,16 @@ func (r *Report) judgeContinuous() {
 		return
 	}
 	const code, next = "continuous-backup", `Fix the cause that "the continuous backup fails" names in the log. If it has no such line, wait for the upload.`
+	lacks := slices.IndexFunc(r.Nodes, func(o Node) bool { return o.State == Up && o.Complete && o.Continuous == nil })
+	if lacks >= 0 {
+		o := &r.Nodes[lacks]
+		r.add(code, o, o.Label()+" has no --continuous-backup, so nothing is shipped while it is the leader or lessor.", "Restart it with the same --continuous-backup as "+n.Label()+".")
+	}
 	switch c := n.Continuous; {
 	case c.Conflict:
 		r.add(code, n, "Nothing is backed up: the continuous backup belongs to other data, or needs encryption.",
 			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")
-	case !c.Active && r.Serving():
+	case !c.Active && r.Serving() && lacks < 0:
 		r.add(code, nil, "No server ships the continuous backup.", "Give every server the same --continuous-backup. After a start or a failover, wait a few seconds.")
 	case !c.Active:
 	case !c.Restorable:

@@ -46,7 +46,8 @@ func TestJudge(t *testing.T) {
 		{func(a, b *Node) {
 			a.Backup, b.Backup = &Backup{Last: now.Add(-3 * day), Due: now.Add(-2 * day)}, &Backup{Last: now.Add(-day), Due: now.Add(-time.Minute)}
 		}, OK, "Last backup: 24 h ago"},
-		{shipping(Continuous{}), Unhealthy, "No server ships"},
+		{shipping(Continuous{}), Unhealthy, "b has no --continuous-backup"},
+		{shipping(Continuous{Active: true, Restorable: true}), Unhealthy, "b has no --continuous-backup"},
 		{shipping(Continuous{Active: true}), Unhealthy, "no full copy"},
 		{shipping(Continuous{Active: true, Restorable: true, LagSeconds: 600}), Unhealthy, "the last 10 min"},
 		{shipping(Continuous{Active: true, Restorable: true, Checked: now.Add(-3 * day)}), Unhealthy, "No test restore"},
@@ -57,6 +58,16 @@ func TestJudge(t *testing.T) {
 		if text := r.Text(); r.Verdict != c.verdict || !strings.Contains(strings.Join(strings.Fields(text), " "), c.text) || strings.Contains(text, "\x1b") {
 			t.Errorf("the verdict is %s, want %s and %q:\n%s", r.Verdict, c.verdict, c.text, text)
 		}
+	}
+}
+
+func TestNobodyShips(t *testing.T) {
+	r := soundCluster()
+	for i := range r.Nodes {
+		r.Nodes[i].Continuous = new(Continuous)
+	}
+	if r.Judge(); !strings.Contains(r.Text(), "No server ships") {
+		t.Error(r.Text())
 	}
 }
 

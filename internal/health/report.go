@@ -99,6 +99,9 @@ type Node struct {
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
 	Witness      *Witness             `json:"witness,omitempty"`
+
+	ClusterSize int    `json:"cluster_size,omitempty"` // its --cluster-size
+	Rival       string `json:"rival,omitempty"`        // how it knows of a rival cluster
 }
 
 // Disk is the file system of a data directory.

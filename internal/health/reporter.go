@@ -69,10 +69,11 @@ type Reporter struct {
 	NextBackup func(after time.Time) time.Time
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
-	Members  func() []*pb.Member
-	Conn     func(id uint64) *grpc.ClientConn
-	Witness  func(context.Context) witness.State
-	TokenIDs func() []string // nil without TLS between the nodes
+	Members   func() []*pb.Member
+	Conn      func(id uint64) *grpc.ClientConn
+	Witness   func(context.Context) witness.State
+	TokenIDs  func() []string // nil without TLS between the nodes
+	Formation func() (size int, rival string)
 
 	// Only on a shared database.
 	Roster func() driver.Roster
@@ -110,6 +111,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	}
 	if p.TokenIDs != nil {
 		self.TokenIDs = p.TokenIDs()
+	}
+	if p.Formation != nil {
+		self.ClusterSize, self.Rival = p.Formation()
 	}
 	self.TimeRead(reading, p.Fence)
 	metrics, err := p.read(&self)

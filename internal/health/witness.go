@@ -106,7 +106,10 @@ func (r *Report) judgeNoLeader() {
 
 func (r *Report) judgeMissingWitness() {
 	const text, next = "The witness has not been added, so the cluster stops when either node fails", "Run both nodes with the same --witness and with access to it. It is then added within seconds."
-	if n := r.withWitness(func(w *Witness) bool { return w.Error != "" }); n != nil {
+	if n := r.withWitness(func(w *Witness) bool { return w.Error != "" }); n != nil && r.count((*Node).Votes) == 1 {
+		r.add("no-witness", n, fmt.Sprintf("%s cannot use its --witness, so a second node would add no failover: %s.", n.Label(), n.Witness.Error),
+			"Give it access to "+n.Witness.Location+", or restart it with another --witness.")
+	} else if n != nil {
 		r.add("no-witness", nil, text+": "+n.Witness.Error+".", next)
 	} else if r.withWitness(func(*Witness) bool { return true }) != nil {
 		r.add("no-witness", nil, text+".", next)

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -54,10 +55,33 @@ type storage struct {
 // Open returns the bucket at a directory or an s3:// URL, without accessing it. Its calls return
 // when their context ends, and fail unless the storage has just been seen to refuse a second create.
 // After a failed write, reads also fail until the storage accepts a new object.
-func Open(location string) Bucket {
+func Open(location string) Bucket { return open(location) }
+
+func open(location string) *storage {
 	s := &storage{calls: make(chan struct{}, maxCalls)}
 	s.bucket, s.err = continuous.NewBucket(location, continuous.S3FromEnvironment())
 	return s
+}
+
+// Probe returns why a bucket from Open cannot hold a witness, or nil.
+func Probe(ctx context.Context, b Bucket) error {
+	_, err := b.Get(ctx, "keelson-probe") // the check before each call creates it
+	return err
+}
+
+// Used reports whether location has a record of any cluster.
+func Used(ctx context.Context, location string) (bool, error) {
+	s := open(location)
+	found, err := s.call(ctx, func() ([]byte, error) {
+		sizes, err := s.bucket.Sizes(ctx)
+		for name := range sizes {
+			if strings.HasPrefix(name, "witness-") {
+				return []byte(name), nil
+			}
+		}
+		return nil, err
+	})
+	return found != nil, err
 }
 
 // Create implements Bucket.

@@ -11,8 +11,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// rivalPause is the time between the checks of watchRivals.
-const rivalPause = 5 * time.Second
+// The time between the checks of watchRivals, which are rare in a cluster that is complete.
+const (
+	rivalPause     = 5 * time.Second
+	rareRivalPause = time.Minute
+)
 
 // joinHandlers are a member's side of --join.
 func (n *Node) joinHandlers() map[string]func(context.Context, profile) (profile, error) {
@@ -118,27 +121,26 @@ func (n *Node) becomeVoter(ctx context.Context) {
 // watchRivals notices that --join leads to another cluster, as when the flag was forgotten at the
 // first start. A node that has never had other members then stops, unless the other cluster may be the
 // mistake: with --cluster-size, a node that has writes was not told to give way. Any other node only
-// logs an error.
+// reports it.
 func (n *Node) watchRivals(ctx context.Context) error {
 	for {
-		own := n.profile()
-		for _, p := range n.survey(ctx, addresses(n.set.Join), profile{}).members {
-			if !p.otherCluster(own) {
-				continue
+		own, found := n.profile(), n.survey(ctx, addresses(n.set.Join), profile{}).members
+		pause := rivalPause
+		switch at := slices.IndexFunc(found, own.otherCluster); {
+		case at < 0:
+			n.rival.Store(nil)
+			if !n.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
+				pause = rareRivalPause
 			}
-			if n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)) {
-				return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", n.errOwnData(), p)
-			}
-			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", p)
-			return nil
+		case n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)):
+			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", n.errOwnData(), found[at])
+		case n.rival.Swap(&found[at]) == nil:
+			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(rivalPause):
-		}
-		if !n.alwaysAlone() && n.WaitsFor() == "" {
-			return nil
+		case <-time.After(pause):
 		}
 	}
 }

@@ -164,6 +164,9 @@ func (n *Node) findCluster(ctx context.Context) error {
 	}
 	return n.retry(ctx, func() error {
 		if first && !c.called(ctx, firstNodePause-time.Since(began)) {
+			if err := n.checkWitnessUnused(ctx); err != nil {
+				return err
+			}
 			return n.identify(ctx)
 		}
 		s := n.survey(ctx, slices.Concat(targets, c.knownCallers()), c.self)

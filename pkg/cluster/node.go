@@ -74,6 +74,9 @@ type Node struct {
 	founded  time.Time    // when this process began with an empty data directory; else zero
 	strayLog atomic.Int64 // when a node of another cluster was last logged, in Unix seconds
 
+	strayAt atomic.Pointer[time.Time] // when such a node last called
+	rival   atomic.Pointer[profile]   // a node of another cluster that answers at --join
+
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
 	uncompared atomic.Int64 // how often a node's data could not be compared
@@ -136,7 +139,10 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 			return nil, fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
 		}
 	}
-	steps := []func(context.Context) error{n.identify, n.adoptClusterID, n.listen}
+	awaitWitness := func(ctx context.Context) error {
+		return n.retry(ctx, func() error { return n.checkWitnessUnused(ctx) })
+	}
+	steps := []func(context.Context) error{awaitWitness, n.identify, n.adoptClusterID, n.listen}
 	if !set.known && set.automatic {
 		steps = []func(context.Context) error{n.listen, n.findCluster, n.adoptClusterID}
 	}

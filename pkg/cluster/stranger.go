@@ -15,13 +15,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/witness"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 const (
 	// claimedFile, in the data directory, keeps a supervisor from restarting a node that
-	// claimed has stopped.
+	// giveWay has stopped.
 	claimedFile = "raft/claimed"
 
 	// foundingTime is how long a cluster of one that began empty is not yet established.
@@ -74,8 +75,7 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 		return nil // the handler refuses it, and says why
 	}
 	if err == nil && known {
-		failed(fmt.Errorf(`%w: node %x takes this node for a member of its cluster, but this data directory has never had other members, so it is new or an old copy: check --data-dir, and that its disk is mounted. If the data is lost, see "A damaged node" in docs/cluster.md. To begin a new cluster here on purpose, stop the old nodes first`,
-			driver.ErrConfig, from))
+		failed(n.giveWay(fmt.Sprintf("node %x takes this node for a member of its cluster, but this node has never had other members", from)))
 	}
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
 }
@@ -83,7 +83,8 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 // claimed handles a call from a node of another cluster. Either this node has lost its data
 // and founded a cluster at its old address, or the caller is a stray. A stray must not stop
 // an established cluster. So the result, with which the node stops, is nil unless the node
-// has no writes, or has only just begun empty and the caller's cluster has been running.
+// has no writes, or the caller's cluster has been running and either shares this node's
+// token, which no stray does, or this node has only just begun empty.
 func (n *Node) claimed(ctx context.Context, unwritten bool) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	cluster := md.Get(headerCluster)
@@ -92,13 +93,19 @@ func (n *Node) claimed(ctx context.Context, unwritten bool) error {
 	}
 	what := fmt.Sprintf("a node of cluster %.16s takes this node for one of its members, but this node has founded a cluster of its own", cluster[0])
 	young := !n.founded.IsZero() && time.Since(n.founded) < foundingTime
-	if unwritten || young && len(md.Get(headerOrigin)) > 0 {
-		return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, claimedFile), []byte(what)))
+	if unwritten || (young || n.set.TokenFile != "") && len(md.Get(headerOrigin)) > 0 {
+		return n.giveWay(what)
 	}
+	n.strayAt.Store(new(time.Now()))
 	if now, last := time.Now().Unix(), n.strayLog.Load(); now-last >= 60 && n.strayLog.CompareAndSwap(last, now) {
 		n.log.Errorf("%s, and keeps serving it. If this node belongs to the other cluster, stop it now: its writes never reach that cluster. Then %s. Otherwise stop the other cluster's nodes, or remove this address from their members", what, wayBack)
 	}
 	return nil
+}
+
+// giveWay returns the error with which the node stops, and refuses later starts.
+func (n *Node) giveWay(what string) error {
+	return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, claimedFile), []byte(what)))
 }
 
 func (n *Node) errClaimed(what string) error {
@@ -106,7 +113,7 @@ func (n *Node) errClaimed(what string) error {
 		driver.ErrConfig, what, n.dir, wayBack, filepath.Join(n.dir, claimedFile))
 }
 
-// checkClaimed refuses a start after claimed has stopped the node, and notes an empty start.
+// checkClaimed refuses a start after giveWay has stopped the node, and notes an empty start.
 func (n *Node) checkClaimed() error {
 	if what, err := os.ReadFile(filepath.Join(n.dir, claimedFile)); err == nil {
 		return n.errClaimed(string(what))
@@ -115,6 +122,37 @@ func (n *Node) checkClaimed() error {
 		n.founded = time.Now()
 	}
 	return nil
+}
+
+// checkWitnessUnused returns why a node must not found a cluster of one yet. If it is empty, records
+// at --witness show that it has lost its data, even while its peer is down.
+func (n *Node) checkWitnessUnused(ctx context.Context) error {
+	if n.set.known || len(n.set.members) != 1 || !n.set.namesWitness() {
+		return nil
+	}
+	if hasData, err := n.hasData(ctx); hasData || err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
+	defer cancel()
+	switch used, err := witness.Used(ctx, n.set.Witness); {
+	case err != nil:
+		return fmt.Errorf("this node is empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
+	case used:
+		return fmt.Errorf("this node is empty, but --witness %s has the records of a cluster: check --data-dir, and that its disk is mounted. "+
+			"If the data is lost, start the other node, and name it in this node's --join. To create a new cluster, set --witness to an empty location", n.set.Witness)
+	}
+	return nil
+}
+
+// Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.
+func (n *Node) Formation() (size int, rival string) {
+	if found := n.rival.Load(); found != nil {
+		rival = "its --join leads to " + found.String()
+	} else if at := n.strayAt.Load(); at != nil && time.Since(*at) < 2*rivalPause {
+		rival = "that cluster counts it as a member"
+	}
+	return n.set.ClusterSize, rival
 }
 
 // alwaysAlone reports whether this node is the only member that its cluster has ever had.

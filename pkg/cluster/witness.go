@@ -47,6 +47,7 @@ type witnessKeeper struct {
 
 	// The following belong to keepWitness.
 	checked   uint64         // the witness that this process has read
+	probed    bool           // as the only member, this process has tested --witness
 	candidate witness.Member // created, and not added yet; attempts reuse it
 }
 
@@ -152,6 +153,12 @@ func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witnes
 	lost := errors.Is(state.Err, witness.ErrMissing) || errors.Is(state.Err, witness.ErrDamaged)
 	switch {
 	case len(log.Members().Members) == 1:
+		if !n.witness.probed && state.ID == 0 {
+			n.witness.probed = true
+			if err := n.probeWitness(ctx); err != nil {
+				n.log.WithError(err).WithField("witness", want).Warn("cannot use --witness: until that is fixed, a second node adds no failover")
+			}
+		}
 		return log.RemoveWitness(ctx)
 	case len(voters) != 2 || want == "" || want == cmp.Or(state.Location, witness.None) && !lost:
 		return nil
@@ -233,12 +240,21 @@ func (n witnessMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (n *Node) wantsWitness() bool {
-	return n.set.Witness != "" && n.set.Witness != witness.None && len(n.voters()) == 2
+func (c *settings) namesWitness() bool { return c.Witness != "" && c.Witness != witness.None }
+
+func (n *Node) wantsWitness() bool { return n.set.namesWitness() && len(n.voters()) == 2 }
+
+// probeWitness tests the storage at --witness, if there is one, before the cluster needs it.
+func (n *Node) probeWitness(ctx context.Context) error {
+	if !n.set.namesWitness() {
+		return nil
+	}
+	return witness.Probe(ctx, n.witness.bucket())
 }
 
 // CheckWitness reads the witness's record, for keelson status. If the cluster lacks the witness
-// that this node asks for, the result has its location and no ID.
+// that this node asks for, the result has its location and no ID. A lone node reports only a
+// witness that it could not use.
 func (n *Node) CheckWitness(ctx context.Context) witness.State {
 	s := n.newest().WitnessState(ctx, true)
 	s.OwnDisk = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
@@ -246,6 +262,10 @@ func (n *Node) CheckWitness(ctx context.Context) witness.State {
 		s.Location = n.set.Witness
 		if problem := n.witness.problem.Load(); problem != nil {
 			s.Err = errors.New(*problem)
+		}
+	} else if s.ID == 0 && len(n.voters()) == 1 {
+		if s.Err = n.probeWitness(ctx); s.Err != nil {
+			s.Location = n.set.Witness
 		}
 	}
 	return s

@@ -13,6 +13,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -147,6 +148,10 @@ func TestEmptyFounder(t *testing.T) {
 	noError(t, os.Remove(regexp.MustCompile(`delete (\S+)$`).FindStringSubmatch(refusal)[1]))
 	s, hook := start(t, cfg)
 	awaitLine(t, hook, "keeps serving it")
+	testaid.Eventually(t, "the status shows the rival", func() bool {
+		report, _ := s.reporter.Report(t.Context(), true, "")
+		return strings.Contains(string(report), "counts it as a member")
+	})
 	kept := clusterNode{s, clientOf(t, s)}
 	kept.hasAll(t, 1, "astray")
 	closeNodes(t, kept)

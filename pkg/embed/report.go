@@ -20,6 +20,7 @@ type (
 	hasPeers  interface {
 		PeerConn(id uint64) *grpc.ClientConn
 		CheckWitness(ctx context.Context) witness.State
+		Formation() (size int, rival string)
 	}
 )
 
@@ -44,7 +45,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
-			p.Conn, p.Witness = n.PeerConn, n.CheckWitness
+			p.Conn, p.Witness, p.Formation = n.PeerConn, n.CheckWitness, n.Formation
 		}
 		if certs := s.peerCerts(); certs != nil {
 			p.TokenIDs = certs.TokenIDs

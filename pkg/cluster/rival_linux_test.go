@@ -1,0 +1,114 @@
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+)
+
+// shows waits until the status has all texts, and returns it. A text that begins with ! must be missing.
+func (m *machine) shows(texts ...string) (status string) {
+	m.t.Helper()
+	p := probe.Prober{Config: remote.Config{Endpoints: m.cfg.ListenClientURLs}, Timeout: 30 * time.Second}
+	testaid.Eventually(m.t, m.ip+" shows "+strings.Join(texts, ", "), func() bool {
+		r, err := p.Report(m.t.Context())
+		status = r.Text()
+		return err == nil && !slices.ContainsFunc(texts, func(text string) bool {
+			text, absent := strings.CutPrefix(text, "!")
+			return regexp.MustCompile(text).MatchString(status) == absent
+		})
+	})
+	return status
+}
+
+// TestWipedFirstNodeWithWitness: a node without --join loses its disk while its peer is down.
+func TestWipedFirstNodeWithWitness(t *testing.T) {
+	t.Parallel()
+	all, share := newMachines(t, 2), filepath.Join(t.TempDir(), "share")
+	a, b := all[0], all[1]
+	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = share, share
+	a.start().waits("does not exist")
+	must(t, os.Mkdir(share, 0o700))
+	a.serves().put("k")
+	b.join(a).start().serves()
+	for {
+		b.shows("can lose 1 node")
+		if a.halt(); strings.Contains(b.shows("is running alone|ran alone last"), "is running alone") {
+			break
+		}
+		a.start() // on a busy machine it had begun to run alone, and could not hand over
+	}
+	b.put("k")
+	b.halt()
+	a.wipe().start().waits("has the records of a cluster")
+	a.join(b).start()
+	b.start()
+	oneCluster("k", a, b)
+
+	// Without a token. Data of its own lets a node start, as does an empty location.
+	b.halt()
+	a.wipe().join().cfg.Cluster.TokenFile = ""
+	a.cfg.Cluster.ListenPeerURLs = []string{strings.Replace(a.url(), "https", "http", 1)}
+	a.start().waits("has the records of a cluster")
+	a.startAlone().put("k")
+	a.start().serves()
+	a.wipe().cfg.Cluster.Witness = t.TempDir()
+	a.start().serves()
+}
+
+// TestWipedFirstNodeGivesWay: without a witness, the node learns of its cluster only when that is back.
+// It then stops for good, however long it has served, and whether or not it has its old IDs.
+func TestWipedFirstNodeGivesWay(t *testing.T) {
+	t.Parallel()
+	for founder, name := range []string{"old IDs", "other IDs"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all := newMachines(t, 2)
+			a, b := all[0], all[1]
+			for _, m := range all { // a node with data does not wait before it founds a cluster
+				m.startAlone().put("k")
+			}
+			all[founder].start().serves()
+			all[1-founder].wipe().join(all[founder]).start()
+			oneCluster("k", all...)
+			b.halt()
+			a.wipe().join().startAlone().put("astray")
+			a.start().serves()
+			b.start()
+			a.refuses("takes this node for")
+			b.halt()
+			a.start().refuses("To keep the new cluster instead")
+			must(t, os.Remove(regexp.MustCompile(`delete (\S+)$`).FindStringSubmatch(a.err.Error())[1]))
+			oneCluster("astray", a.start())
+		})
+	}
+}
+
+func TestStatusOfRivalAndMissingNode(t *testing.T) {
+	t.Parallel()
+	all := newMachines(t, 2)
+	a, b := all[0], all[1]
+	for _, m := range all {
+		m.cfg.Cluster.ClusterSize = 1
+		m.join(m).start().serves().put("k")
+	}
+	a.cfg.Cluster.ClusterSize = 2
+	a.join(a, b).start().serves().shows("has found another cluster", "has 1 member, but .* --cluster-size=2")
+	oneCluster("k", a, b.wipe().join(a).start())
+	a.shows("follower", "!another cluster", "!--cluster-size")
+
+	b.cfg.Cluster.ClusterSize = 3
+	b.start().serves()
+	a.shows("has 2 members, but .* --cluster-size=3")
+	b.cfg.Cluster.ClusterSize = 2
+	b.start().serves()
+	a.shows("follower", "!not serving", "!--cluster-size")
+}
