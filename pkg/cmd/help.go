@@ -59,7 +59,7 @@ const examples = firstExample + `
     --cert-file=server.crt --key-file=server.key \
     --client-cert-auth --trusted-ca-file=ca.crt
 
-  # Join a cluster; its first node has no --join
+  # Join a running cluster; with --cluster-size, new nodes create one
   keelson --listen-peer-urls=https://10.0.0.2:2380 --token-file=token \
     --join=https://10.0.0.1:2380
 

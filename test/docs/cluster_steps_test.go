@@ -17,7 +17,7 @@ func (ms *machines) joinWithToken() {
 	if mode := a.Run("stat -c %a token"); mode != "600\n" {
 		t.Errorf("the token file has the mode %s", mode)
 	}
-	starts := map[*machine]string{}
+	start, starts := page.Take(t, clusterToken, "keelson --listen-peer-urls"), map[*machine]string{}
 	for _, m := range []*machine{a, b, c, d} {
 		if m != a {
 			link(t, a.Path("token"), m.Path("token"))
@@ -27,10 +27,12 @@ func (ms *machines) joinWithToken() {
 		m.Setenv("ETCDCTL_ENDPOINTS", socket)
 		m.Setenv("KEELSON_NAME", m.name)
 		m.Setenv("KEELSON_DATA_DIR", "data")
-		if m != d {
-			starts[m] = page.Take(t, clusterToken, "keelson --listen-peer-urls")
-			m.server = m.Serve(starts[m])
+		if starts[m] = strings.Replace(start, a.address, m.address, 1); m != d {
+			m.server = m.Launch(starts[m])
 		}
+	}
+	for _, m := range []*machine{a, b, c} {
+		m.Ready(m.server)
 	}
 	a.members("a", "b", "c")
 	c.Run("etcdctl put first 1")
@@ -47,7 +49,7 @@ func (ms *machines) joinWithToken() {
 
 	c.server.Kill()
 	a.Run(strings.Replace(page.Take(t, clusterReplace, "keelson member remove"), "<name>", "c", 1))
-	d.Serve(strings.Replace(starts[c], c.address, d.address, 1))
+	d.Serve(starts[d])
 	d.members("a", "b", "d")
 	d.has("first")
 }
