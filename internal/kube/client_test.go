@@ -101,6 +101,7 @@ case "$KUBERNETES_EXEC_INFO" in *'"server":"https'*) echo '{"status":{"token":"'
 		{trusted + ", insecure-skip-tls-verify: false, extensions: [{name: a}]", "token: a", "user:a"},
 		{server, "token: a", "x509"},
 		{"", "token: a", "must be a URL"},
+		{trusted + "}}, {name: c, cluster: {" + trusted, "token: a", `the name "c" appears twice`},
 		{trusted, "token: [", "not a valid kubeconfig"},
 	} {
 		write(t, dir+"/config", config(tt.cluster, tt.user))

@@ -81,6 +81,13 @@ func load(o Options) (*kubeconfig, error) {
 		if err := yaml.Unmarshal(text, &one); err != nil {
 			return nil, fmt.Errorf("%s is not a valid kubeconfig", file) // the parser's message may quote a credential
 		}
+		for _, entries := range [][]entry{one.Clusters, one.Users, one.Contexts} {
+			for i, e := range entries {
+				if slices.ContainsFunc(entries[:i], func(other entry) bool { return other.Name == e.Name }) {
+					return nil, fmt.Errorf("%s is not a valid kubeconfig: the name %q appears twice in one list", file, e.Name)
+				}
+			}
+		}
 		add := func(all *[]entry, entries []entry) {
 			for _, e := range entries {
 				e.file = file

@@ -102,7 +102,7 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
 		cli.Notef(cmd, "%s, so earlier changes are not shown; a backup may have them (--from)", m.first.historyStart())
 	}
-	differing, err := m.differing(ctx, what.selection())
+	differing, err := m.differing(ctx, what)
 	if err != nil || len(differing) == 0 {
 		return 0, err
 	}
@@ -189,10 +189,16 @@ func (m *comparison) resolveRevisions(ctx context.Context) (err error) {
 	return nil
 }
 
-// differing returns the keys whose values differ. It keeps only hashes of the values.
-func (m *comparison) differing(ctx context.Context, s past.Selection) (map[string]bool, error) {
+// differing returns the keys whose values differ. It keeps only hashes of the values. It fails if
+// a named object is on neither side.
+func (m *comparison) differing(ctx context.Context, what targets) (map[string]bool, error) {
+	s, missing := what.selection(), slices.DeleteFunc(slices.Clone(what), func(t target) bool { return t.label == "" })
+	found := func(key []byte) {
+		missing = slices.DeleteFunc(missing, func(t target) bool { return t.matches(key) })
+	}
 	first := make(map[string][sha256.Size]byte)
 	if err := m.first.Live(ctx, s, m.revision[0], func(v *past.Version) error {
+		found(v.Key)
 		first[string(v.Key)] = sha256.Sum256(v.Value)
 		return nil
 	}); err != nil {
@@ -200,6 +206,7 @@ func (m *comparison) differing(ctx context.Context, s past.Selection) (map[strin
 	}
 	differing := make(map[string]bool)
 	err := m.second.Live(ctx, s, m.revision[1], func(v *past.Version) error {
+		found(v.Key)
 		key := string(v.Key)
 		if digest, ok := first[key]; !ok || digest != sha256.Sum256(v.Value) {
 			differing[key] = true
@@ -209,6 +216,9 @@ func (m *comparison) differing(ctx context.Context, s past.Selection) (map[strin
 	})
 	for key := range first { // keys that exist only on the first side
 		differing[key] = true
+	}
+	if err == nil && len(missing) > 0 {
+		err = fmt.Errorf("not found on either side: %s, at revisions %d and %d; keelson log shows whether it was deleted", missing[0].label, m.revision[0], m.revision[1])
 	}
 	return differing, err
 }

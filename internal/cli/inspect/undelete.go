@@ -52,6 +52,7 @@ const undeleteExamples = `  # A namespace that was deleted a moment ago, and fro
 // Reasons to leave an object out, besides those of package manifest.
 const (
 	deletedEarlier = "deleted before their namespace or definition"
+	interruptedRun = "unfinished; a CronJob creates only its next scheduled run"
 	existsAgain    = "exist again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
 )
@@ -59,7 +60,7 @@ const (
 // includeNames maps each reason to the value of --include that overrides it.
 var includeNames = map[string]string{
 	deletedEarlier: "earlier", manifest.Ended: "finished", manifest.Superseded: "history",
-	manifest.Controlled: "controlled", manifest.Momentary: "short-lived",
+	manifest.Controlled: "controlled", interruptedRun: "controlled", manifest.Momentary: "short-lived",
 }
 
 const includeChoices = "earlier, finished, history, controlled, short-lived or all"
@@ -190,6 +191,8 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	made, left := u.Make(e.object)
 	switch {
 	case left != "" && c.earlier: // routine turnover, such as the pods of a rollout
+	case left == manifest.Controlled && e.resource.Kind == "Job":
+		u.skip(interruptedRun, e)
 	case left != "":
 		u.skip(left, e)
 	case earlier:
@@ -243,6 +246,9 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 		if manifest.BuiltinKind(made) == "PersistentVolume" {
 			volumes.restoring(u.current)
 		}
+		if made.IsSecret() && !u.flags.showSecrets {
+			blockMasked(made)
+		}
 		text, err := printableYAML(made)
 		if err != nil {
 			return fmt.Errorf("%s: %w", escape(u.current.key), err)
@@ -265,6 +271,15 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 		return errors.Join(errors.New("the deleted objects exist again; for a past version use --revision or --at (keelson log lists them)"), u.unreadableError())
 	}
 	return u.unreadableError()
+}
+
+// blockMasked makes the API server refuse a Secret that has only masked annotations, as it
+// refuses masked data, which is not base64.
+func blockMasked(secret object.Object) {
+	annotations := slices.Collect(maps.Values(nested.Map(secret.Fields, "metadata", "annotations")))
+	if len(nested.Map(secret.Fields, "data")) == 0 && slices.Contains(annotations, any(masked)) {
+		secret.Fields["data"] = map[string]any{"needs-show-secrets": masked}
+	}
 }
 
 // printed counts the manifests, and those that kubectl cannot restore completely.
@@ -367,7 +382,7 @@ func (u *undeleter) listSkipped(cmd *cobra.Command) {
 			names = append(names, u.skipped[reason][kind]...)
 		}
 		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), reason, strings.Join(names, "\n  "))
-		if name := includeNames[reason]; name != "" {
+		if name := includeNames[reason]; name != "" && !slices.Contains(overrides, name) {
 			overrides = append(overrides, name)
 		}
 	}

@@ -20,7 +20,8 @@ type volume struct {
 
 	// Its claimRef.
 	namespace, claim, uid string
-	hasVersion            bool
+
+	reservation string // the patch that reserves it for that claim
 }
 
 // volumes decides whether a restored claim gets its volume back.
@@ -51,7 +52,7 @@ func (u *undeleter) readVolumes(ctx context.Context) (*volumes, error) {
 	err := each("persistentvolumes", func(e *entry) {
 		spec, ref := nested.Map(e.object.Fields, "spec"), nested.Map(e.object.Fields, "spec", "claimRef")
 		v.byName[e.name] = volume{
-			unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", hasVersion: ref["resourceVersion"] != nil,
+			unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", reservation: restore.Reservation(e.object.Fields),
 			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
 		}
 	})
@@ -76,21 +77,24 @@ func (v *volumes) restoring(e *entry) {
 // has to know about it.
 func (v *volumes) keepsVolume(name string, claim *entry) (keeps bool, note string) {
 	one, exists := v.byName[name]
+	lost := func(why string) (bool, string) {
+		keeps, outcome := restore.Fallback(claim.object.Fields, "volume "+name+" "+why)
+		return keeps, escape("claim " + claim.name + " " + outcome)
+	}
 	switch {
 	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
 		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.name))
 	case one.claim != "" && (one.namespace != claim.namespace || one.claim != claim.name):
-		return false, fmt.Sprintf("volume %s belongs to claim %s now, so claim %s gets a new, empty volume", escape(name), escape(one.namespace+"/"+one.claim), escape(claim.name))
+		return lost("belongs to claim " + one.namespace + "/" + one.claim + " now")
 	case one.uid != "" && v.liveClaims[one.uid]:
 		return true, ""
 	case exists && one.uid == "": // free, or already reserved
 		return true, ""
 	case !one.retained && v.stale:
-		return false, fmt.Sprintf("volume %s is missing or not retained in this source, so claim %s is printed for a new, empty volume; "+
-			"the volume may have changed since: use --apply, which asks the API server", escape(name), escape(claim.name))
+		return lost("is missing or not retained in this source, but may have changed since (use --apply, which asks the API server)")
 	case !one.retained:
-		return false, fmt.Sprintf("volume %s is gone or not retained, so claim %s gets a new, empty volume", escape(name), escape(claim.name))
+		return lost("is gone or not retained")
 	}
 	return true, fmt.Sprintf("volume %s still has the data of claim %s; to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
-		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(restore.Reservation(one.uid, one.hasVersion)))
+		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(one.reservation))
 }

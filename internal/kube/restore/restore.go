@@ -28,7 +28,7 @@ type Object struct {
 	Title    string         // names it in reports
 	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
 	UID      string         // the one it had
-	Owners   []any          // the owner references it had
+	Stored   map[string]any // as it was before its deletion
 	Doomed   bool           // the garbage collector will delete it, if it still has that UID
 	Err      error          // why it cannot be created; the manifest then only names it
 
@@ -126,6 +126,15 @@ func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
 	return nil
 }
 
+// sameAsV1 lists the beta versions, or kinds of them, that have the fields of v1. kube-apiserver
+// keeps storing them after it has stopped serving them, and older releases serve only them.
+var sameAsV1 = []string{
+	"admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicyBinding",
+	"admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicyBinding",
+	"certificates.k8s.io/v1beta1 ClusterTrustBundle", "networking.k8s.io/v1beta1 IPAddress", "networking.k8s.io/v1beta1 ServiceCIDR",
+	"resource.k8s.io/v1beta2", "storage.k8s.io/v1beta1 VolumeAttributesClass", "storagemigration.k8s.io/v1beta1",
+}
+
 // restore creates an object unless it exists, and restores its status.
 func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 	apiVersion := nested.String(o.Manifest, "apiVersion")
@@ -135,6 +144,10 @@ func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 		o.resource, err = r.find(ctx, apiVersion, o.kind())
 		return err
 	})
+	if errors.Is(err, errNotServed) && (slices.Contains(sameAsV1, apiVersion) || slices.Contains(sameAsV1, apiVersion+" "+o.kind())) {
+		o.Manifest["apiVersion"] = group + "/v1"
+		o.resource, err = r.find(ctx, group+"/v1", o.kind())
+	}
 	if defined && r.dryRun && errors.Is(err, errNotServed) {
 		o.created = true
 		r.report(o.Title, "would be created (not validated: its definition does not exist yet)")
@@ -179,6 +192,9 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		r.report(o.Title, "would be created (not validated: its namespace does not exist yet)")
 		return nil
 	}
+	if err := r.awaitAccount(ctx, o); err != nil {
+		return err
+	}
 	var made map[string]any
 	err = retry(ctx, func(err error) bool {
 		return defined && kube.Code(err) == http.StatusNotFound || r.awaitsController(o, err)
@@ -209,6 +225,27 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	}
 	r.did(o, "created")
 	return nil
+}
+
+// awaitAccount makes sure that the ServiceAccount of a token Secret exists, because a controller
+// would delete the Secret otherwise. A new namespace gets its account "default" after a moment.
+func (r *restorer) awaitAccount(ctx context.Context, o *Object) error {
+	if r.dryRun || !o.is("Secret") || o.Manifest["type"] != "kubernetes.io/service-account-token" {
+		return nil
+	}
+	name := nested.String(o.Manifest, "metadata", "annotations", "kubernetes.io/service-account.name")
+	accounts := resource{base: "/api/v1", name: "serviceaccounts", namespaced: true}
+	err := retry(ctx, func(err error) bool { return name == "default" && kube.Code(err) == http.StatusNotFound }, func() error {
+		_, err := r.do(ctx, http.MethodGet, accounts.path(o.namespace(), name), nil)
+		return err
+	})
+	switch kube.Code(err) {
+	case http.StatusNotFound:
+		return fmt.Errorf("its ServiceAccount %s does not exist, so Kubernetes would delete it", name)
+	case http.StatusForbidden: // the user may still create Secrets
+		return nil
+	}
+	return err
 }
 
 // notFoundTexts has, by kind, how the API server refuses an object that refers to a missing one.
@@ -310,7 +347,7 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 	if !o.ours() {
 		return nil
 	}
-	for _, item := range o.Owners {
+	for _, item := range nested.List(o.Stored, "metadata", "ownerReferences") {
 		ref := maps.Clone(nested.Map(item))
 		owner := strings.ToLower(nested.String(ref, "kind")) + "/" + nested.String(ref, "name")
 		if r.dryRun && o.created && r.restored[nested.String(ref, "uid")] {

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,12 +18,37 @@ var errNotReleased = errors.New("is not released yet")
 // Reservation returns a JSON patch that makes a volume forget the UID of its deleted claim
 // but not its name, so that no other claim can bind it. What the caller knows may be stale,
 // so the API server must refuse the patch unless that claim has released the volume.
-func Reservation(uid string, hasVersion bool) string {
-	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":"Released"},{"op":"test","path":"/spec/claimRef/uid","value":%q},{"op":"remove","path":"/spec/claimRef/uid"}`, uid)
-	if hasVersion {
+func Reservation(volume map[string]any) string {
+	ref, phase := nested.Map(volume, "spec", "claimRef"), "Released"
+	if released(volume) {
+		phase = nested.String(volume, "status", "phase")
+	}
+	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":%q},{"op":"test","path":"/spec/claimRef/uid","value":%q},{"op":"remove","path":"/spec/claimRef/uid"}`, phase, nested.String(ref, "uid"))
+	if ref["resourceVersion"] != nil {
 		patch += `,{"op":"remove","path":"/spec/claimRef/resourceVersion"}`
 	}
 	return patch + "]"
+}
+
+// Fallback says what happens to a stored claim that cannot have its volume, for the reason why.
+// If its author chose the volume, it keeps the name: without one, it would bind any free volume.
+func Fallback(claim map[string]any, why string) (keeps bool, outcome string) {
+	has := func(annotation string) bool { return nested.String(claim, "metadata", "annotations", annotation) != "" }
+	provisioned := has("volume.kubernetes.io/storage-provisioner") || has("volume.beta.kubernetes.io/storage-provisioner")
+	matched := has("pv.kubernetes.io/bound-by-controller")
+	source := cmp.Or(nested.String(claim, "spec", "dataSourceRef", "name"), nested.String(claim, "spec", "dataSource", "name"))
+	switch {
+	case !provisioned && !matched && (has("pv.kubernetes.io/bind-completed") || nested.String(claim, "status", "phase") == "Pending"):
+		return true, "stays pending until the volume that it names is available: " + why
+	case source != "":
+		outcome = fmt.Sprintf("gets a new volume with the content of its data source %s, and stays pending if that is gone: %s", source, why)
+	default:
+		outcome = "gets a new, empty volume: " + why
+	}
+	if matched && !provisioned {
+		outcome += "; if a free volume matches, the claim binds that one instead, with any data on it"
+	}
+	return false, outcome
 }
 
 func volumePath(name string) string { return "/api/v1/persistentvolumes/" + url.PathEscape(name) }
@@ -57,8 +83,11 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		default:
 			return r.reserve(ctx, claim, volume)
 		}
-		delete(nested.Map(claim.Manifest, "spec"), "volumeName")
-		r.report(claim.Title, fmt.Sprintf("gets a new, empty volume: %s %s", name, lost))
+		keeps, outcome := Fallback(claim.Stored, name+" "+lost)
+		if !keeps {
+			delete(nested.Map(claim.Manifest, "spec"), "volumeName")
+		}
+		r.report(claim.Title, outcome)
 		return nil
 	})
 }
@@ -101,7 +130,7 @@ func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string
 	if nested.String(ref, "uid") == "" {
 		return nil
 	}
-	patch := json.RawMessage(Reservation(nested.String(ref, "uid"), ref["resourceVersion"] != nil))
+	patch := json.RawMessage(Reservation(volume))
 	if _, err := r.write(ctx, http.MethodPatch, volumePath(name), patch); err != nil {
 		return fmt.Errorf("reserving volume %s: %w", name, err)
 	}
@@ -117,6 +146,9 @@ func retained(volume map[string]any) bool {
 	return nested.String(volume, "spec", "persistentVolumeReclaimPolicy") == "Retain"
 }
 
+// released reports whether the volume's claim is gone. A volume that could not be deleted stays
+// Failed, even after its policy is changed to Retain.
 func released(volume map[string]any) bool {
-	return nested.String(volume, "status", "phase") == "Released"
+	phase := nested.String(volume, "status", "phase")
+	return phase == "Released" || phase == "Failed"
 }

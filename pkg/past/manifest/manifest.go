@@ -236,7 +236,8 @@ func cleanPod(o object.Object, spec map[string]any) {
 	}
 	keep := func(item any) bool {
 		name := nested.String(item, "name")
-		return !strings.HasPrefix(name, "kube-api-access-") || spec["automountServiceAccountToken"] == false
+		return !strings.HasPrefix(name, "kube-api-access-") || spec["automountServiceAccountToken"] == false ||
+			isManaged(o, "f:spec", "f:volumes", `k:{"name":"`+name+`"}`)
 	}
 	filter(spec, "volumes", keep)
 	for _, container := range slices.Concat(nested.List(spec, "containers"), nested.List(spec, "initContainers")) {

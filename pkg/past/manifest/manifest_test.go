@@ -50,6 +50,8 @@ func TestMake(t *testing.T) {
 		{"a slice of a controller", "EndpointSlice", `,"labels":{"endpointslice.kubernetes.io/managed-by":"endpointslice-controller.k8s.io"}`, "", Controlled},
 		{"a pod", "Pod", "", `,"spec":{"nodeName":"n","volumes":[{"name":"kube-api-access-x"},{"name":"v"}],"containers":[{"name":"c","volumeMounts":[{"name":"kube-api-access-x"}]}]}`,
 			`|,"spec":{"volumes":[{"name":"v"}],"containers":[{"name":"c"}]}`},
+		{"a pod with its author's token volume", "Pod", `,"managedFields":[{"fieldsV1":{"f:spec":{"f:volumes":{"k:{\"name\":\"kube-api-access-x\"}":{}}}}}]`,
+			`,"spec":{"volumes":[{"name":"kube-api-access-x"}]}`, `|,"spec":{"volumes":[{"name":"kube-api-access-x"}]}`},
 		{"a pod of a replica set", "Pod", controlledBy("apps/v1", "ReplicaSet"), "", Controlled},
 		{"a replica set of a rollout", "ReplicaSet", controlledBy("argoproj.io/v1", "Rollout"), "", Controlled},
 		{"a deployment of an operator", "Deployment", `,"annotations":{"deployment.kubernetes.io/revision":"3"}` + controlledBy("test.io/v1", "Ship"), "", "|"},
