@@ -1,5 +1,5 @@
-// Package continuous ships the log to a bucket, and reads it back. docs/continuous-backup.md
-// describes the format.
+// Package continuous ships the log to a bucket, and reads it back. FORMAT.md describes the
+// stored objects, and docs/continuous-backup.md is the manual.
 //
 //	store ─▶ Tap (recent batches) ─▶ Shipper ─▶ log objects ─▶ keeper: merges, removes, proves
 //	  └────────── ExportLive ──────▶ keeper ──▶ full copies

@@ -73,7 +73,8 @@ func wholeSteps(fields []string) {
 // String returns the schedule as it was written.
 func (s Schedule) String() string { return s.text }
 
-// Next returns the first time after t.
+// Next returns the first time after t. If daylight saving time skips the scheduled hour, that
+// is an hour later. If the hour repeats, it is due twice.
 func (s Schedule) Next(t time.Time) time.Time { return s.cron.Next(t) }
 
 // unknownZone returns the time zone in TZ if the schedule uses it but Go does not know

@@ -24,7 +24,8 @@ const (
 
 // Inspector shows the rows of a schema, whether they are right or wrong, to code that
 // looks for damage. It sees one state of the data, while instances may run, and changes
-// nothing. It is used by one goroutine.
+// nothing. It is used by one goroutine. A hot standby may cancel its transaction after
+// max_standby_streaming_delay.
 type Inspector struct{ *inspector }
 
 type inspector = sqllog.Inspector

@@ -8,6 +8,7 @@ import (
 
 // The table cluster has the cluster ID in at most one row. It is not a migration: a file
 // without it is from a release that stored no ID, and those releases ignore the table.
+// The row has no checksum, so a flipped bit can change the ID unnoticed. No key is affected.
 const (
 	createCluster   = "CREATE TABLE IF NOT EXISTS cluster (id INTEGER PRIMARY KEY CHECK (id = 1), cluster_id TEXT NOT NULL);"
 	hasCluster      = "SELECT count(*) FROM sqlite_schema WHERE name = 'cluster'"
