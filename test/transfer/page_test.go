@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -129,9 +130,16 @@ func TestMigrationPage(t *testing.T) {
 			}
 			service := w.service
 			prepare(w)
+			const target = "--to=/var/lib/keelson"
+			imports := 0
 			for _, part := range strings.Split(text, "\n### ") {
 				w.env = nil // a new shell
 				for _, command := range commandsOf(part) {
+					if strings.Contains(command, target) { // a section's imports are alternatives, and each needs an empty target
+						if imports++; imports > 1 {
+							command = strings.Replace(command, target, target+strconv.Itoa(imports), 1)
+						}
+					}
 					switch {
 					case command == service:
 					case strings.HasPrefix(command, "keelson --"): // the command of another machine: only its flags are checked
@@ -156,7 +164,7 @@ func TestMigrationStopsAtRefusal(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
 	check(t, err)
 	writes := regexp.MustCompile(`keelson (snapshot save|export .*--to=/|import .*--to=/)`)
-	continues := regexp.MustCompile(`snapshot restore|systemctl start|\bmv `)
+	continues := regexp.MustCompile(`snapshot restore|systemctl (start|enable)|\bmv `)
 	blocks := 0
 	for block := range strings.SplitSeq(string(page), "\n\n") {
 		script := strings.Join(commandsOf(block), "\n")
@@ -191,7 +199,7 @@ func commandsOf(text string) (commands []string) {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, root: harness.TempDir(t), units: map[string]func(){}, after: map[string]func(){}}
 	w.replace = []string{"127.0.0.1:2379", harness.FreeAddress(t)}
-	w.units["start keelson"] = w.keelson
+	w.units["enable --now keelson"] = w.keelson
 	w.mkdir("/run/keelson", "/bin")
 	for name, program := range map[string]string{"keelson": harness.KeelsonBinary(t), "etcdctl": harness.Tool(t, "etcdctl"), "etcdutl": harness.Tool(t, "etcdutl")} {
 		check(t, os.Symlink(program, w.path("/bin/"+name)))
