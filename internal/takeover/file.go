@@ -62,11 +62,8 @@ func openTable(path string) (*table, error) {
 	return &table{db, &sqliteDialect}, nil
 }
 
-// look takes the lock, and returns the state of the table and whether keelson has data.
+// look returns the state of the table and whether keelson has data.
 func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (state tableState, hasData bool, err error) {
-	if err := f.acquire(); err != nil {
-		return 0, false, err
-	}
 	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
 	if err != nil {
 		return 0, false, err
@@ -144,6 +141,9 @@ func (f *file) lost() error {
 
 // Take implements Endpoint.
 func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+	if err := f.acquire(); err != nil {
+		return "", "", err
+	}
 	t, err := openTable(f.path)
 	if err != nil {
 		return "", "", err
@@ -222,6 +222,11 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 	if _, err := os.Stat(filepath.Dir(f.path)); own && err != nil {
 		return "", err
 	}
+	if !opt.DryRun || exists(f.path+lockSuffix) { // a dry run creates no lock file
+		if err := f.acquire(); err != nil {
+			return "", err
+		}
+	}
 	t, err := openTable(f.path)
 	if err != nil {
 		return "", err
@@ -237,6 +242,8 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", refusef(neverTaken)
 	case own && !hasOwn && state == open:
 		return alreadyKines, nil
+	case own && !hasOwn && state == fenced && opt.DryRun:
+		return wouldUnfence, nil
 	case own && !hasOwn && state == fenced:
 		return unfencedOnly, t.unfence(ctx)
 	case own && !hasOwn:
@@ -245,6 +252,11 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", f.conflict("is a database of kine again")
 	case !own && (state != missing || hasOwn) && !opt.Force:
 		return "", refusef(hasData)
+	case opt.DryRun:
+		if err := kine.CheckUnused(f.path); err != nil {
+			return "", err
+		}
+		return f.export(ctx, log, opt)
 	case state == open || state == fenced:
 		if err := f.settle(ctx, t); err != nil {
 			return "", err
@@ -266,7 +278,7 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 	return said, t.unfence(ctx)
 }
 
-// export replaces the file with a new, fenced one.
+// export replaces the file with a new, fenced one, except in a dry run.
 func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
 	src := opt.Source
 	if src == nil {
@@ -274,6 +286,9 @@ func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export) (said 
 			return "", err
 		}
 		defer func() { err = errors.Join(err, src.Close()) }()
+	}
+	if opt.DryRun {
+		return sqliteDialect.dryRun(ctx, src, opt)
 	}
 	part := f.path + newSuffix
 	if err := errors.Join(os.RemoveAll(part), os.RemoveAll(part+"-journal"), os.WriteFile(part, nil, 0o600)); err != nil {

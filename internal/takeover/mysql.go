@@ -81,14 +81,20 @@ func (m mysqlServer) connect(ctx context.Context, create bool) (*connection, err
 	config.Timeout = cmp.Or(config.Timeout, 5*time.Second)
 	config.Logger = &mysql.NopLogger{} // its errors are returned as well
 	// While the fence waits for a lock, so does kine. A row that does not fit must be an error.
-	config.Params = map[string]string{"lock_wait_timeout": "5", "autocommit": "1", "completion_type": "0", "sql_mode": "'STRICT_ALL_TABLES'"}
+	config.Params = map[string]string{
+		"lock_wait_timeout": "5", "autocommit": "1", "completion_type": "0", "sql_mode": "'STRICT_ALL_TABLES'",
+		"sql_safe_updates": "0", "sql_select_limit": "18446744073709551615", "sql_big_selects": "1",
+	}
 	connector, err := mysql.NewConnector(config)
 	if err != nil {
 		return nil, fmt.Errorf("MySQL: %w", err)
 	}
 	db := sql.OpenDB(connector)
 	err = db.PingContext(ctx)
-	if myErr, ok := errors.AsType[*mysql.MySQLError](err); ok && myErr.Number == 1049 && create { // no such database
+	if myErr, ok := errors.AsType[*mysql.MySQLError](err); ok && myErr.Number == 1049 { // no such database
+		if !create {
+			return nil, errors.Join(noDatabaseError{fmt.Errorf("MySQL: %w", err), &mysqlDialect}, db.Close())
+		}
 		name := config.DBName // parseMySQL has refused names that need escaping
 		config.DBName = ""
 		if connector, err = mysql.NewConnector(config); err == nil {

@@ -86,7 +86,10 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 	var schema string
 	var avoid bool
 	err = db.QueryRowContext(ctx, selectSchema).Scan(&schema, &avoid)
-	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "3D000" && create { // no such database
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "3D000" { // no such database
+		if !create {
+			return nil, errors.Join(noDatabaseError{fmt.Errorf("PostgreSQL: %w", pgErr), &postgresDialect}, db.Close())
+		}
 		maintenance := config.Copy()
 		maintenance.Database = "postgres"
 		if err = execOnce(ctx, stdlib.OpenDB(*maintenance), "CREATE DATABASE "+pgx.Identifier{config.Database}.Sanitize()); err == nil {

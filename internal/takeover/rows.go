@@ -38,10 +38,7 @@ const (
 // were written in one transaction, all but the first get a new mod revision.
 func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export, last string) (string, error) {
 	state := src.State()
-	if users, roles := state.Auth.Accounts(); users+roles > 0 && !opt.WithoutAuth {
-		return "", refusef("the data has users or roles, and kine has no authentication: add --without-auth to leave them out")
-	}
-	live, err := t.liveKeys(ctx, src)
+	live, err := t.sql.liveKeys(ctx, src, opt)
 	if err != nil {
 		return "", err
 	}
@@ -82,8 +79,21 @@ func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export, last 
 	return fmt.Sprintf("kine can continue at revision %d, with %d keys and no older history", w.newest+1, len(live)), nil
 }
 
-// liveKeys returns the newest revision of each key that exists.
-func (t *table) liveKeys(ctx context.Context, src snapshot.Source) (map[string]eventlog.Revision, error) {
+// dryRun makes the checks of fill, and returns a line for the user.
+func (d *dialect) dryRun(ctx context.Context, src snapshot.Source, opt Export) (string, error) {
+	live, err := d.liveKeys(ctx, src, opt)
+	if err == nil && d == &mysqlDialect {
+		err = refuseTwins(live)
+	}
+	return fmt.Sprintf("the export would give kine %d keys and no older history; nothing was changed", len(live)), err
+}
+
+// liveKeys returns the newest revision of each key that exists. It refuses what kine cannot store.
+func (d *dialect) liveKeys(ctx context.Context, src snapshot.Source, opt Export) (map[string]eventlog.Revision, error) {
+	state := src.State()
+	if users, roles := state.Auth.Accounts(); users+roles > 0 && !opt.WithoutAuth {
+		return nil, refusef("the data has users or roles, and kine has no authentication: add --without-auth to leave them out")
+	}
 	live := map[string]eventlog.Revision{}
 	err := src.Records(ctx, func(r *eventlog.Record) error {
 		if r.Kind == eventlog.KindDelete {
@@ -98,7 +108,7 @@ func (t *table) liveKeys(ctx context.Context, src snapshot.Source) (map[string]e
 	}
 	for key := range live {
 		ascii := len(key) == utf8.RuneCountInString(key)
-		if key == apiCompactKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) || t.sql.maxKey > 0 && (!ascii || len(key) > t.sql.maxKey) {
+		if key == apiCompactKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) || d.maxKey > 0 && (!ascii || len(key) > d.maxKey) {
 			return nil, refusef("kine cannot store the key %q in this database: delete the key first", key)
 		}
 	}

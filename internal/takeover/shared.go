@@ -207,7 +207,10 @@ func (e shared) Confirm(ctx context.Context) error {
 
 // HandBack implements Endpoint.
 func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
-	c, err := e.server.connect(ctx, opt.Source != nil)
+	c, err := e.server.connect(ctx, opt.Source != nil && !opt.DryRun)
+	if missing, ok := errors.AsType[noDatabaseError](err); ok && opt.Source != nil { // the export would create it
+		return missing.sql.dryRun(ctx, opt.Source, opt)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -230,6 +233,8 @@ func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sa
 		return "", refusef(neverTaken)
 	case own && s.table == open && s.pending():
 		return alreadyKines, nil
+	case own && s.table == fenced && s.pending() && opt.DryRun:
+		return wouldUnfence, nil
 	case own && s.table == fenced && s.pending():
 		return unfencedOnly, c.release(ctx, log, s.position)
 	case own && s.position == 0:
@@ -258,6 +263,9 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 		if src == nil {
 			src = own
 		}
+	}
+	if opt.DryRun {
+		return c.sql.dryRun(ctx, src, opt)
 	}
 	if _, err := c.prepare(ctx); err != nil {
 		return "", err

@@ -40,6 +40,12 @@ import (
 // ErrRefused: the state of the data needs a decision by the operator. Retrying does not help.
 var ErrRefused = errors.New("refused")
 
+// noDatabaseError: the server does not have the endpoint's database.
+type noDatabaseError struct {
+	error
+	sql *dialect
+}
+
 func refusef(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
@@ -75,6 +81,7 @@ type Export struct {
 	// Source is the data to write. If it is nil, that is keelson's data at the endpoint.
 	Source snapshot.Source
 
+	DryRun      bool // make the checks, and change nothing
 	Force       bool // replace data that the source may not contain
 	WithoutAuth bool // leave out users and roles, which kine does not have
 }
@@ -84,6 +91,7 @@ const (
 	alreadyKines = "kine's table is current already; nothing was changed. To export other data, name its source with --from"
 	neverTaken   = "keelson has no data there, only kine does, so nothing was exported: name a source with --from, such as the destination of keelson import"
 	unfencedOnly = "keelson had not imported kine's table yet; kine can use it again"
+	wouldUnfence = "keelson has not imported kine's table yet; the export would let kine use it again"
 	hasData      = "there is data at the destination; --force replaces it permanently"
 	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"
 )

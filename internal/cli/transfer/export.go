@@ -57,7 +57,6 @@ func newExport(environ []string) *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	flags := addCopyFlags(cmd, "replace an existing file, or data at a kine endpoint")
-	cmd.Flags().Lookup("dry-run").Usage += "; not supported with --to=kine:ENDPOINT"
 	cmd.Flags().BoolVar(&existing, "existing", false, "write into a server that has keys, for example to continue an interrupted export; equal keys are skipped, others overwritten")
 	cmd.Flags().StringVar(&version, "etcd-version", etcdfile.DefaultVersion, "the oldest `version` of etcd that must read the file: "+strings.Join(etcdfile.Versions, ", "))
 	access := cli.AddAccessFlags(cmd, true)

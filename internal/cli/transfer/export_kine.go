@@ -38,9 +38,6 @@ func withHandBack(run func(*cobra.Command, []string) error, flags *copyFlags, a 
 
 // exportToKine makes kine's table the current data. from may be empty.
 func exportToKine(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, from, to cli.Location, flags *copyFlags) (err error) {
-	if flags.dryRun {
-		return config.Usagef("--dry-run cannot check a destination of kine: remove --to to check the source alone")
-	}
 	address := to.Address
 	if !strings.Contains(address, "://") {
 		if info, err := os.Stat(address); err == nil && info.IsDir() {
@@ -56,7 +53,7 @@ func exportToKine(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, f
 		return config.Usagef("--to: %s", err)
 	}
 	defer func() { err = errors.Join(err, e.Close()) }()
-	opt := takeover.Export{Force: flags.force, WithoutAuth: a.WithoutAuth}
+	opt := takeover.Export{DryRun: flags.dryRun, Force: flags.force, WithoutAuth: a.WithoutAuth}
 	if from.Kind != cli.KindNone {
 		if opt.Source, err = a.Open(ctx, cmd, from, false); err != nil {
 			return err

@@ -70,6 +70,14 @@ func IsFile(path string) bool {
 	return err == nil && bytes.Equal(start, header)
 }
 
+// CheckUnused returns ErrRunning if another process has an SQLite database at path open.
+func CheckUnused(path string) error {
+	if _, err := look(path); errors.Is(err, ErrRunning) {
+		return err
+	}
+	return nil
+}
+
 // OpenFile opens the SQLite database at path, which nobody may be using. It changes no
 // files there. If there is a write-ahead log, as after a k3s that was killed, OpenFile
 // copies both files until Close: SQLite can read a log only where it may write.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -33,6 +34,22 @@ func (r *row) fills() bool {
 
 // internal reports whether the row does not belong to a client.
 func (r *row) internal() bool { return string(r.name) == compactKey || r.fills() }
+
+// spellings has the name of each live key by the id of its newest row. kine's table on MySQL
+// ignores case and trailing spaces, so a row may update or delete a key under another spelling.
+type spellings map[int64]string
+
+// correct gives a row the name of the key that it changes. It takes the rows in order of id.
+func (s spellings) correct(r *row) {
+	name, ok := s[r.previous]
+	if ok && !r.created && strings.EqualFold(strings.TrimRight(name, " "), strings.TrimRight(string(r.name), " ")) {
+		r.name = append(r.name[:0], name...)
+		delete(s, r.previous)
+	}
+	if !r.deleted {
+		s[r.id] = string(r.name)
+	}
+}
 
 // version is the part of a key's last version that its next version depends on.
 type version struct {

@@ -23,7 +23,9 @@ type Source struct {
 	inUse bool // other programs used the table when it was opened
 	state snapshot.State
 
-	takenOver bool // see Options.TakenOver
+	takenOver   bool  // see Options.TakenOver
+	ignoresCase bool  // the database may take two spellings for one key
+	lastID      int64 // a scan that ends before this row is incomplete
 
 	// newest has, for each key, the revision of its newest version at or below the
 	// compact revision. Only this one of them counts.
@@ -59,6 +61,7 @@ func closeAll(release []func() error) error {
 const (
 	selectNothing = `SELECT * FROM kine WHERE 1 = 0`
 	selectCompact = `SELECT MAX(prev_revision) FROM kine WHERE name = 'compact_rev_key'`
+	selectLastID  = `SELECT COALESCE(MAX(id), 0) FROM kine`
 	selectNames   = `SELECT id, name, created, deleted, create_revision, prev_revision, lease, LENGTH(value) FROM kine ORDER BY id`
 	selectRows    = `SELECT id, name, created, deleted, create_revision, prev_revision, lease, value FROM kine ORDER BY id`
 )
@@ -87,6 +90,9 @@ func (s *Source) load(ctx context.Context) error {
 	var compacted sql.NullInt64
 	if err := s.tx.QueryRowContext(ctx, s.sql(selectCompact)).Scan(&compacted); err != nil {
 		return fmt.Errorf("read the compact revision: %w", err)
+	}
+	if err := s.tx.QueryRowContext(ctx, selectLastID).Scan(&s.lastID); err != nil {
+		return fmt.Errorf("read the newest revision: %w", err)
 	}
 	s.state = snapshot.State{Revision: max(compacted.Int64, 1), Compacted: compacted.Int64, InUse: s.inUse}
 	s.newest = make(map[string]int64)
@@ -179,6 +185,7 @@ func (s *Source) scan(ctx context.Context, statement string, r *row, last any, f
 	defer func() { _ = rows.Close() }() // rows.Err returns the same error
 	var created, deleted, create, previous, lease sql.NullInt64
 	var before int64
+	live := spellings{}
 	for rows.Next() {
 		var name sql.RawBytes
 		if err := rows.Scan(&r.id, &name, &created, &deleted, &create, &previous, &lease, last); err != nil {
@@ -194,12 +201,18 @@ func (s *Source) scan(ctx context.Context, statement string, r *row, last any, f
 			return fmt.Errorf("%w: the row with id %d of the table kine has no name", snapshot.ErrInvalid, r.id)
 		}
 		before = r.id
+		if s.ignoresCase {
+			live.correct(r)
+		}
 		if err := fn(); err != nil {
 			return err
 		}
 	}
 	if err := rows.Err(); err != nil {
 		return fmt.Errorf("read the table kine after id %d: %w", before, err)
+	}
+	if before < s.lastID {
+		return fmt.Errorf("the table kine has rows up to id %d, but the database sent none after id %d: remove any limit on results, as in a proxy", s.lastID, before)
 	}
 	return nil
 }

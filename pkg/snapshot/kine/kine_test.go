@@ -357,3 +357,12 @@ func TestURLs(t *testing.T) {
 	check(t, err)
 	check(t, src.Close())
 }
+
+// TestTruncatedResult: a result that ends early without an error, as behind a proxy, is an error.
+func TestTruncatedResult(t *testing.T) {
+	src := open(t, newFile(t, createTable, compactRow, `INSERT INTO kine VALUES (2, 'a', 1, 0, 0, 0, 0, 'v', NULL)`))
+	err := src.scan(t.Context(), selectRows+" LIMIT 1", new(row), new(sql.RawBytes), func() error { return nil })
+	if err == nil || !strings.Contains(err.Error(), "none after id 1") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -108,12 +109,16 @@ var snapshotOnly = &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: 
 const othersOfPostgres = `SELECT COUNT(*) FROM pg_stat_activity
 	WHERE datname = current_database() AND pid <> pg_backend_pid() AND application_name NOT LIKE 'keelson%' AND query ILIKE '%kine%'`
 
+var databaseParam = regexp.MustCompile(`[?&](dbname|database)=[^&]`)
+
 func (s *Source) openPostgres(ctx context.Context, raw string, opt Options) error {
 	u, err := libpq.Parse(raw)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrURL, err)
 	}
-	u.Params["dbname"] = strings.ToLower(cmp.Or(u.Params["dbname"], defaultDatabase)) // as kine does
+	if !databaseParam.MatchString(raw) { // kine changes only a name in the path
+		u.Params["dbname"] = strings.ToLower(cmp.Or(u.Params["dbname"], defaultDatabase))
+	}
 	u.Params["application_name"] = "keelson import"
 	u.Defaults["connect_timeout"] = strconv.Itoa(int(connectTimeout.Seconds()))
 	u.Defaults["default_query_exec_mode"] = "exec" // a pooler may not support prepared statements
@@ -137,9 +142,10 @@ func (s *Source) openPostgres(ctx context.Context, raw string, opt Options) erro
 // them. Their last statement is not visible.
 const othersOfMySQL = `SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE DB = DATABASE() AND ID <> CONNECTION_ID()`
 
-// setPatienceOfMySQL turns off limits that would interrupt a long read. The second part
-// is for MySQL, the third for MariaDB.
-const setPatienceOfMySQL = `SET SESSION net_write_timeout = 3600 /*!50708 , max_execution_time = 0 */ /*M!100101 , max_statement_time = 0 */`
+// setPatienceOfMySQL turns off limits that would interrupt or truncate a long read. The first
+// comment is for MySQL, the second for MariaDB.
+const setPatienceOfMySQL = `SET SESSION net_write_timeout = 3600, sql_select_limit = 18446744073709551615, sql_big_selects = 1
+	/*!50708 , max_execution_time = 0 */ /*M!100101 , max_statement_time = 0 */`
 
 func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 	config, err := mysql.ParseDSN(dsn)
@@ -162,6 +168,7 @@ func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 	if err != nil {
 		return fmt.Errorf("%w: MySQL's driver does not accept it", ErrURL)
 	}
+	s.ignoresCase = true
 	return s.openServer(ctx, sql.OpenDB(connector), othersOfMySQL, setPatienceOfMySQL, opt)
 }
 

@@ -50,6 +50,9 @@ func TestPostgres(t *testing.T) {
 	for inUse() { // until the server has ended the session
 		check(t, t.Context().Err())
 	}
+	if _, err := OpenURL(t.Context(), "postgres://"+pgtest.User+":"+pgtest.Password+"@"+url.PathEscape(db.Dir())+":"+db.Port()+"/?dbname=Kubernetes", Options{}); err == nil {
+		t.Error("the parameter dbname has led to a database with another spelling")
+	}
 	const want = "revision 2 compacted 0 records 1 leases []\n2.0 put /a=\x00\xff\\ create 2 version 1 lease 0\n"
 	for name, at := range map[string]string{
 		"directly":                db.URL(""),
