@@ -19,6 +19,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
+// maxRequestBytes keeps every object that kine has accepted writable. It is kine's limit, and
+// the most that kube-apiserver's client sends.
+const maxRequestBytes = 2 << 20
+
 // idleFlags tune mechanisms that keelson does not have. Their values are not checked.
 var idleFlags = []string{
 	"compact-batch-size", "compact-interval-jitter", "compact-min-retain", "compact-timeout",
@@ -138,6 +142,7 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	}
 	c := config.New()
 	c.Server.QuotaBackendBytes = -1 // kine has no quota, and its data may exceed the default
+	c.Server.MaxRequestBytes = maxRequestBytes
 	f := pflag.NewFlagSet(Name, pflag.ContinueOnError)
 	c.AddFlags(f)
 	if err := f.Parse(args); err != nil {

@@ -10,6 +10,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
+	"slices"
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
@@ -18,6 +20,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/takeover"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
@@ -62,7 +66,16 @@ func run(ctx context.Context, s *settings, environ []string) error {
 			if len(s.idle) > 0 {
 				log.WithField("settings", s.idle).Info("these kine settings have no effect in keelson")
 			}
+			if tls := c.Server.TLS; tls.CertFile != "" {
+				files := listen.TLSFiles{CertFile: tls.CertFile, KeyFile: tls.KeyFile, TrustedCAFile: tls.TrustedCAFile, CRLFile: tls.CRLFile}
+				if _, err := listen.LoadCertsPatiently(ctx, files, log); err != nil {
+					return err
+				}
+			}
 			return takeover.Retry(ctx, log, func() (err error) {
+				if err := checkAddresses(ctx, c); err != nil {
+					return err
+				}
 				c.Server.Datastore, c.Server.DataDir, err = endpoint.Take(ctx, log)
 				return err
 			})
@@ -84,4 +97,29 @@ func run(ctx context.Context, s *settings, environ []string) error {
 		},
 	})
 	return errors.Join(err, watcher.Wait(), endpoint.Close())
+}
+
+// checkAddresses fails if an address is unavailable, as when the old kine still listens on it. The
+// takeover cuts kine off, so it must not precede a start that is bound to fail.
+func checkAddresses(ctx context.Context, c *config.Config) error {
+	urls, err := listen.ParseURLs(slices.Concat(c.Server.ListenClientURLs, c.Server.ListenMetricsURLs))
+	if err != nil {
+		return err
+	}
+	for _, u := range urls {
+		if u.Network() == "unix" { // not created here: scripts take its appearance for readiness
+			if conn, err := new(net.Dialer).DialContext(ctx, "unix", u.Address); err == nil {
+				return errors.Join(fmt.Errorf("%s: %w: stop the other process or choose another path", u, listen.ErrInUse), conn.Close())
+			}
+			continue
+		}
+		l, err := listen.Listen(ctx, u, listen.SocketOptions{ReusePort: c.Server.SocketReusePort})
+		if err != nil {
+			return err
+		}
+		if err := l.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
