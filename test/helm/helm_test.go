@@ -177,11 +177,14 @@ func TestValues(t *testing.T) {
 		"database.url=postgres://db/x":    "set mode=database",
 		"settings.data-dir=/tmp":          "sets this flag itself",
 		"settings.force-new-cluster=true": "a cluster of its own",
-		"mode=database,database.url=postgres://u:secret@db/x": "has a password",
+		"settings.client-cert-auth=false": "sets this flag itself",
+		"mode=database,database.url=postgres://u:secret@db/x":             "has a password",
+		"mode=bucket,bucket.url=s3://b/p,settings.restore-if-empty=false": "sets this flag itself",
 	} {
 		k.refused(render+"--set "+values, said)
 	}
-	k.write("own.yaml", "tls: {secret: own}\ncluster: {tokenSecret: own}\nsettings: {quota-backend-bytes: 100000000000}\n")
+	k.refused("helm template a.b keelson-*.tgz --set image=$IMAGE", "without dots")
+	k.write("own.yaml", "enabled: true\ntls: {secret: own}\ncluster: {tokenSecret: own}\nsettings: {quota-backend-bytes: 100000000000}\n")
 	if out := k.run(render + "--values own.yaml"); strings.Contains(out, "kind: Secret") || !strings.Contains(out, "bytes=100000000000") {
 		t.Errorf("with own Secrets and a large number:\n%s", out)
 	}

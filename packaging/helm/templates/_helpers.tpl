@@ -30,6 +30,9 @@ metadata:
 {{- if gt (len $name) 52 }}
   {{- fail (printf "the name %s is too long for a StatefulSet: choose a shorter release name" $name) }}
 {{- end }}
+{{- if contains "." $name }}
+  {{- fail (printf "%s cannot be the name of a Service: choose a release name without dots" $name) }}
+{{- end }}
 {{- if not .Values.image }}
   {{- fail "image is missing: set it to the image that make image builds, in your registry" }}
 {{- end }}
@@ -45,7 +48,9 @@ metadata:
   {{- fail "database.url has a password, which everybody who may read pods would see: put it into database.secret" }}
 {{- end }}
 {{- range $flag, $_ := .Values.settings }}
-  {{- if regexMatch "^(name|data-dir|datastore|listen-(client|metrics|peer)-urls|initial-.*|join|cluster-size|(token|cert|key|trusted-ca)-file)$" $flag }}
+  {{- if regexMatch "^(name|data-dir|datastore|listen-(client|metrics|peer)-urls|initial-.*|join|cluster-size|client-cert-auth|(token|cert|key|trusted-ca)-file)$" $flag }}
+    {{- fail (printf "settings.%s: the chart sets this flag itself" $flag) }}
+  {{- else if and (eq $.Values.mode "bucket") (has $flag (list "continuous-backup" "restore-if-empty")) }}
     {{- fail (printf "settings.%s: the chart sets this flag itself" $flag) }}
   {{- else if eq $flag "force-new-cluster" }}
     {{- fail "settings.force-new-cluster would make each pod a cluster of its own" }}
