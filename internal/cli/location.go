@@ -129,6 +129,9 @@ func diskLocation(path string) (Location, error) {
 		return Location{Kind: KindFile, Address: file}, nil
 	}
 	if file, err := kine.FindFile(path); err == nil {
+		if embedded := filepath.Join(filepath.Dir(file), "etcd"); etcddir.Is(embedded) {
+			return Location{}, config.Usagef("%s has data of both etcd and kine, and k3s would use etcd: name %s or %s", path, embedded, file)
+		}
 		return Location{Kind: KindKine, Address: file}, nil
 	}
 	return DataLocation(drivers.Directory(path)), nil

@@ -43,6 +43,21 @@ func TestParsePlace(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
+
+	// With both, k3s uses its embedded etcd, so state.db is stale.
+	embedded := filepath.Join(k3s, "server", "db", "etcd")
+	must(t, os.Rename(etcd, embedded))
+	if got, err := ParseLocation(k3s); err == nil || !strings.Contains(err.Error(), "name "+embedded+" or "+state) {
+		t.Errorf("with etcd's data beside state.db: %v, %v", got, err)
+	}
+	for advised, want := range map[string]Location{
+		embedded: {Kind: KindFile, Address: filepath.Join(embedded, etcddir.Database)},
+		state:    {Kind: KindKine, Address: state},
+	} {
+		if got, err := ParseLocation(advised); err != nil || got != want {
+			t.Errorf("%s: %v, %v", advised, got, err)
+		}
+	}
 }
 
 func TestPlaces(t *testing.T) {
