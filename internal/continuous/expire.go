@@ -59,6 +59,25 @@ func (l listing) expired(cutoff time.Time) (names []string) {
 	return names
 }
 
+// makeRoom removes what has expired from a full bucket, if the backup is of this server's data. It
+// needs no claim, for which there may be no space: no writer needs these objects.
+func (s *Shipper) makeRoom(ctx context.Context) error {
+	b := &Backup{bucket: s.Bucket}
+	if _, _, err := s.survey(ctx, b); err != nil {
+		return err
+	}
+	return s.remove(ctx, b.expired(s.Now().Add(-s.Retention)))
+}
+
+// abandonCopy frees the space of a full copy that did not fit, which the log needs. It also removes
+// what has expired, so that the next attempt may fit.
+func (k *keeper) abandonCopy(ctx context.Context, b *Backup, p *progress) error {
+	if _, err := k.look(ctx, b, p); err != nil {
+		return err
+	}
+	return errors.Join(k.removeLeftovers(ctx, b, p), k.remove(ctx, b.expired(k.Now().Add(-k.Retention))))
+}
+
 // expireAndProve runs once for each full copy: it removes what has expired, and proves the rest.
 func (k *keeper) expireAndProve(ctx context.Context, b *Backup, p *progress) error {
 	t, err := k.look(ctx, b, p)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -63,6 +64,8 @@ func (k *keeper) round(ctx context.Context) error {
 	if err == nil && due {
 		if err = k.copyAll(ctx, p); err == nil {
 			k.setRestorable(p)
+		} else if backup.IsFull(err) {
+			err = errors.Join(err, k.abandonCopy(ctx, b, p))
 		}
 	} else if err == nil {
 		k.setRestorable(p)

@@ -79,9 +79,9 @@ func (k *keeper) replace(ctx context.Context, t *objects, r *run) error {
 }
 
 // remove deletes objects in order, and stops at the first failure.
-func (k *keeper) remove(ctx context.Context, names []string) error {
+func (s *Shipper) remove(ctx context.Context, names []string) error {
 	for _, name := range names {
-		if err := k.Bucket.Delete(ctx, name); err != nil {
+		if err := s.Bucket.Delete(ctx, name); err != nil {
 			return err
 		}
 	}

@@ -82,26 +82,32 @@ func truth(v bool) float64 {
 // counted counts the calls to a bucket.
 type counted struct {
 	Bucket
-	m *Metrics
+	m       *Metrics
+	stalled func() // runs if a call takes a minute
+}
+
+func (c counted) begin() *time.Timer {
+	c.m.requests.Inc()
+	return time.AfterFunc(time.Minute, c.stalled)
 }
 
 func (c counted) Create(ctx context.Context, name string, data []byte) error {
-	c.m.requests.Inc()
+	defer c.begin().Stop()
 	c.m.bytes.Add(float64(len(data)))
 	return c.Bucket.Create(ctx, name, data)
 }
 
 func (c counted) Get(ctx context.Context, name string) ([]byte, error) {
-	c.m.requests.Inc()
+	defer c.begin().Stop()
 	return c.Bucket.Get(ctx, name)
 }
 
 func (c counted) Sizes(ctx context.Context) (map[string]int64, error) {
-	c.m.requests.Inc()
+	defer c.begin().Stop()
 	return c.Bucket.Sizes(ctx)
 }
 
 func (c counted) Delete(ctx context.Context, name string) error {
-	c.m.requests.Inc()
+	defer c.begin().Stop()
 	return c.Bucket.Delete(ctx, name)
 }

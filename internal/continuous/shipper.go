@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/segment"
+	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -87,7 +88,11 @@ type Shipper struct {
 func NewShipper(opt Options) *Shipper {
 	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
 	_, local := opt.Bucket.(Directory)
-	opt.Bucket = counted{opt.Bucket, opt.Metrics}
+	opt.Bucket = counted{opt.Bucket, opt.Metrics, func() {
+		if local { // S3 has timeouts
+			opt.Log.Error("the continuous backup fails: its file system has not answered for a minute; check the mount")
+		}
+	}}
 	s := &Shipper{Options: opt, local: local, audited: time.Now(), keep: make(chan struct{}, 1)}
 	s.standbyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
 	s.progress.Store(&progress{next: make(chan struct{})})
@@ -186,21 +191,25 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	if err == nil {
 		err = s.ship(ctx, flush, woken)
 	}
-	s.attached = err == nil
+	if s.attached = err == nil; backup.IsFull(err) {
+		err = errors.Join(err, s.makeRoom(ctx))
+	}
 	return true, err
 }
 
 // audit checks that the bucket is still this writer's. Uploads succeed in an emptied bucket, and an
 // idle server has no upload that could meet the fence.
 func (s *Shipper) audit(ctx context.Context) error {
-	if time.Since(s.audited) >= auditInterval {
+	due := time.Since(s.audited) >= auditInterval
+	if !due && !s.local {
+		return nil
+	}
+	s.Metrics.behind(time.Now()) // the calls may never return
+	if due {
 		s.audited = time.Now()
 		return errors.Join(checkClaim(ctx, s.Bucket, s.writer, s.claim), checkFence(ctx, s.Bucket, s.writer))
 	}
-	if s.local {
-		return checkClaim(ctx, s.Bucket, s.writer, s.claim)
-	}
-	return nil
+	return checkClaim(ctx, s.Bucket, s.writer, s.claim)
 }
 
 // resign ships what is left, in case no other server takes over, and gives up the claim.
