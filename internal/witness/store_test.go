@@ -159,6 +159,7 @@ func TestStorageThatChanges(t *testing.T) {
 		switch {
 		case r.Method == http.MethodGet:
 			w.WriteHeader(http.StatusNotFound)
+			_, _ = w.Write([]byte("<Error><Code>NoSuchKey</Code></Error>"))
 		case mode.Load() == "unconditional":
 		case exists && mode.Load() != "read-only":
 			w.WriteHeader(http.StatusPreconditionFailed)
