@@ -139,6 +139,15 @@ func (h *reservation) release() {
 	}
 }
 
+// take moves what h holds to a new reservation.
+func (h *reservation) take() *reservation {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	taken := &reservation{free: h.free, timer: h.timer}
+	h.free = nil
+	return taken
+}
+
 func (h *reservation) active() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -145,7 +145,7 @@ func TestHoldLimit(t *testing.T) {
 	wantSoon(t, "held", budget.held.Load, 0)
 }
 
-// TestStreamHoldsChunks: a stream needs memory for only one chunk at a time.
+// TestStreamHoldsChunks: a stream needs memory only for the chunks in flight.
 func TestStreamHoldsChunks(t *testing.T) {
 	m, budget := startLarge(t, listBytes)
 	ctx, cancel := context.WithCancel(short(t))

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -109,15 +110,23 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		return toStatus(ctx, err)
 	}
 	sendUncompressed(ctx)
-	h := &reservation{} // for one chunk at a time
+	h := &reservation{} // of the chunk that is being read
 	defer h.release()
+	var queued []*reservation // SendMsg only queues a chunk, which holds its memory until it is sent
 	var pairs store.Pairs
 	err = g.Store.RangeStream(store.WithChunkPairs(context.WithValue(ctx, reservationKey{}, h), &pairs), r, func(resp *pb.RangeResponse) error {
 		if resp.Header != nil {
 			s.fillHeader(resp.Header)
 		}
 		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
-		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: &reservation{}})
+		held := h.take()
+		queued = append(slices.DeleteFunc(queued, func(r *reservation) bool { return !r.active() }), held)
+		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: held})
 	})
+	if err != nil { // gRPC may never free them: see releaseBuffer
+		for _, held := range queued {
+			held.release()
+		}
+	}
 	return toStatus(ctx, err)
 }

@@ -15,6 +15,14 @@ const (
 	DefaultChunkBytes = 1536 << 10
 )
 
+// A chunk ends before it takes more than maxChunkMemory, however small the previous values
+// were. The server refuses larger responses if memory is short, and a client of a stream
+// cannot ask for smaller chunks.
+const (
+	maxChunkMemory = 4 << 20
+	pairMemory     = 256 // besides the key and the value, as the server counts it
+)
+
 type chunkPairsKey struct{}
 
 // WithChunkPairs returns a context in which RangeStream leaves the pairs out of its chunks,
@@ -56,7 +64,7 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 	}
 	var header *pb.ResponseHeader
 	total, revision := int64(0), r.Revision
-	for eval := (*state).evalRange; ; eval = (*state).evalChunk {
+	for eval := boundChunk((*state).evalRange); ; eval = boundChunk((*state).evalChunk) {
 		resp, pairs, err := s.rangePairs(ctx, chunk, eval)
 		if err != nil {
 			return err
@@ -80,8 +88,24 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 		need := pairs.need()
 		chunk = &pb.RangeRequest{
 			Key: []byte(pairs.hits[pairs.Len()-1].entry.key + "\x00"), RangeEnd: r.RangeEnd, Revision: revision, KeysOnly: r.KeysOnly,
-			Limit: min(nextChunk(chunk.Limit, int(need.Bytes)+need.Pairs*pairOverhead, s.opt.ChunkBytes), left),
+			Limit: min(nextChunk(int64(need.Pairs), int(need.Bytes)+need.Pairs*pairOverhead, s.opt.ChunkBytes), left),
 		}
+	}
+}
+
+// boundChunk cuts the results of eval at maxChunkMemory, but keeps at least one pair.
+func boundChunk(eval rangeFunc) rangeFunc {
+	return func(st *state, r *pb.RangeRequest, values valueFunc) (rangeResult, error) {
+		chunk, err := eval(st, r, values)
+		var need Need
+		for i, h := range chunk.hits {
+			need.add(h.entry, h.version, r.KeysOnly)
+			if i > 0 && need.Bytes+int64(need.Pairs)*pairMemory > maxChunkMemory {
+				chunk.hits, chunk.resp.More = chunk.hits[:i], true
+				break
+			}
+		}
+		return chunk, err
 	}
 }
 

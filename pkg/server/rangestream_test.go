@@ -1,0 +1,85 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+)
+
+// TestStreamOfGrowingValues: kube-apiserver cannot fill its cache if a chunk is refused,
+// so large values after small ones must not make a chunk too large.
+func TestStreamOfGrowingValues(t *testing.T) {
+	budget := NewResponseBudget(3 << 20)
+	budget.Largest = 6 << 20 // as with the smallest memory limit
+	m := startMember(t, memberOptions{responses: budget})
+	for i := range 20 {
+		put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%02d", i), Value: make([]byte, i/10<<20)}
+		if _, err := m.kv.Put(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, r := range []*pb.RangeRequest{everything, {Key: []byte("k10"), RangeEnd: []byte("l"), Limit: 8}} {
+		stream, err := m.kv.RangeStream(short(t), r)
+		got := &pb.RangeResponse{}
+		for err == nil {
+			var chunk *pb.RangeStreamResponse
+			if chunk, err = stream.Recv(); err == nil {
+				proto.Merge(got, chunk.RangeResponse)
+			}
+		}
+		if !errors.Is(err, io.EOF) {
+			t.Fatal(err)
+		}
+		keys := &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Limit: r.Limit, KeysOnly: true}
+		want, err := m.kv.Range(t.Context(), keys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, kv := range got.Kvs {
+			kv.Value = nil
+		}
+		if !proto.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}
+
+// TestUnsentChunkCounts: a stream's last chunk holds its memory until it is sent, although
+// the handler has returned.
+func TestUnsentChunkCounts(t *testing.T) {
+	budget := NewResponseBudget(2 << 20)
+	budget.ttl = time.Hour
+	m := startMember(t, memberOptions{responses: budget})
+	if _, err := m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}); err != nil {
+		t.Fatal(err)
+	}
+	// A window that grows could take the whole chunk.
+	conn, err := grpc.NewClient("passthrough:///member", grpc.WithContextDialer(m.dialer),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	stalled := stall(short(t), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
+	second := make(chan error, 1)
+	go func() {
+		_, err := m.kv.Range(short(t), everything)
+		second <- err
+	}()
+	wantSoon(t, "waiting", budget.waiting.Load, 1)
+	wantSoon(t, "finished streams", func() int64 { return m.server.rpcs.succeeded(pb.KV_RangeStream_FullMethodName) }, 1)
+	if n := budget.waiting.Load(); n != 1 {
+		t.Errorf("%d responses wait for the unsent chunk", n)
+	}
+	if err := errors.Join(stalled.RecvMsg(&pb.RangeStreamResponse{}), <-second); err != nil {
+		t.Error(err)
+	}
+	wantSoon(t, "held", budget.held.Load, 0)
+}
