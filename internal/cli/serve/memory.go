@@ -36,6 +36,9 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	if s.MemoryBytes > 0 {
 		s.MemoryBytes = max(s.MemoryBytes, memlimit.Least)
 	}
+	if s.CacheBytes > collector/2 {
+		log.Warnf("--cache-bytes=%d is more than half of Go's memory limit (%s): lower it, or keelson may run out of memory", s.CacheBytes, inMiB(collector))
+	}
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
 		"limit": inMiB(limit.Bytes), "from": limit.Source, "collector": inMiB(collector),
@@ -63,24 +66,43 @@ func setGCLimit(limit memlimit.Limit) int64 {
 // watchMemoryPressure warns once if the live heap stays close to the garbage collector's
 // limit. The garbage collector then runs constantly and slows the server down.
 func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
-	const sustained = 5 // seconds in a row: short peaks do not count
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
+	var used int64
 	tick := time.Tick(time.Second)
-	for short := 0; short < sustained; {
+	var p pressure
+	for short := false; !short; {
 		select {
 		case <-tick:
 		case <-done:
 			return
 		}
-		metrics.Read(live)
-		if short++; live[0].Value.Uint64() < uint64(debug.SetMemoryLimit(-1)/4*3) {
-			short = 0
-		}
+		metrics.Read(samples)
+		used = int64(samples[0].Value.Uint64())
+		short = p.step(used, debug.SetMemoryLimit(-1), samples[1].Value.Uint64())
 	}
-	used := int64(live[0].Value.Uint64())
 	log.WithFields(logrus.Fields{
 		"used": inMiB(used), "collector": inMiB(debug.SetMemoryLimit(-1)), "enough": inMiB(memlimit.Around(2 * used)),
-	}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit, or store less data")
+	}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart, or store less data")
+}
+
+// pressure counts the seconds in which a collection found the heap nearly full.
+type pressure struct {
+	cycles  uint64
+	seconds int
+}
+
+// step is called every second, and reports whether memory is short. Go measures live only
+// in a collection, so an idle server keeps reporting the peak of its last burst.
+func (p *pressure) step(live, limit int64, cycles uint64) bool {
+	const sustained = 5 // short peaks do not count
+	switch {
+	case live < limit/4*3:
+		p.seconds = 0
+	case cycles != p.cycles:
+		p.seconds++
+	}
+	p.cycles = cycles
+	return p.seconds >= sustained
 }
 
 // LimitGC sets the garbage collector's limit from the memory that the process may use.

@@ -1,0 +1,41 @@
+package serve
+
+import (
+	"runtime/debug"
+	"strings"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// TestPressure: the stale measurement of one burst is no shortage, but repeated ones are.
+func TestPressure(t *testing.T) {
+	var p pressure
+	for range 100 {
+		if p.step(90, 100, 1) {
+			t.Fatal("memory is short without a collection")
+		}
+	}
+	p.step(10, 100, 2)
+	for i := range uint64(5) {
+		if short := p.step(90, 100, 3+i); short != (i == 4) {
+			t.Errorf("after %d collections of a full heap: short is %v", i+1, short)
+		}
+	}
+}
+
+func TestCacheAboveLimit(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for cache, want := range map[int64]bool{0: false, 32 << 20: false, 256 << 20: true} {
+		var out strings.Builder
+		log := logrus.New()
+		log.SetOutput(&out)
+		limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 128 << 20, CacheBytes: cache})
+		if strings.Contains(out.String(), "--cache-bytes") != want {
+			t.Errorf("with a cache of %d MiB, the log says: %s", cache>>20, &out)
+		}
+	}
+}
