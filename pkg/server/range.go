@@ -119,6 +119,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			s.fillHeader(resp.Header)
 		}
 		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
+		defer func() { pairs = store.Pairs{} }() // or a stream that waits for memory would keep these values
 		held := h.take()
 		queued = append(slices.DeleteFunc(queued, func(r *reservation) bool { return !r.active() }), held)
 		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: held})
