@@ -37,7 +37,7 @@ func NewMetrics() *Metrics {
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
 	m.timeline = gauge("timeline", "The number of the continuous backup's timeline that this server writes to.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
-	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest backed-up state whose test restore had the same hash as the live data; 0 if there is none.")
+	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
 	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, only checksums and order are tested.")
 	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
 	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")

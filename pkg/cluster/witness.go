@@ -214,9 +214,9 @@ type witnessMetrics struct{ *Node }
 
 var (
 	witnessUsable = prometheus.NewDesc("keelson_witness_usable",
-		"Whether the cluster has a witness, and this node's last access to it has succeeded.", nil, nil)
+		"1 if the cluster has a witness and this node's last access to the witness succeeded.", nil, nil)
 	witnessAlone = prometheus.NewDesc("keelson_witness_running_alone",
-		"Whether this node leads without the other one. New writes then have one copy, and there is no failover.", nil, nil)
+		"Whether this node is serving without the second node. If so, new writes have only one copy, and there is no failover.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.

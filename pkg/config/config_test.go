@@ -129,7 +129,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{"bad mode", []string{"--unix-socket-mode=999"}, nil, []string{"octal, such as 0660"}},
 		{"etcd flag", []string{"--memory-mlock=maybe"}, nil, []string{`--memory-mlock="maybe": not true or false`}},
 		{"all at once", []string{"--nme=x", "--max-wals=1", "--per-crl-file", "k"}, nil, []string{"did you mean --name?", "did you mean --peer-crl-file?"}},
-		{"unsafe without effect", []string{"--discovery-token=x", "--proxy=on"}, nil, []string{"--discovery-token is not supported: the node", "--proxy is not"}},
+		{"unsafe without effect", []string{"--discovery-token=x", "--proxy=on"}, nil, []string{"--discovery-token is not supported: keelson cannot use a discovery service", "--proxy is not"}},
 		{"another certificate", []string{"--listen-peer-urls=https://127.0.0.1:1", "--peer-cert-file=a", "--peer-key-file=b", "--peer-trusted-ca-file=c", "--peer-client-cert-file=a", "--peer-client-key-file=d"}, nil,
 			[]string{"--peer-client-key-file is not supported"}},
 		{"unsafe variable", nil, []string{"ETCD_DISCOVERY_TOKEN=x"}, []string{"ETCD_DISCOVERY_TOKEN is not supported"}},

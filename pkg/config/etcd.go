@@ -36,7 +36,7 @@ type etcdFlag struct {
 // Reasons that several ignored or rejected flags share.
 const (
 	fixedValue            = "keelson uses a fixed value for this setting"
-	noDiscovery           = "the node would create a separate cluster: list the nodes in --initial-cluster, or use --discovery-srv"
+	noDiscovery           = "keelson cannot use a discovery service: list the nodes in --initial-cluster, or use --discovery-srv"
 	discoveryOnly         = "only used with a discovery service"
 	noBatchDelay          = "waiting requests are committed together, without a delay"
 	incrementalCompaction = "compaction works in small steps with a time budget"
@@ -142,7 +142,7 @@ var etcdFlags = []etcdFlag{
 	{name: "log-outputs"},
 	{name: "log-level"},
 	{name: "log-format"},
-	{name: "enable-log-rotation", support: rejected, kind: "bool", defValue: "false", reason: "the log file would fill the disk: rotate it with journald, the container runtime or logrotate (SIGHUP reopens the --log-outputs files)"},
+	{name: "enable-log-rotation", support: rejected, kind: "bool", defValue: "false", reason: "keelson does not rotate logs: use journald, the container runtime or logrotate (SIGHUP reopens the --log-outputs files)"},
 	{name: "log-rotation-config-json", support: ignored, kind: "string", defValue: `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, reason: "keelson does not rotate log files"},
 	{name: "warning-unary-request-duration"},
 

@@ -97,8 +97,8 @@ func (c *Config) authFlags(f *pflag.FlagSet) {
 func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	s := &c.Server.Cluster
 	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the cluster's shared secret, which the command keelson token creates; nodes use the secret instead of peer certificates, and reload the file when it changes")
-	listVar(f, &s.Join, "join", "peer `URLs` of the cluster to join; a node that has lost its data replaces its old member; the flag is ignored once the node has joined")
-	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster; the nodes named by --join create the cluster once all of them respond, unless one of them already belongs to a cluster")
+	listVar(f, &s.Join, "join", "peer `URLs` of the cluster to join; ignored once the node has joined; a node that loses its data rejoins in place of its old member")
+	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster; the cluster forms once all --join nodes respond; no new cluster forms if one of them is already in a cluster")
 	f.StringVar(&s.Witness, "witness", "", "`location` of the witness, which lets a two-node cluster survive the loss of either node; give both nodes the same s3://bucket/prefix or shared directory; the value none removes the witness")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster, including this node, as comma-separated name=peer-URL pairs; setting this flag makes the server a cluster node (default: only this node, if peer URLs are set)")
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "DNS `domain` whose SRV records list all nodes, as an alternative to --initial-cluster; the records are _etcd-server-ssl._tcp for https and _etcd-server._tcp for http")
@@ -130,12 +130,12 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 func (c *Config) limitFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "`bytes` of data beyond which writes are refused; 0 means 2 GiB, and a negative value disables the quota")
-	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "`bytes` that each user may store in the keys that the user can write, including old versions; a user over the quota cannot write, but other users can; 0 disables the quota")
+	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "`bytes` of storage quota per user; the quota counts all keys that the user can write, including old versions; a user over the quota cannot write, but other users can; 0 disables the quota")
 	f.UintVar(&s.MaxRequestBytes, "max-request-bytes", s.MaxRequestBytes, "maximum request size in `bytes`")
 	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "maximum `number` of operations in a transaction")
 	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "maximum `number` of streams per connection")
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
-	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; values that are not cached are read from disk (default: up to 33554432, depending on memory, and unused values leave the cache)")
+	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; values that are not cached are read from disk (default: up to 33554432, depending on memory; unless you set this flag, unused values expire)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; when this memory is used up, further large responses wait; a negative value means no limit (default 536870912, less on low-memory systems)")
 	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to save CPU time; the kernel's default is 50us (default: 1ms on machines with 2 to 4 processors, otherwise unchanged)")
 }
@@ -155,7 +155,7 @@ func (c *Config) backupFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.Dir, "snapshot-dir", "", "`location` of backups: a directory or s3://bucket/prefix (default <data-dir>/snapshots)")
 	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "`number` of backups to keep, or a duration such as 30d or 72h; 0 keeps all backups")
 	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server (default AWS_ENDPOINT_URL_S3 or AWS); credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's configuration files")
-	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION; without it, detected on AWS and us-east-1 elsewhere)")
+	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION; if that is unset, keelson detects the region on AWS, and uses us-east-1 elsewhere)")
 	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` of the S3 server's certificate (default: the system's CAs)")
 	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket in the URL path instead of the host name")
 }
