@@ -154,7 +154,7 @@ func (r *Report) judgeState(n *Node) {
 	case n.Serving, r.Datastore == Cluster && !r.Serving(): // the cluster's problem covers it
 	case r.Datastore == Cluster:
 		r.add("behind", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error),
-			"After a restart, wait until it has caught up. Otherwise check its disk, and its network to the leader.")
+			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")
 	case r.shared():
 		r.add("database", n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
 			"Start the database, or fix the cause that the server's log names. keelson reconnects by itself.")
@@ -167,11 +167,18 @@ func (r *Report) judgeState(n *Node) {
 	}
 }
 
+// WaitingToJoin is the error with which an empty node answers its peers.
+const WaitingToJoin = "this node has no data, and is waiting to join"
+
 func (r *Report) judgeDown(n *Node) {
 	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
 	switch {
 	case n.Role == Instance:
 		next = "Start it, or check its connection to the database. If it is gone for good, it leaves this list after an hour."
+	case n.Error == WaitingToJoin:
+		next = "If it should have data, stop it, and check its --data-dir and that its disk is mounted. Otherwise its log says what it is waiting for."
+	case n.Error == errStranger.Error():
+		next = "Start it at its own address. If its address has changed, see its log."
 	case r.Datastore == Cluster && n.Name == "":
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
 	}

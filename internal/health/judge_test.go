@@ -38,6 +38,8 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.Role = "" }, Unhealthy, "not in its own member list"},
 		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
 		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
+		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
+		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "at its own address"},
 		{func(a, _ *Node) { a.Disk = &Disk{Free: 50 << 30, Total: 1 << 40} }, OK, "50.0 GiB"},
 		{func(a, _ *Node) { a.Disk = &Disk{Total: 1 << 30, Full: true} }, Unhealthy, "cannot lose another node"},
 		{func(_, b *Node) { b.InUse, b.Quota = 40, 50 }, Unhealthy, "80% of its quota"},

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/raftpeer"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -199,7 +200,7 @@ func (n *Node) serveNewcomer(c *newcomer) (stop func()) {
 	// not lead to that cluster at the moment.
 	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
 		c.heard(raftpeer.CallerAddresses(s.Context()), "")
-		return status.Error(noDataCode, "this node has no data, and is waiting to join")
+		return status.Error(noDataCode, health.WaitingToJoin)
 	}))
 	serveJoin(server, map[string]func(context.Context, profile) (profile, error){methodDescribe: c.describe})
 	return n.serveEarly(server)

@@ -215,7 +215,8 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		Space:             n.space,
 		Logger:            n.log,
 	}
-	if !n.opened {
+	starting := !n.opened
+	if starting {
 		if err := n.force(ctx, opt); err != nil {
 			return nil, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
 		}
@@ -224,6 +225,11 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	log, err := onceThereIsRoom(ctx, n.log, func() (*raftlog.Log, error) { return raftlog.Open(ctx, opt) })
 	if err != nil {
 		return nil, withRescue(err)
+	}
+	if starting {
+		if err := n.checkMoved(ctx, log); err != nil {
+			return nil, errors.Join(err, log.Close())
+		}
 	}
 	if len(log.Members().Members) == 0 {
 		if n.joined == nil {

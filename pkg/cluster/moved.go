@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// checkMoved handles a node whose settings name none of its member's peer URLs. If the member still
+// answers there, this node runs on a copy of its disk. It would hear from no leader, so it would
+// take the witness from the healthy nodes and acknowledge writes that they never see.
+func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
+	members := log.Members()
+	m, ok := members.Member(n.id.Node)
+	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
+	member := addresses(m.PeerURLs)
+	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) ||
+		slices.ContainsFunc(addresses(n.self.PeerURLs), func(address string) bool { return slices.Contains(member, address) }) {
+		return nil
+	}
+	self := profile{Cluster: n.id.Cluster}
+	if history, certain := log.DataID(n.id.Cluster); certain {
+		self.History = history
+	}
+	// The URLs may be another name for this node, which accepts connections but does not answer yet.
+	asking, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	there, err := n.callAny(asking, m.PeerURLs, methodDescribe, profile{})
+	listed := strings.Join(m.PeerURLs, ",")
+	switch {
+	case err == nil && there.ID == m.ID && !there.otherCluster(self):
+		return fmt.Errorf("%w: %s is a copy of the data directory of node %x, which is running at %s. To add a node, move the copy aside, and start this node with --join and an empty data directory",
+			driver.ErrConfig, n.dir, m.ID, listed)
+	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return accepts(ctx, address) }):
+		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, the other nodes cannot reach it. Restore its old address, or run this on a node that is serving: etcdctl member update %[3]x --peer-urls=%[2]s",
+			listed, strings.Join(n.self.PeerURLs, ","), m.ID)
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+func TestCopiedAndMovedNode(t *testing.T) {
+	all := newMachines(t, 4)
+	a, b, c, other := all[0], all[1], all[2], all[3]
+	a.start().serves().put("key")
+	b.join(a).start().serves()
+	c.join(a).start()
+	oneCluster("key", a, b, c)
+	var id uint64
+	c.do("reading the ID", func(ctx context.Context, client *clientv3.Client) error {
+		got, err := client.Get(ctx, "key")
+		if err == nil {
+			id = got.Header.MemberId
+		}
+		return err
+	})
+
+	c.halt()
+	must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(c.cfg.DataDir)))
+	c.start().serves()
+	testaid.Eventually(t, "the copy stops", func() bool { // on a busy machine the original may answer too late
+		other.join(a).start()
+		testaid.Eventually(t, "the copy starts or stops", func() bool { return closed(other.ended) || other.running.Load() != nil })
+		return closed(other.ended)
+	})
+	other.refuses("is a copy of the data directory")
+
+	c.halt()
+	must(t, os.RemoveAll(other.cfg.DataDir))
+	must(t, os.Rename(c.cfg.DataDir, other.cfg.DataDir))
+	other.start()
+	advice := fmt.Sprintf("etcdctl member update %x --peer-urls=%s", id, other.url())
+	testaid.Eventually(t, "the moved node advises "+advice, func() bool { return strings.Contains(other.said(), advice) })
+	a.do("following the advice", func(ctx context.Context, client *clientv3.Client) error {
+		_, err := client.MemberUpdate(ctx, id, []string{other.url()})
+		return err
+	})
+	other.serves().put("moved")
+}
