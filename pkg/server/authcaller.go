@@ -192,6 +192,7 @@ func addressOf(ctx context.Context) string {
 // already done. It passes their TLS state to gRPC.
 type tlsPassthrough struct {
 	credentials.TransportCredentials
+	ignoreTLS bool // certificates do not name users
 	// admit is told whom the certificate of a connection names; nil on the server for nodes.
 	admit func(conn net.Conn, user string) (net.Conn, error)
 }
@@ -199,8 +200,8 @@ type tlsPassthrough struct {
 // ServerHandshake implements credentials.TransportCredentials.
 func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
-	if !ok {
-		return conn, nil, nil
+	if !ok || c.ignoreTLS {
+		return signalClose(conn), nil, nil
 	}
 	state := secure.ConnectionState()
 	if name, named := commonName(&state); named && c.admit != nil {
@@ -209,7 +210,7 @@ func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.Au
 			return nil, nil, err
 		}
 	}
-	return conn, credentials.TLSInfo{
+	return signalClose(conn), credentials.TLSInfo{
 		State:          state,
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil

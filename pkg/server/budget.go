@@ -103,20 +103,20 @@ func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
 			return err
 		}
 	}
-	h.acquire(b, func() { room.Free(user, n) }, n)
+	h.acquire(ctx, b, func() { room.Free(user, n) }, n)
 	return nil
 }
 
 // reservation is the part of the response budget that one request holds.
 type reservation struct {
-	mu    sync.Mutex
-	free  func() // nil if nothing is held
-	timer *time.Timer
+	mu   sync.Mutex
+	free func() // nil if nothing is held
+	stop func() // cancels the automatic calls of free
 }
 
 type reservationKey struct{}
 
-func (h *reservation) acquire(b *ResponseBudget, giveBack func(), n int64) {
+func (h *reservation) acquire(ctx context.Context, b *ResponseBudget, giveBack func(), n int64) {
 	b.held.Add(n)
 	free := sync.OnceFunc(func() {
 		b.held.Add(-n)
@@ -125,7 +125,11 @@ func (h *reservation) acquire(b *ResponseBudget, giveBack func(), n int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.free = free
-	h.timer = time.AfterFunc(b.ttl, free)
+	timer, detach := time.AfterFunc(b.ttl, free), afterClose(ctx, free)
+	h.stop = func() {
+		timer.Stop()
+		detach()
+	}
 }
 
 // release gives back what is held, if anything.
@@ -133,7 +137,7 @@ func (h *reservation) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.free != nil {
-		h.timer.Stop()
+		h.stop()
 		h.free()
 		h.free = nil
 	}
@@ -143,7 +147,7 @@ func (h *reservation) release() {
 func (h *reservation) take() *reservation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	taken := &reservation{free: h.free, timer: h.timer}
+	taken := &reservation{free: h.free, stop: h.stop}
 	h.free = nil
 	return taken
 }
@@ -204,9 +208,9 @@ type reservedResponse struct {
 }
 
 // releaseBuffer is an empty part of an encoded message that releases the reservation. gRPC
-// frees it once the message is sent or its stream has ended. gRPC may fail to do so if the
-// connection breaks, or if the client cancels just before the message is queued; the
-// reservation then expires after reservationTTL.
+// frees it once the message is sent or its stream has ended. gRPC fails to do so if the
+// connection breaks (see connclose.go), or if the client cancels just before the message is
+// queued; the reservation then expires after reservationTTL.
 type releaseBuffer struct {
 	mem.SliceBuffer
 	refs atomic.Int32

@@ -45,14 +45,12 @@ func (s *Server) GRPCOptions() []grpc.ServerOption {
 			PermitWithoutStream: false,
 		}),
 		grpc.ForceServerCodecV2(codec),
+		grpc.Creds(tlsPassthrough{ignoreTLS: !s.cfg.Auth.ClientCertAuth, admit: s.admitConnection}),
 		grpc.ChainUnaryInterceptor(s.interceptUnary),
 		grpc.ChainStreamInterceptor(s.interceptStream),
 	}
 	if s.cfg.Traces != nil {
 		opts = append(opts, grpc.StatsHandler(newTraceHandler(s.cfg.Traces, s.cfg.TraceRoots)))
-	}
-	if s.cfg.Auth.ClientCertAuth {
-		opts = append(opts, grpc.Creds(tlsPassthrough{admit: s.admitConnection}))
 	}
 	if s.cfg.KeepAliveInterval > 0 && s.cfg.KeepAliveTimeout > 0 {
 		opts = append(opts, grpc.KeepaliveParams(keepalive.ServerParameters{
