@@ -298,3 +298,20 @@ func TestUnits(t *testing.T) {
 		}
 	}
 }
+
+// The project's README quotes these tables, so an edit of the page must not drop one.
+func TestPublishedTables(t *testing.T) {
+	page, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "README.md")
+	if err := os.WriteFile(file, page, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, command := range map[string]string{"reads": "go run ./kube reads", "tasks": "go run ./kube tasks", "hosted": "go run ./hosted"} {
+		if err := ReplaceTable(file, command, name, ""); err != nil {
+			t.Error(err)
+		}
+	}
+}
