@@ -222,6 +222,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"--quota-backend-bytes=4 gigs"}, "such as 512MiB or 8GiB"},
 		{[]string{"restore", "backup.db"}, "did you mean keelson snapshot restore?"},
 		{[]string{"restore", "backup.db", "--bump-revision=1"}, "did you mean keelson snapshot restore?"},
+		{[]string{"--zzzzzz"}, "unknown flag --zzzzzz: keelson --help-all lists the flags"},
+		{[]string{"top", "--zzzzzz"}, "unknown flag --zzzzzz: --help lists the flags"},
 		{[]string{"snapshto", "save"}, "did you mean keelson snapshot?"},
 		{[]string{"snapshot", "restor", "backup.db", "--data-dir=d"}, "did you mean keelson snapshot restore?"},
 		{[]string{"snapshot", "stauts"}, "did you mean keelson snapshot status?"},

@@ -263,7 +263,7 @@ func unknownFlags(args []string, fs *pflag.FlagSet, first *pflag.NotExistError) 
 		}
 	}
 	if len(lines) == 0 {
-		return Usagef("%s: keelson --help-all lists the flags", first)
+		return Usagef("%s: %s", first, helpHint(fs))
 	}
 	return usageLines(lines)
 }
@@ -272,5 +272,13 @@ func unknownFlag(name string, fs *pflag.FlagSet) string {
 	if near := Nearest(name, fs); near != "" {
 		return fmt.Sprintf("unknown flag --%s; did you mean --%s?", name, near)
 	}
-	return fmt.Sprintf("unknown flag --%s: keelson --help-all lists the flags", name)
+	return fmt.Sprintf("unknown flag --%s: %s", name, helpHint(fs))
+}
+
+// helpHint says how to list the flags of fs. Only the server has --help-all.
+func helpHint(fs *pflag.FlagSet) string {
+	if fs.Lookup("help-all") == nil {
+		return "--help lists the flags"
+	}
+	return "keelson --help-all lists the flags"
 }
