@@ -37,6 +37,7 @@ func (r *Report) Judge() {
 	for i := range r.Nodes {
 		r.judgeState(&r.Nodes[i])
 		r.judgeResources(&r.Nodes[i])
+		r.judgeMemory(&r.Nodes[i])
 	}
 	r.judgeSpace()
 	r.judgeBackups()

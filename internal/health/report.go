@@ -92,6 +92,8 @@ type Node struct {
 	Quota int64 `json:"quota_bytes,omitempty"` // not positive: none
 	Disk  *Disk `json:"disk,omitempty"`
 
+	MemoryNeeded int64 `json:"memory_needed_bytes,omitempty"` // only while memory is short
+
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
 	TokenIDs     []string             `json:"token_ids,omitempty"`    // of --token-file; not secret

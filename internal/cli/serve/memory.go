@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/memlimit"
 )
@@ -36,8 +37,13 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	if s.MemoryBytes > 0 {
 		s.MemoryBytes = max(s.MemoryBytes, memlimit.Least)
 	}
-	if s.CacheBytes > collector/2 {
-		log.Warnf("--cache-bytes=%d is more than half of Go's memory limit (%s): lower it, or keelson may run out of memory", s.CacheBytes, inMiB(collector))
+	if os.Getenv("GOMEMLIMIT") != "" && limit.Bytes > 0 && collector > limit.Bytes {
+		log.Warnf("GOMEMLIMIT (%s) is above the memory limit (%s): unset it, or keelson may run out of memory", inMiB(collector), inMiB(limit.Bytes))
+	}
+	for flag, bytes := range map[string]int64{"cache-bytes": s.CacheBytes, "response-bytes": s.ResponseBytes} {
+		if bytes > collector/2 {
+			log.Warnf("--%s=%d is more than half of Go's memory limit (%s): lower it, or keelson may run out of memory", flag, bytes, inMiB(collector))
+		}
 	}
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
@@ -63,26 +69,33 @@ func setGCLimit(limit memlimit.Limit) int64 {
 	return debug.SetMemoryLimit(-1)
 }
 
-// watchMemoryPressure warns once if the live heap stays close to the garbage collector's
-// limit. The garbage collector then runs constantly and slows the server down.
+// watchMemoryPressure tells the log and keelson status if the live heap stays close to the
+// garbage collector's limit. The garbage collector then runs constantly and slows the server down.
 func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
+	defer health.MemoryNeeded.Store(0)
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
-	var used int64
+	var logged int64
 	tick := time.Tick(time.Second)
 	var p pressure
-	for short := false; !short; {
+	for {
 		select {
 		case <-tick:
 		case <-done:
 			return
 		}
 		metrics.Read(samples)
-		used = int64(samples[0].Value.Uint64())
-		short = p.step(used, debug.SetMemoryLimit(-1), samples[1].Value.Uint64())
+		used, collector := int64(samples[0].Value.Uint64()), debug.SetMemoryLimit(-1)
+		var enough int64
+		if p.step(used, collector, samples[1].Value.Uint64()) {
+			enough = memlimit.Around(2 * used)
+		}
+		health.MemoryNeeded.Store(enough)
+		if enough > logged+logged/4 { // warn again once the last figure is clearly too low
+			logged = enough
+			log.WithFields(logrus.Fields{"used": inMiB(used), "collector": inMiB(collector), "enough": inMiB(enough)}).
+				Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart, or store less data")
+		}
 	}
-	log.WithFields(logrus.Fields{
-		"used": inMiB(used), "collector": inMiB(debug.SetMemoryLimit(-1)), "enough": inMiB(memlimit.Around(2 * used)),
-	}).Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart, or store less data")
 }
 
 // pressure counts the seconds in which a collection found the heap nearly full.

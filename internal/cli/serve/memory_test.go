@@ -39,3 +39,22 @@ func TestCacheAboveLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsAboveLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct {
+		goLimit, responses int64
+		warning            string
+	}{{100 << 20, 20 << 20, ""}, {4 << 30, 0, "GOMEMLIMIT"}, {100 << 20, 2 << 30, "--response-bytes"}} {
+		t.Setenv("GOMEMLIMIT", inMiB(c.goLimit))
+		debug.SetMemoryLimit(c.goLimit) // the runtime reads the variable only at startup
+		var out strings.Builder
+		log := logrus.New()
+		log.SetOutput(&out)
+		log.SetLevel(logrus.WarnLevel)
+		limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 128 << 20, ResponseBytes: c.responses})
+		if !strings.Contains(out.String(), c.warning) || c.warning == "" && out.Len() > 0 {
+			t.Errorf("want the warning %q, but the log says: %s", c.warning, &out)
+		}
+	}
+}
