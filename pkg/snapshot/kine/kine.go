@@ -127,7 +127,10 @@ func (s *Source) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !kine {
+	switch {
+	case !kine && s.state.Records > 0: // a kine that finds several such rows at its start may delete them all
+		return fmt.Errorf("%w: the table kine lacks the row compact_rev_key: restart kine once, so that it adds the row", snapshot.ErrInvalid)
+	case !kine:
 		return fmt.Errorf("%w: kine has never run on its table kine: the row compact_rev_key is missing", snapshot.ErrInvalid)
 	}
 	s.state.Records += int64(len(s.newest))

@@ -315,6 +315,9 @@ func TestRefuses(t *testing.T) {
 		},
 			"newer release of kine: keelson does not know its columns version"},
 		{"never used", func(t *testing.T) string { return newFile(t, createTable) }, "kine has never run"},
+		{"lost its compact row", func(t *testing.T) string {
+			return newFile(t, createTable, "INSERT INTO kine VALUES (2, 'a', 1, 0, 0, 0, 0, 'v', NULL)")
+		}, "restart kine once"},
 		{"no name", func(t *testing.T) string {
 			return newFile(t, createTable, compactRow, "INSERT INTO kine VALUES (2, NULL, 1, 0, 0, 0, 0, 'v', NULL)")
 		}, "id 2 of the table kine has no name"},
