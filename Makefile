@@ -330,7 +330,7 @@ bench-scale: ## find the largest Kubernetes cluster that keelson and etcd serve 
 	cd bench && go run . run $(BENCH_FLAGS) -duration 3s -systems etcd,etcd-slack,keelson -workloads cluster-scale -out results-scale.json
 
 .PHONY: bench-large
-bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 27 GB of disk
+bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 35 GB of disk (25 minutes)
 	cd bench && go run . grow -dir $(BENCH_DIR) -size 4096 -random $(BENCH_LARGE)
 
 .PHONY: bench-apiserver
