@@ -298,7 +298,7 @@ func (r *Report) judgeBackups() {
 	switch b := r.lastBackup(); {
 	case b == nil:
 	case b.Last.IsZero():
-		r.add("backup", nil, "Backups are scheduled, but none exists yet.", next)
+		r.add("backup", nil, "Backups are scheduled, but the current data has none yet.", next)
 	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:
 		r.add("backup", nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", span(r.Time.Sub(b.Due))), next)
 	}
