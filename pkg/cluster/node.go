@@ -77,6 +77,8 @@ type Node struct {
 	strayAt atomic.Pointer[time.Time] // when such a node last called
 	rival   atomic.Pointer[profile]   // a node of another cluster that answers at --join
 
+	claiming sync.Mutex // held while claimedFile is written
+
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
 	uncompared atomic.Int64 // how often a node's data could not be compared

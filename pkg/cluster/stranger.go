@@ -105,6 +105,8 @@ func (n *Node) claimed(ctx context.Context, unwritten bool) error {
 
 // giveWay returns the error with which the node stops, and refuses later starts.
 func (n *Node) giveWay(what string) error {
+	n.claiming.Lock()
+	defer n.claiming.Unlock()
 	return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, claimedFile), []byte(what)))
 }
 
