@@ -33,12 +33,12 @@ func NewMetrics() *Metrics {
 		return c
 	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
-	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup, because the backup holds different data or requires encryption.")
+	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
-	m.timeline = gauge("timeline", "The number of the continuous backup's timeline that this server writes to.")
+	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
 	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
-	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, only checksums and order are tested.")
+	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, the test covers only the checksums and order of the backup's files.")
 	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
 	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")

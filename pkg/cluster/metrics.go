@@ -17,11 +17,11 @@ func (n *Node) Metrics() []prometheus.Collector {
 		n.trips.seconds, peerTraffic{n.id.Node, n.peers}, witnessMetrics{n},
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "keelson", Name: "uncompared_nodes_total",
-			Help: "Number of times --corrupt-check-time could not compare a node's data with the leader's.",
+			Help: "Number of times that the periodic corruption check could not compare a node's data with the leader's data.",
 		}, func() float64 { return float64(n.uncompared.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "keelson", Name: "raft_log_bytes",
-			Help: "Size of the Raft log's files. Files are removed after the database has made their entries durable.",
+			Help: "Size of the Raft log's files. A file is removed only after its entries are durable in the database.",
 		}, func() float64 { return float64(n.newest().DiskBytes()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "etcd_server_heartbeat_send_failures_total",

@@ -216,7 +216,7 @@ var (
 	witnessUsable = prometheus.NewDesc("keelson_witness_usable",
 		"1 if the cluster has a witness and this node's last access to the witness succeeded.", nil, nil)
 	witnessAlone = prometheus.NewDesc("keelson_witness_running_alone",
-		"Whether this node is serving without the second node. If so, new writes have only one copy, and there is no failover.", nil, nil)
+		"Whether this node of a two-node cluster is serving without the other node. If so, new writes have only one copy, and there is no failover.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.

@@ -39,7 +39,7 @@ const (
 	noDiscovery           = "keelson cannot use a discovery service: list the nodes in --initial-cluster, or use --discovery-srv"
 	discoveryOnly         = "only used with a discovery service"
 	noBatchDelay          = "waiting requests are committed together, without a delay"
-	incrementalCompaction = "compaction works in small steps with a time budget"
+	incrementalCompaction = "keelson compacts in small, time-limited steps"
 	noProxy               = "keelson is not a proxy: point clients directly at the server"
 )
 
@@ -55,7 +55,7 @@ var etcdFlags = []etcdFlag{
 	{name: "initial-election-tick-advance", support: ignored, kind: "bool", defValue: "true", reason: fixedValue},
 	{name: "listen-peer-urls"},
 	{name: "listen-client-urls"},
-	{name: "max-snapshots", support: ignored, kind: "uint", defValue: "5", reason: "keelson keeps no snapshot files"},
+	{name: "max-snapshots", support: ignored, kind: "uint", defValue: "5", reason: "keelson keeps no Raft snapshot files"},
 	{name: "max-wals", support: ignored, kind: "uint", defValue: "5", reason: "keelson limits the size of the Raft log by itself"},
 	{name: "memory-mlock", support: ignored, kind: "bool", defValue: "false", reason: "keelson does not lock memory: to prevent swapping, turn swap off"},
 	{name: "quota-backend-bytes"},
@@ -122,7 +122,7 @@ var etcdFlags = []etcdFlag{
 	{name: "peer-auto-tls"},
 	{name: "self-signed-cert-validity"},
 	{name: "peer-crl-file"},
-	{name: "peer-skip-client-san-verification", support: ignored, kind: "bool", defValue: "false", reason: "keelson never checks a peer's source address; while authentication is on, a peer's certificate must be valid for a member's peer URL"},
+	{name: "peer-skip-client-san-verification", support: ignored, kind: "bool", defValue: "false", reason: "keelson never checks a peer's source address; however, if authentication is on, the peer's certificate must be valid for a member's peer URL"},
 	{name: "cipher-suites"},
 	{name: "cors"},
 	{name: "host-whitelist"},
@@ -153,7 +153,7 @@ var etcdFlags = []etcdFlag{
 	{name: "distributed-tracing-sampling-rate"},
 
 	{name: "corrupt-check-time"},
-	{name: "compact-hash-check-time", support: ignored, kind: "duration", defValue: "1m0s", reason: "keelson verifies each record's checksum when it reads the record; --corrupt-check-time compares the nodes"},
+	{name: "compact-hash-check-time", support: ignored, kind: "duration", defValue: "1m0s", reason: "keelson verifies a record's checksum whenever it reads the record; to compare the data of all nodes, set --corrupt-check-time"},
 	{name: "compaction-batch-limit", support: ignored, kind: "int", defValue: "1000", reason: incrementalCompaction},
 	{name: "watch-progress-notify-interval"},
 	{name: "warning-apply-duration", support: ignored, kind: "duration", defValue: "100ms", reason: "use --warning-unary-request-duration, which covers the whole request"},
@@ -163,14 +163,14 @@ var etcdFlags = []etcdFlag{
 	{name: "downgrade-check-time", support: ignored, kind: "duration", defValue: "5s", reason: "keelson does not support downgrades"},
 	{name: "snapshot-catchup-entries", support: ignored, kind: "uint64", defValue: "5000", reason: fixedValue},
 
-	{name: "unsafe-no-fsync", support: ignored, kind: "bool", defValue: "false", reason: "every acknowledged write is on disk"},
+	{name: "unsafe-no-fsync", support: ignored, kind: "bool", defValue: "false", reason: "keelson always syncs a write to disk before acknowledging it"},
 	{name: "force-new-cluster"},
 	{name: "config-file"},
 
 	{name: "discovery", removed: true, support: rejected, kind: "string", reason: noDiscovery},
 	{name: "discovery-proxy", removed: true, support: ignored, kind: "string", reason: discoveryOnly},
-	{name: "enable-v2", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "there is no v2 API, as in etcd since 3.6"},
-	{name: "enable-v2v3", removed: true, support: ignored, kind: "string", reason: "there is no v2 API, as in etcd since 3.6"},
+	{name: "enable-v2", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "like etcd 3.6 and later, keelson has no v2 API"},
+	{name: "enable-v2v3", removed: true, support: ignored, kind: "string", reason: "like etcd 3.6 and later, keelson has no v2 API"},
 	{name: "proxy", removed: true, support: rejected, kind: "string", defValue: "off", reason: noProxy},
 	{name: "proxy-failure-wait", removed: true, support: ignored, kind: "uint", defValue: "5000", reason: noProxy},
 	{name: "proxy-refresh-interval", removed: true, support: ignored, kind: "uint", defValue: "30000", reason: noProxy},
@@ -180,7 +180,7 @@ var etcdFlags = []etcdFlag{
 	{name: "debug", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "use --log-level=debug"},
 	{name: "log-output", removed: true, support: ignored, kind: "string", defValue: "default", reason: "use --log-outputs"},
 	{name: "log-package-levels", removed: true, support: ignored, kind: "string", reason: "use --log-level"},
-	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node does not wait for the cluster before it serves requests that need no leader"},
+	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node starts serving without waiting for the cluster; only requests that need a leader depend on the other nodes"},
 }
 
 // isEtcdFlag reports whether etcd has the flag. Only those are read from ETCD_* variables.

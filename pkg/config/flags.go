@@ -43,26 +43,26 @@ func (c *Config) group(title string) *pflag.FlagSet {
 
 func (c *Config) storageFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.StringVar(&c.ConfigFile, "config-file", "", "YAML `file` of settings, whose keys are flag names without the leading dashes")
+	f.StringVar(&c.ConfigFile, "config-file", "", "YAML configuration `file`; each key is a flag name without the leading dashes")
 	f.StringVar(&s.Name, "name", s.Name, "`name` of this member; with --token-file or --join, the name defaults to the host name")
 	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, used by one server at a time (default ./<name>.keelson)")
-	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "import any etcd data found in the data directory; etcd's files are moved aside")
+	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "if the data directory holds etcd data, import the data and move etcd's files aside")
 	f.StringVar(&s.Datastore, "datastore", s.Datastore, "`URL` of the datastore, one of: "+drivers.Usage())
 }
 
 func (c *Config) clientFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	listVar(f, &s.ListenClientURLs, "listen-client-urls", "comma-separated `URLs` to serve gRPC and HTTP on: http, https, unix, unixs (default unix://<data-dir>/"+embed.DefaultSocketName+","+embed.DefaultClientURL+")")
+	listVar(f, &s.ListenClientURLs, "listen-client-urls", "comma-separated `URLs` on which to serve gRPC and HTTP; the schemes are http, https, unix and unixs (default unix://<data-dir>/"+embed.DefaultSocketName+","+embed.DefaultClientURL+")")
 	listVar(f, &s.AdvertiseClientURLs, "advertise-client-urls", "client `URLs` to publish in the member list (default: the client URLs that other machines can reach)")
 	listVar(f, &s.ListenClientHTTPURLs, "listen-client-http-urls", "additional client `URLs` that are not published in the member list; unlike etcd, keelson also serves gRPC on them")
 	listVar(f, &s.ListenMetricsURLs, "listen-metrics-urls", "additional `URLs` that serve only /metrics and the health checks")
-	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, as an octal `mode` (default 0600, or 0660 with a group)")
+	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, as an octal `mode` (default 0600, or 0660 with --unix-socket-group)")
 	f.StringVar(&s.SocketGroup, "unix-socket-group", "", "`group` that owns the unix sockets, as a name or a number")
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
 	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "serve the JSON API under /v3/ on the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"
-	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in HTTP requests without TLS, to prevent DNS rebinding (default all)")
-	listVar(f, &s.CORS, "cors", "`origins`, such as https://ui.example.com, whose web pages may use the JSON API (default: only the server's own origin)")
+	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in the Host header of HTTP requests without TLS; set this flag to prevent DNS rebinding (default all)")
+	listVar(f, &s.CORS, "cors", "`origins` of web pages that may use the JSON API, such as https://ui.example.com (default: only the server's own origin)")
 	f.DurationVar(&s.WatchProgressNotifyInterval, "watch-progress-notify-interval", s.WatchProgressNotifyInterval, "`time` between the progress notifications of an idle watch")
 	f.DurationVar(&s.GRPCKeepAliveMinTime, "grpc-keepalive-min-time", s.GRPCKeepAliveMinTime, "minimum `time` between a client's keepalive pings; a client that pings more often is disconnected")
 	f.DurationVar(&s.GRPCKeepAliveInterval, "grpc-keepalive-interval", s.GRPCKeepAliveInterval, "idle `time` after which the server pings a client; 0 disables pings")
@@ -87,7 +87,7 @@ func (c *Config) tlsFlags(f *pflag.FlagSet) {
 
 func (c *Config) authFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.StringVar(&s.AuthToken, "auth-token", s.AuthToken, "`type` of authentication token: simple, or jwt,sign-method=RS256,priv-key=file,pub-key=file,ttl=5m")
+	f.StringVar(&s.AuthToken, "auth-token", s.AuthToken, "`type` of authentication token: simple or jwt; give jwt with its options, as in jwt,sign-method=RS256,priv-key=file,pub-key=file,ttl=5m")
 	f.Var((*secondsValue)(&s.AuthTokenTTL), "auth-token-ttl", "`seconds` that a simple token stays valid after its last use")
 	f.UintVar(&s.BcryptCost, "bcrypt-cost", s.BcryptCost, "bcrypt `cost` for password hashes, from 4 to 31; each step doubles the hashing time")
 }
@@ -96,28 +96,28 @@ func (c *Config) authFlags(f *pflag.FlagSet) {
 // except that without any of them there is no cluster.
 func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	s := &c.Server.Cluster
-	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the cluster's shared secret, which the command keelson token creates; nodes use the secret instead of peer certificates, and reload the file when it changes")
-	listVar(f, &s.Join, "join", "peer `URLs` of the cluster to join; ignored once the node has joined; a node that loses its data rejoins in place of its old member")
-	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster; the cluster forms once all --join nodes respond; no new cluster forms if one of them is already in a cluster")
-	f.StringVar(&s.Witness, "witness", "", "`location` of the witness, which lets a two-node cluster survive the loss of either node; give both nodes the same s3://bucket/prefix or shared directory; the value none removes the witness")
+	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the shared secret that nodes use instead of peer certificates; to create a secret, run 'keelson token'; the file is reloaded when it changes")
+	listVar(f, &s.Join, "join", "peer `URLs` of the cluster to join; keep this flag set, so that the node can rejoin if it loses its data")
+	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster; the cluster forms once all --join nodes respond; if a --join node already belongs to a cluster, no new cluster forms")
+	f.StringVar(&s.Witness, "witness", "", "`location` of the witness, which lets a two-node cluster survive the loss of either node; give both nodes the same s3://bucket/prefix or shared directory; to remove the witness, set this flag to 'none'")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster, including this node, as comma-separated name=peer-URL pairs; setting this flag makes the server a cluster node (default: only this node, if peer URLs are set)")
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "DNS `domain` whose SRV records list all nodes, as an alternative to --initial-cluster; the records are _etcd-server-ssl._tcp for https and _etcd-server._tcp for http")
-	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` appended to the service name in the SRV records, after a dash")
+	f.StringVar(&s.DiscoverySRVName, "discovery-srv-name", "", "`name` to append to the SRV service name, as in _etcd-server-ssl-<name>._tcp")
 	f.StringVar(&s.InitialClusterState, "initial-cluster-state", s.InitialClusterState, "`state` of the cluster that this node joins: new or existing; use existing after etcdctl member add")
 	f.StringVar(&s.InitialClusterToken, "initial-cluster-token", s.InitialClusterToken, "unique `name` from which a new cluster or a new single server derives its cluster ID; a server that already has data keeps its ID")
 	listVar(f, &s.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "`URLs` at which the other nodes reach this node (default: this node's entry in --initial-cluster)")
 	listVar(f, &s.ListenPeerURLs, "listen-peer-urls", "`URLs` to listen on for the other nodes; setting this flag makes the server a cluster node (default: the advertised peer URLs)")
-	f.StringVar(&s.WALDir, walDirFlag, "", "separate `directory` for the Raft log, for example on a faster disk (default: the log stays where it is, and a new node puts it in the data directory)")
+	f.StringVar(&s.WALDir, walDirFlag, "", "separate `directory` for the Raft log, for example on a faster disk (default: the log's current location, or the data directory on a new node)")
 	f.Var((*millisecondsValue)(&s.HeartbeatInterval), "heartbeat-interval", "`milliseconds` between the leader's heartbeats")
-	f.Var((*millisecondsValue)(&s.ElectionTimeout), "election-timeout", "`milliseconds` without a heartbeat after which a new leader is elected")
-	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "`number` of new Raft log entries after which the log is trimmed; only entries that are already in the database are dropped")
+	f.Var((*millisecondsValue)(&s.ElectionTimeout), "election-timeout", "`milliseconds` that a node waits for a heartbeat before it starts an election")
+	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "trim the Raft log after this `number` of new entries; only entries that are already in the database are dropped")
 	f.DurationVar(&s.CorruptCheckTime, "corrupt-check-time", s.CorruptCheckTime, "`time` between corruption checks, in which the leader compares the data of all nodes; 0 disables the checks")
 	f.Var(c.gates, gatesFlag, "etcd's feature `gates`, as comma-separated Name=true pairs; only InitialCorruptCheck has an effect: it makes a node compare its data with the other nodes after startup")
 	f.Var((*invertedBool)(&s.AnyReconfig), "strict-reconfig-check", "refuse to add or remove members until a majority of the nodes has been connected for 5 s; a change that would lose quorum is always refused")
 	f.Lookup("strict-reconfig-check").NoOptDefVal = "true"
-	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "make this node the only member, after quorum is permanently lost; the flag is refused while a majority of the nodes responds; it works only once, even if you leave it set; never restart the other nodes with their old data")
+	f.BoolVar(&s.ForceNewCluster, "force-new-cluster", false, "recover from a permanent loss of quorum by making this node the only member; afterwards, never restart the other nodes with their old data; keelson refuses this flag while a majority of the nodes responds; the flag takes effect only once, even if you leave it set")
 	t := &s.PeerTLS
-	f.StringVar(&t.CertFile, "peer-cert-file", "", "certificate `file` of this node, for https peer URLs; the node uses it both as server and as client")
+	f.StringVar(&t.CertFile, "peer-cert-file", "", "certificate `file` of this node, for https peer URLs; the node uses it for both incoming and outgoing connections")
 	f.StringVar(&t.KeyFile, "peer-key-file", "", "private key `file` for --peer-cert-file")
 	f.StringVar(&t.TrustedCAFile, "peer-trusted-ca-file", "", "CA `file`: nodes must present a certificate signed by this CA")
 	f.BoolVar(&t.ClientCertAuth, "peer-client-cert-auth", false, "require peer certificates signed by --peer-trusted-ca-file; setting --peer-trusted-ca-file already turns this on")
@@ -129,24 +129,24 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 
 func (c *Config) limitFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "`bytes` of data beyond which writes are refused; 0 means 2 GiB, and a negative value disables the quota")
-	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "`bytes` of storage quota per user; the quota counts all keys that the user can write, including old versions; a user over the quota cannot write, but other users can; 0 disables the quota")
+	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "storage quota in `bytes`; writes are refused when the data exceeds the quota; 0 means 2 GiB, and a negative value disables the quota")
+	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "storage quota per user, in `bytes`; it counts all keys that the user has write access to, including old versions; exceeding the quota blocks only that user's writes; 0 disables the quota")
 	f.UintVar(&s.MaxRequestBytes, "max-request-bytes", s.MaxRequestBytes, "maximum request size in `bytes`")
 	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "maximum `number` of operations in a transaction")
 	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "maximum `number` of streams per connection")
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
-	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; values that are not cached are read from disk (default: up to 33554432, depending on memory; unless you set this flag, unused values expire)")
+	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; if you do not set this flag, unused values expire from the cache (default: up to 33554432, depending on memory)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; when this memory is used up, further large responses wait; a negative value means no limit (default 536870912, less on low-memory systems)")
-	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to save CPU time; the kernel's default is 50us (default: 1ms on machines with 2 to 4 processors, otherwise unchanged)")
+	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to reduce CPU usage (default: 1ms on machines with 2 to 4 processors; otherwise the inherited value, normally 50us)")
 }
 
 func (c *Config) compactionFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode` of automatic compaction: periodic keeps a span of time, and revision keeps a number of revisions")
+	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode` of automatic compaction: periodic (keep a span of time) or revision (keep a number of revisions)")
 	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of history that automatic compaction keeps; in periodic mode, give a duration such as 5m or a number of hours; in revision mode, give a number of revisions; 0 disables automatic compaction; use 0 with kube-apiserver, which runs its own compaction")
-	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets, in a history for keelson log, diff, undelete and web; clients cannot see the history; 0 deletes the history (default: no new history is started, and an existing history continues until it expires)")
+	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets; only the log, diff, undelete and web commands can read this history; 0 deletes the history; if you remove this flag, the history continues for one more retention period (default: no history)")
 	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` of disk space for the compressed history; the oldest versions are dropped when this limit is reached or the disk is nearly full")
-	f.BoolVar(&s.HistoryEvents, "history-events", false, "also keep Kubernetes events and leases in the history")
+	f.BoolVar(&s.HistoryEvents, "history-events", false, "also keep Kubernetes Events and Leases in the history")
 }
 
 func (c *Config) backupFlags(f *pflag.FlagSet) {
@@ -154,9 +154,9 @@ func (c *Config) backupFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.Schedule, "snapshot-schedule", "", "backup `schedule`: five cron fields, @hourly, @daily or @every 6h; times are local unless the schedule starts with a zone, such as CRON_TZ=Europe/Berlin (default never)")
 	f.StringVar(&b.Dir, "snapshot-dir", "", "`location` of backups: a directory or s3://bucket/prefix (default <data-dir>/snapshots)")
 	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "`number` of backups to keep, or a duration such as 30d or 72h; 0 keeps all backups")
-	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server (default AWS_ENDPOINT_URL_S3 or AWS); credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's configuration files")
+	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's configuration files (default AWS_ENDPOINT_URL_S3; if that is unset, Amazon S3)")
 	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION; if that is unset, keelson detects the region on AWS, and uses us-east-1 elsewhere)")
-	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` of the S3 server's certificate (default: the system's CAs)")
+	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` for verifying the S3 server's certificate (default: the system's CAs)")
 	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket in the URL path instead of the host name")
 }
 
@@ -164,11 +164,11 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	b := &c.Server.Backup
 	f.StringVar(&b.Continuous, "continuous-backup", "", "`location` of the continuous backup: a directory or s3://bucket/prefix; the --snapshot-s3 flags also apply to this bucket (default none)")
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is written to the continuous backup")
-	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that changes to leases, Kubernetes Events and Kubernetes Leases may wait before they are written to the continuous backup")
-	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "`time` for which past states can be restored")
+	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
+	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
 	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the continuous backup before serving; fail if the backup cannot be read")
-	f.StringVar(&b.EncryptTo, "backup-encrypt-to", "", "encrypt the continuous backup and scheduled snapshots to these age public `keys`; give a comma-separated list of keys (age1…) or key files")
-	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the age private keys that decrypt backups")
+	f.StringVar(&b.EncryptTo, "backup-encrypt-to", "", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files")
+	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the private keys that decrypt backups, in the format of the age tool")
 	f.StringVar(&b.S3SSE, "snapshot-s3-sse", "", "`kind` of server-side encryption to request: AES256, aws:kms or aws:kms:KEY-ID (default: the bucket's setting)")
 }
 
@@ -183,7 +183,7 @@ func (c *Config) diagnosticFlags(f *pflag.FlagSet) {
 	t := &c.Server.Tracing
 	f.BoolVar(&t.Enable, "enable-distributed-tracing", false, "send traces of requests to an OpenTelemetry collector")
 	f.StringVar(&t.Address, "distributed-tracing-address", t.Address, "`host:port` of the collector, for OTLP over gRPC without TLS")
-	f.StringVar(&t.ServiceName, "distributed-tracing-service-name", t.ServiceName, "`name` of the service in traces, the same for all servers")
+	f.StringVar(&t.ServiceName, "distributed-tracing-service-name", t.ServiceName, "`name` of the service in traces; use the same name on all servers")
 	f.StringVar(&t.InstanceID, "distributed-tracing-instance-id", "", "unique `name` of this server in traces (default none)")
 	f.IntVar(&t.SamplingRate, "distributed-tracing-sampling-rate", 0, "`number` of requests per million to trace; a request is always traced if its client, such as kube-apiserver, is tracing it")
 }

@@ -22,7 +22,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 	if b.set.MemoryBytes > 0 {
 		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "keelson", Name: "memory_limit_bytes",
-			Help: "Memory that the server may use; its caches and limits depend on it.",
+			Help: "Memory that the server may use. Cache sizes and other limits are derived from this value.",
 		}, func() float64 { return float64(b.set.MemoryBytes) }))
 	}
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -33,7 +33,7 @@ func newRegistry(b *backend) *prometheus.Registry {
 		registry.MustRegister(
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "keelson", Subsystem: "history", Name: "bytes",
-				Help: "The size of the compacted versions that --history-retention keeps.",
+				Help: "Size of the retained history of compacted versions (see --history-retention).",
 			}, func() float64 { return float64(b.history.Stats().Bytes) }),
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "keelson", Subsystem: "history", Name: "oldest_timestamp_seconds",

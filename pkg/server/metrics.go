@@ -388,8 +388,8 @@ func (s *Server) collectMembers(ch chan<- prometheus.Metric) {
 
 var (
 	usageLabels = []string{"user", "key"}
-	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "Bytes that count toward the user's quota, including old versions. The label named key holds the start of the key range.", usageLabels, nil)
-	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota for this range of keys, in bytes.", usageLabels, nil)
+	usedBytes   = prometheus.NewDesc("keelson_user_used_bytes", "Bytes that count toward the user's quota, including old versions. The 'key' label is the start of the key range that is counted.", usageLabels, nil)
+	quotaBytes  = prometheus.NewDesc("keelson_user_quota_bytes", "The user's quota, in bytes, for the key range that starts at the 'key' label.", usageLabels, nil)
 	openBytes   = prometheus.NewDesc("keelson_user_open_bytes", "Memory used by the user's connections and watches, in bytes.", []string{"user"}, nil)
 	userLeases  = prometheus.NewDesc("keelson_user_leases", "The number of leases that the user holds.", []string{"user"}, nil)
 )

@@ -12,7 +12,7 @@ func (w *Watch) Metrics() []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("total_bytes", "Size of the file system that holds the data.", func(s Stats) float64 { return float64(s.Total) }),
 		gauge("free_bytes", "Free space on the file system that holds the data.", func(s Stats) float64 { return float64(s.Free) }),
-		gauge("reserve_bytes", "Disk space that keelson reserves, and releases when the disk fills up.", func(s Stats) float64 { return float64(s.Reserve) }),
+		gauge("reserve_bytes", "Disk space that keelson holds in reserve. The space is released when the disk fills up.", func(s Stats) float64 { return float64(s.Reserve) }),
 		gauge("full", "Whether the data disk is full.", func(s Stats) float64 {
 			if s.Full {
 				return 1
