@@ -122,7 +122,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		want    []string
 	}{
 		{"typing error", []string{"--listen-client-url=http://127.0.0.1:1"}, nil, []string{"did you mean --listen-client-urls?"}},
-		{"nonsense", []string{"--zzzzzzzzzzz"}, nil, []string{"unknown flag --zzzzzzzzzzz: keelson --help"}},
+		{"nonsense", []string{"--zzzzzzzzzzz"}, nil, []string{"unknown flag --zzzzzzzzzzz: --help lists the flags"}},
 		{"no value", []string{"--name"}, nil, []string{"--name needs a value"}},
 		{"bad number", []string{"--max-txn-ops=many"}, nil, []string{`--max-txn-ops="many": not a whole number`}},
 		{"bad duration", nil, []string{"KEELSON_WATCH_PROGRESS_NOTIFY_INTERVAL=600"}, []string{`KEELSON_WATCH_PROGRESS_NOTIFY_INTERVAL="600": not a duration: write it with a unit`}},
