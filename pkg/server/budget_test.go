@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"testing"
@@ -196,4 +197,34 @@ func TestAdmitReplaces(t *testing.T) {
 			t.Errorf("%d bytes are held for %d", held, c.needs)
 		}
 	}
+}
+
+// TestLargeGetCounts: the value of a single key waits for memory as a list does, and a small
+// value does not.
+func TestLargeGetCounts(t *testing.T) {
+	m, budget := startLarge(t, 0)
+	budget.ttl = time.Hour
+	if _, err := m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("small"), Value: []byte("v")}); err != nil {
+		t.Fatal(err)
+	}
+	if !budget.pages.TryTake("", budget.pages.Size()) {
+		t.Fatal("the budget is in use")
+	}
+	large := make(chan error, 1)
+	go func() {
+		resp, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k00")})
+		if err == nil && (len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != 1<<20) {
+			err = errors.New("the value is missing")
+		}
+		large <- err
+	}()
+	wantSoon(t, "waiting", budget.waiting.Load, 1)
+	if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("small")}); err != nil {
+		t.Error(err)
+	}
+	budget.pages.Free("", budget.pages.Size())
+	if err := <-large; err != nil {
+		t.Error(err)
+	}
+	wantSoon(t, "held", budget.held.Load, 0)
 }

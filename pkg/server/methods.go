@@ -102,7 +102,7 @@ type method struct {
 	perms        *permissions            // what callers need; every row must have it
 	learner      requests                // that a learner answers; it refuses all others
 	size         func(req any) int       // roughly the memory that a request takes; nil: requests are always small
-	large        requests                // that may read or return several values: their responses need memory
+	large        requests                // whose responses reserve memory if they are large; writes of one key never wait for it
 	leader       func() forward.Response // makes a response for the leader to fill; nil: every node answers requests itself
 	local        requests                // that every node answers itself all the same
 	framed       *framed                 // how small requests travel to the leader together; nil: each is a gRPC call of its own
@@ -144,7 +144,7 @@ const (
 // methods is the table. Each method of each service has a row: Register panics if one
 // has none.
 var methods = named(map[string]*method{
-	pb.KV_Range_FullMethodName:       {perms: keyPerms(checkRange, rangePerms), learner: of((*pb.RangeRequest).GetSerializable), size: of(rangeBytes), large: of(isLargeRange)},
+	pb.KV_Range_FullMethodName:       {perms: keyPerms(checkRange, rangePerms), learner: of((*pb.RangeRequest).GetSerializable), size: of(rangeBytes), large: always},
 	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms)},
 	pb.KV_Put_FullMethodName: {perms: keyPerms(checkPut, putPerms), size: of(putBytes), leader: empty[pb.PutResponse],
 		framed: inFrames(forward.Put, (*kvServer).Put), changes: keys, takesSpace: true},

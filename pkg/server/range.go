@@ -124,7 +124,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		queued = append(slices.DeleteFunc(queued, func(r *reservation) bool { return !r.active() }), held)
 		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: held})
 	})
-	if err != nil { // gRPC may never free them: see releaseBuffer
+	if err != nil || ctx.Err() != nil { // gRPC may never free them: see releaseBuffer
 		for _, held := range queued {
 			held.release()
 		}
