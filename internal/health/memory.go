@@ -11,9 +11,17 @@ import (
 // It is global because all servers in a process share one heap.
 var MemoryNeeded atomic.Int64
 
+// MemoryAllowed is the kernel's memory limit while the process plans to use more, and 0 otherwise.
+var MemoryAllowed atomic.Int64
+
 func (r *Report) judgeMemory(n *Node) {
 	if n.MemoryNeeded > 0 {
 		r.add("memory", n, n.Label()+" is short of memory: it is slow, and the kernel may kill it.",
-			fmt.Sprintf("Raise its memory limit to at least %s and restart it. keelson top shows what fills the store.", printable.Bytes(n.MemoryNeeded)))
+			fmt.Sprintf("Raise its memory limit to at least %s and restart it. The lowest of its cgroup's limit, --memory-bytes and GOMEMLIMIT applies. If you have set --cache-bytes, you can lower that instead.",
+				printable.Bytes(n.MemoryNeeded)))
+	}
+	if n.MemoryAllowed > 0 {
+		r.add("memory-limit", n, fmt.Sprintf("%s plans to use more than the %s of memory that the kernel allows it, and may be killed.", n.Label(), printable.Bytes(n.MemoryAllowed)),
+			"Raise its cgroup's limit. Or unset --memory-bytes and GOMEMLIMIT, and restart it.")
 	}
 }

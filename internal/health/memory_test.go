@@ -20,3 +20,15 @@ func TestShortOfMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitAboveTheKernels(t *testing.T) {
+	defer MemoryAllowed.Store(0)
+	MemoryAllowed.Store(128 << 20)
+	r := soundCluster()
+	if _, err := (&Reporter{Metrics: prometheus.NewRegistry()}).read(&r.Nodes[1]); err != nil {
+		t.Fatal(err)
+	}
+	if r.Judge(); r.Verdict != Unhealthy || !strings.Contains(r.Text(), "128.0 MiB") {
+		t.Errorf("the verdict is %s:\n%s", r.Verdict, r.Text())
+	}
+}

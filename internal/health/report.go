@@ -92,7 +92,8 @@ type Node struct {
 	Quota int64 `json:"quota_bytes,omitempty"` // not positive: none
 	Disk  *Disk `json:"disk,omitempty"`
 
-	MemoryNeeded int64 `json:"memory_needed_bytes,omitempty"` // only while memory is short
+	MemoryNeeded  int64 `json:"memory_needed_bytes,omitempty"`  // only while memory is short
+	MemoryAllowed int64 `json:"memory_allowed_bytes,omitempty"` // only if the server plans to use more
 
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use

@@ -142,7 +142,8 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 		m[f.GetName()] = f
 	}
 	n.ReadMetrics(m)
-	n.State, n.Complete, n.MemoryNeeded = Up, true, MemoryNeeded.Load()
+	n.State, n.Complete = Up, true
+	n.MemoryNeeded, n.MemoryAllowed = MemoryNeeded.Load(), MemoryAllowed.Load()
 	if b := n.Backup; b != nil && !b.Last.IsZero() {
 		b.Due = p.NextBackup(b.Last.Local()).UTC()
 	}

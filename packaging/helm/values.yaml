@@ -52,7 +52,7 @@ monitoring:
 
 disruptionBudget: true
 
-# keelson keeps its memory use below the limit.
+# keelson sizes its caches and budgets from the memory limit. All keys must fit into it.
 resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 1Gi}

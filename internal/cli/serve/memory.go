@@ -28,11 +28,16 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	}
 	collector := setGCLimit(limit)
 	s.MemoryBytes = limit.Bytes
+	source := limit.Source
 	if limit.Shared { // the other half is for other programs
 		s.MemoryBytes /= 2
+		source = "half of " + source
 	}
 	if around := memlimit.Around(collector); around > 0 && (s.MemoryBytes <= 0 || around < s.MemoryBytes) {
 		s.MemoryBytes = around
+		if os.Getenv("GOMEMLIMIT") != "" {
+			source = "GOMEMLIMIT"
+		}
 	}
 	if s.MemoryBytes > 0 {
 		s.MemoryBytes = max(s.MemoryBytes, memlimit.Least)
@@ -47,7 +52,7 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	}
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
-		"limit": inMiB(limit.Bytes), "from": limit.Source, "collector": inMiB(collector),
+		"limit": inMiB(s.MemoryBytes), "from": source, "collector": inMiB(collector),
 		"values": inMiB(cmp.Or(s.CacheBytes, parts.Values)), "requests": inMiB(parts.Requests),
 		"responses": inMiB(cmp.Or(s.ResponseBytes, parts.Responses)), "watchers": inMiB(parts.Events),
 	}).Info("the memory limit, and its parts")
@@ -73,11 +78,15 @@ func setGCLimit(limit memlimit.Limit) int64 {
 // garbage collector's limit. The garbage collector then runs constantly and slows the server down.
 func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
 	defer health.MemoryNeeded.Store(0)
+	defer health.MemoryAllowed.Store(0)
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
 	var logged int64
 	tick := time.Tick(time.Second)
 	var p pressure
-	for {
+	for second := 0; ; second++ {
+		if second%limitCheckSeconds == 0 {
+			health.MemoryAllowed.Store(allowedIfLess(memlimit.Find(os.DirFS("/")), debug.SetMemoryLimit(-1)))
+		}
 		select {
 		case <-tick:
 		case <-done:
@@ -93,9 +102,21 @@ func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
 		if enough > logged+logged/4 { // warn again once the last figure is clearly too low
 			logged = enough
 			log.WithFields(logrus.Fields{"used": inMiB(used), "collector": inMiB(collector), "enough": inMiB(enough)}).
-				Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart, or store less data")
+				Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart; the lowest of the cgroup's limit, --memory-bytes and GOMEMLIMIT applies")
 		}
 	}
+}
+
+// limitCheckSeconds is how often the cgroup's limit is read, since it can be lowered at any time.
+const limitCheckSeconds = 10
+
+// allowedIfLess returns the kernel's limit if the garbage collector's limit exceeds it, and 0
+// otherwise. The kernel would then kill the process before memory seems short.
+func allowedIfLess(kernel memlimit.Limit, collector int64) int64 {
+	if collector > kernel.Bytes && collector != math.MaxInt64 {
+		return kernel.Bytes
+	}
+	return 0
 }
 
 // pressure counts the seconds in which a collection found the heap nearly full.

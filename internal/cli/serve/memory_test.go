@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"math"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/memlimit"
 )
 
 // TestPressure: the stale measurement of one burst is no shortage, but repeated ones are.
@@ -55,6 +57,27 @@ func TestSettingsAboveLimit(t *testing.T) {
 		limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 128 << 20, ResponseBytes: c.responses})
 		if !strings.Contains(out.String(), c.warning) || c.warning == "" && out.Len() > 0 {
 			t.Errorf("want the warning %q, but the log says: %s", c.warning, &out)
+		}
+	}
+}
+
+func TestLogNamesLimitInEffect(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(64 << 20)) // the runtime reads the variable only at startup
+	t.Setenv("GOMEMLIMIT", "64MiB")
+	var out strings.Builder
+	log := logrus.New()
+	log.SetOutput(&out)
+	limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 1 << 30})
+	if want := "from=GOMEMLIMIT limit=" + inMiB(memlimit.Around(64<<20)); !strings.Contains(out.String(), want) {
+		t.Errorf("the log lacks %q: %s", want, &out)
+	}
+}
+
+func TestAllowedIfLess(t *testing.T) {
+	const kernel = 128 << 20
+	for collector, want := range map[int64]int64{memlimit.Divide(kernel).Collector: 0, 920 << 20: kernel, math.MaxInt64: 0} {
+		if got := allowedIfLess(memlimit.Limit{Bytes: kernel}, collector); got != want {
+			t.Errorf("with Go's limit at %d: got %d, want %d", collector, got, want)
 		}
 	}
 }
