@@ -92,3 +92,30 @@ func TestCheckFormsOfOtherServers(t *testing.T) {
 		prints(t, code, line)
 	}
 }
+
+// A backup also holds the namespace that a failed run has created, without the rest of its contents.
+func TestApplyFromBackupOfRecreatedNamespace(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const namespace, precious = "/registry/namespaces/shop", "/registry/configmaps/shop/precious"
+	s.object(namespace, "v1", "Namespace", "", "") // 2
+	s.object(precious, "v1", "ConfigMap", "", "")
+	s.object(namespace, "v1", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "") // 4
+	s.remove(precious)
+	s.remove(namespace)
+	s.object(namespace, "v1", "Namespace", "", "") // 7
+	s.stop()
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/precious") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = w.Write([]byte(`{"resources":[{"name":"configmaps","kind":"ConfigMap","namespaced":true},{"name":"namespaces","kind":"Namespace"}]}`))
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	command := "undelete ns/shop --apply --kubeconfig=" + file + " --from=" + s.dir
+	prints(t, exitFailed, command, "add --revision=3;", "add --revision=7")
+	prints(t, exitOK, command+" --revision=3", "2 objects: 1 created, 1 exist")
+	prints(t, exitOK, command+" --revision=7", "0 created, 1 exist")
+}

@@ -83,7 +83,7 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	case err != nil:
 		err = fmt.Errorf("%s; fix this and run the command again to continue", escape(err.Error()))
 	case sum.Failed > 0:
-		err = fmt.Errorf("%d objects failed; fix the causes and run the command again", sum.Failed)
+		err = fmt.Errorf("%d of %d objects failed; fix the causes and run the command again", sum.Failed, len(objects))
 	}
 	return errors.Join(err, u.unreadableError())
 }

@@ -173,6 +173,10 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		return err
 	case !stored:
 		return u.notFound(t)
+	case began.exists && !u.live && u.applying && began.revision > max(compacted, 1):
+		// An earlier run may have created it and failed, so its newest contents may be incomplete.
+		return fmt.Errorf("%s was deleted at revision %d and created again; to restore what it contained before that, or to continue such a restore, "+
+			"add --revision=%d; for its newest contents, add --revision=%d", t.label, began.revision, began.revision-1, newest)
 	case began.exists && !u.live:
 		u.noteDeletion(t, began.revision)
 		return u.Live(ctx, within, newest, add)
