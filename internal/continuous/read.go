@@ -103,16 +103,19 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 }
 
 // WarnOfSnapshots adds a warning to src if the location has a scheduled snapshot that fits its query better.
-func (b *Backup) WarnOfSnapshots(src *Source) {
+func (b *Backup) WarnOfSnapshots(src *Source) { src.WarnOfSnapshots(b.sizes, "the same location") }
+
+// WarnOfSnapshots adds a warning if one of the objects at a location is a scheduled snapshot that fits the query better.
+func (src *Source) WarnOfSnapshots(objects map[string]int64, location string) {
 	q, best, newest := src.query, "", src.state.Revision
-	for name := range b.sizes {
+	for name := range objects {
 		_, revision, made, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix))
 		if ok && revision > newest && made.After(src.Time) && (q.At.IsZero() || !made.After(q.At)) {
 			best, newest = name, revision
 		}
 	}
 	if best != "" && q.Revision == 0 && q.Timeline == 0 {
-		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in the same location is newer than the restored state")
+		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in "+location+" is newer than the restored state")
 	}
 }
 

@@ -118,6 +118,9 @@ func (s *settings) restore(ctx context.Context) (err error) {
 		return err
 	}
 	b.WarnOfSnapshots(src)
+	if err := s.warnOfSnapshotDir(ctx, src); err != nil {
+		log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
+	}
 	for _, warning := range src.Warnings {
 		log.Warn(warning)
 	}
@@ -130,6 +133,27 @@ func (s *settings) restore(ctx context.Context) (err error) {
 		"took": time.Since(began).Round(time.Millisecond).String(),
 	}).Info("restored the continuous backup")
 	return nil
+}
+
+// warnOfSnapshotDir looks for a snapshot that is newer than src, as when the continuous backup
+// was off for a while. That is no reason to fail: a snapshot may be ahead by a few lease renewals.
+func (s *settings) warnOfSnapshotDir(ctx context.Context, src *continuous.Source) error {
+	dir := s.Backup.Dir
+	if dir == "" || dir == s.Backup.Continuous {
+		return nil
+	}
+	bucket, err := continuous.NewBucket(dir, s.Backup.s3Options(""))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	objects, err := bucket.Sizes(ctx)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	src.WarnOfSnapshots(objects, bucket.String())
+	return err
 }
 
 // backupWithData returns nil if the location can be read and nothing was ever backed up to it.

@@ -3,9 +3,11 @@ package embed
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/sirupsen/logrus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -38,5 +40,25 @@ func TestRestoreIfEmptyWithOnlySnapshots(t *testing.T) {
 	}
 	if err == nil || !strings.Contains(err.Error(), "has scheduled snapshots") {
 		t.Error(err)
+	}
+}
+
+func TestRestoreIfEmptyNamesNewerSnapshot(t *testing.T) {
+	t.Parallel()
+	settings := BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+	first, _ := start(t, Config{Backup: settings})
+	awaitShipped(t, settings.Continuous, 1)
+	_, err := clientOf(t, first).Put(timeout(t), "a", "v")
+	noError(t, err)
+	awaitShipped(t, settings.Continuous, 2)
+	noError(t, first.Close())
+	const newer = "keelson-0123456789abcdef-9-20990101T000000Z.db"
+	settings.Schedule, settings.Dir = "@daily", t.TempDir()
+	noError(t, os.WriteFile(filepath.Join(settings.Dir, newer), nil, 0o600))
+	_, logged := start(t, Config{Backup: settings})
+	if !slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool {
+		return e.Level == logrus.WarnLevel && strings.Contains(e.Message, newer+" in "+settings.Dir+" is newer")
+	}) {
+		t.Error("no warning names the newer snapshot")
 	}
 }
