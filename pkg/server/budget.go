@@ -37,6 +37,10 @@ const (
 	// reservationTTL limits how long a client that does not read can hold memory that
 	// others wait for.
 	reservationTTL = 30 * time.Second
+
+	// chunkTTL is the same for a chunk of a stream. It is short, because kube-apiserver abandons
+	// a stream each second while it cannot decode a resource.
+	chunkTTL = time.Second
 )
 
 // ResponseBudget is the memory that all large responses in flight may take, from the
@@ -50,8 +54,8 @@ type ResponseBudget struct {
 	// this to gRPC. Set it before the budget is used.
 	Largest int64
 
-	pages, lists *share.Room // half of the budget each
-	ttl          time.Duration
+	pages, lists  *share.Room // half of the budget each
+	ttl, chunkTTL time.Duration
 
 	held, waiting atomic.Int64 // number of bytes and of responses, for the metrics
 }
@@ -66,7 +70,7 @@ func NewResponseBudget(bytes int64) *ResponseBudget {
 		bytes = math.MaxInt64
 	}
 	half := max(bytes/2, 1)
-	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), ttl: reservationTTL}
+	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), ttl: reservationTTL, chunkTTL: chunkTTL}
 }
 
 // Admit is store.Options.Admit: it waits until there is memory for a response. Only
@@ -109,9 +113,10 @@ func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
 
 // reservation is the part of the response budget that one request holds.
 type reservation struct {
-	mu   sync.Mutex
-	free func() // nil if nothing is held
-	stop func() // cancels the automatic calls of free
+	mu       sync.Mutex
+	free     func() // nil if nothing is held
+	stop     func() // cancels the automatic calls of free
+	chunkTTL time.Duration
 }
 
 type reservationKey struct{}
@@ -124,7 +129,7 @@ func (h *reservation) acquire(ctx context.Context, b *ResponseBudget, giveBack f
 	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.free = free
+	h.free, h.chunkTTL = free, b.chunkTTL
 	timer, detach := time.AfterFunc(b.ttl, free), afterClose(ctx, free)
 	h.stop = func() {
 		timer.Stop()
@@ -143,11 +148,14 @@ func (h *reservation) release() {
 	}
 }
 
-// take moves what h holds to a new reservation.
-func (h *reservation) take() *reservation {
+// takeChunk moves what h holds to a new reservation, which expires after chunkTTL.
+func (h *reservation) takeChunk() *reservation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	taken := &reservation{free: h.free, stop: h.stop}
+	if h.free != nil {
+		time.AfterFunc(h.chunkTTL, taken.release)
+	}
 	h.free = nil
 	return taken
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -112,7 +111,6 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 	sendUncompressed(ctx)
 	h := &reservation{} // of the chunk that is being read
 	defer h.release()
-	var queued []*reservation // SendMsg only queues a chunk, which holds its memory until it is sent
 	var pairs store.Pairs
 	err = g.Store.RangeStream(store.WithChunkPairs(context.WithValue(ctx, reservationKey{}, h), &pairs), r, func(resp *pb.RangeResponse) error {
 		if resp.Header != nil {
@@ -120,14 +118,8 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		}
 		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
 		defer func() { pairs = store.Pairs{} }() // or a stream that waits for memory would keep these values
-		held := h.take()
-		queued = append(slices.DeleteFunc(queued, func(r *reservation) bool { return !r.active() }), held)
-		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: held})
+		// SendMsg only queues the chunk, which holds its memory until it is sent.
+		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: h.takeChunk()})
 	})
-	if err != nil || ctx.Err() != nil { // gRPC may never free them: see releaseBuffer
-		for _, held := range queued {
-			held.release()
-		}
-	}
 	return toStatus(ctx, err)
 }

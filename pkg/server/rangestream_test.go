@@ -55,7 +55,7 @@ func TestStreamOfGrowingValues(t *testing.T) {
 // the handler has returned.
 func TestUnsentChunkCounts(t *testing.T) {
 	budget := NewResponseBudget(2 << 20)
-	budget.ttl = time.Hour
+	budget.ttl, budget.chunkTTL = time.Hour, time.Hour
 	m := startMember(t, memberOptions{responses: budget})
 	if _, err := m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}); err != nil {
 		t.Fatal(err)
@@ -79,6 +79,24 @@ func TestUnsentChunkCounts(t *testing.T) {
 		t.Errorf("%d responses wait for the unsent chunk", n)
 	}
 	if err := errors.Join(stalled.RecvMsg(&pb.RangeStreamResponse{}), <-second); err != nil {
+		t.Error(err)
+	}
+	wantSoon(t, "held", budget.held.Load, 0)
+}
+
+// TestAbandonedStream: kube-apiserver leaves a stream open after a decoding error, and opens
+// another one each second. They must not keep other lists waiting.
+func TestAbandonedStream(t *testing.T) {
+	m, budget := startLarge(t, 0)
+	budget.ttl = time.Hour
+	conn, err := grpc.NewClient("passthrough:///member", grpc.WithContextDialer(m.dialer),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	stall(t.Context(), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
+	if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k00")}); err != nil {
 		t.Error(err)
 	}
 	wantSoon(t, "held", budget.held.Load, 0)
