@@ -102,7 +102,7 @@ func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
 		if enough > logged+logged/4 { // warn again once the last figure is clearly too low
 			logged = enough
 			log.WithFields(logrus.Fields{"used": inMiB(used), "collector": inMiB(collector), "enough": inMiB(enough)}).
-				Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart; the lowest of the cgroup's limit, --memory-bytes and GOMEMLIMIT applies")
+				Warn("memory is short, so Go's garbage collector uses much CPU time: raise the memory limit and restart; also raise or unset --memory-bytes and GOMEMLIMIT, if they are set")
 		}
 	}
 }
