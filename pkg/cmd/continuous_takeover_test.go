@@ -85,3 +85,20 @@ func TestTakeoverByTestRestore(t *testing.T) {
 	p.expectBackup(location, "abt")
 	p.expectBackup(location, "ab", "--timeline=1", "--revision=3")
 }
+
+// The manual advises the time in milliseconds as the bump of a second restore. That fails if the
+// first restore has added its own jump to such a bump.
+func TestLargeBumpIncludesTheJump(t *testing.T) {
+	p := newContinuousPage(t)
+	location := p.dir + "/log"
+	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
+	p.put(c, location, "a") // revision 2
+	kill(server)
+	server, c = p.serve(p.restored(location, "--bump-revision=1800000000000", "--mark-compacted"))
+	defer kill(server)
+	resp, err := c.Get(t.Context(), "a")
+	must(t, err)
+	if got, want := resp.Header.Revision, int64(1_800_000_000_002); got != want {
+		t.Errorf("the revision is %d, want %d", got, want)
+	}
+}

@@ -122,7 +122,7 @@ func (r *restoreCommand) raise(ctx context.Context, cmd *cobra.Command, src *con
 	members, _ := server.Cluster.Members() // target has checked them
 	if !r.data.Flags.Changed("initial-cluster") || len(members) < 2 {
 		raised, err := r.continuous.RaisedRevision(ctx, r.dryRun)
-		r.bumpRevision += uint64(raised - revision)
+		r.bumpRevision = max(r.bumpRevision, uint64(raised-revision)) // the sum would be days ahead of a bump by the time
 		return err
 	}
 	common := []string{fmt.Sprint(src.Timeline, revision, r.withoutAuth), server.Cluster.InitialClusterToken}
