@@ -123,7 +123,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	case sameData && revision > 1:
 		return newest, reasonDiverged, nil
 	}
-	return newest, "", fmt.Errorf("%w: the backup has other data, up to revision %d. If that data was lost here, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision)
+	return newest, "", fmt.Errorf("%w: the backup has other data, up to revision %d. If this server's volume is not mounted, mount it and restart. If that data was lost here, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision)
 }
 
 // fork begins a timeline at the current position.
