@@ -22,6 +22,6 @@ func (r *Report) judgeMemory(n *Node) {
 	}
 	if n.MemoryAllowed > 0 {
 		r.add("memory-limit", n, fmt.Sprintf("%s plans to use more than the %s of memory that the kernel allows it, and may be killed.", n.Label(), printable.Bytes(n.MemoryAllowed)),
-			"Raise its cgroup's limit. Or unset --memory-bytes and GOMEMLIMIT, and restart it.")
+			"Raise its cgroup's limit. Or unset --memory-bytes, --cache-bytes, --response-bytes and GOMEMLIMIT, and restart it.")
 	}
 }

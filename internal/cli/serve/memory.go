@@ -76,7 +76,8 @@ func setGCLimit(limit memlimit.Limit) int64 {
 
 // watchMemoryPressure tells the log and keelson status if the live heap stays close to the
 // garbage collector's limit. The garbage collector then runs constantly and slows the server down.
-func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
+// budgets is the memory that flags have given to the cache and to responses.
+func watchMemoryPressure(log *logrus.Entry, budgets int64, done <-chan struct{}) {
 	defer health.MemoryNeeded.Store(0)
 	defer health.MemoryAllowed.Store(0)
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
@@ -85,7 +86,7 @@ func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
 	var p pressure
 	for second := 0; ; second++ {
 		if second%limitCheckSeconds == 0 {
-			health.MemoryAllowed.Store(allowedIfLess(memlimit.Find(os.DirFS("/")), debug.SetMemoryLimit(-1)))
+			health.MemoryAllowed.Store(allowedIfLess(memlimit.Find(os.DirFS("/")), debug.SetMemoryLimit(-1), budgets))
 		}
 		select {
 		case <-tick:
@@ -110,10 +111,10 @@ func watchMemoryPressure(log *logrus.Entry, done <-chan struct{}) {
 // limitCheckSeconds is how often the cgroup's limit is read, since it can be lowered at any time.
 const limitCheckSeconds = 10
 
-// allowedIfLess returns the kernel's limit if the garbage collector's limit exceeds it, and 0
-// otherwise. The kernel would then kill the process before memory seems short.
-func allowedIfLess(kernel memlimit.Limit, collector int64) int64 {
-	if collector > kernel.Bytes && collector != math.MaxInt64 {
+// allowedIfLess returns the kernel's limit if the garbage collector's limit or the budgets exceed it,
+// and 0 otherwise. The kernel would then kill the process before memory seems short.
+func allowedIfLess(kernel memlimit.Limit, collector, budgets int64) int64 {
+	if budgets > kernel.Bytes || collector > kernel.Bytes && collector != math.MaxInt64 {
 		return kernel.Bytes
 	}
 	return 0
