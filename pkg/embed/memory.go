@@ -15,6 +15,7 @@ func newResponseBudget(set *settings) *server.ResponseBudget {
 	b := server.NewResponseBudget(set.ResponseBytes)
 	if set.ResponseBytes > 0 && set.memory.Response > 0 {
 		b.Largest = max(set.memory.Response, set.ResponseBytes)
+		b.Logger = set.Logger
 	}
 	return b
 }

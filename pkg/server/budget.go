@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -53,6 +54,9 @@ type ResponseBudget struct {
 	// Largest is the memory that one response may take: larger ones are refused. 0 leaves
 	// this to gRPC. Set it before the budget is used.
 	Largest int64
+	// Logger, if set, gets a warning about such refusals, at most once a minute.
+	Logger   *logrus.Entry
+	refusals logLimiter
 
 	pages, lists  *share.Room // half of the budget each
 	ttl, chunkTTL time.Duration
@@ -89,6 +93,9 @@ func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
 		return status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", need.Bytes, math.MaxInt32)
 	}
 	if b.Largest > 0 && n > b.Largest {
+		if b.Logger != nil && b.refusals.allow(1, time.Minute) {
+			b.Logger.Warnf("a response was refused because it needs %d MiB of memory, and one may take %d MiB: if the client is kube-apiserver, raise the memory limit", n>>20, b.Largest>>20)
+		}
 		return status.Errorf(codes.ResourceExhausted, "keelson: the response needs %d MiB of memory, and one response may take %d MiB: read in pages (limit), or give the server more memory", n>>20, b.Largest>>20)
 	}
 	room := b.lists
