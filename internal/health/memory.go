@@ -17,7 +17,7 @@ var MemoryAllowed atomic.Int64
 func (r *Report) judgeMemory(n *Node) {
 	if n.MemoryNeeded > 0 {
 		r.add("memory", n, n.Label()+" is short of memory: it is slow, and the kernel may kill it.",
-			fmt.Sprintf("Raise its memory limit to at least %s and restart it. Also raise or unset --memory-bytes and GOMEMLIMIT, if they are set. If you have set --cache-bytes, you can lower that instead.",
+			fmt.Sprintf("Raise its memory limit to at least %s and restart it. Also raise or unset --memory-bytes and GOMEMLIMIT, if they are set.",
 				printable.Bytes(n.MemoryNeeded)))
 	}
 	if n.MemoryAllowed > 0 {

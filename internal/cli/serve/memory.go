@@ -114,7 +114,7 @@ const limitCheckSeconds = 10
 // allowedIfLess returns the kernel's limit if the garbage collector's limit or the budgets exceed it,
 // and 0 otherwise. The kernel would then kill the process before memory seems short.
 func allowedIfLess(kernel memlimit.Limit, collector, budgets int64) int64 {
-	if budgets > kernel.Bytes || collector > kernel.Bytes && collector != math.MaxInt64 {
+	if budgets > kernel.Bytes || collector > kernel.Bytes && (collector != math.MaxInt64 || !kernel.Shared) { // no limit is a choice, except in a cgroup
 		return kernel.Bytes
 	}
 	return 0

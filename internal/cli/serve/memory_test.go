@@ -75,10 +75,13 @@ func TestLogNamesLimitInEffect(t *testing.T) {
 
 func TestAllowedIfLess(t *testing.T) {
 	const kernel = 128 << 20
-	for collector, want := range map[int64]int64{memlimit.Divide(kernel).Collector: 0, 920 << 20: kernel, math.MaxInt64: 0} {
+	for collector, want := range map[int64]int64{memlimit.Divide(kernel).Collector: 0, 920 << 20: kernel, math.MaxInt64: kernel} {
 		if got := allowedIfLess(memlimit.Limit{Bytes: kernel}, collector, 0); got != want {
 			t.Errorf("with Go's limit at %d: got %d, want %d", collector, got, want)
 		}
+	}
+	if got := allowedIfLess(memlimit.Limit{Bytes: kernel, Shared: true}, math.MaxInt64, 0); got != 0 {
+		t.Errorf("without a limit and without a cgroup: got %d", got)
 	}
 	if got := allowedIfLess(memlimit.Limit{Bytes: kernel}, 80<<20, 1<<30); got != kernel {
 		t.Errorf("with a cache of 1 GiB: got %d, want %d", got, kernel)
