@@ -71,7 +71,6 @@ var foreign = map[string]string{
 	"patches":                  "kubeadm",
 	"tracing-config-file":      "kube-apiserver",
 	"user":                     "docker",
-	"initial":                  "a prefix of flag names",
 }
 
 var (
@@ -178,7 +177,7 @@ const ofWitness = "keelson_witness_"
 const ofKubernetes = "etcd_request_duration_seconds"
 
 // mysqlTables are tables and views that MySQL has, not metrics.
-var mysqlTables = []string{"keelson_history", "keelson_log", "keelson_live"}
+var mysqlTables = []string{"keelson_status", "keelson_history", "keelson_log", "keelson_live"}
 
 // simulationVariables are read by the simulation of pkg/raftlog, not by keelson.
 var simulationVariables = []string{"KEELSON_SEED", "KEELSON_SEEDS"}

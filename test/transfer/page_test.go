@@ -42,8 +42,10 @@ var sections = map[string]func(*world){
 		w.units["start k3s"] = func() {
 			w.contains("/etc/rancher/k3s/config.yaml", "datastore-endpoint: "+w.here(keelsonURL))
 			w.keys(keelsonURL, "/registry/health")
+			// The next subsection is for a k3s with etcd, whose directory the first one refuses.
+			check(w.t, os.Rename(w.path("/k3s-etcd"), w.path("/var/lib/rancher/k3s/server/db/etcd")))
 		}
-		inside := w.etcd("/var/lib/rancher/k3s/server/db/etcd")
+		inside := w.etcd("/k3s-etcd")
 		w.fill("unix://" + etcdSocket)
 		check(w.t, inside.Stop())
 	},
