@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -82,7 +83,11 @@ func (s Schedule) Next(t time.Time) time.Time { return s.cron.Next(t) }
 func (s Schedule) unknownZone() string {
 	spec, ok := s.cron.(*cron.SpecSchedule)
 	name := strings.TrimPrefix(os.Getenv("TZ"), ":")
-	if !ok || spec.Location != time.Local || name == time.UTC.String() || time.Local.String() != time.UTC.String() {
+	if !ok || spec.Location != time.Local {
+		return ""
+	}
+	// TZ may also be the path of a zone file, which only Go's start-up code reads.
+	if _, err := time.LoadLocation(name); err == nil || filepath.IsAbs(name) && time.Local.String() != time.UTC.String() {
 		return ""
 	}
 	return name

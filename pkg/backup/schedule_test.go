@@ -89,15 +89,13 @@ func TestScheduleRefused(t *testing.T) {
 
 // TestUnknownZone: a TZ that Go does not know is reported if the schedule uses it.
 func TestUnknownZone(t *testing.T) {
-	local := time.Local
-	t.Cleanup(func() { time.Local = local })
-	time.Local = time.UTC // as Go does
 	for _, tt := range []struct {
 		zone, schedule string
 		said           int
 	}{
 		{"Mars/Base", "0 3 * * *", 1}, {"CET-1CEST", "@daily", 1}, {":Mars/Base", "@daily", 1},
 		{"Mars/Base", "CRON_TZ=Europe/Berlin 0 3 * * *", 0}, {"Mars/Base", "@every 1h", 0}, {"UTC", "@daily", 0}, {"", "@daily", 0},
+		{"Europe/Berlin", "@daily", 0},
 	} {
 		t.Setenv("TZ", tt.zone)
 		synctest.Test(t, func(t *testing.T) {

@@ -1,10 +1,13 @@
 package cmd
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -116,7 +119,7 @@ func TestStatusOfLearner(t *testing.T) {
 	settles(t, exitFailed, "member leave"+c.at("d"), "run keelson member remove on a voting node")
 	testaid.Eventually(t, "the learner is promoted", func() bool {
 		_, err := client.MemberPromote(t.Context(), id)
-		return err == nil || strings.Contains(err.Error(), "can only promote a learner")
+		return err == nil || errors.Is(err, rpctypes.ErrMemberNotLearner)
 	})
 	settles(t, exitOK, status, "d follower up", allWell)
 }
