@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,8 +59,8 @@ type ResponseBudget struct {
 	Logger   *logrus.Entry
 	refusals logLimiter
 
-	pages, lists  *share.Room // half of the budget each
-	ttl, chunkTTL time.Duration
+	pages, lists               *share.Room // half of the budget each
+	ttl, chunkTTL, unreadAfter time.Duration
 
 	held, waiting atomic.Int64 // number of bytes and of responses, for the metrics
 }
@@ -74,7 +75,7 @@ func NewResponseBudget(bytes int64) *ResponseBudget {
 		bytes = math.MaxInt64
 	}
 	half := max(bytes/2, 1)
-	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), ttl: reservationTTL, chunkTTL: chunkTTL}
+	return &ResponseBudget{pages: share.NewRoom(half), lists: share.NewRoom(half), ttl: reservationTTL, chunkTTL: chunkTTL, unreadAfter: unreadAfter}
 }
 
 // Admit is store.Options.Admit: it waits until there is memory for a response. Only
@@ -220,6 +221,7 @@ type reservedResponse struct {
 	resp        any
 	pairs       store.Pairs // the pairs of a RangeResponse or a chunk, which has none itself then
 	reservation *reservation
+	queued      func(size int) (sent func()) // if set, it is called once the response is encoded
 }
 
 // releaseBuffer is an empty part of an encoded message that releases the reservation. gRPC
@@ -230,10 +232,15 @@ type releaseBuffer struct {
 	mem.SliceBuffer
 	refs atomic.Int32
 	held *reservedResponse
+	sent func() // may be nil
 }
 
-func newReleaseBuffer(held *reservedResponse) *releaseBuffer {
+func newReleaseBuffer(held *reservedResponse, size int) *releaseBuffer {
 	b := &releaseBuffer{held: held}
+	if held.queued != nil {
+		b.sent = held.queued(size)
+		runtime.AddCleanup(b, func(sent func()) { sent() }, b.sent) // in case gRPC drops b
+	}
 	b.refs.Store(1)
 	return b
 }
@@ -246,5 +253,8 @@ func (b *releaseBuffer) Free() {
 	if b.refs.Add(-1) == 0 {
 		b.held.pairs.Release() // only here: after ttl, gRPC may still send them
 		b.held.reservation.release()
+		if b.sent != nil {
+			b.sent()
+		}
 	}
 }

@@ -59,7 +59,7 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 	case isHeld && err != nil:
 		held.reservation.release()
 	case isHeld:
-		data = append(data, newReleaseBuffer(held))
+		data = append(data, newReleaseBuffer(held, size))
 	}
 	return data, err
 }

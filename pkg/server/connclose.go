@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"sync/atomic"
 
 	"google.golang.org/grpc/peer"
 )
@@ -22,12 +23,15 @@ type signalingConn struct {
 type connAddr struct {
 	net.Addr
 	afterClose func(f func()) (stop func() bool)
+	close      func()
+	unread     atomic.Int64 // bytes: see watchUnread
 }
 
 func signalClose(conn net.Conn) net.Conn {
 	open, cancel := context.WithCancel(context.Background())
 	afterClose := func(f func()) func() bool { return context.AfterFunc(open, f) }
-	return &signalingConn{conn, &connAddr{conn.LocalAddr(), afterClose}, cancel}
+	addr := &connAddr{Addr: conn.LocalAddr(), afterClose: afterClose, close: func() { _ = conn.Close() }} // gRPC notices, and calls Close
+	return &signalingConn{conn, addr, cancel}
 }
 
 // LocalAddr implements net.Conn.
@@ -39,12 +43,20 @@ func (c *signalingConn) Close() error {
 	return c.Conn.Close()
 }
 
+// connOf returns the connection of the request in ctx, or nil if it has none.
+func connOf(ctx context.Context) *connAddr {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return nil
+	}
+	addr, _ := p.LocalAddr.(*connAddr)
+	return addr
+}
+
 // afterClose is context.AfterFunc for the connection of the request in ctx.
 func afterClose(ctx context.Context, f func()) (stop func() bool) {
-	if p, ok := peer.FromContext(ctx); ok {
-		if addr, ok := p.LocalAddr.(*connAddr); ok {
-			return addr.afterClose(f)
-		}
+	if conn := connOf(ctx); conn != nil {
+		return conn.afterClose(f)
 	}
 	return func() bool { return false }
 }

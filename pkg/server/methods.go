@@ -69,9 +69,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	}
 	took := time.Since(start)
 	r.done(err, took)
-	if s.cfg.SlowRequest > 0 && took > s.cfg.SlowRequest && !r.row.blocking && s.slowLog.allow(slowLines, time.Second) {
-		s.logSlow(ctx, r, req, resp, took, err)
-	}
+	s.logIfSlow(ctx, r, req, resp, took, err)
 	return resp, err
 }
 

@@ -83,7 +83,7 @@ func TestPairs(t *testing.T) {
 		if pairs.Len() != len(plain.Kvs) || resp.Kvs != nil {
 			t.Fatalf("%d pairs and %d messages, not %d pairs", pairs.Len(), len(resp.Kvs), len(plain.Kvs))
 		}
-		if got := marshaled(t, &reservedResponse{resp, pairs, &reservation{}}); !bytes.Equal(got, want) {
+		if got := marshaled(t, &reservedResponse{resp: resp, pairs: pairs, reservation: &reservation{}}); !bytes.Equal(got, want) {
 			t.Fatalf("%d bytes\n%x, not %d\n%x", len(got), got, len(want), want)
 		}
 	})

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -93,6 +94,21 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 }
 
 func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	start := time.Now()
+	var sent streamed
+	err := s.sendChunks(r, stream, &sent)
+	s.logIfSlow(stream.Context(), s.rpcs.method(pb.KV_RangeStream_FullMethodName), r, &sent, time.Since(start)-sent.waited, err)
+	return err
+}
+
+// streamed is what a RangeStream has sent, and how long it has waited for its client.
+type streamed struct {
+	pairs  int64
+	bytes  int
+	waited time.Duration
+}
+
+func (s *kvServer) sendChunks(r *pb.RangeRequest, stream pb.KV_RangeStreamServer, sent *streamed) error {
 	ctx, span := traceRequest(stream.Context(), r)
 	span.SetName("range_streaming")
 	defer span.End()
@@ -112,14 +128,20 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 	h := &reservation{} // of the chunk that is being read
 	defer h.release()
 	var pairs store.Pairs
+	queued := func(size int) func() {
+		sent.bytes += size
+		return s.watchUnread(ctx, r.Key, int64(size))
+	}
 	err = g.Store.RangeStream(store.WithChunkPairs(context.WithValue(ctx, reservationKey{}, h), &pairs), r, func(resp *pb.RangeResponse) error {
 		if resp.Header != nil {
 			s.fillHeader(resp.Header)
 		}
 		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
 		defer func() { pairs = store.Pairs{} }() // or a stream that waits for memory would keep these values
+		sent.pairs += int64(pairs.Len())
+		defer func(start time.Time) { sent.waited += time.Since(start) }(time.Now())
 		// SendMsg only queues the chunk, which holds its memory until it is sent.
-		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: h.takeChunk()})
+		return stream.SendMsg(&reservedResponse{resp: chunk, pairs: pairs, reservation: h.takeChunk(), queued: queued})
 	})
 	return toStatus(ctx, err)
 }

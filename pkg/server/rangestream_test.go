@@ -4,12 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus"
+	logtest "github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -100,4 +105,61 @@ func TestAbandonedStream(t *testing.T) {
 		t.Error(err)
 	}
 	wantSoon(t, "held", budget.held.Load, 0)
+}
+
+// TestUnreadStreamsCloseConnection: abandoned streams must not pile up without bound.
+func TestUnreadStreamsCloseConnection(t *testing.T) {
+	logger, logs := logtest.NewNullLogger()
+	budget := NewResponseBudget(4 << 20)
+	budget.chunkTTL, budget.unreadAfter = time.Millisecond, time.Millisecond
+	m := startMember(t, memberOptions{responses: budget, config: func(c *Config) { c.Logger = logrus.NewEntry(logger) }})
+	succeeds(t)(m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}))
+	conn, err := grpc.NewClient("passthrough:///member", grpc.WithContextDialer(m.dialer),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	closed := func() (n int64) {
+		for _, line := range logs.AllEntries() {
+			if strings.HasPrefix(line.Message, "closing a connection") && line.Data["key"] == "k" {
+				n++
+			}
+		}
+		return n
+	}
+	abandon := func() grpc.ClientStream {
+		return stall(t.Context(), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
+	}
+	const allowed = leastUnread>>20 - 1
+	var streams []grpc.ClientStream
+	for range allowed {
+		streams = append(streams, abandon())
+	}
+	wantSoon(t, "unread MiB", func() int64 { return budget.held.Load() >> 20 }, allowed)
+	if err := streams[0].RecvMsg(&pb.RangeStreamResponse{}); err != nil || closed() != 0 {
+		t.Fatalf("a slow client within the limit gets %v, and %d connections were closed", err, closed())
+	}
+	wantSoon(t, "unread MiB after a read", func() int64 { return budget.held.Load() >> 20 }, allowed-1)
+	abandon()
+	_, _ = pb.NewKVClient(conn).RangeStream(t.Context(), everything) // the connection may close before its header arrives
+	wantSoon(t, "closed connections", closed, 1)
+	if err := streams[1].RecvMsg(&pb.RangeStreamResponse{}); status.Code(err) != codes.Unavailable {
+		t.Errorf("an abandoned stream ends with %v", err)
+	}
+	wantSoon(t, "held", budget.held.Load, 0)
+}
+
+func TestSlowStreamIsLogged(t *testing.T) {
+	logger, logs := logtest.NewNullLogger()
+	m := startMember(t, memberOptions{config: func(c *Config) { c.SlowRequest, c.Logger = time.Nanosecond, logrus.NewEntry(logger) }})
+	succeeds(t)(m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
+	stream, chunk := stall(short(t), t, m, pb.KV_RangeStream_FullMethodName, everything), &pb.RangeStreamResponse{}
+	if first, second := stream.RecvMsg(chunk), stream.RecvMsg(&pb.RangeStreamResponse{}); first != nil || !errors.Is(second, io.EOF) {
+		t.Fatal(first, second)
+	}
+	got := logs.LastEntry().Data
+	if got["method"] != "RangeStream" || got["key"] != "k" || got["response-count"] != int64(1) || got["response-bytes"] != proto.Size(chunk) {
+		t.Errorf("logged %v", got)
+	}
 }

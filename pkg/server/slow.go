@@ -22,8 +22,11 @@ func truncateForLog[T string | []byte](text T) string {
 	return asLabel(string(text))
 }
 
-// logSlow logs a slow request with its keys and sizes, but never values or passwords.
-func (s *Server) logSlow(ctx context.Context, r *rpcMethod, req, resp any, took time.Duration, err error) {
+// logIfSlow logs a slow request with its keys and sizes, but never values or passwords.
+func (s *Server) logIfSlow(ctx context.Context, r *rpcMethod, req, resp any, took time.Duration, err error) {
+	if s.cfg.SlowRequest <= 0 || took <= s.cfg.SlowRequest || r.row.blocking || !s.slowLog.allow(slowLines, time.Second) {
+		return
+	}
 	line := logrus.Fields{"method": r.method, "took": took.Round(time.Millisecond).String(), "code": codeOf(err).String()}
 	if address := addressOf(ctx); address != unixAddress && address != "" {
 		line["client"] = address
@@ -97,6 +100,8 @@ func responseSize(resp any) (count int64, bytes int) {
 	switch r := resp.(type) {
 	case encodedMessage: // see encodeGet
 		return 1, mem.BufferSlice(r).Len()
+	case *streamed:
+		return r.pairs, r.bytes
 	case *reservedResponse:
 		count, bytes = responseSize(r.resp)
 		_, size := splitPairs(&r.pairs)
