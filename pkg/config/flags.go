@@ -135,7 +135,7 @@ func (c *Config) limitFlags(f *pflag.FlagSet) {
 	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "maximum `number` of operations in a transaction")
 	f.Uint32Var(&s.MaxConcurrentStreams, "max-concurrent-streams", s.MaxConcurrentStreams, "maximum `number` of streams per connection")
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
-	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; if this flag is unset or 0, the default applies, and unused values expire from the cache (default: up to 33554432, depending on memory)")
+	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; if this flag is unset or 0, the default applies, and unused values expire from the cache (default: up to 33554432, depending on memory; 67108864 without a memory limit)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; when this memory is used up, further large responses wait; a negative value means no limit (default 536870912, less on low-memory systems)")
 	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to reduce CPU usage (default: 1ms on machines with 2 to 4 processors; otherwise the inherited value, normally 50us)")
 }

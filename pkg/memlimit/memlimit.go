@@ -95,7 +95,7 @@ func findMount(mounts string, v2 bool) (mount, top string, ok bool) {
 // have its own cgroup mounted as the top and still see the host's name for it.
 func relative(group, top string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(top, "/"))
-	if !ok || rest != "" && rest[0] != '/' || strings.Contains(rest, "..") {
+	if !ok || rest != "" && rest[0] != '/' || slices.Contains(strings.Split(rest, "/"), "..") {
 		return "."
 	}
 	return path.Join(".", rest)

@@ -2,11 +2,13 @@ package serve
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -16,12 +18,15 @@ import (
 	"github.com/keelson-io/keelson/pkg/memlimit"
 )
 
+// largestPage is how far the kernel may round a cgroup's limit down.
+const largestPage = 64 << 10
+
 // limitMemory finds the memory limit, unless s sets one, and applies it to the garbage
 // collector and to s.
 func limitMemory(log *logrus.Entry, s *embed.Config) {
 	limit := memlimit.Find(os.DirFS("/"))
 	if s.MemoryBytes != 0 {
-		if limit.Bytes > 0 && s.MemoryBytes > limit.Bytes {
+		if limit.Bytes > 0 && s.MemoryBytes > limit.Bytes+largestPage {
 			log.Warnf("--memory-bytes=%d is more than the available memory: %s says %d", s.MemoryBytes, limit.Source, limit.Bytes)
 		}
 		limit = memlimit.Limit{Bytes: s.MemoryBytes, Source: "--memory-bytes"}
@@ -42,14 +47,7 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	if s.MemoryBytes > 0 {
 		s.MemoryBytes = max(s.MemoryBytes, memlimit.Least)
 	}
-	if os.Getenv("GOMEMLIMIT") != "" && limit.Bytes > 0 && collector > limit.Bytes {
-		log.Warnf("GOMEMLIMIT (%s) is above the memory limit (%s): unset it, or keelson may run out of memory", inMiB(collector), inMiB(limit.Bytes))
-	}
-	for flag, bytes := range map[string]int64{"cache-bytes": s.CacheBytes, "response-bytes": s.ResponseBytes} {
-		if bytes > collector/2 {
-			log.Warnf("--%s=%d is more than half of Go's memory limit (%s): lower it, or keelson may run out of memory", flag, bytes, inMiB(collector))
-		}
-	}
+	warnAboutLimits(log, s, limit.Bytes, collector)
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
 		"limit": inMiB(s.MemoryBytes), "from": source, "collector": inMiB(collector),
@@ -57,6 +55,29 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 		"responses": inMiB(cmp.Or(s.ResponseBytes, parts.Responses)), "watchers": inMiB(parts.Events),
 	}).Info("the memory limit, and its parts")
 }
+
+// warnAboutLimits warns about settings that do not fit the memory limit or the garbage collector's.
+func warnAboutLimits(log *logrus.Entry, s *embed.Config, limit, collector int64) {
+	switch text := os.Getenv("GOMEMLIMIT"); {
+	case text != "" && collector < 1<<20:
+		log.Warnf("GOMEMLIMIT=%s means %d bytes, so the garbage collector runs constantly: add a unit, such as MiB", text, collector)
+	case text != "" && limit > 0 && collector > limit:
+		log.Warnf("GOMEMLIMIT (%s) is above the memory limit (%s): unset it, or keelson may run out of memory", inMiB(collector), inMiB(limit))
+	}
+	var set []string
+	if s.CacheBytes != 0 {
+		set = append(set, fmt.Sprint("--cache-bytes=", s.CacheBytes))
+	}
+	if s.ResponseBytes != 0 {
+		set = append(set, fmt.Sprint("--response-bytes=", s.ResponseBytes))
+	}
+	if budgetsOf(s) > collector/2 || s.ResponseBytes < 0 && limit > 0 {
+		log.Warnf("%s may take more than half of Go's memory limit (%s): use less, or keelson may run out of memory", strings.Join(set, " plus "), inMiB(collector))
+	}
+}
+
+// budgetsOf returns the memory that flags have given to the cache and to responses.
+func budgetsOf(s *embed.Config) int64 { return max(s.CacheBytes, 0) + max(s.ResponseBytes, 0) }
 
 func inMiB(bytes int64) string {
 	if bytes <= 0 || bytes == math.MaxInt64 {
@@ -76,7 +97,6 @@ func setGCLimit(limit memlimit.Limit) int64 {
 
 // watchMemoryPressure tells the log and keelson status if the live heap stays close to the
 // garbage collector's limit. The garbage collector then runs constantly and slows the server down.
-// budgets is the memory that flags have given to the cache and to responses.
 func watchMemoryPressure(log *logrus.Entry, budgets int64, done <-chan struct{}) {
 	defer health.MemoryNeeded.Store(0)
 	defer health.MemoryAllowed.Store(0)

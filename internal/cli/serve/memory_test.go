@@ -3,6 +3,7 @@ package serve
 import (
 	"math"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -45,16 +46,20 @@ func TestCacheAboveLimit(t *testing.T) {
 func TestSettingsAboveLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for _, c := range []struct {
-		goLimit, responses int64
-		warning            string
-	}{{100 << 20, 20 << 20, ""}, {4 << 30, 0, "GOMEMLIMIT"}, {100 << 20, 2 << 30, "--response-bytes"}} {
-		t.Setenv("GOMEMLIMIT", inMiB(c.goLimit))
+		goLimit, cache, responses int64
+		warning                   string
+	}{
+		{100 << 20, 20 << 20, 20 << 20, ""}, {4 << 30, 0, 0, "above the memory limit"}, {200, 0, 0, "add a unit"},
+		{100 << 20, 0, 2 << 30, "--response-bytes"}, {100 << 20, 0, -1, "--response-bytes=-1"},
+		{100 << 20, 40 << 20, 40 << 20, "--cache-bytes=41943040 plus --response-bytes"},
+	} {
+		t.Setenv("GOMEMLIMIT", strconv.FormatInt(c.goLimit, 10))
 		debug.SetMemoryLimit(c.goLimit) // the runtime reads the variable only at startup
 		var out strings.Builder
 		log := logrus.New()
 		log.SetOutput(&out)
 		log.SetLevel(logrus.WarnLevel)
-		limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 128 << 20, ResponseBytes: c.responses})
+		limitMemory(logrus.NewEntry(log), &embed.Config{MemoryBytes: 128 << 20, CacheBytes: c.cache, ResponseBytes: c.responses})
 		if !strings.Contains(out.String(), c.warning) || c.warning == "" && out.Len() > 0 {
 			t.Errorf("want the warning %q, but the log says: %s", c.warning, &out)
 		}

@@ -77,7 +77,7 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	c.Server.Logger = log
 	applyTimerSlack(log, c.TimerSlack)
 	limitMemory(log, &c.Server)
-	budgets := max(c.Server.CacheBytes, 0) + max(c.Server.ResponseBytes, 0)
+	budgets := budgetsOf(&c.Server)
 	defer background(func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })()
 	defer background(manageHeap)()
 	// A signal may interrupt the start. Afterwards only Close stops the server.
