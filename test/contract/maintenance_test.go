@@ -13,6 +13,8 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/keelson-io/keelson/test/harness"
 )
 
 var maintenance = []statement{
@@ -113,6 +115,10 @@ func quota(e *env) {
 	e.fails("past the quota", err, codes.ResourceExhausted, textNoSpace)
 	if rev < 4 {
 		e.Errorf("2 MiB held %d values of 256 KiB", rev-1)
+	}
+	// etcd checks the quota again when it applies a put. If that check fails, it keeps the put.
+	if e.srv.Backend == harness.Etcd && e.rev() == rev+1 {
+		rev++
 	}
 	equal(e, "revision", e.rev(), rev)
 	raised, err := e.maint.Alarm(e.ctx, &pb.AlarmRequest{})
