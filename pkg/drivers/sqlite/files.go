@@ -59,6 +59,13 @@ func (p *fileSet) trackFiles(suffixes ...string) error {
 	return nil
 }
 
+// removedError is the path of an open file that has been removed.
+type removedError string
+
+func (e removedError) Error() string {
+	return string(e) + " has been removed; later writes may be lost"
+}
+
 // checkFiles returns an ErrFailed if a file at its path is not the one that this Log
 // uses.
 func (p *fileSet) checkFiles() error {
@@ -68,7 +75,7 @@ func (p *fileSet) checkFiles() error {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("%w: %s has been removed; later writes may be lost", eventlog.ErrFailed, path)
+			return fmt.Errorf("%w: %w", eventlog.ErrFailed, removedError(path))
 		case err != nil:
 			return fmt.Errorf("%w: %w", eventlog.ErrFailed, err)
 		case !os.SameFile(info, opened):

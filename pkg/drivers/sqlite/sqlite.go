@@ -365,13 +365,15 @@ func (l *Log) Close() error {
 
 // closeConns closes the connections. SQLite checkpoints and removes the WAL when it
 // closes the last one. This is the writer. If the log has failed, the WAL may be wrong,
-// so the last one is then a reader, which cannot do this.
+// so the last one is then a reader, which cannot do this. A WAL that was merely removed is
+// still open and sound, and this is the last chance to save its writes.
 func (l *Log) closeConns() error {
+	walGone := absent(l.path + "-wal")
 	conns := []*conn{l.writer.conn, l.checkpoints.checkpointer}
 	for range l.readers.size {
 		conns = append(conns, <-l.readers.idle)
 	}
-	if l.Err() == nil {
+	if l.Err() == nil || walGone && errors.Is(l.Err(), removedError(l.path+"-wal")) {
 		slices.Reverse(conns)
 	}
 	if l.scans.cursor != nil {
@@ -392,8 +394,9 @@ func (l *Log) closeConns() error {
 		errs = append(errs, l.journal.file.Close())
 	}
 	errs = append(errs, l.receipts.close())
-	// A WAL that remains still needs its receipt.
-	if (l.journal.file != nil || l.receipts.journal != nil) && l.journal.salt == 0 && absent(l.path+"-wal") {
+	// A WAL that remains still needs its receipt. So does one that SQLite did not remove itself:
+	// only the receipt shows whether the database has its writes.
+	if (l.journal.file != nil || l.receipts.journal != nil) && l.journal.salt == 0 && !walGone && absent(l.path+"-wal") {
 		errs = append(errs, remove(l.path+journalSuffix))
 	}
 	if l.probe != nil {
