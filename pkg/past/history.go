@@ -160,7 +160,8 @@ func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Versio
 		ranges[i] = &historypb.Range{Key: []byte(from), RangeEnd: []byte(end)}
 	}
 	return s.callVersions(ctx, ranges, func(resp *historypb.VersionsResponse) error {
-		if r := resp.Revisions; r != nil && r.Compacted != s.compacted {
+		// It may be lower: to a tenant's watches, revisions before the tenant's own are compacted.
+		if r := resp.Revisions; r != nil && r.Compacted > s.compacted {
 			return errors.New("the history was compacted while it was read: try again")
 		}
 		for _, v := range resp.Versions {

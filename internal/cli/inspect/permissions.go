@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/rolemark"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
@@ -83,8 +84,9 @@ func (s *session) grantedRanges(ctx context.Context, c remote.Config) (ranges []
 			return nil, fmt.Errorf("role %q: %w", name, err)
 		}
 		for _, p := range role.Perm {
+			_, _, mark := rolemark.Parse(p)
 			switch end := string(p.RangeEnd); {
-			case p.PermType == authpb.Permission_WRITE:
+			case mark, p.PermType == authpb.Permission_WRITE:
 			case end == "":
 				ranges = append(ranges, past.Key(string(p.Key)))
 			case end == "\x00":
