@@ -323,19 +323,34 @@ func (d *decoder) value(f *schema.Field, w wire) (value any, zero bool, err erro
 	return ownForm(f.Type, w.bytes)
 }
 
+// ownWireTypes has the wire types of the messages that ownForm reads, from field 1 on.
+var ownWireTypes = map[schema.Type][]protowire.Type{
+	schema.Strings:     {protowire.BytesType},
+	schema.JSON:        {protowire.BytesType},
+	schema.Quantity:    {protowire.BytesType},
+	schema.Duration:    {protowire.VarintType},
+	schema.Time:        {protowire.VarintType, protowire.VarintType},
+	schema.MicroTime:   {protowire.VarintType, protowire.VarintType},
+	schema.IntOrString: {protowire.VarintType, protowire.VarintType, protowire.BytesType},
+}
+
 // ownForm returns the values whose Go types have a MarshalJSON.
 func ownForm(typ schema.Type, data []byte) (value any, zero bool, err error) {
 	var numbers [3]int64 // by the fields' numbers
 	var last []byte
 	var list []any
+	types := ownWireTypes[typ]
 	err = eachField(data, func(w wire) error {
 		switch {
+		case int(w.number) > len(types): // an unknown field
+		case w.typ != types[w.number-1]:
+			return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
 		case w.typ == protowire.BytesType:
 			last = w.bytes
 			if typ == schema.Strings {
 				list = append(list, string(w.bytes))
 			}
-		case int(w.number) < len(numbers):
+		default:
 			numbers[w.number] = int64(w.varint)
 		}
 		return nil

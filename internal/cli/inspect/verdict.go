@@ -188,6 +188,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
 	case versions != nil && o.StoredAsYAML():
 		c.found(kindObject, e, "it is stored as YAML, which kube-apiserver cannot read for a custom resource")
+	case versions != nil && o.Name() == "": // without metadata, kube-apiserver panics
+		c.found(kindObject, e, "it has no metadata.name")
 	case versions != nil:
 	case e.resource.Kind != "" && o.Kind() != e.resource.Kind:
 		c.found(kindObject, e, "it is stored as %s, but its key is that of a %s", stored, e.resource.Kind)

@@ -1,0 +1,16 @@
+package object
+
+import "testing"
+
+// TestWireTypes: kube-apiserver also rejects a wrong wire type inside a time, a quantity or an IntOrString.
+func TestWireTypes(t *testing.T) {
+	for name, value := range map[string][]byte{
+		"time":        stored("v1", "ConfigMap", message(1, message(8, message(1, "x")))),
+		"quantity":    stored("v1", "ResourceQuota", message(2, message(1, message(1, "cpu", 2, "\x08\x01")))),
+		"IntOrString": stored("v1", "Service", message(2, message(1, message(4, message(1, "x"))))),
+	} {
+		if _, err := Decode(value, 1); err == nil {
+			t.Errorf("%s: decoded", name)
+		}
+	}
+}
