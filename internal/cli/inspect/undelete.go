@@ -188,6 +188,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	}
 	u.Definition = func(object.Object) object.Object { return u.definitions[u.definitionKey(e.resource)] }
 	u.Warn = func(text string) { u.notef("%s %s", fullTitle(e), escape(text)) }
+	if uninstalledRelease(e.object) {
+		u.Warn("is an uninstalled Helm release, which helm upgrade refuses; for an earlier version, use --revision (keelson log lists them)")
+	}
 	made, left := u.Make(e.object)
 	switch {
 	case left != "" && c.earlier: // routine turnover, such as the pods of a rollout

@@ -12,6 +12,39 @@ import (
 // workloadData lists the dependents that a workload's controller cannot bring back.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
 
+// collectOwned adds dependents, and the contents of the namespaces and definitions among them.
+func (u *undeleter) collectOwned(ctx context.Context) error {
+	for {
+		before := len(u.candidates)
+		if err := u.collectDependents(ctx); err != nil {
+			return err
+		}
+		dependents := slices.Clone(u.candidates[before:])
+		before = len(u.candidates)
+		for _, c := range dependents {
+			t := target{Range: past.Key(string(c.Key)), label: fullTitle(u.parseKey(&c.Version))}
+			if within := u.contents(t); within != nil && (!c.doomed || u.deleting(&c.Version)) {
+				if err := u.collectWithContents(ctx, t, *within, 0); err != nil {
+					u.notef("the contents of %s may be missing: %s", t.label, err)
+				}
+			}
+		}
+		if len(u.candidates) == before {
+			return nil
+		}
+	}
+}
+
+// noteNoContents warns of namespaces and definitions that were selected by type or label.
+func (u *undeleter) noteNoContents(selected []*candidate) {
+	for _, c := range selected {
+		if e := u.peek(&c.Version); hasContents(c.resource) && !u.noContents && u.labels.matches(e.object) {
+			u.notef("namespaces and definitions come without their contents unless you name each, as in keelson undelete %s", fullTitle(e))
+			return
+		}
+	}
+}
+
 // collectDependents adds the objects that were deleted with custom resources, workloads and
 // Services, or are about to be. Their controllers would replace them with empty volumes, new
 // passwords or another version. A namespace already comes with these objects.

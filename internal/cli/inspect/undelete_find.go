@@ -44,7 +44,8 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 	if err != nil {
 		return err
 	}
-	if len(args) == 1 && slices.Contains(strings.Split(args[0], ","), allKinds) {
+	all := len(args) == 1 && slices.Contains(strings.Split(args[0], ","), allKinds)
+	if all {
 		what = append(what, u.besidesAll(revision)...)
 	}
 	var others targets
@@ -55,13 +56,16 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 			return err
 		}
 	}
-	if len(others) > 0 {
+	if named := len(u.candidates); len(others) > 0 {
 		if err := u.collectOthers(ctx, others, revision); err != nil {
 			return err
 		}
+		if !all {
+			u.noteNoContents(u.candidates[named:])
+		}
 	}
 	if revision == 0 {
-		if err := u.collectDependents(ctx); err != nil {
+		if err := u.collectOwned(ctx); err != nil {
 			u.notef("cannot tell which objects were deleted with their owners: %s", err)
 		}
 	} else if u.applying {
@@ -282,6 +286,18 @@ func (u *undeleter) deleting(v *past.Version) bool {
 	return !change.DeletionBegan(u.peek(v).object.Fields).IsZero()
 }
 
+// leaving reports whether Kubernetes or Helm has begun to remove an object.
+func (u *undeleter) leaving(v *past.Version) bool {
+	o := u.peek(v).object
+	return !change.DeletionBegan(o.Fields).IsZero() || uninstalledRelease(o)
+}
+
+// uninstalledRelease reports whether o is the record of a release that helm uninstall has marked.
+func uninstalledRelease(o object.Object) bool {
+	labels := nested.Map(o.Fields, "metadata", "labels")
+	return labels["owner"] == "helm" && (labels["status"] == "uninstalling" || labels["status"] == "uninstalled")
+}
+
 // collectDeleted adds the version that preceded each key's last deletion up to a revision, if
 // that deletion is wanted, and calls added. lost counts the keys whose version is compacted.
 func (u *undeleter) collectDeleted(ctx context.Context, s past.Selection, until int64, wanted func(deletion) bool, added func(*candidate, deletion)) (lost int, err error) {
@@ -303,11 +319,12 @@ func (u *undeleter) collectDeleted(ctx context.Context, s past.Selection, until 
 	if err != nil || len(last) == 0 {
 		return 0, err
 	}
-	// During its deletion, a pod looks as if it had finished by itself, so earlier versions win.
+	// During its deletion, a pod looks as if it had finished by itself, and a Helm release cannot
+	// be upgraded, so earlier versions win.
 	found := make(map[string]*past.Version)
 	s.Match = func(key []byte) bool { return last[string(key)].revision != 0 }
 	err = u.Versions(ctx, s, func(v *past.Version) error {
-		if key := string(v.Key); !v.Deleted && v.Revision < last[key].revision && (found[key] == nil || found[key].Created != v.Created || !u.deleting(v)) {
+		if key := string(v.Key); !v.Deleted && v.Revision < last[key].revision && (found[key] == nil || found[key].Created != v.Created || !u.leaving(v)) {
 			kept := *v
 			kept.Key, kept.Value = []byte(key), bytes.Clone(v.Value)
 			found[key] = &kept
