@@ -176,17 +176,22 @@ func (c *comparison) losesWrites(h *hostState) bool {
 
 // checkUnreadable refuses best while a host that answers with an error may have newer data.
 // Without evidence that writes are missing, only an error that passes by itself does so: a
-// standby with a wrong certificate must not prevent every start.
+// standby with a wrong certificate must not prevent every start. A host that is down gets a
+// warning if best is empty: this is either the first start, or the data is on that host.
 func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refusal error) {
 	for _, h := range states {
-		if h.err == nil || !h.alive {
+		if h.err == nil || !h.alive && best.head.Position > 0 {
 			continue
 		}
 		// The cause is not wrapped, since the result must be transient.
 		err := fmt.Errorf("cannot tell whether database host %s has newer data than %v (%s): correct that error, "+
 			"or stop the host or remove it from the URL to give up any newer writes", h.host, best, h.err.Error())
-		if c.losesWrites(best) || c.Errors.Class(h.err).Busy {
+		if h.alive && (c.losesWrites(best) || c.Errors.Class(h.err).Busy) {
 			refusal = err
+		}
+		if !h.alive {
+			err = fmt.Errorf("database host %s has no data, and %s does not answer (%s): unless this is a new cluster, stop keelson until %[2]s is back",
+				best.host, h.host, h.err.Error())
 		}
 		if c.logger != nil && !c.doubted[h.host] {
 			c.logger.Warn(err)

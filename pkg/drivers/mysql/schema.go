@@ -51,8 +51,8 @@ const (
 	selectVersion = "SELECT version FROM keelson_version WHERE id = 1"
 	createVersion = "CREATE TABLE IF NOT EXISTS keelson_version (id INT NOT NULL PRIMARY KEY, version INT NOT NULL) ENGINE=InnoDB"
 	insertVersion = "INSERT INTO keelson_version VALUES (1, ?) ON DUPLICATE KEY UPDATE version = GREATEST(version, VALUES(version))"
-	selectPartial = "SELECT COALESCE(MAX(table_name = 'keelson_kept') > MAX(table_name = 'keelson_log'), FALSE) " +
-		"FROM information_schema.tables WHERE table_schema = DATABASE()"
+	selectHasKept = "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_kept'"
+	selectHasHead = "SELECT TRUE FROM keelson_log WHERE seq = 0"
 
 	selectNotInnoDB = "SELECT COALESCE(GROUP_CONCAT(CONCAT('ALTER TABLE `', table_schema, '`.', table_name, ' ENGINE=InnoDB') SEPARATOR '; '), '') " +
 		"FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
@@ -137,14 +137,17 @@ func (l *Log) migrate(ctx context.Context) error {
 	return l.try(ctx, l.tryHistory)
 }
 
-// checkWholeCopy refuses tables without a log. keelson creates the log first, but a dump loads
-// the tables in alphabetical order.
+// checkWholeCopy refuses tables without a log. keelson creates the log and its head first, but
+// a dump loads the tables in alphabetical order.
 func checkWholeCopy(ctx context.Context, c *sql.Conn) error {
-	var partial bool
-	if err := c.QueryRowContext(ctx, selectPartial).Scan(&partial); err != nil || !partial {
+	var found bool
+	if err := c.QueryRowContext(ctx, selectHasKept).Scan(&found); err != nil || !found {
 		return err
 	}
-	return fmt.Errorf("%w: the table keelson_log is missing although keelson_kept exists, as after an interrupted restore: "+
+	if err := c.QueryRowContext(ctx, selectHasHead).Scan(&found); !isCode(err, codeNoTable) && !errors.Is(err, sql.ErrNoRows) {
+		return err
+	}
+	return fmt.Errorf("%w: the table keelson_log is missing or empty although keelson_kept exists, as after an interrupted restore: "+
 		"load the whole dump, or drop the database to start empty", ErrUnsuited)
 }
 

@@ -34,7 +34,7 @@ const escapes = "in a password, write / as %2F, @ as %40, : as %3A, % as %25, # 
 // goPlace matches a place as Go's driver, and so kine, writes it: tcp(host:port) or
 // unix(path).
 // The password is not escaped, and may contain any character.
-var goPlace = regexp.MustCompile(`^(?:(.*)@)?(tcp[46]?|unix)\(([^()]*)\)(?:/([^?]*))?(?:\?(.*))?$`)
+var goPlace = regexp.MustCompile(`^(?:(.*)@)?(tcp[46]?|unix|)\(([^()]*)\)(?:/([^?]*))?(?:\?(.*))?$`)
 
 // goLocal matches the same form without an address, with the same groups.
 var goLocal = regexp.MustCompile(`^(.*)@()()/([^?@]*)(?:\?([^@]*))?$`)

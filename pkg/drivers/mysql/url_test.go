@@ -30,6 +30,7 @@ func TestURL(t *testing.T) {
 
 		// URLs for kine.
 		"mysql://u:ab?cd@tcp(db)/d":                                           "u ab?cd db:3306 d PREFERRED",
+		"mysql://u:p@(db:1)/d":                                                "u p db:1 d PREFERRED",
 		"mysql://u:a?b=/@/d":                                                  "u a?b=/ localhost:3306 d PREFERRED",
 		"mysql://u@tcp(db)/k3s.prod?tls=0":                                    "u  db:3306 k3s.prod DISABLED",
 		"mysql://u@tcp4(db)/a%2Fb?tls=1&loc=Europe%2FRome":                    "u  db:3306 a/b VERIFY_IDENTITY",

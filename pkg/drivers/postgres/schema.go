@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -197,6 +198,9 @@ func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 	}
 }
 
+// errPartial: a dump fills the table version last.
+var errPartial = errors.New("postgres: the table version is empty, as after an interrupted restore: load the whole dump, or drop the schema to start empty")
+
 // querier is implemented by connections and transactions.
 type querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
@@ -212,7 +216,9 @@ func (l *Log) version(ctx context.Context, q querier) (int, error) {
 	if err := q.QueryRow(ctx, ownMark+selectTable, l.set.schema).Scan(&tables); err != nil || tables == 0 {
 		return 0, err
 	}
-	if err := q.QueryRow(ctx, l.qualify(selectVersion)).Scan(&version); err != nil {
+	if err := q.QueryRow(ctx, l.qualify(selectVersion)).Scan(&version); errors.Is(err, pgx.ErrNoRows) {
+		return 0, errPartial
+	} else if err != nil {
 		return 0, err
 	}
 	if version > len(migrations) {
