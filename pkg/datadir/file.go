@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -28,7 +29,8 @@ func OfFile(path string) driver.Offline {
 	if at, err := filepath.EvalSymlinks(path); err == nil { // the lock and the WAL are beside what the link leads to
 		path = at
 	}
-	if _, err := os.Stat(path + ".lock"); err == nil && filepath.Base(path) == sqlite.FileName {
+	_, node, _ := raftlog.Identify(filepath.Dir(path)) // without its lock file, a node still has writes in its Raft log
+	if _, err := os.Stat(path + ".lock"); (err == nil || node) && filepath.Base(path) == sqlite.FileName {
 		return Place(filepath.Dir(path))
 	}
 	return databaseCopy(path)

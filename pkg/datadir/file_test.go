@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -49,5 +51,24 @@ func TestCopyOfKilled(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(to, sqlite.JournalName)); err != nil {
 		t.Errorf("the copy was changed: %v", err)
+	}
+}
+
+// TestNodeWithoutLockFile: a node's database is not taken for a copy, which would skip its Raft log.
+func TestNodeWithoutLockFile(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir, Logger: testaid.NoLog()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	path, members := filepath.Join(dir, sqlite.FileName), raftlog.Members{Members: []raftlog.Member{{ID: 1}}}
+	if err := errors.Join(log.Close(), os.Remove(path+".lock"), raftlog.Begin(dir, "", 0, raftlog.Identity{Cluster: 1, Node: 1}, members)); err != nil {
+		t.Fatal(err)
+	}
+	if got := OfFile(path); got != Place(dir) {
+		t.Errorf("got %T, want the data directory", got)
 	}
 }
