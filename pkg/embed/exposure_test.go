@@ -159,6 +159,21 @@ func TestUserMetricsAreForRoot(t *testing.T) {
 	}
 }
 
+// TestMetricsWithoutPasswords: where nobody can log in, a password does not open the metrics either.
+func TestMetricsWithoutPasswords(t *testing.T) {
+	t.Parallel()
+	e, _ := startExposed(t, Config{QuotaUserBytes: 8 << 20, AuthToken: "none"})
+	e.must(e.admin.AuthEnable(timeout(t)))
+	r := http.Request{Header: http.Header{}}
+	r.SetBasicAuth("root", "x")
+	for certificate, want := range map[string]bool{"tenant": false, "root": true} {
+		got := e.call(httpCall{socket: "server", certificate: certificate, path: "/metrics", header: r.Header})
+		if sees := strings.Contains(got, "keelson_user_"); sees != want {
+			t.Errorf("root's password and the certificate of %s: sees users: %v", certificate, sees)
+		}
+	}
+}
+
 // TestCommandLineIsMasked: the profiler shows the names of flags, and no values.
 func TestCommandLineIsMasked(t *testing.T) {
 	t.Parallel()

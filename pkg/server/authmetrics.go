@@ -58,11 +58,12 @@ func (s *Server) isRoot(r *http.Request) bool {
 	}
 	ctx = peer.NewContext(ctx, client)
 	now := s.data.Newest().Store.Auth()
-	if user, password, ok := r.BasicAuth(); ok && now.Enabled() {
+	logins := s.authn.kind != auth.NoTokens // otherwise only a certificate counts
+	if user, password, ok := r.BasicAuth(); ok && logins && now.Enabled() {
 		_, err := s.comparePassword(ctx, now, user, password)
 		return err == nil && now.HasRole(user, auth.Root)
 	}
-	if token := r.Header.Get("Authorization"); token != "" {
+	if token := r.Header.Get("Authorization"); token != "" && logins {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameSwagger, token))
 	}
 	_, _, err := s.authorize(ctx, metricsMethod, nil)
