@@ -53,6 +53,9 @@ func Inspect(dir string) (*Inspector, error) {
 }
 
 func (in *Inspector) open() error {
+	if err := checkLink(in.path); err != nil {
+		return err
+	}
 	// Until it is rolled back, which needs a write, the database is inconsistent but not damaged.
 	if info, err := os.Stat(in.path + "-journal"); err == nil && info.Size() > 0 {
 		return fmt.Errorf("another program has left an unfinished transaction in %s-journal: start and stop keelson once to roll it back, and do not delete that file", FileName)

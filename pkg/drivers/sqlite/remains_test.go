@@ -53,6 +53,9 @@ func TestLinkedDatabase(t *testing.T) {
 	if err := openAndClose(t, dir, nil); err == nil || !strings.Contains(err.Error(), "replace the link with the file") {
 		t.Errorf("Open: %v", err)
 	}
+	if _, err := Inspect(dir); err == nil || !strings.HasSuffix(err.Error(), checkLink(path).Error()) {
+		t.Fatalf("Inspect: %v", err)
+	}
 	if err := errors.Join(os.Rename(target, path), openAndClose(t, dir, nil)); err != nil {
 		t.Error(err)
 	}
