@@ -33,11 +33,12 @@ const (
 	Poll           Job = "poll"
 	Progress       Job = "progress"
 	Size           Job = "size"
+	Write          Job = "write"
 )
 
 var all = []Job{
 	AutoCompaction, Backup, Compaction, CorruptCheck, DeadSessions, Follow, History, HistoryCleanup,
-	LeaseClaim, LeaseDeadlines, LeaseExpiry, Poll, Progress, Size,
+	LeaseClaim, LeaseDeadlines, LeaseExpiry, Poll, Progress, Size, Write,
 }
 
 // essential reports whether clients get wrong results without j. The other jobs do not affect

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -50,6 +51,15 @@ func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
 
 // Append implements eventlog.Log.
 func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
+	err := l.appendBatch(ctx, batch)
+	// Reads and probes pass while a database refuses only writes, so nothing else would show it.
+	if !errors.Is(err, eventlog.ErrStale) {
+		l.reportJob(ctx, jobs.Write, err)
+	}
+	return err
+}
+
+func (l *Log) appendBatch(ctx context.Context, batch *eventlog.Batch) error {
 	if err := l.Ready(ctx); err != nil {
 		return err
 	}
