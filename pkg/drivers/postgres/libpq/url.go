@@ -17,6 +17,8 @@ var (
 	errHost   = errors.New("its host is not a name or an address: " + escapes)
 	errPort   = errors.New("its port is not a number from 1 to 65535: " + escapes)
 	errParam  = errors.New("its parameters are not name=value&name=value: " + escapes)
+	errQuery  = errors.New("its parameters must begin with ?, not with &")
+	errHyphen = errors.New("a parameter's name has a hyphen: write names such as password_file, sslmode and sslrootcert")
 )
 
 // escapes says how to correct the most frequent cause of errors.
@@ -58,6 +60,9 @@ func Parse(raw string) (*URL, error) {
 	place, query, _ := strings.Cut(rest, "?")
 	if strings.Contains(place, "@") {
 		return nil, errAt
+	}
+	if _, after, ok := strings.Cut(place, "&"); ok && strings.Contains(after, "=") {
+		return nil, errQuery // as a database's name, a password would be logged
 	}
 	u.shown += place
 	hosts, database, _ := strings.Cut(place, "/")
@@ -122,6 +127,9 @@ func (u *URL) setParams(query string) error {
 		name, err := decode(name)
 		if err != nil {
 			return err
+		}
+		if ok && strings.Contains(name, "-") && !strings.Contains(query, "@") {
+			return errHyphen
 		}
 		// Text after an unencoded ? in a password ends with an @.
 		if !ok || !parameterName.MatchString(name) || !isKnown(name) && strings.Contains(encoded, "@") {

@@ -37,6 +37,8 @@ func TestMistakes(t *testing.T) {
 		{"u:geheim@db/k", errScheme},
 		{"postgres://u@db/k?geh+eim=1", errParam},
 		{"postgres://u@db/k?geheim", errParam},
+		{"postgres://u@db/k&password=geheim", errQuery},
+		{"postgres://u@db/k?password-file=geheim", errHyphen},
 		{"postgres://u:geh#eim@db/k", nil},
 		{"postgres://u:geh?eim@db/k", nil},
 		{"postgres://u:geh:eim@db/k", nil},
