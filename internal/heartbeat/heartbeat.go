@@ -34,7 +34,7 @@ type Heartbeat struct {
 	turn   chan struct{} // holds a value while the connection is in use
 	cancel context.CancelFunc
 	done   chan struct{}
-	failed error // turn; the first error since the last successful heartbeat
+	failed error // turn; the error of a heartbeat, after which none is sent
 }
 
 // Start calls send regularly until Stop.
@@ -63,17 +63,16 @@ func Start(send func(context.Context) error) *Heartbeat {
 }
 
 func (h *Heartbeat) beat(ctx context.Context, send func(context.Context) error) {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || h.failed != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ReaderLimit())
 	defer cancel()
-	if err := send(ctx); err == nil || h.failed == nil {
-		h.failed = err
-	}
+	h.failed = send(ctx)
 }
 
-// Do runs fn between two heartbeats.
+// Do runs fn between two heartbeats, unless one has failed. Its error may have been the only
+// notice that the transaction was rolled back: Galera would then commit each of fn's statements.
 func (h *Heartbeat) Do(ctx context.Context, fn func() error) error {
 	select {
 	case h.turn <- struct{}{}:
@@ -81,11 +80,10 @@ func (h *Heartbeat) Do(ctx context.Context, fn func() error) error {
 		return ctx.Err()
 	}
 	defer func() { <-h.turn }()
-	err := fn()
-	if err != nil && h.failed != nil { // err only says that the connection is closed
-		return fmt.Errorf("%w (a heartbeat had failed: %s)", err, h.failed.Error())
+	if h.failed != nil {
+		return fmt.Errorf("a heartbeat had failed: %w", h.failed)
 	}
-	return err
+	return fn()
 }
 
 // Finish ends the heartbeats. Unless ctx ends, it leaves the connection intact for a commit.
