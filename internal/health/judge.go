@@ -117,7 +117,7 @@ func (r *Report) judgeFormation() {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {
 		n := &r.Nodes[i]
 		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
-			"Start the missing nodes, or see their logs. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
+			"Start the missing nodes, or see their logs. A node that was removed, also by --force-new-cluster, needs an empty data directory. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 }
 

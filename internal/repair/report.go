@@ -88,6 +88,8 @@ func (p *Report) text(limit int) string {
 		}
 		if !p.Result.AuthEnabled { // a lost write may have turned it on
 			line("warning: %s", AuthOff)
+		} else {
+			line("warning: if writes are lost, revoked access may be back: review all users and roles before you let clients in")
 		}
 	}
 	if p.DryRun {

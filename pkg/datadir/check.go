@@ -42,6 +42,9 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 
 // noDatabase returns the error for a directory without a database.
 func noDatabase(dir string) error {
+	if served(dir) {
+		return fmt.Errorf("%s is missing, but the other files show that the directory has had data: put the database back, or see docs/damage.md", filepath.Join(dir, sqlite.FileName))
+	}
 	return fmt.Errorf("%s is not a data directory of keelson: it has no %s", dir, sqlite.FileName)
 }
 
@@ -230,7 +233,7 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 	} else if in.End != "" {
 		c.Note("%s", in.End)
 	}
-	if !in.HasOrigin && in.Members > 1 {
+	if !in.HasOrigin && in.LastMembers > 1 {
 		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster.md`)
 	}
 	if in.Incarnation != nil {
@@ -240,7 +243,7 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 		c.Note("%s", forcedNote(in))
 	}
 	c.Note("node %x of cluster %x, %d members, entries %d to %d, the last of term %d, committed up to %d",
-		in.Node.Node, in.Node.Cluster, in.Members, in.Mark, in.Last, in.LastTerm, in.Commit)
+		in.Node.Node, in.Node.Cluster, in.LastMembers, in.Mark, in.Last, in.LastTerm, in.Commit)
 }
 
 // forcedNote says how a node of a forced cluster compares with the nodes that were left behind.

@@ -154,18 +154,23 @@ func readStored(opt Options) (s stored, err error) {
 	if err = errors.Join(err, s.disk.close()); err != nil {
 		return s, err
 	}
-	s.members = s.disk.members
-	for _, e := range s.entries {
+	s.members, err = membersAfter(s.disk.members, s.entries)
+	return s, err
+}
+
+// membersAfter applies the membership changes among entries to members.
+func membersAfter(members Members, entries []*raftpb.Entry) (Members, error) {
+	for _, e := range entries {
 		if !isChange(e) {
 			continue
 		}
 		cc, c, err := decodeChange(e)
 		if err != nil {
-			return s, fmt.Errorf("entry %d of the Raft log: %w", e.GetIndex(), err)
+			return members, fmt.Errorf("entry %d of the Raft log: %w", e.GetIndex(), err)
 		}
-		s.members, _ = s.members.after(cc.GetType(), c) // refused then as now
+		members, _ = members.after(cc.GetType(), c) // refused then as now
 	}
-	return s, nil
+	return members, nil
 }
 
 // everything returns the entries after the newest mark, the index of the last

@@ -24,6 +24,8 @@ type Inspection struct {
 	Commit   uint64 // of what the node knows to be committed
 	Members  int    // as of the mark
 
+	LastMembers int // as of the last entry
+
 	// The database has everything up to Durable, and nothing after Reached,
 	// which is where the log leads to; nil is not known.
 	Durable, Reached *eventlog.Position
@@ -150,6 +152,11 @@ func (in *Inspection) readMark(dir string, mark *walpb.Snapshot, entries []*raft
 			return fmt.Errorf("%w: node %x votes as of entry %d, but is not in the member list", eventlog.ErrCorrupt, voter, mark.GetIndex())
 		}
 	}
+	members, err := membersAfter(file.Members, entries)
+	if err != nil {
+		return err
+	}
+	in.LastMembers = len(members.Members)
 	in.Reached, err = reach(file.Position, entries)
 	return err
 }
