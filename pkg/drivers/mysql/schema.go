@@ -54,8 +54,9 @@ const (
 	selectHasKept = "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_kept'"
 	selectHasHead = "SELECT TRUE FROM keelson_log WHERE seq = 0"
 
-	selectNotInnoDB = "SELECT COALESCE(GROUP_CONCAT(CONCAT('ALTER TABLE `', table_schema, '`.', table_name, ' ENGINE=InnoDB') SEPARATOR '; '), '') " +
-		"FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
+	// Without ALGORITHM=COPY, running the advice twice is an in-place rebuild, which can lose rows.
+	selectNotInnoDB = "SELECT COALESCE(GROUP_CONCAT(CONCAT('ALTER TABLE `', table_schema, '`.', table_name, ' ENGINE=InnoDB, ALGORITHM=COPY') " +
+		"SEPARATOR '; '), '') FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB' AND table_name IN ('keelson_log', 'keelson_kept', " +
 		"'keelson_lessor', 'keelson_renewal', 'keelson_deadline', 'keelson_reader', 'keelson_name', 'keelson_version', 'keelson_history')"
 
 	// selectUnindexed is sqllog.SQL.Unindexed. Some migration tools omit indexes.
