@@ -9,13 +9,13 @@ import (
 
 func TestShortOfMemory(t *testing.T) {
 	defer MemoryNeeded.Store(0)
-	for needed, verdict := range map[int64]string{0: OK, 200 << 20: Unhealthy} {
+	for needed, verdict := range map[int64]string{0: OK, 199<<20 + 1: Unhealthy} {
 		MemoryNeeded.Store(needed)
 		r := soundCluster()
 		if _, err := (&Reporter{Metrics: prometheus.NewRegistry()}).read(&r.Nodes[1]); err != nil {
 			t.Fatal(err)
 		}
-		if r.Judge(); r.Verdict != verdict || strings.Contains(r.Text(), "200.0 MiB") != (needed > 0) {
+		if r.Judge(); r.Verdict != verdict || strings.Contains(r.Text(), "at least 200MiB ") != (needed > 0) {
 			t.Errorf("with %d bytes needed, the verdict is %s:\n%s", needed, r.Verdict, r.Text())
 		}
 	}

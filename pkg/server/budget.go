@@ -95,7 +95,7 @@ func (b *ResponseBudget) Admit(ctx context.Context, need store.Need) error {
 	}
 	if b.Largest > 0 && n > b.Largest {
 		if b.Logger != nil && b.refusals.allow(1, time.Minute) {
-			b.Logger.Warnf("a response was refused because it needs %d MiB of memory, and one may take %d MiB: if the client is kube-apiserver, raise the memory limit", n>>20, b.Largest>>20)
+			b.Logger.Warnf("a response was refused because it needs %d MiB of memory, and one may take %d MiB: if the client is kube-apiserver, raise the memory limit; also raise or unset --memory-bytes and GOMEMLIMIT, if they are set", n>>20, b.Largest>>20)
 		}
 		return status.Errorf(codes.ResourceExhausted, "keelson: the response needs %d MiB of memory, and one response may take %d MiB: read in pages (limit), or give the server more memory", n>>20, b.Largest>>20)
 	}

@@ -187,7 +187,7 @@ func TestLargestResponse(t *testing.T) {
 	}
 	wantStatus(t, budget.Admit(ctx, store.Need{Pairs: 1, Bytes: 50 << 20}), codes.ResourceExhausted,
 		"keelson: the response needs 50 MiB of memory, and one response may take 40 MiB: read in pages (limit), or give the server more memory")
-	if e := logged.LastEntry(); e == nil || !strings.Contains(e.Message, "needs 50 MiB") {
+	if e := logged.LastEntry(); e == nil || !strings.Contains(e.Message, "needs 50 MiB") || !strings.Contains(e.Message, "GOMEMLIMIT") {
 		t.Errorf("the log has %v", e)
 	}
 }
