@@ -154,6 +154,7 @@ func TestSelect(t *testing.T) {
 		"stray jump":                    {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, seen: "xyy", current: "b", want: "b"},
 		"stray jump, compacted":         {a: fakeHost{log: "---z", epoch: 1, guard: 2}, b: fakeHost{log: "xy", guard: 1}, seen: "xy", current: "b", want: "b"},
 		"stray jump, start":             {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, want: "has diverged"},
+		"stray jump after a fallback":   {a: fakeHost{log: "xz", epoch: 1, guard: 3}, b: fakeHost{log: "xyy", guard: 1}, want: "has diverged"},
 		"stray jump, primary restarts":  {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{err: errRefused}, seen: "xyy", current: "b", want: "waiting for b"},
 		"stray jump, login refused":     {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{err: errLogin}, seen: "xyy", current: "b", want: "cannot tell"},
 		"stray host stopped":            {a: fakeHost{err: errRefused}, b: fakeHost{log: "xyy", guard: 2}, want: "b"},

@@ -52,7 +52,10 @@ func (c *comparison) isRival(ctx context.Context, h, jumped *hostState) (bool, e
 	if h.head.Epoch >= jumped.head.Epoch || h.head.Epoch < c.seen.Epoch || h.head.Position == 0 {
 		return false, nil
 	}
-	if inUse := h.complete && h.host == c.current; !inUse && h.switches() < jumped.switches() {
+	inUse := h.complete && h.host == c.current
+	// A fallback to an old primary gives it the most switches, but not the most writes.
+	wasUsedLonger := c.seen.Epoch == 0 && h.switches() > 0 && h.head.Position > jumped.head.Position
+	if !inUse && !wasUsedLonger && h.switches() < jumped.switches() {
 		return false, nil
 	}
 	// A restore changes the name of the data. A name that cannot be read proves no restore.
@@ -81,6 +84,6 @@ func (c *comparison) warnOfJump(h, best *hostState) {
 	if h.head.Epoch > best.head.Epoch {
 		jumped = h
 	}
-	c.logger.Errorf("not using database host %v: both it and %v accept writes, and only %s has had a revision jump or a restore; "+
+	c.logger.Errorf("not using database host %v: both it and %v accept writes, and %s has had a revision jump or a restore that the other lacks; "+
 		"other instances may be writing to %s: stop every host except the real primary", h, best, jumped.host, h.host)
 }

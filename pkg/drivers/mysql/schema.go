@@ -60,7 +60,7 @@ const (
 		"'keelson_lessor', 'keelson_renewal', 'keelson_deadline', 'keelson_reader', 'keelson_name', 'keelson_version', 'keelson_history')"
 
 	// selectUnindexed is sqllog.SQL.Unindexed. Some migration tools omit indexes.
-	selectUnindexed = "SELECT CONCAT('ALTER TABLE `', DATABASE(), '`.', w.name, ' ADD ', IF(w.idx = 'PRIMARY', 'PRIMARY KEY', CONCAT('KEY ', w.idx)), ' (', w.col, ')') " +
+	selectUnindexed = "SELECT CONCAT('ALTER TABLE `', DATABASE(), '`.', w.name, ' ADD ', IF(w.idx = 'PRIMARY', 'PRIMARY KEY', CONCAT('KEY ', w.idx)), ' (', w.col, '), ALGORITHM=COPY') " +
 		"FROM (SELECT 'keelson_log' AS name, 'keelson_begins' AS idx, 'begins' AS col UNION ALL SELECT 'keelson_log', 'PRIMARY', 'seq' " +
 		"UNION ALL SELECT 'keelson_kept', 'PRIMARY', 'id' UNION ALL SELECT 'keelson_lessor', 'PRIMARY', 'id' " +
 		"UNION ALL SELECT 'keelson_renewal', 'PRIMARY', 'lease' UNION ALL SELECT 'keelson_deadline', 'PRIMARY', 'lease' " +
