@@ -7,8 +7,9 @@ import (
 )
 
 // A chunk of a RangeStream stays in gRPC's queue until its client reads it or ends the
-// stream, and kube-apiserver does neither after a decoding error. A server cannot reset a
-// single stream, so it closes a connection on which too many such chunks have piled up.
+// stream, and kube-apiserver does neither after a decoding error, or while the client of an
+// uncached watch does not read. A server cannot reset a single stream, so it closes a
+// connection on which too many such chunks have piled up.
 const (
 	// unreadAfter is how long a chunk waits before it counts as unread.
 	unreadAfter = 10 * time.Second
@@ -36,7 +37,7 @@ func (s *Server) watchUnread(ctx context.Context, key []byte, n int64) (sent fun
 		context.AfterFunc(queued, func() { detach(); free() })
 		if limit := max(b.pages.Size(), leastUnread); unread > limit && unread-n <= limit {
 			s.log.WithField("key", truncateForLog(key)).WithField("bytes", unread).Warn("closing a connection whose client does not read its lists; " +
-				"kube-apiserver does this while it cannot decode or decrypt a resource, and names the resource in its log")
+				"kube-apiserver does this if it cannot decode or decrypt a resource (see its log), or if its own clients stop reading their watches")
 			conn.close()
 		}
 	})
