@@ -204,6 +204,13 @@ func (r *Report) judgeResources(n *Node) {
 		r.add("disk-full", n, fmt.Sprintf("The disk of %s is full: it stores no writes.", n.Label()), freeSpace+" Writes resume by themselves.")
 	case d.Free < min(d.Total/5, 1<<30+n.Size): // a snapshot needs the data's size once more
 		r.add("disk-low", n, fmt.Sprintf("The disk of %s has only %s free.", n.Label(), printable.Bytes(d.Free)), freeSpace)
+	case n.WALDisk != nil && n.WALDisk.Free < min(n.WALDisk.Total/5, 1<<30+n.Size):
+		r.add("disk-low", n, fmt.Sprintf("The disk with the --wal-dir of %s has only %s free.", n.Label(), printable.Bytes(n.WALDisk.Free)),
+			"Enlarge that disk, or remove other programs' files. Never delete files in --wal-dir.")
+	}
+	if n.FilesError != "" {
+		r.add("files", n, fmt.Sprintf("%s still uses its previous certificates or tokens, and may fail to restart: %s.", n.Label(), n.FilesError),
+			"Correct that file. keelson reads it without a restart.")
 	}
 	for _, use := range slices.Sorted(maps.Keys(n.Certificates)) {
 		if left := n.Certificates[use].Sub(r.Time); left < certificateNotice {

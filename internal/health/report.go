@@ -98,6 +98,8 @@ type Node struct {
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
 	TokenIDs     []string             `json:"token_ids,omitempty"`    // of --token-file; not secret
+	FilesError   string               `json:"files_error,omitempty"`  // why its certificate or token files cannot be loaded now
+	WALDisk      *Disk                `json:"wal_disk,omitempty"`     // of --wal-dir
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`

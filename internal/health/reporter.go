@@ -66,6 +66,7 @@ type Reporter struct {
 	Self       Node // its ID, name, URLs and role
 	Metrics    prometheus.Gatherer
 	Fence      func(context.Context) error // of a linearizable read
+	CheckFiles func() error                // loads the certificate and token files; may be nil
 	NextBackup func(after time.Time) time.Time
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
@@ -73,6 +74,7 @@ type Reporter struct {
 	Conn      func(id uint64) *grpc.ClientConn
 	Witness   func(context.Context) witness.State
 	TokenIDs  func() []string // nil without TLS between the nodes
+	WALDisk   func() *Disk    // nil without --wal-dir
 	Formation func() (size int, rival string)
 
 	// Only on a shared database.
@@ -143,6 +145,14 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	}
 	n.ReadMetrics(m)
 	n.State, n.Complete = Up, true
+	if p.CheckFiles != nil {
+		if err := p.CheckFiles(); err != nil {
+			n.FilesError = err.Error()
+		}
+	}
+	if p.WALDisk != nil {
+		n.WALDisk = p.WALDisk()
+	}
 	n.MemoryNeeded, n.MemoryAllowed = MemoryNeeded.Load(), MemoryAllowed.Load()
 	if b := n.Backup; b != nil && !b.Last.IsZero() {
 		b.Due = p.NextBackup(b.Last.Local()).UTC()

@@ -15,13 +15,14 @@ type Witness struct {
 	Local    bool   `json:"local,omitempty"`     // it is on this node's own disk
 	PinnedTo string `json:"pinned_to,omitempty"` // ID of the node that ran alone last, if the record still names it
 	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
+	Late     bool   `json:"late,omitempty"`      // Error only says that the check ran out of time
 }
 
 func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {
 		return nil
 	}
-	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk}
+	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk, Late: s.Late}
 	if s.Pin != 0 {
 		w.PinnedTo = FormatID(s.Pin)
 	}
@@ -55,7 +56,12 @@ func (r *Report) judgeWitness() bool {
 			"Bring the other node back, and do not cut this one's power until then. This clears a few seconds after that node has caught up.")
 	}
 	for i := range r.Nodes {
-		if n := &r.Nodes[i]; n.Witness != nil && n.Witness.Votes && n.Witness.Error != "" {
+		switch n := &r.Nodes[i]; {
+		case n.Witness == nil || !n.Witness.Votes:
+		case n.Witness.Late:
+			r.add("unchecked", n, fmt.Sprintf("The witness has not answered %s in time: it is slow or unreachable.", n.Label()),
+				"Run keelson status again with --timeout=20s.").Unknown = true
+		case n.Witness.Error != "":
 			r.add("witness", n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
 				"Restore its access to "+n.Witness.Location+". If that storage is lost, restart one node after the other with a new --witness.")
 		}
@@ -64,7 +70,7 @@ func (r *Report) judgeWitness() bool {
 	ready := r.count(func(n *Node) bool {
 		return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) && n.Witness != nil && n.Witness.usable()
 	})
-	if r.count(func(n *Node) bool { return n.Votes() && n.State == Unknown }) == 0 {
+	if r.count(func(n *Node) bool { return n.Votes() && (n.State == Unknown || n.Witness != nil && n.Witness.Late) }) == 0 {
 		if r.Tolerates = new(0); ready == 2 && alone == nil && !hosted {
 			r.Tolerates = new(1)
 		}

@@ -5,6 +5,16 @@ import (
 	"testing"
 )
 
+func TestLateWitnessIsUnknown(t *testing.T) {
+	r := Report{Datastore: Cluster}
+	for _, w := range []Witness{{Votes: true}, {Votes: true, Error: "no answer", Late: true}} {
+		r.Nodes = append(r.Nodes, Node{Role: Follower, State: Up, Serving: true, Complete: true, Witness: &w})
+	}
+	if r.Judge(); r.Verdict != Unknown || r.Tolerates != nil {
+		t.Errorf("%s, with %+v", r.Verdict, r.Problems)
+	}
+}
+
 func TestJudgeWitness(t *testing.T) {
 	well := Witness{Location: "/share", Votes: true}
 	up := func(id string, serving bool, w Witness) Node {

@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // maxCalls limits the calls to one location. On a share that hangs, each occupies a thread for good.
@@ -69,6 +71,24 @@ func Probe(ctx context.Context, b Bucket) error {
 	return err
 }
 
+// Check is Read that also fails if the storage is full. An S3 server may test the probe's condition
+// before its free space, so only an unconditional write shows that. Any other refusal of such a
+// write says nothing about conditional ones.
+func (s *Store) Check(ctx context.Context) (Record, error) {
+	var writing sync.WaitGroup
+	var refusal error
+	if opened, ok := s.bucket.(*storage); ok && opened.err == nil {
+		if s3, ok := opened.bucket.(*backup.S3); ok {
+			writing.Go(func() { _, refusal = opened.run(ctx, func() ([]byte, error) { return nil, s3.Try(ctx) }) })
+		}
+	}
+	r, err := s.Read(ctx)
+	if writing.Wait(); err == nil && backup.IsFull(refusal) {
+		err = refusal
+	}
+	return r, err
+}
+
 // Used reports whether location has a record of any cluster.
 func Used(ctx context.Context, location string) (bool, error) {
 	s := open(location)
@@ -101,8 +121,18 @@ func (s *storage) Get(ctx context.Context, name string) ([]byte, error) {
 	return s.call(ctx, func() ([]byte, error) { return s.bucket.Get(ctx, name) })
 }
 
-// call runs fn in a goroutine that nobody waits for: a system call cannot be canceled.
+// call runs fn if the storage passes its check.
 func (s *storage) call(ctx context.Context, fn func() ([]byte, error)) ([]byte, error) {
+	return s.run(ctx, func() ([]byte, error) {
+		if err := s.check(ctx); err != nil {
+			return nil, err
+		}
+		return fn()
+	})
+}
+
+// run runs fn in a goroutine that nobody waits for: a system call cannot be canceled.
+func (s *storage) run(ctx context.Context, fn func() ([]byte, error)) ([]byte, error) {
 	type result struct {
 		data []byte
 		err  error
@@ -113,9 +143,7 @@ func (s *storage) call(ctx context.Context, fn func() ([]byte, error)) ([]byte, 
 		go func() {
 			defer func() { <-s.calls }()
 			var r result
-			if r.err = s.check(ctx); r.err == nil {
-				r.data, r.err = fn()
-			}
+			r.data, r.err = fn()
 			done <- r
 		}()
 	case <-ctx.Done():

@@ -19,6 +19,7 @@ type State struct {
 	Pin     uint64 // of the record, if it was read just now
 	Alone   bool   // this node leads, and its peer could not take over
 	OwnDisk bool   // it was found on a local disk just now
+	Late    bool   // Err only says that the caller had no time to wait for the answer
 	Err     error  // of this node's last access
 }
 

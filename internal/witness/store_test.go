@@ -189,6 +189,36 @@ func TestStorageThatChanges(t *testing.T) {
 	}
 }
 
+// MinIO tests a condition before its free space, so the probe passes when it is full.
+func TestCheckFindsFullStorage(t *testing.T) {
+	var refusal atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Header.Get("If-None-Match") != "":
+			w.WriteHeader(http.StatusPreconditionFailed)
+		case r.Method != http.MethodGet:
+			w.WriteHeader(int(refusal.Load()))
+		case strings.HasSuffix(r.URL.Path, "1"):
+			w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
+			_, _ = w.Write(Record{Cluster: 1, Witness: 2, Serial: 1}.encode())
+		default:
+			w.WriteHeader(http.StatusNotFound)
+			_, _ = w.Write([]byte("<Error><Code>NoSuchKey</Code></Error>"))
+		}
+	}))
+	defer server.Close()
+	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
+	s := NewStore(Open("s3://bucket/prefix"), 1, 2)
+	for _, code := range []int64{http.StatusInsufficientStorage, http.StatusForbidden, http.StatusOK} {
+		refusal.Store(code)
+		if r, err := s.Check(t.Context()); r.Serial != 1 || (err != nil) != (code == http.StatusInsufficientStorage) {
+			t.Errorf("status %d: %+v, %v", code, r, err)
+		}
+	}
+}
+
 func TestCallThatHangs(t *testing.T) {
 	s := Open(t.TempDir()).(*storage)
 	hang := make(chan struct{})

@@ -44,6 +44,7 @@ const (
 type witnessKeeper struct {
 	bucket  func() witness.Bucket  // at --witness
 	problem atomic.Pointer[string] // why the leader cannot make the change that --witness asks for
+	late    atomic.Bool            // keelson status could not wait for the witness, so keepWitness reads it
 
 	// The following belong to keepWitness.
 	checked   uint64         // the witness that this process has read
@@ -125,10 +126,10 @@ func (n *Node) keepWitness(ctx context.Context) {
 }
 
 // readWitness returns the witness's state. It reads the record if that is new to this process, or
-// if the last access has failed.
+// if the last access has failed or was given up.
 func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State {
 	state := log.WitnessState(ctx, false)
-	if state.ID == 0 || state.ID == n.witness.checked && state.Err == nil {
+	if state.ID == 0 || state.ID == n.witness.checked && state.Err == nil && !n.witness.late.Swap(false) {
 		return state
 	}
 	if state.ID != n.witness.checked {
@@ -195,9 +196,7 @@ func (n *Node) nextWitness(ctx context.Context, log *raftlog.Log) (witness.Membe
 		}
 	}
 	m, err := log.CreateWitness(ctx, n.set.Witness)
-	if err == nil {
-		n.witness.candidate = m
-	}
+	n.witness.candidate = m // also after an error, which may have left a record
 	return m, err
 }
 
@@ -257,6 +256,11 @@ func (n *Node) probeWitness(ctx context.Context) error {
 // witness that it could not use.
 func (n *Node) CheckWitness(ctx context.Context) witness.State {
 	s := n.newest().WitnessState(ctx, true)
+	if s.Err != nil && ctx.Err() != nil {
+		n.witness.late.Store(true)
+		known := n.newest().WitnessState(ctx, false).Err
+		s.Late, s.Err = known == nil, cmp.Or(known, s.Err)
+	}
 	s.OwnDisk = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
 	if s.ID == 0 && n.wantsWitness() {
 		s.Location = n.set.Witness

@@ -7,15 +7,37 @@ import (
 	"testing"
 )
 
-func TestStatusOfDisk(t *testing.T) {
-	t.Parallel()
+// statusDisk mounts a file system of a size such as 32m.
+func statusDisk(t *testing.T, size string) string {
+	t.Helper()
 	disk := shortDir(t)
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=32m"); errors.Is(err, syscall.EPERM) {
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size="+size); errors.Is(err, syscall.EPERM) {
 		t.Skip("the right to mount a small file system (CAP_SYS_ADMIN) is missing")
 	} else {
 		must(t, err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	return disk
+}
+
+func TestStatusOfWALDisk(t *testing.T) {
+	t.Parallel()
+	disk, w := statusDisk(t, "128m"), newWatched(t)
+	w.start(t, "--listen-peer-urls=unix://"+w.dir+"/peer", "--wal-dir="+disk)
+	settles(t, exitOK, w.status, allWell)
+	var fs syscall.Statfs_t
+	must(t, syscall.Statfs(disk, &fs))
+	other, err := os.Create(disk + "/other")
+	must(t, err)
+	must(t, errors.Join(syscall.Fallocate(int(other.Fd()), 0, 0, int64(fs.Bavail)*fs.Bsize-20<<20), other.Close()))
+	settles(t, exitFailed, w.status, "The disk with the --wal-dir", "remove other programs' files")
+	must(t, os.Remove(other.Name()))
+	settles(t, exitOK, w.status, allWell)
+}
+
+func TestStatusOfDisk(t *testing.T) {
+	t.Parallel()
+	disk := statusDisk(t, "32m")
 	w := newWatched(t, "--data-dir="+disk+"/data")
 	settles(t, exitOK, w.status, allWell)
 	must(t, os.WriteFile(disk+"/other", make([]byte, 26<<20), 0o600))

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
@@ -28,7 +29,7 @@ type (
 func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	b := s.backend
 	p := &health.Reporter{
-		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm,
+		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
 		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
 	}
 	if s.set.place.Directory() == "" {
@@ -49,6 +50,12 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		}
 		if certs := s.peerCerts(); certs != nil {
 			p.TokenIDs = certs.TokenIDs
+		}
+		if dir := s.set.Cluster.WALDir; dir != "" {
+			p.WALDisk = func() *health.Disk {
+				total, free, _ := durable.Space(dir) // zeros, if unknown, are no problem
+				return &health.Disk{Total: total, Free: free}
+			}
 		}
 	}
 	return p

@@ -48,6 +48,13 @@ type witnessRequest struct {
 	link *witnessLink
 }
 
+func (r witnessRequest) perform(ctx context.Context) (witness.Record, error) {
+	if r.Swap != nil {
+		return witness.Record{}, r.link.store.Swap(ctx, *r.Swap)
+	}
+	return r.link.store.Read(ctx)
+}
+
 // useWitness follows a change of Raft's configuration; m is nil if that has no witness. It
 // belongs to the loop.
 func (n *node) useWitness(m *witness.Member) {
@@ -184,7 +191,7 @@ func (n *node) serveWitness(ctx context.Context) error {
 		}
 		for _, r := range n.witness.requests.take() {
 			running.Go(func() {
-				record, err := n.access(ctx, r.link, r.Swap)
+				record, err := n.access(ctx, r.link, r.perform)
 				n.answerWitness(r, record, err)
 			})
 		}
@@ -203,16 +210,11 @@ func (n *node) answerWitness(r witnessRequest, record witness.Record, err error)
 
 func (n *node) witnessTimeout() time.Duration { return witnessElections * n.election }
 
-// access writes swap, or reads the record if that is nil, and logs when the witness fails or
-// recovers.
-func (n *node) access(ctx context.Context, link *witnessLink, swap *witness.Record) (r witness.Record, err error) {
+// access calls use with a time limit, and logs when the witness fails or recovers.
+func (n *node) access(ctx context.Context, link *witnessLink, use func(context.Context) (witness.Record, error)) (witness.Record, error) {
 	limited, cancel := context.WithTimeout(ctx, n.witnessTimeout())
 	defer cancel()
-	if swap != nil {
-		err = link.store.Swap(limited, *swap)
-	} else {
-		r, err = link.store.Read(limited)
-	}
+	r, err := use(limited)
 	logger := n.logger.WithField("witness", link.Location)
 	switch {
 	case err == nil || errors.Is(err, witness.ErrConflict):

@@ -115,7 +115,7 @@ func (l *Log) WitnessState(ctx context.Context, check bool) witness.State {
 	}
 	state := witness.State{Member: link.Member}
 	if check {
-		r, err := l.node.access(ctx, link, nil)
+		r, err := l.node.access(ctx, link, link.store.Check)
 		state.Pin, state.Err = r.Pin, err
 	} else if err := link.problem.Load(); err != nil {
 		state.Err = *err
