@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,6 +129,7 @@ func (k *keeper) fullCopyDue(ctx context.Context, b *Backup, t *objects, broken 
 	if err != nil || !whole {
 		k.Metrics.failures.Inc()
 		k.Metrics.restorable.Set(0)
+		err = cmp.Or(err, damaged(last.name(), "a part of it or of the log after it is missing or unreadable"))
 		k.Log.WithError(err).Error("objects of the continuous backup are missing or damaged; making a new full copy")
 		return true, nil
 	}

@@ -164,7 +164,7 @@ func (r *restoreCommand) restoredName(ctx context.Context, from cli.Location) (s
 
 // printTimelines is keelson snapshot status for a continuous backup.
 func printTimelines(ctx context.Context, cmd *cobra.Command, b *continuous.Backup, format string) error {
-	timelines, err := b.Timelines(ctx)
+	timelines, err := b.Status(ctx)
 	if err != nil {
 		return err
 	}

@@ -79,7 +79,8 @@ counts one more key. The hash depends only on the content, not on who wrote the 
 Status also verifies the checksum at the end of the file.
 
 For the directory or S3 prefix of a continuous backup, status lists the timelines and the
-window that each can restore. It reads only the ends of each; restore --dry-run checks the rest.`
+window that each can restore. It looks for missing objects, and reads the log after the newest
+full copy; restore --dry-run also checks the content.`
 
 const statusExamples = `  keelson snapshot status backup.db
   keelson snapshot status backup.db -w json`

@@ -1,0 +1,29 @@
+package continuous
+
+import (
+	"maps"
+	"testing"
+)
+
+// Status reports a problem whenever a lost or emptied object makes a restore fail.
+func TestStatusAgreesWithRestore(t *testing.T) {
+	s, m := filled(t)
+	check := func(what string) {
+		b, err := Open(t.Context(), m, s.Keys)
+		must(t, err)
+		all, err := b.Status(t.Context())
+		must(t, err)
+		if _, err = read(t, m, s.Keys, Query{}); (err != nil) != (all[0].Problem != "") {
+			t.Errorf("%s: the restore gives %v, and the status %q", what, err, all[0].Problem)
+		}
+	}
+	check("intact")
+	intact := m.objects
+	for _, name := range m.names("t0") {
+		m.objects = maps.Clone(intact)
+		m.objects[name] = nil
+		check(name + " is empty")
+		delete(m.objects, name)
+		check(name + " is missing")
+	}
+}
