@@ -23,6 +23,8 @@ const Suffix = ".age"
 // ErrNoKey: the data is encrypted, and no available private key opens it.
 var ErrNoKey = errors.New("it is encrypted, and no private key fits: set --backup-identity-file to a file with the age key that was in use when it was written")
 
+var errSSH = errors.New("SSH keys are not supported: create a key with age-keygen, and use its public key (age1…)")
+
 // Keys are the keys of backups. The zero value encrypts nothing.
 type Keys struct {
 	recipients []age.Recipient
@@ -70,9 +72,13 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 
 func isPrivate(text string) bool { return strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") }
 
+func isSSH(text string) bool {
+	return strings.Contains("\n"+text, "\nssh-ed25519 ") || strings.Contains("\n"+text, "\nssh-rsa ")
+}
+
 func parseRecipients(item string) ([]age.Recipient, error) {
 	text := []byte(item)
-	if !isPrivate(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
+	if !isPrivate(item) && !isSSH(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
 		var err error
 		if text, err = os.ReadFile(item); err != nil {
 			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)
@@ -80,6 +86,9 @@ func parseRecipients(item string) ([]age.Recipient, error) {
 	}
 	if isPrivate(string(text)) {
 		return nil, errors.New("this is a private key: use its public key (age1…), which age-keygen -y prints")
+	}
+	if isSSH(string(text)) {
+		return nil, errSSH
 	}
 	return age.ParseRecipients(bytes.NewReader(text))
 }
