@@ -218,6 +218,9 @@ func (b *backend) backupID(ctx context.Context) (string, error) { return b.newes
 
 // writeSnapshot writes the data of now to a new file.
 func (b *backend) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
+	if err := b.set.backup.destination.refusePlain(ctx); err != nil {
+		return c, err
+	}
 	g, err := b.generation(ctx)
 	if err != nil {
 		return c, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -37,6 +38,29 @@ func (p encryptingPlace) List(ctx context.Context, prefix string) ([]string, err
 		}
 	}
 	return names, err
+}
+
+var errWasEncrypted = errors.New("the newest backup in --snapshot-dir is encrypted: set --backup-encrypt-to, " +
+	"or set --snapshot-dir to an empty location to save unencrypted backups")
+
+// refusePlain keeps a forgotten --backup-encrypt-to from exposing the data. It looks at the backups
+// of every ID, since a replacement machine has a new one.
+func (p encryptingPlace) refusePlain(ctx context.Context) error {
+	if p.keys.Encrypts() {
+		return nil
+	}
+	names, _ := p.Place.List(ctx, "keelson-") // backups continue without a listing, whose failure is logged elsewhere
+	var newest time.Time
+	var refusal error
+	for _, name := range names {
+		name, encrypted := strings.CutSuffix(name, agekey.Suffix)
+		if _, _, at, ok := backup.ParseName(name); ok && at.After(newest) {
+			if newest, refusal = at, nil; encrypted {
+				refusal = errWasEncrypted
+			}
+		}
+	}
+	return refusal
 }
 
 // Keep implements backup.Place.
