@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/spf13/cobra"
@@ -53,6 +54,7 @@ const undeleteExamples = `  # A namespace that was deleted a moment ago, and fro
 const (
 	deletedEarlier = "deleted before their namespace or definition"
 	interruptedRun = "unfinished; a CronJob creates only its next scheduled run"
+	beforeSince    = "deleted before --since"
 	existsAgain    = "exist again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
 )
@@ -80,7 +82,8 @@ func newUndelete(environ []string) *cobra.Command {
 	}
 	flags := addObjectFlags(cmd)
 	moment := addRevisionFlags(cmd)
-	flags.addSinceFlag(cmd)
+	cmd.Flags().StringVar(&flags.since, "since", "", "when restoring by type, leave out objects that were deleted before this `time`; "+
+		"also fetch a continuous backup only from the last full copy before it: "+timeFormats)
 	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
 	noContents := cmd.Flags().Bool("no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
 	apply := addApplyFlags(cmd)
@@ -99,6 +102,9 @@ func newUndelete(environ []string) *cobra.Command {
 			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all")
 		}
 		u.applying, u.noContents = client != nil, *noContents
+		if u.since, err = flags.sinceTime(); err != nil {
+			return err
+		}
 		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 			if u.objectReader, err = moment.open(ctx, cmd, flags, environ, true); err != nil {
 				return err
@@ -135,11 +141,13 @@ type undeleter struct {
 	current     *entry                   // the object whose manifest is being made
 	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
 	noContents  bool
+	since       time.Time
 
 	skipped    map[string]map[string][]string // names, by reason and kind
 	unreadable []string
 	notes      []string
 	lost       int // number of deleted objects whose versions are compacted
+	undated    int // number of deletions that --since cannot judge
 }
 
 func (u *undeleter) notef(format string, args ...any) {
@@ -198,6 +206,10 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		u.skip(interruptedRun, e)
 	case left != "":
 		u.skip(left, e)
+	case c.tooOld:
+		u.skip(beforeSince, e)
+	case c.completed && !u.Include(manifest.Ended):
+		u.skip(manifest.Ended, e)
 	case earlier:
 		u.skip(deletedEarlier, e)
 	case c.doomed && !u.applying:
@@ -397,6 +409,9 @@ func (u *undeleter) listSkipped(cmd *cobra.Command) {
 func (u *undeleter) warn(cmd *cobra.Command) {
 	if u.lost > 0 {
 		cli.Warnf(cmd, "%d more objects were deleted, but their versions are compacted; a backup may have them", u.lost)
+	}
+	if u.undated > 0 {
+		cli.Warnf(cmd, "--since does not apply to %d objects, because the time of their deletion is unknown", u.undated)
 	}
 	u.warnUnknownFields(cmd, "left out")
 	for _, note := range u.notes {

@@ -92,7 +92,7 @@ func (u *undeleter) objectsToRestore() (objects []*restore.Object) {
 	u.Retained = func(string) bool { return true } // the API server is asked later
 	for _, c := range u.candidates {
 		made, e := u.prepare(c), u.current
-		o := &restore.Object{Title: fullTitle(e), Manifest: made.Fields, UID: c.uid, Doomed: c.doomed, Stored: e.object.Fields}
+		o := &restore.Object{Title: fullTitle(e), Manifest: made.Fields, UID: c.uid, Doomed: c.doomed, LinkedUID: c.linkedUID, Stored: e.object.Fields}
 		switch {
 		case e.err != nil && (e.resource.Kind == "Secret" || e.resource.Kind == "PersistentVolumeClaim"): // others must wait for these
 			o.Err, o.Manifest = e.err, map[string]any{

@@ -33,9 +33,14 @@ type candidate struct {
 	earlier  bool // it was deleted before its namespace or definition
 	exists   bool // it was deleted, and exists again
 	doomed   bool // it still exists, but its owner was deleted
+	tooOld   bool // it was deleted before --since
 	held     bool // see manifest.Held
 
 	uid, owner string // owner is the UID of its first owner
+	owners     int
+
+	linkedUID string // of a successor that has had as many owners
+	completed bool   // a successor of this Job has completed
 }
 
 // collect finds the versions that the arguments select, in the order in which they apply.
@@ -71,6 +76,9 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 	} else if u.applying {
 		u.noteNoDependents()
 	}
+	if err := u.readSuccessors(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		u.notef("cannot tell what happened after an earlier restore: %s", err)
+	}
 	// Dependents precede their owners, whose controllers would otherwise create new ones.
 	owners, held := make(map[string]string), make(map[string]bool)
 	for _, c := range u.candidates {
@@ -104,7 +112,7 @@ func (u *undeleter) add(v *past.Version) *candidate {
 	c := &candidate{Version: *v, resource: e.resource, held: manifest.Held(e.object), uid: nested.String(e.object.Fields, "metadata", "uid")}
 	c.Key, c.Value, c.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), nil
 	if owners := nested.List(e.object.Fields, "metadata", "ownerReferences"); len(owners) > 0 {
-		c.owner = nested.String(owners[0], "uid")
+		c.owner, c.owners = nested.String(owners[0], "uid"), len(owners)
 	}
 	u.byKey[e.key], u.candidates = c, append(u.candidates, c)
 	return c
@@ -168,7 +176,13 @@ type deletion struct {
 func (u *undeleter) collectWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
 	add := func(v *past.Version) error { u.add(v).earlier = false; return nil }
 	if revision != 0 {
-		return u.Live(ctx, within, revision, add)
+		return u.Live(ctx, within, revision, func(v *past.Version) error {
+			if string(v.Key) == t.From && u.deleting(v) {
+				u.notef("%s was already being deleted at revision %d, so objects may be missing; "+
+					"use a revision from before its deletion began (keelson log lists them)", t.label, revision)
+			}
+			return add(v)
+		})
 	}
 	newest, compacted := u.Revisions()
 	began, stored, err := u.deletionBegan(ctx, t)
@@ -370,8 +384,16 @@ func (u *undeleter) collectOthers(ctx context.Context, what targets, revision in
 	}
 	if gone := what.without(found); err == nil && revision == 0 && len(gone) > 0 {
 		newest, oldest := u.Revisions()
-		u.lost, err = u.collectDeleted(ctx, gone.selection(), newest, func(deletion) bool { return true }, func(c *candidate, d deletion) { c.exists = d.exists })
-		if oldest > 1 && slices.ContainsFunc(gone, func(t target) bool { return !t.single() }) {
+		byType := slices.ContainsFunc(gone, func(t target) bool { return !t.single() })
+		u.lost, err = u.collectDeleted(ctx, gone.selection(), newest, func(deletion) bool { return true }, func(c *candidate, d deletion) {
+			c.exists = d.exists
+			if byType && !u.since.IsZero() {
+				if c.tooOld = !d.time.IsZero() && d.time.Before(u.since.Truncate(time.Second)); d.time.IsZero() {
+					u.undated++
+				}
+			}
+		})
+		if oldest > 1 && byType {
 			u.notef("%s, so objects deleted earlier are missing; a backup may have them (--from)", u.historyStart())
 		}
 	}

@@ -32,6 +32,10 @@ type Object struct {
 	Doomed   bool           // the garbage collector will delete it, if it still has that UID
 	Err      error          // why it cannot be created; the manifest then only names it
 
+	// LinkedUID is the UID of a restored copy that has had its owners. A reference that this copy
+	// lacks was removed on purpose.
+	LinkedUID string
+
 	resource resource
 	current  map[string]any // in the cluster; nil if it does not exist
 	created  bool           // by this run
@@ -359,7 +363,7 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 			return fmt.Errorf("looking up its owner %s: %w", owner, err)
 		}
 		if uid == "" { // with a dangling reference, the garbage collector would delete the object
-			r.report(o.Title, "not linked to "+owner+", which is gone")
+			r.report(o.Title, "not linked to "+owner+", which is gone or being deleted")
 			continue
 		}
 		ref["uid"] = uid
@@ -368,6 +372,10 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 			if slices.ContainsFunc(refs, func(has any) bool {
 				return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
 			}) {
+				return nil
+			}
+			if o.LinkedUID != "" && o.LinkedUID == nested.String(o.current, "metadata", "uid") {
+				r.report(o.Title, "not linked to "+owner+" again: the reference was removed after an earlier restore")
 				return nil
 			}
 			return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}

@@ -1,0 +1,81 @@
+package cmd
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestApplyAgainKeepsLaterChanges: a second run does not undo what happened to the restored objects.
+func TestApplyAgainKeepsLaterChanges(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const (
+		namespace, child, job = "/registry/namespaces/shop", "/registry/configmaps/shop/child", "/registry/jobs/shop/migrate"
+		owned                 = `"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"owner","uid":"new"}],`
+	)
+	create := func(uid, owners string) {
+		s.object(namespace, "v1", "Namespace", "", "")
+		s.object(child, "v1", "ConfigMap", `"uid":"`+uid+`",`+owners, "")
+		s.object(job, "batch/v1", "Job", `"uid":"job-`+uid+`",`, "")
+	}
+	create("old", owned)
+	s.remove(namespace)
+	s.remove(child)
+	s.remove(job)
+	create("new", "")
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/migrate") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = w.Write([]byte(`{"metadata":{"uid":"new","managedFields":[{"manager":"keelson-undelete"}]},"resources":[{"name":"namespaces","kind":"Namespace"},
+			{"name":"configmaps","kind":"ConfigMap","namespaced":true},{"name":"jobs","kind":"Job","namespaced":true}]}`))
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	command := "undelete ns/shop --apply --kubeconfig=" + file + " --from=" + s.endpoint
+	prints(t, exitOK, command, "child -n shop: linked to", "migrate -n shop: created")
+
+	s.object(child, "v1", "ConfigMap", `"uid":"new",`+owned, "")
+	s.object(child, "v1", "ConfigMap", `"uid":"new",`, "")
+	s.object(job, "batch/v1", "Job", `"uid":"job-new",`, `,"status":{"conditions":[{"type":"Complete","status":"True"}]}`)
+	s.remove(job)
+	prints(t, exitOK, command, "child -n shop: not linked to configmap/owner again", "left out: 1 Job", "2 objects: 0 created")
+	prints(t, exitOK, command+" --include=finished", "migrate -n shop: created")
+}
+
+func TestUndeleteFromWithinDeletion(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const namespace, warning = "/registry/namespaces/shop", "was already being deleted"
+	s.object(namespace, "v1", "Namespace", "", "") // 2
+	s.object(namespace, "v1", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "")
+	s.remove(namespace)
+	for revision, want := range map[string]bool{"2": false, "3": true} {
+		code, _, stderr := outcome(t, t.TempDir(), "undelete", "ns/shop", "--from="+s.endpoint, "--revision="+revision)
+		if code != exitOK || strings.Contains(stderr, warning) != want {
+			t.Errorf("revision %s: exit code %d:\n%s", revision, code, stderr)
+		}
+	}
+}
+
+func TestUndeleteSince(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	endpoint := "unix://" + dir + "/k.sock"
+	startProcess(t, dir, nil, "--data-dir=data", "--history-retention=1h", "--listen-client-urls="+endpoint).says(ready)
+	dated, undated := &kubeStore{t: t, endpoint: endpoint, Client: connect(t, endpoint)}, newKubeStore(t)
+	for s, want := range map[*kubeStore]string{dated: "left out: 1 ConfigMap (deleted before --since)", undated: "--since does not apply to 1 objects"} {
+		const key = "/registry/configmaps/shop/a"
+		s.object(key, "v1", "ConfigMap", "", "")
+		s.remove(key)
+		command := "undelete -n shop --from=" + s.endpoint
+		prints(t, exitOK, command+" cm --since=2001-01-01", "objects printed: 1")
+		prints(t, exitOK, command+" cm/a --since=2200-01-01", "objects printed: 1")
+		prints(t, exitOK, command+" cm --since=2200-01-01", want)
+	}
+}
