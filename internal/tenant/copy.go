@@ -106,6 +106,8 @@ type RestoreOptions struct {
 	Bump int64
 	// Relist makes them list again even if the backup may be from this server.
 	Relist bool
+	// Granting, if not nil, is called before the users in the backup get the tenant's role.
+	Granting func(users []string)
 }
 
 // Restore gives a tenant the keys that it has in src, which may also have other tenants.
@@ -142,6 +144,9 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 	case state == restoring || keys > 0 && state != arriving && t.access != noAccess:
 		changes, err = l.overwrite(ctx, t, src, seen, opt.Relist)
 	default:
+		if opt.Granting != nil && len(users) > 0 {
+			opt.Granting(users)
+		}
 		if changes, err = l.arrive(ctx, t, noMove, src, seen); err == nil {
 			err = l.hidePast(ctx, t, seen)
 		}

@@ -193,6 +193,21 @@ func (s Server) List(ctx context.Context) (all []*Tenant, err error) {
 	return all, err
 }
 
+// Altered returns the roles that were created as tenants, but have since got other permissions.
+func (s Server) Altered(ctx context.Context) (names []string, err error) {
+	err = s.eachRole(ctx, func(name string, permissions []*authpb.Permission) error {
+		marked := slices.ContainsFunc(permissions, func(p *authpb.Permission) bool {
+			mark, _, ok := rolemark.Parse(p)
+			return ok && mark == markPrefix
+		})
+		if marked && parse(name, permissions) == nil {
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names, err
+}
+
 // Keys returns the number of a tenant's keys.
 func (s Server) Keys(ctx context.Context, t *Tenant) (int64, error) {
 	resp, err := s.Get(ctx, t.Prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())

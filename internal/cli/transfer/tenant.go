@@ -160,6 +160,14 @@ func (c *tenantCommand) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	altered, err := c.server.Altered(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range altered {
+		cli.Warnf(c.cmd, "the role %s is not listed, and cannot be backed up or moved, because it has permissions other than its prefix: "+
+			"revoke them, and grant them through a separate role", printable.Lines(name))
+	}
 	w := tabwriter.NewWriter(c.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tPREFIX\tKEYS\tQUOTA\tSTATE")
 	for _, t := range all {
@@ -208,7 +216,12 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	changes, err := c.server.Restore(ctx, c.args[0], src, tenant.RestoreOptions{Force: c.force, Bump: bump, Relist: c.cmd.Flags().Changed("bump-revision")})
+	opt := tenant.RestoreOptions{Force: c.force, Bump: bump, Relist: c.cmd.Flags().Changed("bump-revision")}
+	opt.Granting = func(users []string) {
+		cli.Warnf(c.cmd, "the restore gives the role %s to the users in the backup (%s): review them, because revoked access may be back",
+			c.args[0], printable.Lines(strings.Join(users, ", ")))
+	}
+	changes, err := c.server.Restore(ctx, c.args[0], src, opt)
 	if err == nil {
 		cli.Printf(c.cmd, "restored tenant %s from %s: %d keys written, %d deleted, %d unchanged", c.args[0], from, changes.Written, changes.Deleted, changes.Unchanged)
 	}
