@@ -110,6 +110,7 @@ func (b *rebuilder) survey(ctx context.Context, path string) error {
 		format := "the versions of key %q up to revision %d, whose value is damaged; later versions are kept"
 		if b.losses[key].newest {
 			format = "key %q, whose value at revision %d is damaged; the key is deleted"
+			b.report.deletes = true
 		}
 		b.report.Dropped = append(b.report.Dropped, fmt.Sprintf(format, key, b.losses[key].revision))
 	}

@@ -206,7 +206,7 @@ While a majority of the cluster is healthy, replace this node (docs/cluster.md#r
 If the majority is lost, continue from an undamaged node (docs/cluster.md#when-the-majority-is-lost-for-good).
 If there is none, as in a cluster of one node, restore a backup (docs/restore.md), or stop the node and repair a copy of its database:
     mkdir -m 700 %[2]s && cp -a %[1]s/%[3]s* %[2]s && %[4]s
-Then start keelson with --data-dir=%[2]s, as the owner of that directory. It begins a new cluster, without the history and without the last writes if only the Raft log has them`,
+Then start keelson with --data-dir=%[2]s, as the owner of that directory, and without --join, --cluster-size and the --initial-cluster flags. It begins a new cluster, without the history and without the last writes if only the Raft log has them`,
 		shellquote.Word(r.Dir), shellquote.Word(alone), sqlite.FileName, sqlitefile.BumpCommand(filepath.Join(alone, sqlite.FileName)))
 }
 

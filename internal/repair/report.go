@@ -30,7 +30,8 @@ type Report struct {
 	Original string   // the directory with the original files; empty if nothing was changed
 	Earlier  []string // those of earlier repairs
 
-	lost map[int64]eventlog.Record // by seq: records that were found after the recovered data
+	lost    map[int64]eventlog.Record // by seq: records that were found after the recovered data
+	deletes bool                      // a key is deleted because its newest value is damaged
 }
 
 func (p *Report) loses() bool { return len(p.lost) > 0 || p.Unknown != "" || len(p.Dropped) > 0 }
@@ -91,6 +92,11 @@ func (p *Report) text(limit int) string {
 		} else {
 			line("warning: if writes are lost, revoked access may be back: review all users and roles before you let clients in")
 		}
+	}
+	if p.deletes {
+		line("warning: if a deleted key is a Kubernetes object, Kubernetes deletes the object's dependents, or the volume of a claim. " +
+			"Put an intact version back before kube-apiserver starts (docs/objects.md#a-damaged-object). " +
+			"Look for one in a backup, or start a server on a copy of the original files, without its backup flags, and read an earlier revision")
 	}
 	if p.DryRun {
 		line("dry run: the repair would succeed; nothing was changed")
