@@ -20,7 +20,8 @@ func TestStranger(t *testing.T) {
 	start(t, stranger)
 	refused := func(e *logrus.Entry) bool {
 		err, _ := e.Data[logrus.ErrorKey].(error)
-		return err != nil && strings.Contains(err.Error(), "belongs to cluster")
+		return err != nil && strings.Contains(err.Error(), "the node at that address answers: this node belongs to cluster") &&
+			strings.Contains(err.Error(), "keep every data directory")
 	}
 	var end time.Time
 	for deadline := time.Now().Add(30 * time.Second); end.IsZero() || time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
