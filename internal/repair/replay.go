@@ -68,6 +68,8 @@ func (r *repair) replay(ctx context.Context) (dir string, err error) {
 		r.report.Unknown = "the write-ahead log is missing or empty"
 	case known > len(w.frames):
 		r.report.Unknown = "the end of the write-ahead log is missing"
+	case unexplained && end > 0 && best.to == 0:
+		r.report.Unknown = "the write-ahead log does not belong to this state of the database"
 	case w.hides(acknowledged, best.head), unexplained:
 		r.report.Unknown = "the end of the write-ahead log cannot be read"
 	case best.file:
@@ -125,6 +127,10 @@ func (r *repair) choose(ctx context.Context, w *wal, dir string, complete bool) 
 	}
 	var c candidate
 	for i, s := range spans {
+		// Only the database alone can be newer than the whole WAL, if that is a stale one.
+		if best.clean && best.head >= newest && s != (span{}) {
+			continue
+		}
 		if err := w.copy(s, dir); err != nil {
 			return best, err
 		}
@@ -136,9 +142,6 @@ func (r *repair) choose(ctx context.Context, w *wal, dir string, complete bool) 
 		}
 		if i == 0 || c.better(best) {
 			best = c
-		}
-		if best.clean && best.head >= newest {
-			break
 		}
 	}
 	if best.fault != "" {

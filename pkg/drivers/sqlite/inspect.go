@@ -83,7 +83,12 @@ func (in *Inspector) open() error {
 // CheckWAL returns an eventlog.ErrCorrupt if the WAL is damaged or missing: SQLite shows only
 // what is before the damage. Do not use it for a database under a Raft log, whose WAL may be
 // torn.
-func (in *Inspector) CheckWAL() error { return asDamage(sqlitefile.CheckWAL(in.path, in.index)) }
+func (in *Inspector) CheckWAL() error {
+	if err := sqlitefile.CheckWAL(in.path, in.index); err != nil {
+		return asDamage(err)
+	}
+	return in.checkStale()
+}
 
 // asDamage makes an ErrCorrupt of a missing file.
 func asDamage(err error) error {

@@ -288,6 +288,9 @@ func (l *Log) openWAL(copied bool) error {
 	if err == nil {
 		err = sqlitefile.CheckWAL(l.path, index)
 	}
+	if err == nil {
+		err = checkStaleWAL(l.path)
+	}
 	return l.advise(err, copied)
 }
 
