@@ -179,7 +179,10 @@ func (r *Report) judgeDown(n *Node) {
 	case n.Error == WaitingToJoin:
 		next = "If it should have data, stop it, and check its --data-dir and that its disk is mounted. Otherwise its log says what it is waiting for."
 	case n.Error == errStranger.Error():
-		next = "Start it at its own address. If its address has changed, see its log."
+		// No advice to remove it: it may be the only node with the data.
+		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
+			`and see "Nodes that started empty" in docs/cluster.md. Otherwise start it at its own address. If its address has changed, see its log.`)
+		return
 	case r.Datastore == Cluster && n.Name == "":
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
 	}
