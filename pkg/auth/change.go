@@ -161,7 +161,7 @@ func (s *State) GrantPermission(name string, p *authpb.Permission) ([]eventlog.R
 	switch {
 	case p == nil:
 		return nil, ErrPermissionNotGiven
-	case len(p.Key) == 0, len(p.RangeEnd) > 0 && bytes.Compare(p.Key, p.RangeEnd) >= 0 && !isOpen(p.RangeEnd):
+	case len(p.Key) == 0, isEmpty(p.Key, p.RangeEnd):
 		return nil, ErrInvalidManagement
 	}
 	role, ok := s.Role(name)

@@ -26,6 +26,9 @@ func spanOf(key, end []byte) span {
 	return span{string(key), string(end)}
 }
 
+// isEmpty reports whether a range has an end that is not after its first key.
+func isEmpty(key, end []byte) bool { return len(end) > 0 && !isOpen(end) && string(end) <= string(key) }
+
 // spans is a set of keys. Invariant: the spans are sorted, and no two of them touch.
 type spans []span
 
@@ -85,6 +88,9 @@ func (s *State) rightsOf(u *User) *rights {
 		}
 		limits.Add(role.Permissions)
 		for _, p := range role.Permissions {
+			if isEmpty(p.Key, p.RangeEnd) { // older releases of etcd stored such permissions
+				continue
+			}
 			of := spanOf(p.Key, p.RangeEnd)
 			if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
 				read = append(read, of)

@@ -399,3 +399,18 @@ func BenchmarkColdToken(b *testing.B) {
 		b.ReportMetric(float64(took[len(took)/2].Nanoseconds()), unit)
 	}
 }
+
+// TestEmptyPermission: a snapshot of an old etcd may have a range that ends before it begins.
+func TestEmptyPermission(t *testing.T) {
+	h := newHistory()
+	s := &h.state
+	role := &Role{Name: "r", Permissions: []*authpb.Permission{permission(2, "b", "a"), permission(2, "c", "c"), permission(2, "d", "")}}
+	h.must(t, []eventlog.Record{role.record(s.next())}, nil)
+	h.must(t, must(s.AddUser("u", nil, false)), nil)
+	h.must(t, must(s.GrantRole("u", "r")), nil)
+	for key, want := range map[string]bool{"b": false, "c": false, "d": true} {
+		if _, _, got := s.Writable("u", key); got != want {
+			t.Errorf("the user may write %s: %v", key, got)
+		}
+	}
+}
