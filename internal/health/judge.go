@@ -183,6 +183,9 @@ func (r *Report) judgeDown(n *Node) {
 		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
 			`and see "Nodes that started empty" in docs/cluster.md. Otherwise start it at its own address. If its address has changed, see its log.`)
 		return
+	case strings.Contains(n.Error, "handshake failed"):
+		r.add("down", n, text, "Correct the tokens or peer certificates, if the error names them. The node may be running as part of a healthy majority: ask it for its status.")
+		return
 	case r.Datastore == Cluster && n.Name == "":
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
 	}

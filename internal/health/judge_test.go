@@ -38,6 +38,7 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.Role = "" }, Unhealthy, "not in its own member list"},
 		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
 		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
+		{func(a, _ *Node) { a.State, a.Error = Down, "TLS handshake failed: x" }, Unhealthy, "Correct the tokens"},
 		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "at its own address"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "belongs to a separate cluster"},

@@ -102,8 +102,12 @@ func (n *Node) Compare(ctx context.Context) error {
 		if hash == most {
 			continue
 		}
+		cause := fmt.Errorf("the node's data at revision %d differs from that of the others", revision)
+		if len(nodes) == len(having[most]) {
+			cause = fmt.Errorf("%w; neither side has more nodes, so the leader may be the wrong one: keep both data directories", cause)
+		}
 		for _, id := range nodes {
-			if err := n.alarm(ctx, st, id, fmt.Errorf("the node's data at revision %d differs from that of the others", revision)); err != nil {
+			if err := n.alarm(ctx, st, id, cause); err != nil {
 				return err
 			}
 		}

@@ -61,6 +61,7 @@ func TestForeign(t *testing.T) {
 		want    error
 	}{
 		"text":          {[]byte(strings.Repeat("to be, or not to be\n", 500)), sqlite.ErrForeign},
+		"zeros":         {make([]byte, 4096), eventlog.ErrCorrupt},
 		"short text":    {[]byte("x"), sqlite.ErrForeign},
 		"other SQLite":  {header(68, 7), sqlite.ErrForeign},
 		"no id":         {header(68, 0), sqlite.ErrForeign},

@@ -41,6 +41,8 @@ func checkFile(path string) error {
 		return fmt.Errorf("%w: an import or restore into this directory was cut off: run it again", eventlog.ErrCorrupt)
 	case strings.HasPrefix(string(header[:n]), sqlitefile.Repairing):
 		return fmt.Errorf("%w: a repair was interrupted; to finish it, run: %s", eventlog.ErrCorrupt, sqlitefile.RepairCommand(path))
+	case header == [100]byte{}:
+		return fmt.Errorf("%w: it has only zeros", errHeader)
 	case !isSQLite && id != applicationID:
 		return fmt.Errorf("%w: it is not an SQLite file", ErrForeign)
 	case !isSQLite:
