@@ -56,6 +56,7 @@ func (l *Log) Report(ctx context.Context, durable bool) error {
 		others, err := c.Report(ctx, seq, durable)
 		if err == nil {
 			l.Others.Store(others > 0)
+			l.presence.report()
 		}
 		return err
 	})

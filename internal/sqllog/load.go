@@ -35,7 +35,9 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	var ld loader
 	q, end, err := l.openSnapshot(ctx)
 	if err == nil {
-		err = l.load(ctx, q, &ld, fn)
+		if err = l.load(ctx, q, &ld, fn); err == nil {
+			err = q.QueryRow(ctx, l.SQL.Name).Scan(&l.loadedName)
+		}
 		end()
 	}
 	if err != nil {
@@ -53,6 +55,8 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.mu.Lock()
 	l.seen.Epoch = ld.head.Epoch
 	l.mu.Unlock()
+	l.presence.report() // a long load is no absence
+	l.presence.confirm()
 	l.Spawn(func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) })
 	return ld.Result(), nil
 }

@@ -73,6 +73,9 @@ type Log struct {
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
 
+	presence   presence
+	loadedName string // the name of the data; set by Load
+
 	mu      sync.Mutex
 	seen    sharedlog.Past    // mu
 	swept   time.Time         // mu; when endDeadSessions last ran

@@ -22,6 +22,9 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 	t := sharedlog.Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
 	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, err error) {
 		p, provisional, err = l.TailPage(ctx, t)
+		if err == nil {
+			err = l.checkContinuity(ctx, t, p)
+		}
 		return p, err
 	})
 	if lost := new(sharedlog.LostError); errors.As(err, &lost) {

@@ -56,7 +56,7 @@ func TestMySQLPage(t *testing.T) {
 		t.Errorf("the other instance has %q", out)
 	}
 	m.Run(page.Take(t, mysqlRights, "etcdctl defrag"))
-	m.Run(page.Take(t, "", "keelson check"))
+	m.Run("keelson check")
 
 	m.Setenv("MYSQL_PWD", "secret")
 	dump := page.Take(t, mysqlBackup, "mariadb-dump")

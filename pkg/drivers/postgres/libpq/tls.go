@@ -79,7 +79,7 @@ func (s settings) revocations() ([]*x509.RevocationList, error) {
 		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
-				return nil, fmt.Errorf("sslcrl: %s: %w", file, err)
+				return nil, fmt.Errorf("sslcrl: %s is not a valid version 2 certificate revocation list: %w", file, err)
 			}
 			lists = append(lists, list)
 		}
