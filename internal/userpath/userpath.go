@@ -40,6 +40,9 @@ func ExpandFlags(fs *pflag.FlagSet, environ []string) (warnings []string, err er
 			items[i] = expanded
 		}
 		if text := strings.Join(items, ","); text != f.Value.String() {
+			if f.Value.Type() == "list" { // Set may append
+				err = errors.Join(err, f.Value.Set(""))
+			}
 			err = errors.Join(err, f.Value.Set(text))
 		}
 	})
