@@ -94,6 +94,9 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 				return nil, errors.Join(err, src.Close())
 			}
 		}
+		if newest && q.Timeline == 0 && i > 0 {
+			b.warnOfRollback(ctx, src, b.timelines[i-1])
+		}
 		return src, nil
 	}
 	if newest && q.Timeline == 0 {
@@ -116,6 +119,15 @@ func (src *Source) WarnOfSnapshots(objects map[string]int64, location string) {
 	}
 	if best != "" && q.Revision == 0 && q.Timeline == 0 {
 		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in "+location+" is newer than the restored state")
+	}
+}
+
+// warnOfRollback adds a warning if the previous timeline got further than src, as after a start on
+// an old copy of the data. A restore does not need that timeline, so an unreadable one is ignored.
+func (b *Backup) warnOfRollback(ctx context.Context, src *Source, previous *objects) {
+	if d, err := b.describe(ctx, previous); err == nil && len(d.FullCopies) > 0 && d.Newest.Revision > src.state.Revision {
+		src.Warnings = append(src.Warnings, fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
+			"to restore the higher revision, use --timeline=%[1]d", d.Number, d.Newest.Revision))
 	}
 }
 
