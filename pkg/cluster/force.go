@@ -171,7 +171,8 @@ func (n *Node) ask(ctx context.Context, p *probe) {
 		case badTLS.Load() != nil && p.result < probeBadTLS:
 			p.result, p.problem = probeBadTLS, (*badTLS.Load()).Error()
 		default:
-			if accepted || accepts(ctx, address) {
+			// A node that has moved to the address of a lost member finds its own listener there.
+			if !slices.Contains(addresses(n.self.PeerURLs), address) && (accepted || accepts(ctx, address)) {
 				p.result = max(p.result, probeSilent)
 			}
 			n.log.WithError(err).WithField("address", address).Info("a member does not answer")

@@ -32,7 +32,7 @@ func TestMark(t *testing.T) {
 	if !Is(dir) {
 		t.Error("etcd's directory is not known")
 	}
-	if err := Mark(dir); err == nil || !strings.Contains(err.Error(), "move that data away") {
+	if err := Mark(dir); err == nil || !strings.Contains(err.Error(), "move that data away") || !strings.Contains(err.Error(), "keelson snapshot restore") {
 		t.Errorf("beside etcd's data: %v", err)
 	}
 	if data, err := os.ReadFile(db); err != nil || string(data) != "etcd's" {

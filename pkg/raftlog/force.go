@@ -55,6 +55,9 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err != nil {
 		return err
 	}
+	if r := findRagged(filepath.Join(s.disk.dir, "wal")); r.truncated { // renewWAL removes the evidence
+		opt.Logger.Warnf("%v. If other nodes have them, keep those nodes' data directories", r)
+	}
 	id, members, last := s.id, s.members, s.last
 	if known, ok := members.Member(id.Node); ok { // else it was removed
 		self = known
@@ -202,7 +205,7 @@ func applyAlone(ctx context.Context, opt Options, d *disk, entries []*raftpb.Ent
 	behind := writebehind.New(local, eventlog.Head{})
 	head, err := behind.Load(ctx, func(*eventlog.Record) error { return nil })
 	if err == nil {
-		err = d.goesOn(head.Position)
+		err = d.leadsTo(head.Position)
 	}
 	for _, e := range entries {
 		if err != nil {

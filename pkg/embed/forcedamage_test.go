@@ -1,0 +1,77 @@
+package embed
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
+
+// TestForceLostEndOfLog: forcing must not hide the damage, or remove the nodes that are intact.
+func TestForceLostEndOfLog(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	closeNodes(t, readyNodes(t, configs...)...)
+	file := configs[0].DataDir + firstWAL
+	older, err := os.ReadFile(file)
+	noError(t, err)
+	nodes := readyNodes(t, configs...)
+	nodes[0].write(t, "acknowledged")
+	closeNodes(t, nodes...)
+	noError(t, os.WriteFile(file, older, 0o600))
+
+	cfg := forced(configs[0])
+	logger, _ := test.NewNullLogger()
+	cfg.Logger = logrus.NewEntry(logger)
+	s, err := Start(t.Context(), cfg)
+	if err == nil {
+		_ = s.Close()
+	}
+	if !errors.Is(err, eventlog.ErrCorrupt) {
+		t.Fatalf("forcing the damaged node: %v", err)
+	}
+	if found := problems(t, cfg.DataDir); !strings.Contains(found, "the end of the Raft log is lost") {
+		t.Errorf("afterwards check finds %q", found)
+	}
+	readyNodes(t, configs[1:]...)[0].hasAll(t, 3, "acknowledged")
+}
+
+// TestForceTruncatedLog: forcing replaces the log, so it is the last chance to report a truncation.
+func TestForceTruncatedLog(t *testing.T) {
+	t.Parallel()
+	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+	n := readyNodes(t, cfg)[0]
+	n.write(t, "k")
+	closeNodes(t, n)
+	data, err := os.ReadFile(cfg.DataDir + firstWAL)
+	noError(t, err)
+	noError(t, os.Truncate(cfg.DataDir+firstWAL, int64(len(bytes.TrimRight(data, "\x00"))+7)/8*8))
+	s, hook := start(t, forced(cfg))
+	awaitReady(t, s)
+	for _, e := range hook.AllEntries() {
+		if strings.Contains(e.Message, "has been truncated") {
+			return
+		}
+	}
+	t.Error("the log does not mention the truncation")
+}
+
+// TestForceAtAddressOfLostNode: the node's own listener is no sign that another member is alive.
+func TestForceAtAddressOfLostNode(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	nodes := readyNodes(t, configs...)
+	nodes[0].write(t, "k")
+	closeNodes(t, nodes...)
+	moved := forced(configs[1])
+	moved.DataDir = configs[0].DataDir
+	readyNodes(t, moved)[0].hasAll(t, 1, "k")
+}
