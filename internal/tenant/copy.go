@@ -307,7 +307,7 @@ func (s Server) Move(ctx context.Context, name string, to Server, aside snapshot
 	}
 	if err != nil && t.State() == leaving {
 		err = fmt.Errorf("%w; the tenant is read-only: run the move again, or abandon it with keelson tenant resume", err)
-	} else if err != nil && t.mark(moved) != "" {
+	} else if err != nil && t.mark(moved) != "" && !errors.Is(err, errElsewhere) {
 		err = fmt.Errorf("%w; the move is not complete: run it again", err)
 	}
 	return err == nil, err
@@ -352,15 +352,32 @@ func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot
 	if err := dst.setMark(ctx, there, markOrigin, id); err != nil {
 		return err
 	}
-	late, err := src.Get(ctx, t.Prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithMinModRev(at+1), clientv3.WithLimit(1))
-	if err != nil {
+	if err := src.setMark(ctx, t, markCopied, strconv.FormatInt(at, 10)); err != nil {
 		return err
 	}
-	if len(late.Kvs) > 0 {
-		return fmt.Errorf("a user with the role root has written %q during the move", late.Kvs[0].Key)
+	if err := src.checkCopied(ctx, t, ""); err != nil {
+		return err
 	}
 	return src.enter(ctx, t, moved, id, noAccess)
 }
+
+// checkCopied fails if a key of t is newer than the copy: nothing stops the role root.
+func (s Server) checkCopied(ctx context.Context, t *Tenant, advice string) error {
+	if t.mark(markCopied) == "" { // an older keelson began the move
+		return nil
+	}
+	at, err := strconv.ParseInt(t.mark(markCopied), 10, 64)
+	if err != nil {
+		return err
+	}
+	late, err := s.Get(ctx, t.Prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithMinModRev(at+1), clientv3.WithLimit(1))
+	if err == nil && len(late.Kvs) > 0 {
+		return fmt.Errorf("a user with the role root has written %q during the move%s", late.Kvs[0].Key, advice)
+	}
+	return err
+}
+
+var errElsewhere = errors.New("is not at")
 
 // switchOver is the second half of a move: the destination has all keys.
 func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
@@ -371,7 +388,7 @@ func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
 		if t.State() == deleting {
 			otherwise = "remove the rest of the original with keelson tenant delete"
 		}
-		return fmt.Errorf("tenant %s has left %s, but is not at %s: name the first destination, or %s", t.Name, src, dst, otherwise)
+		return fmt.Errorf("tenant %s has left %s, but %w %s: name the first destination, or %s", t.Name, src, errElsewhere, dst, otherwise)
 	}
 	if err != nil {
 		return err
@@ -391,6 +408,9 @@ func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
 		if err := dst.activate(ctx, there); err != nil {
 			return err
 		}
+	}
+	if err := src.checkCopied(ctx, t, fmt.Sprintf(": copy the key to %s if you need it, and delete it at %s", dst, src)); err != nil {
+		return err
 	}
 	if _, err := src.remove(ctx, t); err != nil {
 		return err

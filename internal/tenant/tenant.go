@@ -40,6 +40,7 @@ var (
 const (
 	markPrefix = "prefix" // so that the prefix is known while the role has no access to it
 	markOrigin = "origin" // at the destination of a move, its ID, until the source is deleted
+	markCopied = "copied" // at the source of a move, the revision that was copied
 
 	// These are the states of a tenant. The value is the ID of a move, or noMove.
 	leaving   = "leaving"

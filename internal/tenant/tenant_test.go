@@ -399,3 +399,20 @@ func TestMoveKilledWhileDeleting(t *testing.T) {
 	refused(t, errOf(h.Move(ctx, "a", other.Server, snapshot.Aside{})), "keelson tenant delete")
 	must(h.Remove(ctx, "a", false))
 }
+
+// TestRootWritesAfterTheCopy: a move that is run again keeps a key that the destination lacks.
+func TestRootWritesAfterTheCopy(t *testing.T) {
+	t.Parallel()
+	from, to, ctx := newHost(t), newHost(t), t.Context()
+	from.add("a", "k=1")
+	src, dst := must(from.lock(ctx, "a", true)), must(to.lock(ctx, "a", false))
+	equal(t, "copy", copyTenant(ctx, must(from.get(ctx, "a")), src, dst, snapshot.Aside{}), nil)
+	src.unlock()
+	dst.unlock()
+	must(from.Put(ctx, "/a/late", "2"))
+	refused(t, errOf(from.Move(ctx, "a", to.Server, snapshot.Aside{})), `has written "/a/late"`)
+	equal(t, "original", from.dump("a"), "k=1 late=2")
+	must(from.Delete(ctx, "/a/late"))
+	must(from.Move(ctx, "a", to.Server, snapshot.Aside{}))
+	equal(t, "moved", from.state("a")+" "+to.state("a")+" "+to.dump("a"), "none active k=1")
+}
