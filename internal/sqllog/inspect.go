@@ -94,6 +94,9 @@ func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) 
 	if err := in.log.load(ctx, in.q, &ld, fn); err != nil {
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, in.log.Errors.Wrap(err))
 	}
+	if ld.head.Guard&Retired != 0 && ctx.Value(readRetired{}) == nil {
+		return eventlog.Head{}, ErrRetiredSource
+	}
 	return ld.Result(), nil
 }
 

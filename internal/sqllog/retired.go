@@ -1,6 +1,11 @@
 package sqllog
 
-import "github.com/keelson-io/keelson/pkg/eventlog"
+import (
+	"context"
+	"errors"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
 
 // Retired is a bit of the guard that marks data as handed back to kine. Setting it changes the
 // guard, so the database refuses the appends of every running instance. An import clears it by
@@ -20,4 +25,15 @@ func (l *Log) failIfRetired(guard int64) error {
 		return l.Fail(errRetired)
 	}
 	return nil
+}
+
+// ErrRetiredSource means that a command tried to read retired data.
+var ErrRetiredSource = errors.New("keelson export has handed this data back to kine, so it is stale: " +
+	"to read the current data, name it as kine:ENDPOINT")
+
+type readRetired struct{}
+
+// ReadRetired lets an Inspector load retired data, which may be the last copy.
+func ReadRetired(ctx context.Context) context.Context {
+	return context.WithValue(ctx, readRetired{}, true)
 }

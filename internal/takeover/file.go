@@ -160,6 +160,9 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 		err = f.lost()
 	case !hasData:
 		err = f.importTable(ctx, log, t)
+	case state == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
+		log.Warnf("ignoring %[1]s, which was imported already. To use it instead and lose all later writes, stop keelson, "+
+			"move %[2]s away, and rename %[1]s%[3]s to %[1]s", f.path, f.dir(), keptSuffix)
 	}
 	if err == nil && state != replaced {
 		err = f.putAside(ctx, t)

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // openLog opens keelson's data like a server with --datastore. An export sees it only after Load.
@@ -66,5 +68,32 @@ func TestReplicaMissedByExport(t *testing.T) {
 			s.kineHas("a", false)
 			s.keelsonHas("a")
 		}
+	}
+}
+
+// TestHandedBackData: after an export, keelson's data is no source for a copy, and does not
+// compete with kine's table even if the state table was dropped.
+func TestHandedBackData(t *testing.T) {
+	for state, url := range map[string]string{
+		`"keelson-kine"`: pgtest.ForTest(t, "fsync=off").URL("kine"),
+		"`keelson-kine`": "mysql://" + mytest.ForTest(t).DSN("kine"),
+	} {
+		s := subject{t, url}
+		s.write(keys{"a"})
+		place := s.take()
+		check(t, s.handBack(Export{}))
+		src, err := place.Source(t.Context(), snapshot.Aside{}, quiet)
+		if err == nil {
+			check(t, src.Close())
+		}
+		if !errors.Is(err, sqllog.ErrRetiredSource) {
+			t.Errorf("reading the stale data: %v", err)
+		}
+		s.exec("UPDATE kine SET name = 'later' WHERE name = 'a'")
+		s.exec("DROP TABLE " + state)
+		check(t, s.handBack(Export{Force: true}))
+		s.kineHas("later", false)
+		s.keelsonHas("later")
+		s.keelsonHas("later")
 	}
 }

@@ -56,6 +56,7 @@ type shared struct{ server server }
 type status struct {
 	table                tableState
 	supersedes, position int64
+	unrecorded           bool // stateTable has lost the position, but the log itself is retired
 }
 
 func (s status) pending() bool { return s.supersedes == s.position }
@@ -68,6 +69,13 @@ func (c *connection) look(ctx context.Context) (s status, err error) {
 	}
 	if s.position, err = c.number(ctx, c.head, "SELECT position FROM "+c.head.quoted+" WHERE "+c.headRow); err != nil {
 		return s, err
+	}
+	if s.supersedes == 0 && s.position > 0 {
+		retired := fmt.Sprintf("SELECT position FROM %s WHERE %s AND (fence & %d) <> 0", c.head.quoted, c.headRow, int64(sqllog.Retired))
+		if s.supersedes, err = c.number(ctx, c.head, retired); err != nil {
+			return s, err
+		}
+		s.unrecorded = s.supersedes != 0
 	}
 	s.table, err = c.table.state(ctx)
 	return s, err
@@ -87,12 +95,15 @@ func (c *connection) number(ctx context.Context, table tableName, query string) 
 // prepare creates the tables that are missing, and returns the state afterwards.
 func (c *connection) prepare(ctx context.Context) (status, error) {
 	s, err := c.look(ctx)
-	if err == nil && s.supersedes == 0 {
+	if err == nil && (s.supersedes == 0 || s.unrecorded) {
 		_, err = c.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+c.state.quoted+" (id integer PRIMARY KEY, supersedes bigint NOT NULL)")
 		if step(err) == nil {
 			_, err = c.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO %[1]s SELECT 1, 0 FROM (SELECT COUNT(*) AS n FROM %[1]s) AS found WHERE n = 0", c.state.quoted))
 			err = step(err)
 		}
+	}
+	if err == nil && s.unrecorded {
+		_, err = c.db.ExecContext(ctx, c.setSupersedes(s.supersedes)+" WHERE supersedes = 0")
 	}
 	if err == nil && s.table == open && s.position == 0 && s.supersedes != 0 { // keelson's data was dropped after an export
 		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(0), s.supersedes))
@@ -308,7 +319,7 @@ func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.
 	if err != nil {
 		return nil, err
 	}
-	src, err := place.Source(ctx, snapshot.Aside{}, log)
+	src, err := place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)
 	if err == nil && src.State().InUse {
 		return nil, errors.Join(errors.New("keelson is running on this database, or was killed a few seconds ago: stop every replica first"), src.Close())
 	}
