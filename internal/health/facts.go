@@ -94,6 +94,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 			n.Certificates[l["certificate"]] = expires
 		}
 	})
+	n.Damaged = int(m.value("keelson_damaged_values"))
 	m.Each("keelson_background_failing", func(l map[string]string, failing float64) {
 		if failing > 0 {
 			n.FailingJobs = append(n.FailingJobs, l["task"])

@@ -224,6 +224,10 @@ func (r *Report) judgeResources(n *Node) {
 				"Replace its file; keelson reads the new one without a restart. If --auto-tls or --peer-auto-tls made it, move it out of <data-dir>/fixtures and restart.")
 		}
 	}
+	if n.Damaged > 0 {
+		r.add("damage", n, fmt.Sprintf("%s has found damaged values: reading them fails, and so do its backups.", n.Label()),
+			"Follow docs/damage.md: keelson check names the keys and the fix. A restart hides this problem until the values are read again.")
+	}
 	for _, job := range n.FailingJobs {
 		r.add("job", n, fmt.Sprintf("The background job %s keeps failing on %s.", job, n.Label()),
 			`Fix the cause that "a background job keeps failing" names in its log. The job recovers without a restart.`)

@@ -101,6 +101,7 @@ type Node struct {
 	FilesError   string               `json:"files_error,omitempty"`  // why its certificate or token files cannot be loaded now
 	WALDisk      *Disk                `json:"wal_disk,omitempty"`     // of --wal-dir
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
+	Damaged      int                  `json:"damaged_values,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
 	Witness      *Witness             `json:"witness,omitempty"`

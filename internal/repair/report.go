@@ -96,7 +96,9 @@ func (p *Report) text(limit int) string {
 	if p.deletes {
 		line("warning: if a deleted key is a Kubernetes object, Kubernetes deletes the object's dependents, or the volume of a claim. " +
 			"Put an intact version back before kube-apiserver starts (docs/objects.md#a-damaged-object). " +
-			"Look for one in a backup, or start a server on a copy of the original files, without its backup flags, and read an earlier revision")
+			"Look for one in a backup, or start a server on a copy of the original files, without its backup flags, and read an earlier revision. " +
+			"If that revision is compacted, the retained history may have it: add the history directory to the copy before you start the repaired server. " +
+			"In the copy, delete the key and compact, and then use keelson log and keelson get --revision")
 	}
 	if p.DryRun {
 		line("dry run: the repair would succeed; nothing was changed")

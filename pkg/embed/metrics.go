@@ -29,6 +29,10 @@ func newRegistry(b *backend) *prometheus.Registry {
 		Namespace: "keelson", Name: "reopens_total",
 		Help: "Times that the server reopened its data while running, for example after a restore. The log gives the reason.",
 	}, func() float64 { return float64(b.reopened.Load()) }))
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "keelson", Name: "damaged_values",
+		Help: "Damaged values that reads have found since the server started, and that are not yet compacted.",
+	}, func() float64 { return float64(b.newest().store.DamagedValues()) }))
 	if b.history != nil {
 		registry.MustRegister(
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{

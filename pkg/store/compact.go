@@ -41,6 +41,7 @@ func (s *Store) trim() {
 	for _, seq := range freed {
 		s.values.cache.drop(seq)
 	}
+	s.values.damaged.drop(freed)
 	close(s.swapState(next))
 	s.deleter.addVersions(corpses, next.compacted)
 	s.deleter.add(freed, of, through)

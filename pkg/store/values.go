@@ -40,6 +40,8 @@ type values struct {
 	cache  *valueCache
 	log    eventlog.Log
 	logger *logrus.Entry
+
+	damaged damagedSet
 }
 
 const (
@@ -130,6 +132,7 @@ func (v *values) readMissing(ctx context.Context, seqs []int64, values [][]byte,
 	read, err := v.log.Values(ctx, wanted, loan)
 	if isDamage(err) {
 		v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
+		v.noteDamage(ctx, wanted)
 	}
 	if err != nil {
 		return fromLogError(err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -313,6 +314,9 @@ func (o *objectReader) decodeUnmasked(key string, value []byte, revision int64) 
 		decode = object.DecodeShort
 	}
 	decoded, err := decode(value, revision)
+	if err != nil && string(value) == archive.LostValue {
+		return decoded, fmt.Errorf("%w: its value was damaged and is lost; a backup may have it", err)
+	}
 	if err != nil && !errors.Is(err, object.ErrUnsupported) && o.masks(key, decoded) {
 		err = errHiddenSecret
 	}
