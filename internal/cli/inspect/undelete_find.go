@@ -174,15 +174,17 @@ type deletion struct {
 
 // collectWithContents finds a namespace or a definition with everything in it.
 func (u *undeleter) collectWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
-	add := func(v *past.Version) error { u.add(v).earlier = false; return nil }
-	if revision != 0 {
-		return u.Live(ctx, within, revision, func(v *past.Version) error {
-			if string(v.Key) == t.From && u.deleting(v) {
-				u.notef("%s was already being deleted at revision %d, so objects may be missing; "+
-					"use a revision from before its deletion began (keelson log lists them)", t.label, revision)
-			}
-			return add(v)
-		})
+	chosen := revision != 0
+	add := func(v *past.Version) error {
+		if chosen && string(v.Key) == t.From && u.deleting(v) {
+			u.notef("%s was already being deleted at revision %d, so objects may be missing; "+
+				"use a revision from before its deletion began (keelson log lists them)", t.label, revision)
+		}
+		u.add(v).earlier = false
+		return nil
+	}
+	if chosen {
+		return u.Live(ctx, within, revision, add)
 	}
 	newest, compacted := u.Revisions()
 	began, stored, err := u.deletionBegan(ctx, t)
