@@ -184,9 +184,10 @@ func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refu
 			continue
 		}
 		// The cause is not wrapped, since the result must be transient.
-		err := fmt.Errorf("cannot tell whether database host %s has newer data than %v (%s): correct that error, "+
-			"or stop the host or remove it from the URL to give up any newer writes", h.host, best, h.err.Error())
+		doubt := fmt.Sprintf("cannot tell whether database host %s has newer data than %v (%s)", h.host, best, h.err.Error())
+		err := fmt.Errorf("%s: keelson does not wait for %s: if it is the primary, stop keelson until you have corrected that error", doubt, h.host)
 		if h.alive && (c.losesWrites(best) || c.Errors.Class(h.err).Busy) {
+			err = fmt.Errorf("%s: correct that error, or stop the host or remove it from the URL to give up any newer writes", doubt)
 			refusal = err
 		}
 		if !h.alive {
@@ -291,8 +292,12 @@ func (c *comparison) rank(h *hostState) int {
 	return 2 * h.Peers
 }
 
-// warnOfStale logs each writable host that lacks data of best, once.
+// warnOfStale logs each writable host that lacks data of best, and best if it is a replica, once.
 func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []*hostState) {
+	if best.Unwritable != nil && c.logger != nil && !c.warned[best.host] {
+		c.logger.Warnf("reading from database host %v, which is not the primary and may lack the newest writes", best)
+		c.warned[best.host] = true
+	}
 	ctx, cancel := context.WithTimeout(ctx, slowWait)
 	defer cancel()
 	for _, h := range states {

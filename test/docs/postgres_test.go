@@ -70,7 +70,7 @@ func TestPostgresPage(t *testing.T) {
 		t.Errorf("a revision that was compacted: %v, %s", err, out)
 	}
 
-	m.Setenv("URL", m.Here("postgres://keelson@db.example.com/keelson?sslmode=verify-full&sslrootcert=/etc/keelson/db-ca.crt"))
+	m.Setenv("URL", m.Here("postgres://keelson@db.example.com/keelson?sslmode=verify-full&sslrootcert=/etc/keelson/db-ca.crt&target_session_attrs=read-write"))
 	dump := page.Take(t, postgresBackup, "pg_dump")
 	m.Run(dump)
 	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.dump.*")))
@@ -84,6 +84,9 @@ func TestPostgresPage(t *testing.T) {
 		t.Errorf("after a restore the keys are %q", keys)
 	}
 	m.Run(page.Take(t, postgresBackup, "keelson snapshot save") + " saved.db --offline")
+	if out, err := m.Try("keelson snapshot restore saved.db"); err == nil || !strings.Contains(out, "keelson snapshot save FILE --offline, ") {
+		t.Errorf("a restore without --force: %v, %s", err, out)
+	}
 	m.Run("keelson snapshot restore saved.db --force")
 	check(t, a.Stop())
 	check(t, b.Stop())
