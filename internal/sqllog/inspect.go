@@ -2,6 +2,7 @@ package sqllog
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 
@@ -38,6 +39,13 @@ func Check(ctx context.Context, in *Inspector, driver string, progress check.Pro
 			c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "a primary key or index is missing", Advice: "run " + create})
 			return nil
 		})
+	}
+	if err == nil {
+		err = in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Name).Scan(new(string)) })
+		if errors.Is(err, sql.ErrNoRows) {
+			c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: noName, Advice: "restore a backup"})
+			err = nil
+		}
 	}
 	if err == nil {
 		err = sharedlog.Check(ctx, c, in, RowOverhead)

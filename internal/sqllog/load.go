@@ -2,6 +2,8 @@ package sqllog
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,6 +17,8 @@ const (
 	// pageTimeout limits a page of Load or Scan. It is generous, since a database that has
 	// just started reads from disk.
 	pageTimeout = time.Minute
+
+	noName = "the table name (keelson_name on MySQL) is empty, as after an interrupted restore"
 )
 
 // Load implements eventlog.Log. It does not read values. All records come from one state of
@@ -37,6 +41,9 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	if err == nil {
 		if err = l.load(ctx, q, &ld, fn); err == nil {
 			err = q.QueryRow(ctx, l.SQL.Name).Scan(&l.loadedName)
+			if errors.Is(err, sql.ErrNoRows) {
+				err = fmt.Errorf("%w: %s", eventlog.ErrCorrupt, noName)
+			}
 		}
 		end()
 	}

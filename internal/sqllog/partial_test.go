@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -17,6 +18,7 @@ func TestInterruptedRestore(t *testing.T) {
 		for _, cut := range pick(d, [][]string{{"TRUNCATE NAME.log, NAME.version"}}, [][]string{
 			{noVersion, "DELETE FROM NAME.keelson_log"},
 			{noVersion, "DROP TABLE NAME.keelson_log"},
+			{noVersion, "DROP TABLE NAME.keelson_log, NAME.keelson_kept"},
 		}) {
 			d := d.fresh()
 			at := d.url(d.name)
@@ -31,8 +33,29 @@ func TestInterruptedRestore(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "as after an interrupted restore") || d.pg == nil && !errors.Is(err, mysql.ErrUnsuited) {
 				t.Fatalf("%q: %v", cut, err)
 			}
-			d.exec(t, pick(d, "DROP SCHEMA NAME CASCADE", "DROP DATABASE NAME"))
+			d.exec(t, pick(d, "DROP SCHEMA NAME CASCADE", "DROP TABLE IF EXISTS NAME.keelson_"+
+				strings.Join(strings.Fields("deadline history kept lessor log name reader renewal status version"), ", NAME.keelson_")))
 			d.load(t, at, sharedtest.Quiet())
+		}
+	})
+}
+
+// TestMissingName: Check finds the empty table that prevents a start, and Load names it.
+func TestMissingName(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d database) {
+		at := d.url(d.name)
+		must(t, d.load(t, at, sharedtest.Quiet()).Close())
+		d.exec(t, pick(d, "DELETE FROM NAME.name", "DELETE FROM NAME.keelson_name"))
+		report, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil)
+		must(t, err)
+		if len(report.Findings) != 1 {
+			t.Errorf("findings: %+v", report.Findings)
+		}
+		log, err := d.open(at, sharedtest.Quiet())
+		must(t, err)
+		defer func() { _ = log.Close() }()
+		if _, err := log.Load(t.Context(), func(*eventlog.Record) error { return nil }); !errors.Is(err, eventlog.ErrCorrupt) {
+			t.Errorf("Load: %v", err)
 		}
 	})
 }

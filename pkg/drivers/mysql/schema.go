@@ -51,7 +51,8 @@ const (
 	selectVersion = "SELECT version FROM keelson_version WHERE id = 1"
 	createVersion = "CREATE TABLE IF NOT EXISTS keelson_version (id INT NOT NULL PRIMARY KEY, version INT NOT NULL) ENGINE=InnoDB"
 	insertVersion = "INSERT INTO keelson_version VALUES (1, ?) ON DUPLICATE KEY UPDATE version = GREATEST(version, VALUES(version))"
-	selectHasKept = "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_kept'"
+	selectHasRest = "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() " +
+		"AND table_name IN ('keelson_deadline', 'keelson_history', 'keelson_kept')"
 	selectHasHead = "SELECT TRUE FROM keelson_log WHERE seq = 0"
 
 	// Without ALGORITHM=COPY, running the advice twice is an in-place rebuild, which can lose rows.
@@ -142,14 +143,14 @@ func (l *Log) migrate(ctx context.Context) error {
 // a dump loads the tables in alphabetical order.
 func checkWholeCopy(ctx context.Context, c *sql.Conn) error {
 	var found bool
-	if err := c.QueryRowContext(ctx, selectHasKept).Scan(&found); err != nil || !found {
+	if err := c.QueryRowContext(ctx, selectHasRest).Scan(&found); err != nil || !found {
 		return err
 	}
 	if err := c.QueryRowContext(ctx, selectHasHead).Scan(&found); !isCode(err, codeNoTable) && !errors.Is(err, sql.ErrNoRows) {
 		return err
 	}
-	return fmt.Errorf("%w: the table keelson_log is missing or empty although keelson_kept exists, as after an interrupted restore: "+
-		"load the whole dump, or drop the database to start empty", ErrUnsuited)
+	return fmt.Errorf("%w: the table keelson_log is missing or empty although other tables of keelson exist, as after an interrupted restore: "+
+		"load the whole dump, or drop all keelson_* tables to start empty", ErrUnsuited)
 }
 
 func (l *Log) migrateFrom(ctx context.Context, lock *schemaLock, from int) error {

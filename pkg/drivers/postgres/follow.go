@@ -69,7 +69,11 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 		if errors.Is(err, errNoProbe) || serverError(err) != nil && !isTransient(err) {
 			wait = probeBackoff
 			if !said {
-				l.logger.WithError(err).Infof("notifications from the database do not arrive, probably because of a connection pooler: this server polls for other instances' writes every %v", pollAlone)
+				why := "probably because of a connection pooler"
+				if e := serverError(err); e != nil && e.Code == codeLimitExceeded {
+					why = "because their queue is full"
+				}
+				l.logger.WithError(err).Infof("notifications from the database do not arrive, %s: this server polls for other instances' writes every %v", why, pollAlone)
 			}
 			said = true
 		}

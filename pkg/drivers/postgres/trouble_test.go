@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus"
+	logrustest "github.com/sirupsen/logrus/hooks/test"
+
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -116,5 +119,38 @@ func TestNotifyQueueFull(t *testing.T) {
 	cancel()
 	if err := <-done; err != nil {
 		t.Errorf("Follow: %v", err)
+	}
+}
+
+// TestNotifyQueueFullAtStart: a full queue is not blamed on a connection pooler.
+func TestNotifyQueueFullAtStart(t *testing.T) {
+	s := schema(t.Name())
+	at := url(t, t.Name(), "search_path="+s+",pg_catalog")
+	execSQL(t, strings.ReplaceAll(`CREATE SCHEMA THIS; CREATE FUNCTION THIS.pg_notify(text, text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+		RAISE EXCEPTION 'too many notifications in the NOTIFY queue' USING ERRCODE = '54000'; END $$`, "THIS", s))
+	logger, hook := logrustest.NewNullLogger()
+	log, err := suite.Open(at, time.Minute, logrus.NewEntry(logger))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = log.Close() }()
+	if _, err := log.Load(t.Context(), func(*eventlog.Record) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- log.Follow(ctx, func(eventlog.Position) {}) }()
+	defer func() { cancel(); <-done }()
+	var said string
+	testaid.Eventually(t, "the polling is logged", func() bool {
+		for _, e := range hook.AllEntries() {
+			if strings.Contains(e.Message, "this server polls") {
+				said = e.Message
+			}
+		}
+		return said != ""
+	})
+	if !strings.Contains(said, "because their queue is full") {
+		t.Error(said)
 	}
 }
