@@ -77,7 +77,7 @@ func (c *Config) tlsFlags(f *pflag.FlagSet) {
 	f.StringVar(&t.TrustedCAFile, "trusted-ca-file", "", "CA `file`: clients must present a certificate signed by this CA")
 	f.BoolVar(&t.ClientCertAuth, "client-cert-auth", false, "require client certificates signed by --trusted-ca-file; setting --trusted-ca-file already turns this on")
 	listVar(f, &t.AllowedHostnames, "client-cert-allowed-hostname", "accept only client certificates that are valid for one of these host `names`")
-	f.StringVar(&t.CRLFile, "client-crl-file", "", "certificate revocation list `file`; clients with a revoked certificate are refused")
+	f.StringVar(&t.CRLFile, "client-crl-file", "", "certificate revocation list `file`; clients with a revoked certificate are refused, but their open connections last until a restart")
 	f.BoolVar(&t.Auto, "auto-tls", false, "if --cert-file is not set, create a self-signed certificate in <data-dir>/fixtures/client/cert.pem")
 	f.UintVar(&c.Server.SelfSignedCertValidity, "self-signed-cert-validity", c.Server.SelfSignedCertValidity, "validity of a self-signed certificate, in `years`")
 	f.StringVar(&t.MinVersion, "tls-min-version", t.MinVersion, "minimum TLS `version`: TLS1.2 or TLS1.3")
@@ -123,7 +123,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	f.BoolVar(&t.ClientCertAuth, "peer-client-cert-auth", false, "require peer certificates signed by --peer-trusted-ca-file; setting --peer-trusted-ca-file already turns this on")
 	listVar(f, &t.AllowedHostnames, "peer-cert-allowed-hostname", "accept only peer certificates that are valid for one of these host `names`")
 	listVar(f, &t.AllowedCNs, "peer-cert-allowed-cn", "accept only peer certificates that have one of these common `names`")
-	f.StringVar(&t.CRLFile, "peer-crl-file", "", "certificate revocation list `file`; nodes with a revoked certificate are refused")
+	f.StringVar(&t.CRLFile, "peer-crl-file", "", "certificate revocation list `file`; nodes with a revoked certificate are refused, but their open connections last until a restart")
 	f.BoolVar(&t.Auto, "peer-auto-tls", false, "if --peer-cert-file is not set, create a self-signed certificate; unless you also set --peer-trusted-ca-file, anyone who can reach this node can pose as another node")
 }
 
