@@ -78,7 +78,7 @@ func (r *Report) judgeCluster() {
 		committed = max(committed, n.Committed)
 	}
 	for i := range r.Nodes {
-		if n := &r.Nodes[i]; n.State == Up {
+		if n := &r.Nodes[i]; n.State == Up && !r.split(n) {
 			n.Lag = new(committed - min(committed, n.Applied))
 		}
 	}
@@ -108,6 +108,11 @@ func (r *Report) judgeCluster() {
 
 // judgeFormation finds a rival cluster, and members that are missing from the list.
 func (r *Report) judgeFormation() {
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return r.split(&n) }); i >= 0 {
+		other := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.History != 0 && n.History != r.Nodes[i].History })
+		r.add("other-history", nil, fmt.Sprintf("%s and %s have different histories, so they belong to separate clusters. Either may have the only copy of the data.", r.Nodes[i].Label(), r.Nodes[other].Label()),
+			`Keep all data directories, and see "Nodes that started empty" in docs/cluster.md.`)
+	}
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Rival != "" }); i >= 0 {
 		n := &r.Nodes[i]
 		r.add("rival", n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
@@ -119,6 +124,11 @@ func (r *Report) judgeFormation() {
 		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
 			"Start the missing nodes, or see their logs. A node that was removed, also by --force-new-cluster, needs an empty data directory. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
+}
+
+// split reports whether another node has a different history than n, as after an empty start of a majority.
+func (r *Report) split(n *Node) bool {
+	return n.History != 0 && r.count(func(o *Node) bool { return o.History != 0 && o.History != n.History }) > 0
 }
 
 // judgeTokens finds two nodes that depend on a connection from before a token file changed.
@@ -152,7 +162,7 @@ func (r *Report) judgeState(n *Node) {
 	case n.Role == Learner:
 		r.add("learner", n, name+" is a learner: it has no vote, and serves no clients.",
 			"A node that was started with --join promotes itself. Otherwise run: etcdctl member promote "+n.ID)
-	case n.Serving, r.Datastore == Cluster && !r.Serving(): // the cluster's problem covers it
+	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it
 	case r.Datastore == Cluster:
 		r.add("behind", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error),
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")

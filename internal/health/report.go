@@ -106,8 +106,9 @@ type Node struct {
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
 	Witness      *Witness             `json:"witness,omitempty"`
 
-	ClusterSize int    `json:"cluster_size,omitempty"` // its --cluster-size
-	Rival       string `json:"rival,omitempty"`        // how it knows of a rival cluster
+	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
+	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
+	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
 }
 
 // Disk is the file system of a data directory.

@@ -76,6 +76,7 @@ type Reporter struct {
 	TokenIDs  func() []string // nil without TLS between the nodes
 	WALDisk   func() *Disk    // nil without --wal-dir
 	Formation func() (size int, rival string)
+	History   func() uint64
 
 	// Only on a shared database.
 	Roster func() driver.Roster
@@ -116,6 +117,7 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	}
 	if p.Formation != nil {
 		self.ClusterSize, self.Rival = p.Formation()
+		self.History = p.History()
 	}
 	self.TimeRead(reading, p.Fence)
 	metrics, err := p.read(&self)

@@ -34,10 +34,16 @@ func (n *Node) profile() profile {
 	if self, ok := log.Members().Member(n.id.Node); ok {
 		p.PeerURLs = self.PeerURLs
 	}
-	if history, certain := log.DataID(n.id.Cluster); certain {
-		p.History = history
-	}
+	p.History = n.History()
 	return p
+}
+
+// History tells apart clusters that were founded with the same settings. It is 0 while unknown.
+func (n *Node) History() uint64 {
+	if history, certain := n.newest().DataID(n.id.Cluster); certain {
+		return history
+	}
+	return 0
 }
 
 // addNewcomer adds a learner. It first removes a member with the same peer URL: that is the

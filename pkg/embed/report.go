@@ -22,6 +22,7 @@ type (
 		PeerConn(id uint64) *grpc.ClientConn
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)
+		History() uint64
 	}
 )
 
@@ -46,7 +47,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
-			p.Conn, p.Witness, p.Formation = n.PeerConn, n.CheckWitness, n.Formation
+			p.Conn, p.Witness, p.Formation, p.History = n.PeerConn, n.CheckWitness, n.Formation, n.History
 		}
 		if certs := s.peerCerts(); certs != nil {
 			p.TokenIDs = certs.TokenIDs

@@ -99,6 +99,11 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 				Code: "other-cluster", Text: fmt.Sprintf("%s serves other data: its cluster ID is %s, not %s.", a.endpoint, a.report.ClusterID, r.ClusterID),
 				Next: "Remove it from --endpoints, or correct its settings.",
 			})
+		case r.Datastore == health.Cluster && (disowns(r, a.report) || disowns(a.report, r)):
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "other-cluster", Text: fmt.Sprintf("%s and %s are not members of the same cluster, so clients may see different data.", a.endpoint, r.Node(r.Via).Endpoint),
+				Next: "Stop the nodes that were removed, or left behind by --force-new-cluster, and keep their data directories. If a node has just been added, run keelson status again.",
+			})
 		default:
 			own := *a.report.Node(a.report.Via)
 			if n := r.Node(own.ID); n == nil && r.Datastore != health.Cluster {
@@ -110,6 +115,10 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 	}
 	return r, err
 }
+
+// disowns reports whether a's member list is current, and lacks the server that has answered b.
+// Forcing keeps the cluster ID, so only this tells a forced cluster from the old one.
+func disowns(a, b *health.Report) bool { return a.Node(a.Via).Serving && a.Node(b.Via) == nil }
 
 // rank prefers a server whose member list is current, then one that can change it, and then one
 // that can ask its peers.
