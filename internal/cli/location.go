@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/internal/waiting"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -213,7 +214,7 @@ func (p Location) Explain(err error) error {
 	case errors.Is(err, datalog.ErrExists):
 		source := "--offline, with its URL in KEELSON_DATASTORE" // without a flag, save reads whichever server it finds
 		if p.Directory() != "" {
-			source = "--datastore=sqlite --data-dir=" + p.Directory()
+			source = "--datastore=sqlite --data-dir=" + shellquote.Word(p.Directory())
 		}
 		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it permanently, so save it first with keelson snapshot save FILE %s", p, source)
 	case errors.Is(err, datalog.ErrInUse):
