@@ -55,13 +55,15 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err != nil {
 		return err
 	}
+	// A node that was forced a moment earlier refuses and exits while this one listens for callers.
+	accepted := n.accepting(ctx, members.Members)
 	var callers []raftlog.Member
 	if len(members.Members)+len(members.Removed) > 1 {
 		listening, cancel := context.WithTimeout(ctx, callersTime)
 		callers = n.callers(listening)
 		cancel()
 	}
-	found := n.probeAll(ctx, slices.Concat(members.Members, callers))
+	found := n.probeAll(ctx, slices.Concat(members.Members, callers), accepted)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -123,8 +125,8 @@ type probes []probe
 
 // probeAll asks the other members, and those that their answers name: this node's list may
 // be out of date. The node already listens, so of two nodes that are forced at the same
-// time at least one sees the other.
-func (n *Node) probeAll(ctx context.Context, members []raftlog.Member) (all probes) {
+// time at least one sees the other. accepted are addresses that accepted a connection before.
+func (n *Node) probeAll(ctx context.Context, members []raftlog.Member, accepted []string) (all probes) {
 	for len(members) > 0 {
 		first := len(all)
 		for _, m := range members {
@@ -134,7 +136,7 @@ func (n *Node) probeAll(ctx context.Context, members []raftlog.Member) (all prob
 		}
 		var asking sync.WaitGroup
 		for i := first; i < len(all); i++ {
-			asking.Go(func() { n.ask(ctx, &all[i]) })
+			asking.Go(func() { n.ask(ctx, &all[i], accepted) })
 		}
 		asking.Wait()
 		members = nil
@@ -147,10 +149,10 @@ func (n *Node) probeAll(ctx context.Context, members []raftlog.Member) (all prob
 
 // ask fills in p. A member is down only if none of its URLs accepts a connection, or if
 // another cluster or a node without data answers there.
-func (n *Node) ask(ctx context.Context, p *probe) {
+func (n *Node) ask(ctx context.Context, p *probe, before []string) {
 	for _, address := range addresses(p.member.PeerURLs) {
 		// A node that refuses the flag itself exits while it is being asked.
-		accepted := accepts(ctx, address)
+		accepted := slices.Contains(before, address) || accepts(ctx, address)
 		creds, badTLS := n.credentials(), new(atomic.Pointer[error])
 		if creds != nil {
 			creds = &probing{TransportCredentials: creds, failed: badTLS}
@@ -198,6 +200,25 @@ func (c *probing) ClientHandshake(ctx context.Context, authority string, raw net
 // Clone implements credentials.TransportCredentials.
 func (c *probing) Clone() credentials.TransportCredentials {
 	return &probing{TransportCredentials: c.TransportCredentials.Clone(), failed: c.failed}
+}
+
+// accepting returns the addresses of other members at which anything listens.
+func (n *Node) accepting(ctx context.Context, members []raftlog.Member) (found []string) {
+	var mu sync.Mutex
+	var dialing sync.WaitGroup
+	for _, m := range members {
+		for _, address := range addresses(m.PeerURLs) {
+			dialing.Go(func() {
+				if m.ID != n.id.Node && accepts(ctx, address) {
+					mu.Lock()
+					defer mu.Unlock()
+					found = append(found, address)
+				}
+			})
+		}
+	}
+	dialing.Wait()
+	return found
 }
 
 // accepts reports whether anything listens at address.

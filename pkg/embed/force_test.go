@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -12,12 +13,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -203,6 +209,35 @@ func TestForceBesideStartingNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1)
+}
+
+// TestForceBesideEarlierNode: a node that was forced a moment earlier sees this one, refuses
+// and exits while this one still listens for callers. This one must not be the last one left.
+func TestForceBesideEarlierNode(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	configs := configsOf(dir)
+	closeNodes(t, readyNodes(t, configs...)...)
+	earlier, err := net.Listen("unix", filepath.Join(dir, "p2"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	asking.Go(func() {
+		defer func() { _ = earlier.Close() }()
+		conn, err := grpc.NewClient("unix:"+filepath.Join(dir, "p1"), grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 20 * time.Millisecond}, MinConnectTimeout: time.Minute}))
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		_ = conn.Invoke(ctx, "/any/call", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true)) // any answer will do
+		_ = conn.Close()
+	})
+	refusedStart(t, forced(configs[0]), "Use the flag on one node only")
 }
 
 // TestForceWithBadCertificate: members that refuse the handshake are not down.
