@@ -80,6 +80,7 @@ func TestStatusOfCluster(t *testing.T) {
 	settles(t, exitFailed, status, "keelson member remove c")
 	settles(t, exitUsage, "member remove C"+c.at("a"), `did you mean "c"`)
 	settles(t, exitUsage, "member remove "+c.dir+"/pc/"+c.at("a"), `did you mean "c"`)
+	settles(t, exitUsage, "member remove "+c.endpoint("same")+c.at("a"), "is a client URL")
 	settles(t, exitUsage, "member leave b"+c.at("a"), "is not the node at --endpoints")
 	settles(t, exitUsage, "member remove"+c.at("a"), "name one member")
 	prints(t, exitOK, "member remove c"+c.at("a"), "removed c")

@@ -227,6 +227,10 @@ func (m *removal) find(r *health.Report) (*health.Node, error) {
 		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return resembles(n, m.name) }); i >= 0 {
 			return nil, config.Usagef("no member is named %q: did you mean %q?", m.name, r.Nodes[i].Label())
 		}
+		// Nodes can advertise the same client URL, so no member is suggested.
+		if slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(n.ClientURLs, strings.TrimRight(m.name, "/")) }) {
+			return nil, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
+		}
 		return nil, nil
 	case len(found) > 1:
 		return nil, config.Usagef("%d members are named %q: use the ID that keelson member list shows", len(found), m.name)
