@@ -60,6 +60,7 @@ var runBy = map[string]struct{ file, name string }{
 
 // foreign lists flags of other programs that pages mention without the program's name.
 var foreign = map[string]string{
+	"no-owner":                 "pg_restore",
 	"cluster-init":             "k3s",
 	"command-timeout":          "etcdctl",
 	"datastore-endpoint":       "kine and k3s",
