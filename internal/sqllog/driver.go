@@ -124,7 +124,7 @@ type Commits interface {
 	// a is in the log after all, a Retry to send a again with the head's guard, or the
 	// result of the Append.
 	Refused(ctx context.Context, a *Append, head Head) error
-	// AwaitDurable returns once a failover cannot lose the provisional batch that Tail read.
+	// AwaitDurable returns once a crash or failover cannot lose the provisional batch that Tail read.
 	AwaitDurable(ctx context.Context, batch sharedlog.Place) error
 	// ProveDurable is AwaitDurable for the head that Load read, provisional or not.
 	ProveDurable(ctx context.Context, head sharedlog.Place) error
@@ -158,7 +158,7 @@ type Conn interface {
 type Reader interface {
 	// Head fails on a read-only server, which may have old data.
 	Head(ctx context.Context) (Head, error)
-	// Tail reads the next page for t. Provisional means that a failover may still lose it.
+	// Tail reads the next page for t. Provisional means that it may not be durable yet.
 	Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error)
 	// Fetch adds rows to f, and fills in lineage from the same state if there are any.
 	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error

@@ -3,6 +3,7 @@ package sqllog
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -41,6 +42,22 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 	}
 	l.delivered(newest)
 	return batches, nil
+}
+
+// CommitAfter makes the visible batch p durable: a commit is durable only after all earlier
+// ones. It then reads again, because after a crash or a failover the server may lack p.
+func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
+	if err := l.Report(ctx, true); err != nil {
+		return err
+	}
+	now, _, err := l.TailPage(ctx, &sharedlog.Tail{After: p.Position})
+	if err != nil {
+		return err
+	}
+	if now.Head < p.Position || (&sharedlog.Past{Given: p}).Other(now.Previous, now.Epoch) != nil {
+		return fmt.Errorf("%w: a crash or a failover has lost batch %d", l.ErrUnavailable, p.Position)
+	}
+	return nil
 }
 
 // TailPage is Conn.Tail with retries.

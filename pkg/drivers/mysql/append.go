@@ -80,12 +80,19 @@ type uncommittedError struct{ error }
 
 func (e *uncommittedError) Unwrap() error { return e.error }
 
-// commits implements sqllog.Commits. The server shows a commit only when it is durable.
+// commits implements sqllog.Commits. Without a binary log, InnoDB shows a commit before it
+// has written its redo log.
 type commits struct{ l *Log }
 
-func (commits) Appended(eventlog.Position)                          {}
-func (commits) AwaitDurable(context.Context, sharedlog.Place) error { return nil }
-func (commits) ProveDurable(context.Context, sharedlog.Place) error { return nil }
+func (commits) Appended(eventlog.Position) {}
+
+func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
+	return c.l.core.CommitAfter(ctx, p)
+}
+
+func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
+	return c.l.core.CommitAfter(ctx, p)
+}
 
 func (c commits) Refused(ctx context.Context, a *sqllog.Append, h sqllog.Head) error {
 	switch {

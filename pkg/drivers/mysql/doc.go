@@ -34,4 +34,6 @@
 //
 // Nothing is appended unless the server syncs its log with every commit, and also its binary
 // log if it has one. A batch survives the loss of the primary only if a replica has it.
+// Without a binary log, a commit is visible before it is synced, so a reader makes a commit of
+// its own before it returns the batches of others.
 package mysql

@@ -41,7 +41,7 @@ var (
 	// selectTail returns at least one row, with the state of the log and, if it still
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
-	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), FALSE," +
+	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
 		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding < ?" +
@@ -65,12 +65,13 @@ func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, p
 	if err != nil {
 		return nil, false, err
 	}
-	p, _, err = sqllog.ReadPage(ctx, c, selectTail, t, from)
+	p, provisional, err = sqllog.ReadPage(ctx, c, selectTail, t, from)
 	slices.SortFunc(p.Rows, func(a, b eventlog.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	if len(p.Rows) > 0 && p.Rows[0].Seq != from { // the first record is deleted, so the batch is not whole
 		p.Rows = nil
 	}
-	return p, false, err
+	_, galera, _ := serverOf(c.my) // the other nodes get a commit before this one shows it
+	return p, provisional && !galera, err
 }
 
 // first returns the seq of the first record of t's next page. If there is none, it

@@ -37,6 +37,7 @@ const (
 var watched = []string{
 	"max_allowed_packet", "binlog_format", "wsrep_on", "wsrep_provider_options", "innodb_doublewrite", "innodb_flush_method",
 	"rpl_semi_sync_master_enabled", "rpl_semi_sync_master_wait_point", "rpl_semi_sync_source_enabled", "rpl_semi_sync_source_wait_point",
+	"rpl_semi_sync_master_wait_no_slave", "rpl_semi_sync_source_wait_no_replica",
 }
 
 // splitBrain matches options that let a node of a Galera Cluster continue without a
@@ -295,6 +296,11 @@ func risks(has map[string]string) (warnings []string) {
 		if isOn(has[prefix+"enabled"]) && has[prefix+"wait_point"] == "AFTER_COMMIT" {
 			warnings = append(warnings, "the database shows commits before a semi-synchronous replica has them, so a failover may lose writes that clients have read: "+
 				"SET GLOBAL "+prefix+"wait_point = 'AFTER_SYNC'")
+		}
+		for _, name := range []string{prefix + "wait_no_slave", prefix + "wait_no_replica"} {
+			if value, ok := has[name]; ok && !isOn(value) && isOn(has[prefix+"enabled"]) {
+				warnings = append(warnings, "commits do not wait while the semi-synchronous replica is disconnected, so a failover may lose acknowledged writes: SET GLOBAL "+name+" = ON")
+			}
 		}
 	}
 	return warnings

@@ -195,18 +195,9 @@ func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
 	return nil
 }
 
-// ProveDurable commits, and then reads again: after a failover the commit may be on another
-// server, which may lack p.
 func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
-	if err := c.l.core.Report(ctx, true); err != nil {
+	if err := c.l.core.CommitAfter(ctx, p); err != nil {
 		return err
-	}
-	now, _, err := c.l.core.TailPage(ctx, &sharedlog.Tail{After: p.Position})
-	if err != nil {
-		return err
-	}
-	if now.Head < p.Position || (&sharedlog.Past{Given: p}).Other(now.Previous, now.Epoch) != nil {
-		return fmt.Errorf("%w: a failover has lost batch %d", ErrUnavailable, p.Position)
 	}
 	c.l.learnDurable(p.Position)
 	return nil

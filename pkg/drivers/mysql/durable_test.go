@@ -1,0 +1,56 @@
+package mysql_test
+
+import (
+	"database/sql"
+	"errors"
+	"testing"
+	"time"
+
+	driver "github.com/go-sql-driver/mysql"
+
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+)
+
+// TestTailCommitsFirst: without a binary log, a visible batch may not be on disk yet, so a
+// reader must not return it before a commit of its own has succeeded.
+func TestTailCommitsFirst(t *testing.T) {
+	at := url(t, t.Name())
+	var logs [2]*mysql.Log
+	for i := range logs {
+		log, err := suite.Open(at, time.Minute, sharedtest.Quiet())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		logs[i] = log
+	}
+	head, _ := sharedtest.Load(t, logs[0])
+	sharedtest.Load(t, logs[1])
+	b := sharedtest.Put(head, "a")
+	if err := logs[0].Append(t.Context(), &b); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sql.Open("mysql", server.DSN(database(t.Name())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	var binlog bool
+	if err := db.QueryRow("SELECT @@log_bin").Scan(&binlog); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := db.Exec("CREATE TRIGGER refuse BEFORE INSERT ON keelson_reader FOR EACH ROW SIGNAL SQLSTATE '45000'"); err != nil {
+		t.Fatal(err)
+	}
+	batches, err := logs[1].Tail(t.Context(), head.Position, 1)
+	if refused := errors.Is(err, &driver.MySQLError{Number: 1644}); refused == binlog {
+		t.Errorf("log_bin is %v and the reader cannot commit: got %d batches, %v", binlog, len(batches), err)
+	}
+	if _, err := db.Exec("DROP TRIGGER refuse"); err != nil {
+		t.Fatal(err)
+	}
+	if batches, err := logs[1].Tail(t.Context(), head.Position, 1); err != nil || len(batches) != 1 {
+		t.Errorf("got %d batches, %v", len(batches), err)
+	}
+}
