@@ -240,9 +240,14 @@ func (m *removal) find(r *health.Report) (*health.Node, error) {
 	return &found[0], nil
 }
 
-// resembles reports whether word is n's name in another case, or the address or host of a peer URL.
+// resembles reports whether word is n's name in another case, its ID in another notation, or the address or host of a peer URL.
 func resembles(n health.Node, word string) bool {
-	word = strings.TrimRight(strings.TrimSpace(word), "/")
+	word = strings.TrimRight(strings.TrimSpace(word), "/,")
+	// etcdctl prints decimal IDs in alarms and in JSON.
+	id, err := strconv.ParseUint(strings.TrimPrefix(word, "memberID:"), 0, 64)
+	if strings.EqualFold(n.ID, word) || err == nil && strconv.FormatUint(id, 16) == n.ID {
+		return true
+	}
 	if _, address, ok := strings.Cut(word, "://"); ok {
 		word = address
 	}
