@@ -280,11 +280,14 @@ func (r *Report) judgeSpace() {
 			continue
 		}
 		n := cmp.Or(r.Node(a.Member), &Node{ID: a.Member})
-		next := `Follow "What to do" in docs/damage.md.`
+		who, next := n.Label(), `Follow "What to do" in docs/damage.md.`
 		if r.Datastore == Cluster {
 			next = `Follow "A damaged node" in docs/cluster.md.`
+			if r.Node(a.Member) == nil { // an alarm outlasts the replacement of its node
+				who += ", which is not a current member"
+			}
 		}
-		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, n.Label()),
+		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, who),
 			"Delete nothing, and copy the backups elsewhere. "+next+" Only then run: etcdctl alarm disarm")
 	}
 	// A full disk raises the same alarm, and clears it by itself.

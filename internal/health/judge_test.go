@@ -42,6 +42,8 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "at its own address"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "belongs to a separate cluster"},
+		{func(a, _ *Node) { a.Alarms = []Alarm{{"CORRUPT", "b"}} }, Unhealthy, "raised for b: writes"},
+		{func(a, _ *Node) { a.Alarms = []Alarm{{"CORRUPT", "ff"}} }, Unhealthy, "raised for ff, which is not a current member: writes"},
 		{func(a, _ *Node) { a.Disk = &Disk{Free: 50 << 30, Total: 1 << 40} }, OK, "50.0 GiB"},
 		{func(a, _ *Node) { a.Disk = &Disk{Total: 1 << 30, Full: true} }, Unhealthy, "cannot lose another node"},
 		{func(_, b *Node) { b.InUse, b.Quota = 40, 50 }, Unhealthy, "80% of its quota"},
