@@ -117,7 +117,11 @@ func TestDamage(t *testing.T) {
 func TestSoundData(t *testing.T) {
 	for last, dir := range map[int64]string{4: stopped(t), 10: killed(t, 10)} {
 		before := contents(t, dir)
-		contains(t, succeeds(t, "repair", "--data-dir="+dir), "nothing to repair")
+		out := succeeds(t, "repair", "--data-dir="+dir)
+		contains(t, out, "nothing to repair")
+		if last == 10 {
+			contains(t, out, "the counts of records and keys omit them")
+		}
 		if !maps.Equal(before, contents(t, dir)) {
 			t.Error("the files changed")
 		}

@@ -68,6 +68,7 @@ func (p *Report) text(limit int) string {
 	}
 	if len(p.Found) == 0 && p.Raised == 0 {
 		list("an earlier repair left its report and the original files in", p.Earlier)
+		list("note", p.Result.Notes) // one may say that the count omits the journal
 		line("nothing to repair: revision %d, %d keys", p.Result.Revision, p.Result.Keys)
 		return b.String()
 	}
