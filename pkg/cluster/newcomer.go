@@ -223,6 +223,10 @@ func (s *survey) allRefuse(targets []string) bool {
 
 // askToAdd has the leader add this node as a learner.
 func (n *Node) askToAdd(ctx context.Context, s *survey, self profile) error {
+	// The leader removes the old member at this address, so a start that is bound to fail must not ask.
+	if err := raftlog.CheckWALDir(n.dir, n.set.WALDir); err != nil {
+		return fmt.Errorf("%w: %s has no node: if its disk is not mounted, mount it. Otherwise: %w", driver.ErrConfig, n.dir, err)
+	}
 	var leader raftlog.Member
 	for _, p := range s.members {
 		if p.otherCluster(s.members[0]) {
