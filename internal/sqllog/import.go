@@ -80,6 +80,9 @@ func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64, n
 		return err
 	}
 	head, err := l.lockHead(ctx, im.tx)
+	if replace && errors.Is(err, errNoHead) { // there are no positions to continue
+		return fmt.Errorf("%w; to replace the data, stop all keelson servers, drop all of keelson's tables and run the command again", err)
+	}
 	if err == nil && !replace {
 		err = l.CheckEmpty(ctx, im.tx)
 	}

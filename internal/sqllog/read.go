@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -17,6 +18,7 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 	}
 	defer l.ReleaseReader()
 	if err := l.settle(ctx); err != nil {
+		l.reportJob(ctx, jobs.Write, err) // the store does not call Append until it knows the outcome
 		return nil, err
 	}
 	provisional := false

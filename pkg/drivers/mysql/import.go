@@ -73,6 +73,10 @@ func (im importTx) Clear(ctx context.Context, seq, bytes int64, name string) err
 	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline", unretire); err != nil {
 		return err
 	}
+	// An incompletely loaded dump may lack these rows.
+	if err := im.execAll(ctx, "INSERT IGNORE INTO keelson_kept VALUES (1, 0, 0, 0)", "INSERT IGNORE INTO keelson_name VALUES (1, '')"); err != nil {
+		return err
+	}
 	if err := im.Exec(ctx, updateName, cmp.Or(name, newName())); err != nil {
 		return err
 	}

@@ -36,6 +36,9 @@ const (
 var clearData = []string{
 	"DELETE FROM keelson.log", "DELETE FROM keelson.renewal", "DELETE FROM keelson.deadline",
 	"UPDATE keelson.head SET fence = " + sqllog.Unretired + " WHERE id = 1",
+	// An incompletely loaded dump may lack these rows.
+	"INSERT INTO keelson.kept SELECT 1, 0, 0, 0 WHERE NOT EXISTS (SELECT FROM keelson.kept)",
+	"INSERT INTO keelson.name (id, name) SELECT 1, '' WHERE NOT EXISTS (SELECT FROM keelson.name)",
 }
 
 const updateName = "UPDATE keelson.name SET name = coalesce(nullif($1, ''), substr(replace(gen_random_uuid()::text, '-', ''), 1, 16)) WHERE id = 1"

@@ -1,0 +1,31 @@
+package postgres_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/jobs"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// TestLookupFailsWriteJob: the store appends nothing while it looks up a commit that waits
+// for a standby, so the lookup must fail the health check.
+func TestLookupFailsWriteJob(t *testing.T) {
+	t.Parallel()
+	url(t, t.Name()) // skips without a server
+	s := newReplicated(t)
+	s.standby(true)
+	log := s.open(schema(t.Name()), 2*time.Second)
+	s.standby(false)
+	b := sharedtest.Put(eventlog.Head{}, "a")
+	testaid.Eventually(t, "a commit is in doubt", func() bool { return errors.Is(log.Append(t.Context(), &b), eventlog.ErrUnknown) })
+	monitor := jobs.NewMonitor(sharedtest.Quiet())
+	monitor.SetGrace(0)
+	testaid.Eventually(t, "the health check fails", func() bool {
+		_, err := log.Tail(monitor.Context(t.Context()), 0, 1)
+		return err != nil && monitor.Check(false) != nil
+	})
+}
