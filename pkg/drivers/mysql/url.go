@@ -262,6 +262,9 @@ func (s *settings) readParam(name, value string) (err error) {
 		if !isIgnored(name) {
 			return errors.New("it has an unknown parameter: use only " + parameters)
 		}
+		if strings.Contains(value, "?") { // ignoring parseTime=true?tls=true would turn TLS off
+			return errors.New("its parameters have a second ?: separate them with &")
+		}
 	}
 	return nil
 }

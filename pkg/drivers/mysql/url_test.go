@@ -90,3 +90,9 @@ func TestPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestSecondQuestionMark(t *testing.T) {
+	if _, err := parseURL("mysql://u@db/d?parseTime=true?tls=true"); err == nil || !strings.Contains(err.Error(), "separate them with &") {
+		t.Errorf("got %v", err)
+	}
+}
