@@ -145,7 +145,7 @@ func isTransient(err error) bool {
 
 // isFinal reports whether err is a sentinel for which a retry cannot help.
 func isFinal(err error) bool {
-	return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrNotLessor, errTooOld, errPartial)
+	return sqllog.IsFinal(err, ErrNewer, ErrNotDurable, ErrNotLessor, errTooOld, errPartial, errHidden)
 }
 
 // notDone reports whether err proves that a statement has no effect and never will. The

@@ -201,6 +201,20 @@ func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 // errPartial: a dump fills the table version last.
 var errPartial = errors.New("postgres: the table version is empty, as after an interrupted restore: load the whole dump, or drop the schema to start empty")
 
+var errHidden = errors.New("postgres: row-level security hides the rows of the table version from this role: disable it on all of keelson's tables")
+
+// whyNoVersion explains an empty table version. The advice of errPartial would destroy hidden data.
+func (l *Log) whyNoVersion(ctx context.Context, q querier) error {
+	var hidden bool
+	if err := q.QueryRow(ctx, l.qualify("SELECT row_security_active('keelson.version')")).Scan(&hidden); err != nil {
+		return err
+	}
+	if hidden {
+		return errHidden
+	}
+	return errPartial
+}
+
 // querier is implemented by connections and transactions.
 type querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
@@ -217,7 +231,7 @@ func (l *Log) version(ctx context.Context, q querier) (int, error) {
 		return 0, err
 	}
 	if err := q.QueryRow(ctx, l.qualify(selectVersion)).Scan(&version); errors.Is(err, pgx.ErrNoRows) {
-		return 0, errPartial
+		return 0, l.whyNoVersion(ctx, q)
 	} else if err != nil {
 		return 0, err
 	}
