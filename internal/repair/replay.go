@@ -65,7 +65,7 @@ func (r *repair) replay(ctx context.Context) (dir string, err error) {
 	}
 	switch {
 	case index.LostWAL(r.from):
-		r.report.Unknown = "the write-ahead log is missing or empty"
+		r.report.Unknown = "the write-ahead log is missing or empty, or begins with zeros"
 	case known > len(w.frames):
 		r.report.Unknown = "the end of the write-ahead log is missing"
 	case unexplained && end > 0 && best.to == 0:

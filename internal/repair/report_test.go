@@ -17,3 +17,12 @@ func TestUnknownLossAdvisesAReviewOfUsers(t *testing.T) {
 		}
 	}
 }
+
+func TestZeroedWALIsNotCalledMissing(t *testing.T) {
+	t.Parallel()
+	dir := killed(t, 8)
+	data := read(t, dir, wal)
+	clear(data[:4096])
+	write(t, dir, wal, data)
+	contains(t, succeeds(t, "repair", "--dry-run", "--data-dir="+dir), "the write-ahead log is missing or empty, or begins with zeros")
+}
