@@ -212,11 +212,13 @@ func (p Location) Explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, datalog.ErrExists):
-		source := "--offline, with its URL in KEELSON_DATASTORE" // without a flag, save reads whichever server it finds
+		damaged, source := "", "--offline, with its URL in KEELSON_DATASTORE" // without a flag, save reads whichever server it finds
 		if p.Directory() != "" {
+			damaged = "copy the directory if its data is damaged, or else "
 			source = "--datastore=sqlite --data-dir=" + shellquote.Word(p.Directory())
 		}
-		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it permanently, so save it first with keelson snapshot save FILE %s", p, source)
+		return fmt.Errorf("%s has data already: nothing was changed; --force replaces it permanently, "+
+			"so %ssave it first with keelson snapshot save FILE %s", p, damaged, source)
 	case errors.Is(err, datalog.ErrInUse):
 		return fmt.Errorf("%s: nothing was changed: %w", p, err)
 	case errors.Is(err, snapshot.ErrInvalid), errors.Is(err, eventlog.ErrUnknown):

@@ -95,7 +95,7 @@ func TestReplaceAdvice(t *testing.T) {
 	other := newKubeStore(t)
 	saved := filepath.Join(t.TempDir(), "saved.db")
 	line := "import --from=" + other.endpoint + " --to=" + data
-	prints(t, exitFailed, line, "save it first with keelson snapshot save FILE --datastore=sqlite --data-dir="+data)
+	prints(t, exitFailed, line, "copy the directory if its data is damaged, or else save it first with keelson snapshot save FILE --datastore=sqlite --data-dir="+data)
 	mustRun(t, "snapshot", "save", saved, "--datastore=sqlite", "--data-dir="+data)
 	prints(t, exitOK, line+" --force", "0 keys")
 	prints(t, exitOK, "import --force --from="+saved+" --to="+data, fmt.Sprint(keys, " keys"))
