@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"math/bits"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -123,7 +124,7 @@ func TestReadAheadRests(t *testing.T) {
 }
 
 // TestReadAheadDamage: the values next to a damaged record are read ahead, and that
-// record is tried only once.
+// record is not tried again.
 func TestReadAheadDamage(t *testing.T) {
 	const keys = 2 * prefetchKeys
 	disk := &memlog.Disk{}
@@ -147,13 +148,14 @@ func TestReadAheadDamage(t *testing.T) {
 	}
 	f.get(key(0), 0)
 	testaid.Eventually(t, "the values beside a record that is damaged", all(prefetchKeys+1))
-	if n := l.failed.Load(); n != 2 {
-		t.Errorf("%d reads have failed, want the one of many and that of the record", n)
+	failed := l.failed.Load()
+	if int(failed) > 2+bits.Len(prefetchKeys) || f.DamagedValues() != 1 {
+		t.Errorf("%d reads have failed and found %d damaged values, want the one of many, a bisection and that of the record", failed, f.DamagedValues())
 	}
 	f.values.cache.drop(1)
 	f.get(key(0), 0)
 	testaid.Eventually(t, "more values", all(keys))
-	if n := l.failed.Load(); n != 2 {
-		t.Errorf("%d reads have failed, want no more than two", n)
+	if n := l.failed.Load(); n != failed {
+		t.Errorf("%d reads have failed, want no more than the earlier %d", n, failed)
 	}
 }

@@ -138,8 +138,8 @@ func TestNotifyQueueFullAtStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- log.Follow(ctx, func(eventlog.Position) {}) }()
+	done := make(chan struct{})
+	go func() { defer close(done); _ = log.Follow(ctx, func(eventlog.Position) {}) }()
 	defer func() { cancel(); <-done }()
 	var said string
 	testaid.Eventually(t, "the polling is logged", func() bool {
