@@ -75,6 +75,7 @@ type origin struct {
 	checked  bool         // the place was listed
 	restore  backupName   // the newest real backup; zero unless backups are unconfirmed
 	later    backupName   // see lostAgain
+	forked   backupName   // made after restore, but with a lower revision; usually zero
 	unmarked bool         // it was logged that markers cannot be written
 }
 
@@ -170,7 +171,9 @@ func (b *Backups) decide(ctx context.Context, backups map[string][]backupName, m
 	for _, n := range o.follows {
 		b.mark(ctx, markers, followsMarker(b.id)+strings.TrimSuffix(n.String(), ".db"))
 		if lost, ok := o.lost(n, backups[n.id]); ok && cmp.Or(lost.at.Compare(newest.at), cmp.Compare(lost.revision, newest.revision)) > 0 {
-			newest = lost
+			if newest, o.forked = lost, (backupName{}); n.revision < lost.revision && slices.Contains(backups[n.id], n) {
+				o.forked = n
+			}
 		}
 	}
 	o.later = b.lostAgain(markers, me, newest)
@@ -218,8 +221,14 @@ func (b *Backups) warnOfNewData(ctx context.Context) {
 	}
 	b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(
 		"this server started with new, empty data, but backups of earlier data exist. If a volume is not mounted, mount it and restart. " +
-			"If the data is lost, stop the clients and all servers, then run the restore command, in a cluster each node's own; it discards what was written since. " +
+			"If the data is lost, stop the clients and all servers, then run the restore command; it discards what was written since. " +
+			"In a cluster, run each node's own command if it has --initial-cluster. If it does not, restore only the first node, and move the data directories of the others aside, so that they join it. " +
 			"To keep the new data, move the earlier backups out of --snapshot-dir. Until then, new backups get hidden names that end in " + unconfirmedSuffix)
+	if b.origin.forked.id != "" {
+		path = place + b.origin.forked.String()
+		b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(
+			"this backup was made later but has a lower revision, as after --force-new-cluster or a change of the clock. Look at both backups, and restore the one with the data that you need")
+	}
 	if b.origin.later.id != "" {
 		path = place + b.stored(b.origin.later)
 		b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(

@@ -121,3 +121,16 @@ func TestBackupsOfOtherServers(t *testing.T) {
 		}
 	})
 }
+
+// TestLostDataOfTwoHistories: after a forced start, the later backup has the lower revision.
+func TestLostDataOfTwoHistories(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "@every 1h", "2")
+		abandoned, current := name(ourID, 22, time.Now().Add(-time.Hour)), name(ourID, 4, time.Now().Add(-time.Minute))
+		f.put(t, abandoned, current)
+		f.revision = emptyRevision
+		if got := f.serve(t, "a", otherID, 0, time.Time{}); got != current || f.logged("Look at both backups") == 0 {
+			t.Errorf("the last advice is to restore %q, want %s", got, current)
+		}
+	})
+}

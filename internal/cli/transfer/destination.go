@@ -43,7 +43,7 @@ func warnIfMember(cmd *cobra.Command, dir string) {
 	if dir == "" || !nodefile.IsShared(dir) {
 		return
 	}
-	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To keep a cluster, run keelson snapshot restore on every node with --force, --name and --initial-cluster before you start any of them (docs/restore.md#a-cluster)", dir)
+	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To keep a cluster, run keelson snapshot restore on every node with --force, --name and --initial-cluster before you start any of them, or move the data directories of the other nodes aside and let them join this one (docs/restore.md#a-cluster)", dir)
 }
 
 // checkWritable returns an error if the Raft log cannot be created in walDir, which may be empty

@@ -76,14 +76,19 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 }
 
 // newestSnapshot returns the scheduled snapshot with the highest revision that is not after at,
-// which may be zero. It does not choose among different datastores.
+// which may be zero. It does not choose among different datastores, or different histories of one.
 func newestSnapshot(files []string, at time.Time) (newest string, err error) {
-	var owner string
-	var best continuous.Moment
+	var owner, latest string
+	var best, last continuous.Moment
 	for _, file := range files {
 		id, revision, made, _ := backup.ParseName(strings.TrimSuffix(path.Base(file), agekey.Suffix))
+		if !at.IsZero() && made.After(at) {
+			continue
+		}
+		if cmp.Or(made.Compare(last.Time), cmp.Compare(revision, last.Revision)) > 0 {
+			latest, last = file, continuous.Moment{Revision: revision, Time: made}
+		}
 		switch {
-		case !at.IsZero() && made.After(at):
 		case owner != "" && id != owner:
 			return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot", min(id, owner), max(id, owner))
 		case cmp.Or(cmp.Compare(revision, best.Revision), made.Compare(best.Time)) > 0:
@@ -92,6 +97,9 @@ func newestSnapshot(files []string, at time.Time) (newest string, err error) {
 	}
 	if newest == "" {
 		return "", fmt.Errorf("there is no snapshot from %s or earlier", at.Format(time.RFC3339))
+	}
+	if last.Revision < best.Revision {
+		return "", config.Usagef("%s has the highest revision, but %s was made later, as after --force-new-cluster or a change of the clock: name one snapshot", newest, latest)
 	}
 	return newest, nil
 }
