@@ -320,7 +320,8 @@ func (r *Report) judgeBackups() {
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
 			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
-				`Delete no backup. Restore one, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
+				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
+					`Restore one, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
 			return
 		}
 	}
