@@ -65,7 +65,8 @@ func TestDropInStaleTable(t *testing.T) {
 				}
 				return err
 			}
-			lose := "DROP DATABASE IF EXISTS lost; CREATE DATABASE lost; " + `RENAME TABLE keelson_log TO lost.a, keelson_kept TO lost.b, keelson_version TO lost.c`
+			lose := "DROP DATABASE IF EXISTS lost; CREATE DATABASE lost; " + `RENAME TABLE keelson_log TO lost.a, keelson_kept TO lost.b, keelson_version TO lost.c, ` +
+				`keelson_deadline TO lost.d, keelson_history TO lost.e`
 			if name == "postgres" {
 				save = "CREATE TABLE dump (LIKE kine); INSERT INTO dump SELECT * FROM kine; CREATE TABLE target (LIKE kine)"
 				restore = "DROP TABLE kine; CREATE TABLE kine (LIKE dump); INSERT INTO kine SELECT * FROM dump; ALTER TABLE kine OWNER TO tenant"
