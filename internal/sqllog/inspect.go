@@ -45,6 +45,8 @@ func Check(ctx context.Context, in *Inspector, driver string, progress check.Pro
 		if errors.Is(err, sql.ErrNoRows) {
 			c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: noName, Advice: "restore a backup"})
 			err = nil
+		} else if err != nil && in.log.Errors.Class(err).NoTables { // the log can be checked without it
+			err = nil
 		}
 	}
 	if err == nil {
