@@ -13,7 +13,7 @@ import (
 
 // Only the id of the batch that an instance read last proves that the next batches follow it,
 // and not another one that replaced it in a failover or a restore. If compaction has deleted
-// that batch, the instance goes on only if it has been in touch with the same data throughout.
+// that batch, the instance continues only if it has stayed connected to the same data.
 // Otherwise it would merge two histories, and its next compaction would delete live records.
 
 // absence is a gap between two reports in which the database may have been replaced. It is

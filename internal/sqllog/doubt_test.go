@@ -10,7 +10,7 @@ import (
 )
 
 // TestDoubtfulHost: a choice that may miss the newest writes is logged, once, and the message
-// says whether keelson goes on.
+// says whether keelson continues.
 func TestDoubtfulHost(t *testing.T) {
 	const doubt = "cannot tell whether database host b has newer data than a (revision 0) "
 	for name, tt := range map[string]struct {
