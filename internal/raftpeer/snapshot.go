@@ -73,6 +73,9 @@ func (ps *Peers) sendSnapshot(p *peer) {
 	}
 	p.refused.Store(false)
 	if errors.Is(err, eventlog.ErrCorrupt) || status.Code(err) == codes.DataLoss {
+		if ps.opt.OnDamage != nil {
+			ps.opt.OnDamage()
+		}
 		p.pauseAfterDamage(node, logger.WithError(err))
 		return
 	}

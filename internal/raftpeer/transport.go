@@ -60,6 +60,10 @@ type Options struct {
 	// must not block.
 	OnRoundTrip func(id uint64, took time.Duration)
 
+	// OnDamage, if not nil, is called when a snapshot from this node turns out to be damaged. It
+	// must not block.
+	OnDamage func()
+
 	// HeartbeatInterval is Raft's heartbeat interval.
 	HeartbeatInterval time.Duration
 

@@ -174,6 +174,29 @@ func (n *Node) ownHash(ctx context.Context, st *store.Store, revision int64) (st
 	return hash, err
 }
 
+// suspectDamage wakes findDamage.
+func (n *Node) suspectDamage() {
+	select {
+	case n.suspect <- struct{}{}:
+	default:
+	}
+}
+
+// findDamage reads all data after a node has refused this node's snapshot. If the fault is here
+// and not with the receiver, the store notes it for status and the metrics.
+func (n *Node) findDamage(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.suspect:
+		}
+		if st, err := n.server.Serving(ctx); err == nil {
+			_, _ = n.ownHash(ctx, st, 0) // it logs damage; the next snapshot repeats the search
+		}
+	}
+}
+
 // damagedRevision is the HashRevision of a node that cannot read its data.
 const damagedRevision = -1
 

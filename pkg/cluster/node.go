@@ -83,6 +83,8 @@ type Node struct {
 
 	uncompared atomic.Int64 // how often a node's data could not be compared
 
+	suspect chan struct{} // from suspectDamage to findDamage
+
 	waitsFor atomic.Pointer[string] // before this node is ready; empty: nothing
 
 	certs     *listen.Certs // nil without TLS
@@ -154,9 +156,10 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		}
 	}
 	n.self.ID = n.id.Node
+	n.suspect = make(chan struct{}, 1)
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
-		HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
+		OnDamage: n.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
 	})
 	return n, nil
 }
@@ -312,6 +315,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.cancel = cancel
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
+	n.running.Go(func() { n.findDamage(ctx) })
 	n.running.Go(func() { n.keepWitness(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
 	if len(n.set.Join) > 0 {

@@ -56,6 +56,19 @@ func TestStatusOfDamagedValue(t *testing.T) {
 	}
 }
 
+// TestStatusOfDamageThatABackupFound: no client has read the value.
+func TestStatusOfDamageThatABackupFound(t *testing.T) {
+	t.Parallel()
+	w := withDamagedValue(t)
+	w.start(t, "--history-retention=1h")
+	if _, _, code := keelson(t, nil, "snapshot", "save", "--endpoints="+w.endpoint, filepath.Join(w.dir, "backup.db")); code != exitFailed {
+		t.Fatalf("saving the damaged data ends with exit code %d", code)
+	}
+	settles(t, exitFailed, w.status, "default has found damaged values")
+	discardDamagedValue(t, w)
+	settles(t, exitOK, w.status, allWell)
+}
+
 // TestHistoryAfterRepairAdvice follows the advice of a repair that deletes a key.
 func TestHistoryAfterRepairAdvice(t *testing.T) {
 	t.Parallel()

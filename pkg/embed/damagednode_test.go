@@ -66,6 +66,7 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	began := time.Now()
 	learner, _ := start(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2))
 	awaitLog(t, hook, "the snapshot for the node is damaged", 1)
+	testaid.Eventually(t, "the leader counts its damaged value", func() bool { return s.backend.newest().store.DamagedValues() == 1 })
 	for range 50 { // many heartbeats, each of which could start a transfer
 		leader.write(t, "other")
 	}

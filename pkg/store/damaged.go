@@ -2,8 +2,11 @@ package store
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"sync"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // damagedSet has the records whose values were found damaged, until a compaction frees them.
@@ -52,6 +55,27 @@ func (v *values) noteDamage(ctx context.Context, seqs []int64) {
 		}
 	}
 	v.damaged.add(seqs[0])
+}
+
+// noteFailedScan finds the record that made a scan fail with err. unread are the seqs that the
+// scan has not delivered, so the record is among the first ScanBytes of them.
+func (v *values) noteFailedScan(ctx context.Context, err error, unread iter.Seq[int64]) {
+	if !isDamage(err) {
+		return
+	}
+	read := 0
+	for seq := range unread {
+		value, err := v.log.Values(ctx, []int64{seq}, nil)
+		if isDamage(err) {
+			v.damaged.add(seq)
+		}
+		if err != nil {
+			return
+		}
+		if read += len(value[0]); read > 2*eventlog.ScanBytes {
+			return
+		}
+	}
 }
 
 // DamagedValues returns how many damaged values reads have found since Open, less those that

@@ -15,6 +15,7 @@ import (
 // for each version.
 type Export struct {
 	scan     eventlog.Scan
+	values   *values
 	state    mvcc.State
 	newest   int64      // main revision of the newest version
 	versions []exported // in order of seq
@@ -34,11 +35,11 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newExport(scan, st), nil
+	return s.newExport(scan, st), nil
 }
 
-func newExport(scan eventlog.Scan, st *state) *Export {
-	e := &Export{scan: scan, state: mvcc.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
+func (s *Store) newExport(scan eventlog.Scan, st *state) *Export {
+	e := &Export{scan: scan, values: s.values, state: mvcc.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
 	st.leases.Ascend("", func(g grant) bool {
 		e.state.Leases = append(e.state.Leases, mvcc.Lease{ID: g.lease.id(), TTL: g.ttl})
 		return true
@@ -133,6 +134,13 @@ func (e *Export) Records(ctx context.Context, fn func(*eventlog.Record) error) e
 	case refused != nil:
 		return refused
 	case err != nil:
+		e.values.noteFailedScan(ctx, err, func(yield func(int64) bool) {
+			for _, v := range wanted {
+				if !yield(v.seq) {
+					return
+				}
+			}
+		})
 		return fromLogError(err)
 	case len(wanted) > 0:
 		return errMissingRecord(wanted[0].seq)

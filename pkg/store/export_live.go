@@ -15,5 +15,5 @@ func (s *Store) ExportLive(ctx context.Context) (*Export, eventlog.Position, err
 	}
 	live := *st
 	live.compacted = st.revision
-	return newExport(scan, &live), st.position, nil
+	return s.newExport(scan, &live), st.position, nil
 }

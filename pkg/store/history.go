@@ -266,6 +266,7 @@ func (s *Store) HashKV(ctx context.Context, revision int64) (HashKV, error) {
 		err = errMissingRecord(wanted[0])
 	}
 	if err != nil {
+		s.values.noteFailedScan(ctx, err, slices.Values(wanted))
 		return HashKV{}, fromLogError(err)
 	}
 	return HashKV{Hash: hasher.Sum(), HashRevision: revision, CompactRevision: st.compacted, Revision: st.revision}, nil
