@@ -84,6 +84,13 @@ groups:
           summary: "The alarm {{ $labels.alarm_type }} is raised for member {{ $labels.server_id }}"
           runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster.md."
 
+      - alert: KeelsonDamagedValues
+        expr: keelson_damaged_values > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} has found damaged values: reading them fails, and so do its backups"
+          runbook: "Copy the backups elsewhere before they expire, then follow docs/damage.md. A restart hides the damage without fixing it."
+
       - alert: KeelsonDiskFull
         expr: keelson_disk_full > 0
         labels: {severity: critical}
