@@ -85,8 +85,8 @@ func TestWipedFirstNodeGivesWay(t *testing.T) {
 			b.start()
 			a.refuses("takes this node for")
 			b.halt()
-			a.start().refuses("To keep the new cluster instead")
-			must(t, os.Remove(regexp.MustCompile(`delete (\S+)$`).FindStringSubmatch(a.err.Error())[1]))
+			a.start().refuses("To keep this node's cluster")
+			must(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(a.err.Error())[1]))
 			oneCluster("astray", a.start())
 		})
 	}

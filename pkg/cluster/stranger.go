@@ -111,8 +111,8 @@ func (n *Node) giveWay(what string) error {
 }
 
 func (n *Node) errClaimed(what string) error {
-	return fmt.Errorf("%w: %s, probably because its data directory was empty. Writes that it has taken are only in %s. To return to the other cluster, %s. To keep the new cluster instead, stop the other cluster's nodes, and delete %s",
-		driver.ErrConfig, what, n.dir, wayBack, filepath.Join(n.dir, claimedFile))
+	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued it and an old node has started again. Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
+		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, claimedFile), wayBack)
 }
 
 // checkClaimed refuses a start after giveWay has stopped the node, and notes an empty start.
