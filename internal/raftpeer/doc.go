@@ -36,6 +36,7 @@ type Node interface {
 type Raft interface {
 	Step(m *raftpb.Message) error
 	Unreachable(id uint64) // a message to id was dropped
+	End() LogEnd
 	Leader() uint64
 	LeaderGone(id uint64) // the leader's process has exited
 }

@@ -13,19 +13,31 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// clusterInfo describes a cluster to a node that wants to join it.
-type clusterInfo struct {
+// ClusterInfo describes a cluster to a node that wants to join it.
+type ClusterInfo struct {
 	Cluster uint64 `json:"cluster"`
 	Members any    `json:"members"`
 	Origin  string `json:"origin,omitempty"`
+	End     LogEnd `json:"end,omitzero"` // of the node that answers; older versions omit it
 }
 
-// AskCluster returns the cluster ID and the origin of the node at address, and decodes its member
-// list into members, a pointer. linearizable is passed to Membership.Members.
-func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, linearizable bool, members any) (cluster uint64, origin string, err error) {
+// LogEnd is the last entry of a Raft log.
+type LogEnd struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+// After reports whether e is more up to date than other, by Raft's rule for elections.
+func (e LogEnd) After(other LogEnd) bool {
+	return e.Term > other.Term || e.Term == other.Term && e.Index > other.Index
+}
+
+// AskCluster describes the cluster of the node at address, and decodes its member list into
+// members, a pointer. linearizable is passed to Membership.Members.
+func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, linearizable bool, members any) (ClusterInfo, error) {
 	conn, err := dial([]string{address}, recording(creds))
 	if err != nil {
-		return 0, "", err
+		return ClusterInfo{}, err
 	}
 	defer conn.Close()
 	question, answer := new(wrapperspb.BytesValue), new(wrapperspb.BytesValue)
@@ -33,13 +45,13 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 		question.Value = []byte(asKnown)
 	}
 	if err := conn.Invoke(ctx, clusterMethod, question, answer); err != nil {
-		return 0, "", err
+		return ClusterInfo{}, err
 	}
-	info := clusterInfo{Members: members}
+	info := ClusterInfo{Members: members}
 	if err := json.Unmarshal(answer.Value, &info); err != nil {
-		return 0, "", fmt.Errorf("%s sent an answer that cannot be decoded: %w", address, err)
+		return ClusterInfo{}, fmt.Errorf("%s sent an answer that cannot be decoded: %w", address, err)
 	}
-	return info.Cluster, info.Origin, nil
+	return info, nil
 }
 
 // asKnown asks for the members that the node knows.
@@ -55,7 +67,7 @@ func (ps *Peers) answerCluster(ctx context.Context, decode func(any) error) (any
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	data, err := json.Marshal(clusterInfo{Cluster: ps.opt.Cluster, Members: members, Origin: ps.local().Origin()})
+	data, err := json.Marshal(ClusterInfo{Cluster: ps.opt.Cluster, Members: members, Origin: ps.local().Origin(), End: ps.local().End()})
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}

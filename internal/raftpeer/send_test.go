@@ -24,6 +24,7 @@ func (stubNode) Step(*raftpb.Message) error                   { return nil }
 func (stubNode) Unreachable(uint64)                           {}
 func (stubNode) Leader() uint64                               { return 0 }
 func (stubNode) Removed(uint64) error                         { return nil }
+func (stubNode) End() LogEnd                                  { return LogEnd{} }
 func (stubNode) Origin() string                               { return "" }
 func (stubNode) CheckOrigin(uint64, []string) error           { return nil }
 func (stubNode) Incarnations(uint64) Incarnations             { return Incarnations{} }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/internal/raftpeer"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -72,6 +73,11 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 		why = fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. Use the flag on one node only, and only if the majority is permanently lost. In that case stop the other nodes, delete %s, and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
 			silent, used, confirmation)
 	}
+	if why == "" {
+		if why, err = n.newerSurvivor(ctx, found); err != nil {
+			return err
+		}
+	}
 	if why != "" {
 		// A supervisor would retry until the others happen to be down.
 		return errors.Join(fmt.Errorf("%w: refused, because %s. From now on this node ignores the flag while %s exists",
@@ -89,6 +95,30 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	}
 	n.warnOfOldPeerURLs(members)
 	return durable.Write(used, nil) // after a crash before this, the only member is forced again
+}
+
+// newerSurvivor returns the advice to force another node if one that answers has a newer log, or "".
+func (n *Node) newerSurvivor(ctx context.Context, found probes) (string, error) {
+	if found.names(probeAnswers) == "" {
+		return "", nil
+	}
+	own, err := raftlog.Inspect(n.dir)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	newer := slices.DeleteFunc(slices.Clone(found), func(p probe) bool {
+		return p.result != probeAnswers || !slices.ContainsFunc(addresses(p.member.PeerURLs), func(address string) bool {
+			info, err := raftpeer.AskCluster(ctx, address, n.credentials(), false, nil)
+			return err == nil && info.End.After(raftpeer.LogEnd{Term: own.LastTerm, Index: own.Last})
+		})
+	})
+	if len(newer) == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf(`running nodes have a newer Raft log than this one, and forcing it could lose acknowledged writes: %s. Remove the flag here, and choose the node as in "When the majority is lost for good" in docs/cluster.md`,
+		newer.names(probeAnswers)), nil
 }
 
 // warnOfOldPeerURLs warns if the settings name none of the peer URLs that forcing has kept.

@@ -75,3 +75,22 @@ func TestForceAtAddressOfLostNode(t *testing.T) {
 	moved.DataDir = configs[0].DataDir
 	readyNodes(t, moved)[0].hasAll(t, 1, "k")
 }
+
+// TestForceStaleSurvivor: of two survivors among five, only the one with the newer log can be forced.
+func TestForceStaleSurvivor(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	var configs []Config
+	for i := 1; i <= 5; i++ {
+		configs = append(configs, nodeConfig(dir, i, ClusterStateNew, 1, 2, 3, 4, 5))
+	}
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[1])
+	nodes[0].write(t, "acknowledged")
+	nodes[0].hasAll(t, 5, "acknowledged")
+	closeNodes(t, nodes[2:]...)
+	refusedStart(t, forced(configs[1]), "could lose acknowledged writes: n1 at")
+	closeNodes(t, nodes[0])
+	startNode(t, configs[1]) // an older log is no reason to refuse
+	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
+}

@@ -62,18 +62,19 @@ func (ps *Peers) Use(log *Log) {
 // AskCluster returns the cluster ID and the members of the node at address, in the form of
 // Peers.Set. If certain is set, a quorum confirms the list. Otherwise it may be stale.
 func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []Member, err error) {
-	if cluster, _, err = raftpeer.AskCluster(ctx, address, creds, certain, &members); err != nil {
+	info, err := raftpeer.AskCluster(ctx, address, creds, certain, &members)
+	if err != nil {
 		return 0, nil, err
 	}
-	return cluster, members, nil
+	return info.Cluster, members, nil
 }
 
 // AskHistory is AskCluster without a quorum. It also reports whether the node at address is
 // known to have another history than the node in data directory dir.
 func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
-	cluster, origin, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
-	own, origin := founding(readOrigin(filepath.Join(dir, raftDir))), founding(origin)
-	return cluster, members, own != "" && origin != "" && own != origin, err
+	info, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
+	own, origin := founding(readOrigin(filepath.Join(dir, raftDir))), founding(info.Origin)
+	return info.Cluster, members, own != "" && origin != "" && own != origin, err
 }
 
 // Publish announces the name and the client URLs of m, this node, to the cluster.
@@ -119,6 +120,12 @@ func (n localNode) Incarnations(to uint64) raftpeer.Incarnations {
 
 func (n localNode) CheckIncarnations(from uint64, sent raftpeer.Incarnations) error {
 	return n.checkIncarnations(from, sent)
+}
+
+func (n localNode) End() raftpeer.LogEnd {
+	index, _ := n.node.disk.mem.LastIndex() // never fails
+	term, _ := n.node.disk.mem.Term(index)  // 0 if the entry has just been replaced
+	return raftpeer.LogEnd{Term: term, Index: index}
 }
 
 func (n localNode) Origin() string {
