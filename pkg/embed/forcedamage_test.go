@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/repair"
+	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
@@ -93,4 +97,43 @@ func TestForceStaleSurvivor(t *testing.T) {
 	closeNodes(t, nodes[0])
 	startNode(t, configs[1]) // an older log is no reason to refuse
 	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
+}
+
+// TestRescueDamagedNodeThatIsAhead follows the advice for a lost majority whose only undamaged
+// node lags: the revisions show which node has the writes, and the rescue keeps them.
+func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	configs := configsOf(dir)
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[2])
+	nodes[0].write(t, "acknowledged")
+	nodes[0].hasAll(t, 3, "acknowledged")
+	closeNodes(t, nodes[:2]...)
+	damaged := configs[0].DataDir
+	wal, err := os.ReadFile(damaged + firstWAL)
+	noError(t, err)
+	noError(t, os.WriteFile(damaged+firstWAL, bytes.ReplaceAll(wal, []byte("acknowledged"), []byte("has been hit")), 0o600))
+
+	stale := readyNodes(t, forced(configs[2]))[0]
+	got, err := stale.client.Get(timeout(t), "acknowledged")
+	noError(t, err)
+	closeNodes(t, stale)
+	report, err := datadir.Place(damaged).Check(t.Context(), nil)
+	noError(t, err)
+	if report.Clean() || report.Revision <= got.Header.Revision {
+		t.Fatalf("the undamaged node is at revision %d, and the check of the damaged one reports %+v", got.Header.Revision, report)
+	}
+
+	rescued := nodeConfig(dir, 1, ClusterStateNew, 1)
+	rescued.DataDir = filepath.Join(damaged, "alone")
+	noError(t, os.Mkdir(rescued.DataDir, 0o700))
+	files, err := filepath.Glob(filepath.Join(damaged, "keelson.db*"))
+	noError(t, err)
+	for _, file := range files {
+		noError(t, snapshot.CopyFile(filepath.Join(rescued.DataDir, filepath.Base(file)), file))
+	}
+	_, err = repair.Run(t.Context(), repair.Options{Dir: rescued.DataDir, Bump: 1_000_000_000})
+	noError(t, err)
+	readyNodes(t, rescued)[0].hasAll(t, 1, "acknowledged")
 }
