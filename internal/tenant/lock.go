@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,6 +16,9 @@ import (
 
 // lockTTL is how many seconds a killed command blocks the next one.
 const lockTTL = 30
+
+// unlockTimeout keeps an interrupted command from waiting silently for a server that is down.
+const unlockTimeout = 5 * time.Second
 
 var errLockLost = errors.New("the lock on the tenant has expired, because this command was paused or cut off from the server")
 
@@ -56,9 +60,13 @@ func (l *locked) acquire(ctx context.Context, name string) (*concurrency.Mutex, 
 }
 
 func (l *locked) unlock() {
-	if l.session != nil {
-		_ = l.session.Close() // otherwise the lease expires
+	if l.session == nil {
+		return
 	}
+	l.session.Orphan()
+	ctx, cancel := context.WithTimeout(l.Ctx(), unlockTimeout)
+	defer cancel()
+	_, _ = l.Revoke(ctx, l.session.Lease()) // otherwise the lease expires
 }
 
 // do executes ops if the lock is still held.
