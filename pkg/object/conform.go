@@ -138,8 +138,10 @@ func textHasType(text string, t schema.Type) bool {
 	switch t {
 	case schema.Bytes:
 		_, err = base64.StdEncoding.DecodeString(text)
-	case schema.Time, schema.MicroTime:
+	case schema.Time:
 		_, err = time.Parse(time.RFC3339, text)
+	case schema.MicroTime: // exactly six fractional digits
+		_, err = time.Parse("2006-01-02T15:04:05.000000Z07:00", text)
 	case schema.Duration:
 		_, err = time.ParseDuration(text)
 	case schema.Quantity:

@@ -34,3 +34,16 @@ func TestCheckTypes(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckMicroTime: kube-apiserver reads these times only with exactly six fractional digits.
+func TestCheckMicroTime(t *testing.T) {
+	for fraction, sound := range map[string]bool{"": false, ".123": false, ".123456": true, ".000000": true, ".123456789": false} {
+		o, err := Decode([]byte(`{"apiVersion":"coordination.k8s.io/v1","kind":"Lease","spec":{"renewTime":"2026-01-02T03:04:05`+fraction+`Z"}}`), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := o.CheckTypes(); (err == nil) != sound {
+			t.Errorf("fraction %q: got %v, want sound=%t", fraction, err, sound)
+		}
+	}
+}
