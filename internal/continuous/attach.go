@@ -37,6 +37,14 @@ func (s *Shipper) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, vanished := b.sizes[vanishedName]
+	if b.writer == 0 && s.shippedHere() {
+		if err := mark(ctx, s.Bucket, vanishedName); err != nil {
+			return err
+		}
+		vanished = true
+	}
+	s.setVanished(vanished)
 	if b.writer == 0 && b.newest() == nil { // before the claim: see CheckUnused
 		if newest, err = s.fork(ctx, 1, reason); err != nil {
 			return err
@@ -46,7 +54,7 @@ func (s *Shipper) attach(ctx context.Context) error {
 	_, s.used = b.sizes[usedName]
 	if s.writer == 0 || b.writer != s.writer {
 		name := fmt.Sprintf(writerName, b.writer+1)
-		claim := frame{header: header{ID: rand.Text(), Name: name, Server: s.Server, Time: s.Now().Unix()}}
+		claim := frame{header: header{ID: rand.Text(), Name: name, Server: s.Server, Home: homeOf(s.DataDir), Time: s.Now().Unix()}}
 		if err := create(ctx, s.Bucket, name, claim.encode()); err != nil {
 			return err
 		}
@@ -63,6 +71,7 @@ func (s *Shipper) attach(ctx context.Context) error {
 	}
 	s.tip, s.gap, s.detached = newest.tip, false, 0
 	s.tip.ID = newest.start.ID
+	s.rememberLocation()
 	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, claim: s.claim, shipped: s.tip.End.Position})
 	return nil
 }
@@ -114,7 +123,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		return newest, "", fmt.Errorf("%w: another server (%s) has taken over the backup with other data: give each datastore its own --continuous-backup", errConflict, claim.Server)
 	case restored:
 		return newest, reasonRestored, nil
-	case newest.Problem != "" && (sameData || continues):
+	case newest.Problem != "" && (sameData || continues || s.known && newest.tip.Data == ""): // or an upload has outlasted an unmount
 		return newest, reasonDamaged, nil
 	case newest.Empty(): // there is nothing to protect
 		return newest, reasonFirst, nil
@@ -123,7 +132,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	case sameData && revision > 1:
 		return newest, reasonDiverged, nil
 	}
-	return newest, "", fmt.Errorf("%w: the backup has other data, up to revision %d. If this server's volume is not mounted, mount it and restart. If that data was lost here, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision)
+	return newest, reasonDiverged, s.displaced(ctx, b, newest, revision)
 }
 
 // fork begins a timeline at the current position.
@@ -132,10 +141,14 @@ func (s *Shipper) fork(ctx context.Context, number int64, reason string) (Timeli
 	if err != nil {
 		return Timeline{}, err
 	}
-	revision, _ := s.Store.Revision()
+	revision, compacted := s.Store.Revision()
 	h := header{
 		ID: rand.Text(), Name: fmt.Sprintf(timelineName, number), Data: s.name, End: start, Revision: revision,
 		Time: s.Now().Unix(), Since: s.detached, Reason: reason, Keys: s.Keys.Fingerprint,
+		Fresh: reason == reasonRestored && revision == compacted, // a restore compacts at its revision
+	}
+	if err := mark(ctx, s.Bucket, fmt.Sprintf(pendingName, number)); err != nil {
+		return Timeline{}, err
 	}
 	if err := create(ctx, s.Bucket, h.Name, frame{header: h}.encode()); err != nil {
 		return Timeline{}, err

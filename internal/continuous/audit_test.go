@@ -59,11 +59,26 @@ func TestShutdownNoticesTakeover(t *testing.T) {
 	}
 }
 
-func TestTimelineWithoutObjectsIsMentioned(t *testing.T) {
-	s, m := takenOver(t)
-	for _, name := range m.names("t00000002-") {
-		delete(m.objects, name)
+func TestLostFullCopyIsNoReasonToGoBack(t *testing.T) {
+	for _, lost := range []string{"t00000002-full-", "t00000002-"} {
+		s, m := takenOver(t)
+		for _, name := range m.names(lost) {
+			delete(m.objects, name)
+		}
+		_, err := read(t, m, s.Keys, Query{})
+		expectError(t, err, "--timeline selects it")
+		s.expect(Query{Timeline: 1}, s.live())
 	}
+}
+
+// A server that dies before its first full copy must not keep its replacement from starting.
+func TestUnfinishedTimelineIsMentioned(t *testing.T) {
+	m := newMemBucket()
+	s, next := newServer(t, m, "a"), newServer(t, m, "a")
+	s.put("a", "1")
+	s.sync()
+	next.put("b", "2")
+	must(t, next.flush())
 	src, err := read(t, m, s.Keys, Query{})
 	must(t, err)
 	if got := dump(t, src); got != s.live() || len(src.Warnings) != 1 {

@@ -35,12 +35,14 @@ func Open(ctx context.Context, bucket Bucket, keys agekey.Keys) (*Backup, error)
 	return b, nil
 }
 
+const remainsAdvice = "Put the missing objects back, or, to start without data, set --continuous-backup to an empty location"
+
 // CheckUnused returns an error if the objects of a location without restorable data show that it
 // has had some.
 func CheckUnused(sizes map[string]int64) error {
 	l := parseListing(sizes)
 	if _, used := sizes[usedName]; used || len(l.restores) > 0 || l.writer > 0 && len(l.timelines) == 0 {
-		return fmt.Errorf("%w: only its bookkeeping is left. Put the missing objects back, or, to start without data, set --continuous-backup to an empty location", errDamaged)
+		return fmt.Errorf("%w: only its bookkeeping is left. %s", errDamaged, remainsAdvice)
 	}
 	return nil
 }
@@ -189,7 +191,7 @@ func (b *Backup) Timelines(ctx context.Context) (all []Timeline, err error) {
 			if err != nil {
 				return err
 			}
-			if lost := t.lostCopy(); lost != nil && t == b.newest() {
+			if lost := b.lostCopy(t); lost != nil && t == b.newest() {
 				d.Problem = lost.Error()
 			}
 			for i := 0; d.Encrypted && i < len(t.fulls); i++ {

@@ -37,6 +37,9 @@ func (l listing) expired(cutoff time.Time) (names []string) {
 	kept, covered := 0, false // covered: a kept full copy is older than cutoff
 	for _, t := range slices.Backward(l.timelines) {
 		keep := len(t.fulls)
+		if l.pending(t) && (keep > 0 || covered) {
+			names = append(names, fmt.Sprintf(pendingName, t.number))
+		}
 		for ; keep > 0 && (!covered || kept < 2); kept++ {
 			keep--
 			covered = covered || t.fulls[keep].time <= cutoff.Unix() && !slices.Contains(t.backdated, t.fulls[keep])

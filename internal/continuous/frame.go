@@ -59,7 +59,9 @@ type header struct {
 	Hash   uint32                      `json:"hash,omitempty"`   // full copy: of the live data
 	Reason string                      `json:"reason,omitempty"` // timeline: why it began
 	Since  int64                       `json:"since,omitempty"`  // timeline: when its server first tried to begin it
+	Fresh  bool                        `json:"fresh,omitempty"`  // timeline: it begins with restored data, before any write
 	Server string                      `json:"server,omitempty"` // writer: its name and host
+	Home   home                        `json:"home,omitzero"`    // writer
 }
 
 type frame struct {

@@ -12,8 +12,8 @@ import (
 type Metrics struct {
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
-	active, conflict, restorable, timeline, revision, proven, checked prometheus.Gauge
-	failures, requests, bytes                                         prometheus.Counter
+	active, conflict, vanished, restorable, timeline, revision, proven, checked prometheus.Gauge
+	failures, requests, bytes                                                   prometheus.Counter
 
 	collectors []prometheus.Collector
 }
@@ -34,6 +34,7 @@ func NewMetrics() *Metrics {
 	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
 	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
+	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
 	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")

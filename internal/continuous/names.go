@@ -13,7 +13,9 @@ import (
 
 // The names of objects. A log object is named by its start alone, so that two writers collide.
 const (
-	usedName     = "not-empty" // a change was shipped, so the location must never pass for a new one
+	usedName     = "not-empty"       // a change was shipped, so the location must never pass for a new one
+	vanishedName = "backup-vanished" // this backup has replaced one that is gone; the operator deletes it
+	pendingName  = "pending-%08d"    // the timeline has not had its first full copy yet
 	restoreName  = "restore-r%d-%d-%d"
 	writerName   = "writer-%08d"
 	timelineName = "timeline-%08d"
@@ -141,14 +143,26 @@ func (t *objects) sort() {
 	})
 }
 
-// lostCopy returns an error if the timeline has no full copy, although one was verified.
-func (t *objects) lostCopy() error {
+// lostCopy returns an error if a timeline has no full copy, although it has had one. That is normal
+// for an expired timeline.
+func (l listing) lostCopy(t *objects) error {
+	if len(t.fulls) > 0 {
+		return nil
+	}
 	for c, names := range t.attached {
-		if len(t.fulls) == 0 && (slices.Contains(names, c.name()+provenSuffix) || slices.Contains(names, c.name()+checkedSuffix)) {
+		if slices.Contains(names, c.name()+provenSuffix) || slices.Contains(names, c.name()+checkedSuffix) {
 			return damaged(c.name(), "it is missing, so timeline %d has no complete full copy", t.number)
 		}
 	}
+	if !l.pending(t) {
+		return damaged(fmt.Sprintf(timelineName, t.number), "it has no complete full copy")
+	}
 	return nil
+}
+
+func (l listing) pending(t *objects) bool {
+	_, ok := l.sizes[fmt.Sprintf(pendingName, t.number)]
+	return ok
 }
 
 // after returns the log objects that may have batches after a position.

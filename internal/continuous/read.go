@@ -72,7 +72,10 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 			continue
 		}
 		if len(bases) == 0 {
-			if err := t.lostCopy(); err != nil && newest {
+			if err := b.lostCopy(t); err != nil && newest && (q.Timeline == 0 || t == b.newest()) {
+				if !slices.ContainsFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }) {
+					return nil, fmt.Errorf("%w. %s", err, remainsAdvice)
+				}
 				return nil, fmt.Errorf("%w; if keelson snapshot status shows an earlier timeline, --timeline selects it", err)
 			}
 			if newest {
@@ -94,6 +97,9 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 				return nil, errors.Join(err, src.Close())
 			}
 		}
+		if err := b.lostChanges(); err != nil && newest && q.Timeline == 0 && src.position == 0 && src.state.Revision <= 1 {
+			return nil, errors.Join(err, src.Close())
+		}
 		if newest && q.Timeline == 0 && i > 0 {
 			b.warnOfRollback(ctx, src, b.timelines[i-1])
 		}
@@ -103,6 +109,14 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 		return nil, errors.New("the backup has no complete full copy, so nothing can be restored")
 	}
 	return nil, errors.New("that state is outside the restorable window, which keelson snapshot status shows")
+}
+
+// lostChanges is for a backup whose newest state is empty. It returns an error if there was more.
+func (l listing) lostChanges() error {
+	if _, used := l.sizes[usedName]; used {
+		return fmt.Errorf("%w: all its changes are missing, and only the empty state of its first start is left", errDamaged)
+	}
+	return nil
 }
 
 // WarnOfSnapshots adds a warning to src if the location has a scheduled snapshot that fits its query better.
@@ -125,7 +139,7 @@ func (src *Source) WarnOfSnapshots(objects map[string]int64, location string) {
 // warnOfRollback adds a warning if the previous timeline got further than src, as after a start on
 // an old copy of the data. A restore does not need that timeline, so an unreadable one is ignored.
 func (b *Backup) warnOfRollback(ctx context.Context, src *Source, previous *objects) {
-	if d, err := b.describe(ctx, previous); err == nil && len(d.FullCopies) > 0 && d.Newest.Revision > src.state.Revision {
+	if d, err := b.describe(ctx, previous); err == nil && len(d.FullCopies) > 0 && !d.unusedRestore() && d.Newest.Revision > src.state.Revision {
 		src.Warnings = append(src.Warnings, fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
 			"to restore the higher revision, use --timeline=%[1]d", d.Number, d.Newest.Revision))
 	}

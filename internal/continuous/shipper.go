@@ -35,6 +35,8 @@ type Options struct {
 	Shared bool                                  // other servers have the same log
 	Server string                                // names this server to one that it supersedes
 
+	DataDir string // empty if the data is not in a directory
+
 	// NodeName is the name that a restore gave to a node's data. Name is that of the whole cluster.
 	NodeName string
 
@@ -70,6 +72,8 @@ type Shipper struct {
 	// The rest belongs to the goroutine of Run.
 	attached bool
 	probed   bool
+	known    bool  // an attach has succeeded
+	vanished bool  // the bucket has vanishedName
 	used     bool  // the bucket has usedName
 	writer   int64 // this server's claim; 0 if it has none
 	fenced   bool  // a later claim exists, so only a timeline with this data may be continued
@@ -205,6 +209,7 @@ func (s *Shipper) audit(ctx context.Context) error {
 		return nil
 	}
 	s.Metrics.behind(time.Now()) // the calls may never return
+	s.checkAccepted(ctx)
 	if due {
 		s.audited = time.Now()
 		return errors.Join(checkClaim(ctx, s.Bucket, s.writer, s.claim), checkFence(ctx, s.Bucket, s.writer))
@@ -221,6 +226,7 @@ func (s *Shipper) resign(ctx context.Context) {
 		s.attached, s.writer, s.fenced, s.gap = false, 0, false, false
 		s.publish(&progress{})
 	}
+	s.setVanished(false)
 	s.Metrics.setActive(false)
 }
 

@@ -26,6 +26,9 @@ func (b *Backup) Status(ctx context.Context) (all []Timeline, err error) {
 				return err
 			}
 		}
+		if last, lost := len(all)-1, b.lostChanges(); lost != nil && last >= 0 && all[last].Empty() && len(all[last].FullCopies) > 0 {
+			all[last].Problem, damage = lost.Error(), errDamaged
+		}
 		return damage
 	})
 	if err == errDamaged { //nolint:errorlint // the bare sentinel, for which Problem has the details

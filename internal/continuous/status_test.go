@@ -27,3 +27,20 @@ func TestStatusAgreesWithRestore(t *testing.T) {
 		check(name + " is missing")
 	}
 }
+
+func TestLostChangesAreNoEmptyStore(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.sync()
+	s.expect(Query{}, s.live())
+	s.put("a", "")
+	must(t, s.flush())
+	delete(m.objects, m.names("-log-")[0])
+	_, err := read(t, m, s.Keys, Query{})
+	expectError(t, err, "all its changes are missing")
+	b, err := Open(t.Context(), m, s.Keys)
+	must(t, err)
+	if all, err := b.Status(t.Context()); err != nil || all[0].Problem == "" {
+		t.Errorf("%+v, %v", all, err)
+	}
+}

@@ -135,6 +135,7 @@ type Backup struct {
 type Continuous struct {
 	Active     bool      `json:"active"`
 	Conflict   bool      `json:"conflict,omitempty"`
+	Vanished   bool      `json:"vanished,omitempty"`
 	Restorable bool      `json:"restorable"`
 	LagSeconds float64   `json:"lag_seconds"`
 	Checked    time.Time `json:"checked,omitzero"`

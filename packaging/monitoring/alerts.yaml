@@ -168,6 +168,14 @@ groups:
           summary: "{{ $labels.instance }} is not backed up: its continuous backup belongs to other data or needs encryption"
           runbook: "Do not delete the backup: this server may have lost its data. Follow the error `NOT backed up` in the log. See docs/continuous-backup.md."
 
+      - alert: KeelsonContinuousBackupVanished
+        expr: keelson_continuous_backup_vanished > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup of {{ $labels.instance }} has vanished from its location, which now has a new one"
+          runbook: "Mount the backup's volume. To accept the loss instead, delete `backup-vanished` in the location. See docs/continuous-backup.md."
+
       - alert: KeelsonContinuousBackupIncomplete
         expr: keelson_continuous_backup_active - keelson_continuous_backup_restorable > 0
         for: 30m

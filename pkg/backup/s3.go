@@ -34,7 +34,7 @@ type S3Options struct {
 	URL       string        // s3://bucket/prefix
 	Endpoint  string        // URL of the server; empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or AWS
 	Region    string        // empty: AWS_REGION, AWS_DEFAULT_REGION or what the server says
-	CAFile    string        // for the server's certificate; empty: the system's CAs
+	CAFile    string        // for the server's certificate; empty: the system's CAs and AWS_CA_BUNDLE
 	PathStyle bool          // the bucket is in the path, not in the host's name
 	Patience  time.Duration // how long to wait for a server that does nothing; 0: a minute
 	SSE       string        // server-side encryption: AES256, aws:kms or aws:kms:KEY-ID; empty: the bucket's default
@@ -152,6 +152,11 @@ func (s *S3) setTransport(opt S3Options) error {
 			return fmt.Errorf("%w: %s has no certificate", ErrUsage, opt.CAFile)
 		}
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
+	} else if pem, err := os.ReadFile(os.Getenv("AWS_CA_BUNDLE")); err == nil && s.secure {
+		// The variable may be set for other programs, so it only adds trust.
+		if pool, err := x509.SystemCertPool(); err == nil && pool.AppendCertsFromPEM(pem) {
+			transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
+		}
 	}
 	s.transport = transport
 	return nil

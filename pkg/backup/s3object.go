@@ -91,7 +91,9 @@ func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
 		}
 		return err
 	})
-	if errors.Is(err, errNotS3) && s.lacks(ctx, name) { // some proxies replace every error page
+	// Some proxies replace every error page. Older Ceph denies access to a missing object if listing is limited to a prefix.
+	var response minio.ErrorResponse
+	if (errors.Is(err, errNotS3) || errors.As(err, &response) && response.Code == "AccessDenied") && s.lacks(ctx, name) {
 		err = s.explain("read "+name, fs.ErrNotExist)
 	}
 	return data.Bytes(), err

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"encoding/pem"
 	"errors"
 	"io"
 	"io/fs"
@@ -97,5 +98,40 @@ func TestS3IsFull(t *testing.T) {
 		if err := place.Create(t.Context(), "a", []byte("a")); IsFull(err) != full {
 			t.Errorf("%s: %v", code, err)
 		}
+	}
+}
+
+func TestS3DeniedReadOfMissingObject(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	if err := place.Create(t.Context(), "a", []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	for _, lists := range []bool{false, true} {
+		s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+			if lists && r.URL.Query().Has("list-type") {
+				return false
+			}
+			refuse(w, "AccessDenied")
+			return true
+		})
+		for name, missing := range map[string]bool{"a": false, "b": lists} {
+			if _, err := place.Get(t.Context(), name); err == nil || errors.Is(err, fs.ErrNotExist) != missing {
+				t.Errorf("%s, with listings %t: %v", name, lists, err)
+			}
+		}
+	}
+}
+
+func TestS3TrustsCABundle(t *testing.T) {
+	s, bundle := newStorage(t, true), filepath.Join(t.TempDir(), "ca.pem")
+	t.Setenv("AWS_CA_BUNDLE", bundle)
+	err := os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600)
+	place, newErr := NewS3(S3Options{URL: S3Scheme + bucket, Endpoint: s.URL})
+	if err = errors.Join(err, newErr); err == nil {
+		err = place.Create(t.Context(), "a", []byte("a"))
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -156,7 +156,7 @@ func (c *Config) backupFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "`number` of backups to keep, or a duration such as 30d or 72h; 0 keeps all backups")
 	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's configuration files (default AWS_ENDPOINT_URL_S3; if that is unset, Amazon S3)")
 	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION; if that is unset, keelson detects the region on AWS, and uses us-east-1 elsewhere)")
-	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` for verifying the S3 server's certificate (default: the system's CAs)")
+	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` for verifying the S3 server's certificate (default: the system's CAs and AWS_CA_BUNDLE)")
 	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket in the URL path instead of the host name")
 }
 

@@ -97,7 +97,13 @@ func (s *settings) restore(ctx context.Context) (err error) {
 	log, began := s.Logger.WithField("backup", s.continuous.bucket.String()), time.Now()
 	log.Info("there is no data; reading the continuous backup")
 	b, err := s.backupWithData(ctx)
+	if b == nil && err == nil {
+		log.Warn("starting without data: the location has no backup, and its subdirectories are not searched")
+	}
 	if b == nil {
+		return err
+	}
+	if err := b.CheckMounted(ctx, s.place.Directory()); err != nil {
 		return err
 	}
 	src, err := b.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})
@@ -242,7 +248,7 @@ func (s *shipping) start(g *generation) {
 		Bucket: set.continuous.bucket, Keys: set.backupKeys, Metrics: set.continuous.metrics, Log: b.log,
 		Interval: set.Backup.ContinuousInterval, LazyInterval: set.Backup.ContinuousLazyInterval, Retention: set.Backup.ContinuousRetention,
 		Store: g.store, Tap: s.tap, Name: g.data.Name, Leads: g.data.Leads, Shared: b.node != nil || sharedOf(g.data) != nil,
-		Aside: snapshot.Aside{Beside: set.place.Directory()}, Now: set.Now,
+		Aside: snapshot.Aside{Beside: set.place.Directory()}, DataDir: set.place.Directory(), Now: set.Now,
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now

@@ -191,6 +191,7 @@ tests:
       - {series: 'keelson_continuous_backup_last_check_timestamp_seconds{instance="b"}', values: '-200000x130'}
       - {series: 'keelson_continuous_backup_lag_seconds{instance="a"}', values: '0+60x130'}
       - {series: 'keelson_continuous_backup_conflict{instance="a"}', values: '0x5 1x125'}
+      - {series: 'keelson_continuous_backup_vanished{instance="a"}', values: '0x5 1x125'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
       - expr: ALERTS{alertstate="firing"}
@@ -198,6 +199,7 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupLags", alertstate="firing", severity="critical", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupConflict", alertstate="firing", severity="critical", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonContinuousBackupVanished", alertstate="firing", severity="critical", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupIncomplete", alertstate="firing", severity="critical", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonContinuousBackupUnverified", alertstate="firing", severity="warning", instance="a"}', value: 1}
 

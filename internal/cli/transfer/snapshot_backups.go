@@ -188,6 +188,8 @@ func printTimelines(ctx context.Context, cmd *cobra.Command, b *continuous.Backu
 		rows += fmt.Sprintf("%d\t%s\t%d\t%s\t%t\t%s\n", t.Number, window, len(t.FullCopies), humanize.Bytes(uint64(t.Bytes)), t.Encrypted, t.Reason)
 		if t.Problem != "" {
 			problems = append(problems, fmt.Errorf("timeline %d: %s", t.Number, t.Problem))
+		} else if len(t.FullCopies) == 0 && t.Number == timelines[len(timelines)-1].Number {
+			problems = append(problems, fmt.Errorf("timeline %d cannot be restored until its server has uploaded the first full copy", t.Number))
 		}
 	}
 	if format == "json" {

@@ -1,0 +1,136 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// An unmounted volume looks like a new, empty directory. So each volume describes the other: the
+// data directory names the backup, and a writer's claim names the data directory.
+
+// locationFile, in the data directory, has the location that the data was last shipped to.
+const locationFile = "last-backup-location"
+
+// home is where a server keeps its data. It is zero for a remote database.
+type home struct {
+	Host  string `json:"host"`
+	Dir   string `json:"dir"`
+	Mount string `json:"mount,omitempty"` // the mount point of Dir, unless that is the root
+}
+
+func homeOf(dataDir string) (h home) {
+	dir, err := filepath.Abs(dataDir)
+	if dataDir == "" || err != nil {
+		return h
+	}
+	h.Host, _ = os.Hostname()
+	h.Dir = dir
+	for ; h.Mount == "" && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if isMount(dir) {
+			h.Mount = dir
+		}
+	}
+	return h
+}
+
+func (h home) is(o home) bool { return h.Dir != "" && h.Dir == o.Dir && h.Host == o.Host }
+
+// isMount does not recognize a bind mount within one file system.
+func isMount(dir string) bool {
+	var own, parent syscall.Stat_t
+	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
+}
+
+// lastHome returns the home of the newest writer, or zero if damage hides it.
+func (b *Backup) lastHome(ctx context.Context) (home, error) {
+	claim, err := b.named(ctx, fmt.Sprintf(writerName, b.writer))
+	if errors.Is(err, errDamaged) {
+		err = nil
+	}
+	return claim.Home, err
+}
+
+// CheckMounted returns an error if the backup was shipped from a volume at dataDir on this host,
+// and no volume is there now. The data is then probably not lost.
+func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
+	last, err := b.lastHome(ctx)
+	if now := homeOf(dataDir); now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
+		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson snapshot restore %s --data-dir=%s", last.Mount, b.bucket, now.Dir)
+	}
+	return err
+}
+
+// displaced returns nil if the server's data can take the backup back from a restored copy of it:
+// the copy ran in this data directory, so it has stopped, and it has shipped no change.
+func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline, revision int64) error {
+	last, err := b.lastHome(ctx)
+	if err != nil {
+		return err
+	}
+	unused := homeOf(s.DataDir).is(last)
+	cause := "If this server's volume is not mounted, mount it and restart. If that data was lost here"
+	for _, t := range slices.Backward(b.timelines) {
+		d, err := b.describe(ctx, t)
+		if err != nil {
+			return err
+		}
+		if d.tip.Data != s.name {
+			unused = unused && d.unusedRestore()
+		} else if unused && revision >= d.Newest.Revision {
+			return nil
+		} else if t != b.newest() && revision > 1 {
+			cause = fmt.Sprintf("A restored copy has replaced this server's data after timeline %d. To continue with that copy", t.number)
+			break
+		}
+	}
+	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision, cause)
+}
+
+// unusedRestore reports whether the timeline has only data that an earlier one has.
+func (t Timeline) unusedRestore() bool {
+	return t.start.Fresh && t.Problem == "" && t.tip.End == t.start.End && t.Newest.Revision == t.start.Revision
+}
+
+// shippedHere reports whether this server is known to have shipped to the location before.
+func (s *Shipper) shippedHere() bool {
+	if s.known || s.DataDir == "" {
+		return s.known
+	}
+	location, _ := os.ReadFile(filepath.Join(s.DataDir, locationFile)) // rememberLocation reports a failure
+	return string(location) == s.Bucket.String()
+}
+
+func (s *Shipper) rememberLocation() {
+	if !s.shippedHere() && s.DataDir != "" {
+		if err := os.WriteFile(filepath.Join(s.DataDir, locationFile), []byte(s.Bucket.String()), 0o600); err != nil {
+			s.Log.WithError(err).Warn("cannot record the location of the continuous backup, so the next start cannot tell whether it has vanished")
+		}
+	}
+	s.known = true
+}
+
+// setVanished raises or clears the alarm. Its state is an object, so that it survives a restart and
+// a change of leader, and clears when a mount hides it.
+func (s *Shipper) setVanished(vanished bool) {
+	if vanished && !s.vanished {
+		s.Log.Error("the continuous backup has vanished from its location, which now has a new one: mount its volume, or, to accept the loss, delete " + vanishedName + " there")
+	}
+	s.vanished = vanished
+	s.Metrics.vanished.Set(truth(vanished))
+}
+
+// checkAccepted clears the alarm once the operator has deleted its object.
+func (s *Shipper) checkAccepted(ctx context.Context) {
+	if !s.vanished {
+		return
+	}
+	if _, err := s.Bucket.Get(ctx, vanishedName); errors.Is(err, fs.ErrNotExist) {
+		s.setVanished(false)
+	}
+}

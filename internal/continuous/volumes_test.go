@@ -1,0 +1,49 @@
+package continuous
+
+import (
+	"testing"
+	"time"
+)
+
+// Without a data directory, only a running server can tell.
+func TestEmptiedBucketRaisesAlarm(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	expect := func(want bool) {
+		t.Helper()
+		s.audited = time.Time{}
+		if s.sync(); s.vanished != want {
+			t.Fatalf("the alarm is %t", s.vanished)
+		}
+	}
+	expect(false)
+	intact := m.objects
+	part := m.names(provenSuffix)[0] // as if its upload had been in flight
+	m.objects = map[string][]byte{part: intact[part]}
+	expect(true)
+	expect(true)
+	m.objects = intact
+	expect(false)
+}
+
+// An idle replacement in another directory may still be running.
+func TestDataLeavesBackupToCopyElsewhere(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	s.DataDir = t.TempDir()
+	s.put("a", "")
+	s.sync()
+	for writer, dir := range []string{t.TempDir(), s.DataDir} {
+		for _, h := range []header{
+			{Name: "timeline-00000002", ID: "copy", Data: RestoredName("a"), Fresh: true, Revision: restoreJump},
+			{Name: []string{"writer-00000002", "writer-00000003"}[writer], Home: homeOf(dir)},
+		} {
+			m.objects[h.Name] = frame{header: h}.encode()
+		}
+		if s.restart(s.Options); dir != s.DataDir {
+			expectError(t, s.flush(), "A restored copy has replaced")
+		}
+	}
+	s.sync()
+	s.expect(Query{}, s.live())
+}

@@ -1,0 +1,110 @@
+package cmd
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// unmount leaves what an unmount does, and returns the function that mounts the volume again.
+func unmount(t *testing.T, dir string) (mount func()) {
+	must(t, os.Rename(dir, dir+".volume"))
+	must(t, os.MkdirAll(dir, 0o700))
+	return func() { must(t, errors.Join(os.RemoveAll(dir), os.Rename(dir+".volume", dir))) }
+}
+
+// logs runs a server until it has logged text.
+func (p *continuousPage) logs(text string, args ...string) {
+	server := startProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls=unix://"+shortDir(p.T)+"/k.sock", "--continuous-backup-interval=20ms")...)
+	server.says(text)
+	kill(server)
+}
+
+// A link into another file system passes for a mount point, and needs no privileges.
+func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
+	p := newContinuousPage(t)
+	volume, err := os.MkdirTemp("/dev/shm", "keelson")
+	must(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(volume) })
+	location, dir := t.TempDir(), p.dir+"/mnt/data"
+	must(t, errors.Join(os.Symlink(volume, p.dir+"/mnt"), os.Symlink(shortDir(t), dir))) // /dev/shm may be too small for the data
+	flags := []string{"--data-dir=" + dir, "--continuous-backup=" + location, "--restore-if-empty"}
+	server, c := p.serve(flags...)
+	p.put(c, location, "a")
+	kill(server)
+
+	mount := unmount(t, p.dir+"/mnt")
+	p.logs("which is not mounted: mount it, or, if it is lost, run keelson snapshot restore "+location+" --data-dir="+dir, flags...)
+	mount()
+	server, c = p.serve(flags...)
+	p.put(c, location, "b")
+	kill(server)
+
+	unmount(t, p.dir+"/mnt")
+	mustRun(t, "snapshot", "restore", location, "--data-dir="+dir)
+	_, c = p.serve(flags...)
+	p.expect(c, "ab")
+}
+
+func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
+	p := newContinuousPage(t)
+	location, dir := t.TempDir(), p.dir+"/data"
+	flags := []string{"--data-dir=" + dir, "--continuous-backup=" + location, "--restore-if-empty"}
+	awaitCopy := func(n int) {
+		testaid.Eventually(t, "the copy has taken the backup over", func() bool {
+			out, _, code := keelson(t, nil, "snapshot", "status", location)
+			return code == exitOK && strings.Count(out, "restored data") == n
+		})
+	}
+	p.logs("starting without data", flags...)
+	server, c := p.serve(flags...)
+	p.put(c, location, "a")
+	kill(server)
+
+	mount := unmount(t, dir)
+	server, _ = p.serve(flags...)
+	awaitCopy(1)
+	kill(server)
+	mount()
+	server, c = p.serve(flags...)
+	p.put(c, location, "b")
+	kill(server)
+	p.expectBackup(location, "ab")
+
+	mount = unmount(t, dir)
+	mustRun(t, "snapshot", "restore", location, flags[0])
+	server, c = p.serve(flags[0])
+	must(t, errOf(c.Put(t.Context(), "c", ""))) // before the copy's timeline begins
+	kill(server)
+	server, _ = p.serve(flags...)
+	awaitCopy(2)
+	kill(server)
+	mount()
+	p.logs("A restored copy has replaced this server's data", flags...)
+	mustRun(t, "snapshot", "restore", location, "--force", "--data-dir="+dir)
+	_, c = p.serve(flags...)
+	p.expect(c, "abc")
+}
+
+func TestSnapshotStatusFailsWithoutFullCopy(t *testing.T) {
+	p := newContinuousPage(t)
+	location := t.TempDir()
+	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
+	p.put(c, location, "a")
+	kill(server)
+	fulls, err := filepath.Glob(location + "/*-full-*")
+	for _, file := range fulls {
+		err = errors.Join(err, os.Remove(file))
+	}
+	must(t, errors.Join(err, os.RemoveAll(location+"/pending-00000001")))
+	for _, want := range []string{"it has no complete full copy", "until its server has uploaded the first full copy"} {
+		if _, errs, code := keelson(t, nil, "snapshot", "status", location); code != exitFailed || !strings.Contains(errs, want) {
+			t.Errorf("exit code %d, %s, want %q", code, errs, want)
+		}
+		must(t, os.WriteFile(location+"/pending-00000001", nil, 0o600))
+	}
+}
