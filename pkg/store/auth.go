@@ -84,7 +84,8 @@ func (s *Store) ChangeAuth(ctx context.Context, change func(*auth.State) ([]even
 }
 
 // UseToken returns the caller with a simple token. If this store has not seen the token's
-// login yet, UseToken waits for it, at most until ctx ends or RequestTimeout passes.
+// login yet, UseToken catches up with the log. It waits for no later position: after a
+// restore, an old token names one that the log has not reached.
 func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok bool) {
 	if c, ok := s.tokens.UseAgain(s.Auth(), token); ok {
 		return c, true
@@ -93,7 +94,7 @@ func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok b
 	if !ok {
 		return auth.Caller{}, false
 	}
-	if position > s.current().position && s.waitApplied(ctx, position, 0, &s.timeout) != nil {
+	if position > s.current().position && s.Fence(ctx) != nil {
 		return auth.Caller{}, false
 	}
 	return s.tokens.Use(s.Auth(), token)
