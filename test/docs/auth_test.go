@@ -27,12 +27,13 @@ func TestAuthPage(t *testing.T) {
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/")
 	m.Mkdir("/etc/keelson", "/var/lib", "/run/keelson", "/backup")
 	for name, password := range map[string]string{"root": `correct "horse" battery\staple`, "app": "secret of app"} {
-		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte(password+"\n"), 0o600))
+		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte("\ufeff"+password+"\r\n"), 0o600)) // as Notepad saves it
 	}
 	const socket = " --listen-client-urls=unix:///run/keelson/keelson.sock"
 	server := m.Serve("keelson --data-dir=/var/lib/keelson" + socket)
 	m.Export(page.Take(t, authSwitch, "export ETCDCTL_ENDPOINTS="))
 	m.Run("etcdctl put a 1")
+	m.Export(page.Take(t, authSwitch, "password()"))
 	m.Export(page.Take(t, authSwitch, "account()"))
 	m.Export(page.Take(t, authSwitch, "auth()"))
 	add, grant := page.Take(t, authSwitch, "account root | auth user/add"), page.Take(t, authSwitch, "etcdctl user grant-role root")
