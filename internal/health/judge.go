@@ -204,6 +204,9 @@ func (r *Report) judgeDown(n *Node) {
 		if word == "" || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
 			word = n.ID
 		}
+		if len(n.PeerURLs) > 0 {
+			next += fmt.Sprintf(" If its peer URL %s is wrong, run: etcdctl member update %s --peer-urls=URL.", strings.Join(n.PeerURLs, ","), n.ID)
+		}
 		next += " If it is gone for good, run: keelson member remove " + shellquote.Word(word)
 	}
 	r.add("down", n, text, next)
@@ -382,9 +385,12 @@ func (r *Report) addNotes() {
 	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
 		r.Notes = append(r.Notes, "A cluster of two voting nodes stops when either fails. To change that, add a witness: see docs/two-nodes.md.")
 	}
-	versions := make(map[string]bool)
+	versions, names := make(map[string]bool), make(map[string]int)
 	for _, n := range r.Nodes {
 		versions[n.Version] = true
+		if names[n.Name]++; names[n.Name] == 2 && n.Name != "" && r.Datastore == Cluster {
+			r.Notes = append(r.Notes, fmt.Sprintf("Several members are named %s. Remove one that was replaced, or restart one with another --name.", n.Label()))
+		}
 	}
 	if delete(versions, ""); len(versions) > 1 {
 		r.Notes = append(r.Notes, "The servers run different versions of keelson.")

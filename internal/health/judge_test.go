@@ -37,6 +37,7 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { *a = Node{ID: "a", Role: Voter, State: Unknown} }, Unknown, "Failures: unknown"},
 		{func(a, _ *Node) { a.Role = "" }, Unhealthy, "not in its own member list"},
 		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
+		{func(a, _ *Node) { a.State, a.PeerURLs = Down, []string{"http://typo:1"} }, Unhealthy, "peer URL http://typo:1 is wrong, run: etcdctl member update a --peer-urls=URL"},
 		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
 		{func(a, _ *Node) { a.State, a.Error = Down, "TLS handshake failed: x" }, Unhealthy, "Correct the tokens"},
 		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
