@@ -7,9 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 )
 
 // fileLock is an advisory lock (flock) that ends with the process, however that ends. The
@@ -32,8 +35,8 @@ func lockFile(path string) (*fileLock, error) {
 }
 
 // lockExisting is lockFile for a caller that changes nothing else. It also accepts a lock
-// file that cannot be written. If there is no lock file, no other process uses the
-// database, and the lock is nil.
+// file that cannot be written. If there is no lock file, and no other process uses the
+// database, the lock is nil.
 func lockExisting(path string) (*fileLock, error) {
 	f, err := openLocked(path, os.O_RDWR)
 	switch {
@@ -76,7 +79,10 @@ func checkLock(path string) error {
 
 // openLocked opens the file and locks it.
 func openLocked(path string, flag int) (*os.File, error) {
-	f, err := os.OpenFile(path, flag, 0o600)
+	f, err := os.OpenFile(path, flag&^os.O_CREATE, 0o600)
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = replaceLock(path, flag)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -97,6 +103,26 @@ func openLocked(path string, flag int) (*os.File, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
+	return f, nil
+}
+
+// replaceLock is os.OpenFile for a lock file that does not exist. Somebody may have taken that
+// of a running server for stale.
+func replaceLock(path string, flag int) (*os.File, error) {
+	database := strings.TrimSuffix(path, ".lock")
+	if pid, found := sqlitefile.User(database); found {
+		return nil, fmt.Errorf("%w (pid %d has the database open, although the lock file is missing)", ErrLocked, pid)
+	}
+	info, err := os.Stat(database)
+	if err != nil || flag&os.O_CREATE == 0 || os.Geteuid() != 0 {
+		return os.OpenFile(path, flag, 0o600)
+	}
+	f, err := os.OpenFile(path, flag|os.O_EXCL, 0o600) // so that no link leads Chown elsewhere
+	if err != nil {
+		return os.OpenFile(path, flag, 0o600)
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	_ = f.Chown(int(owner.Uid), int(owner.Gid)) // as SQLite does for its files; not every root may
 	return f, nil
 }
 
