@@ -37,7 +37,7 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 
 // NearestCommand returns the command below parent that word most likely stands for, or "".
 func NearestCommand(parent *cobra.Command, word string) string {
-	if synonym, ok := synonyms[strings.ToLower(word)]; ok && parent.HasSubCommands() {
+	if synonym, ok := synonyms[strings.ToLower(word)]; ok && parent.HasSubCommands() && (!parent.HasParent() || strings.HasPrefix(synonym, parent.Name()+" ")) {
 		return parent.Root().Name() + " " + synonym
 	}
 	groups := append([]*cobra.Command{parent}, parent.Commands()...)

@@ -23,6 +23,16 @@ const Name = "cluster-node"
 // leftover flag from a lost majority.
 const ForceUsed = "raft/force-new-cluster.used"
 
+// Removed, in the data directory, says that the cluster has removed the node. The node's Raft log
+// often ends before that entry. Only keelson check reads the file.
+const Removed = "raft/removed"
+
+// IsRemoved reports whether dir has the file Removed.
+func IsRemoved(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, Removed))
+	return err == nil
+}
+
 // The contents of the file.
 const (
 	shared    = "This database belongs to a cluster. keelson does not use it without the directory raft.\n"

@@ -83,6 +83,9 @@ func (b *rebuilder) survey(ctx context.Context, path string) error {
 		if v.corrected {
 			b.report.Corrected = append(b.report.Corrected, fmt.Sprintf("one bit of record %d", v.Seq))
 		}
+		if v.emptied {
+			b.report.Corrected = append(b.report.Corrected, fmt.Sprintf("record %d, a login, by dropping its token, which a restart ends anyway", v.Seq))
+		}
 		if l, ok := b.losses[string(v.Key)]; v.damaged || ok && isEvent(&v.Record) {
 			if v.damaged {
 				l = loss{seq: v.Seq, revision: v.Revision.Main}
@@ -219,6 +222,7 @@ type version struct {
 	eventlog.Record
 	id        *eventlog.BatchID // nil if it has no valid one
 	corrected bool              // a flipped bit
+	emptied   bool              // a login whose token is lost
 	damaged   bool              // the value is lost
 }
 
@@ -266,6 +270,9 @@ func recoverRow(row *eventlog.Row) (v version, err error) {
 	}
 	if !decode() {
 		if !errors.Is(err, eventlog.ErrCorrupt) || len(row.Header)+len(row.Key) > correctable || !flipUntil(row.Header, decode) && !flipUntil(row.Key, decode) {
+			if v.Record, v.emptied = emptyLogin(row); v.emptied {
+				err = nil
+			}
 			return v, err
 		}
 		v.corrected = true

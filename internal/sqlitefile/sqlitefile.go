@@ -83,16 +83,21 @@ func CorrectHeader(db *os.File) error {
 	} else if err != nil {
 		return err
 	}
-	want := header
-	copy(want[:], Magic)
-	want[AtWriteVersion], want[AtWriteVersion+1] = 2, 2 // WAL mode
-	copy(want[21:], []byte{64, 32, 32})                 // payload fractions
-	binary.BigEndian.PutUint32(want[AtApplicationID:], ApplicationID)
+	want := SoundHeader(header)
 	if Differ(header[:], want[:]) != 1 {
 		return nil
 	}
 	_, err := db.WriteAt(want[:], 0)
 	return err
+}
+
+// SoundHeader returns header with the fields that are the same in every database of keelson.
+func SoundHeader(header [72]byte) [72]byte {
+	copy(header[:], Magic)
+	header[AtWriteVersion], header[AtWriteVersion+1] = 2, 2 // WAL mode
+	copy(header[21:], []byte{64, 32, 32})                   // payload fractions
+	binary.BigEndian.PutUint32(header[AtApplicationID:], ApplicationID)
+	return header
 }
 
 // Differ returns in how many bytes a and b differ. They have the same length.

@@ -9,7 +9,7 @@ import (
 )
 
 // AllowInFlags makes the duration flags of fs accept what ParseDuration does, and the
-// flags named *-bytes what ParseBytes does.
+// flags named *-bytes what ParseBytes does. No integer is read as octal for its leading zero.
 func AllowInFlags(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		switch {
@@ -20,6 +20,8 @@ func AllowInFlags(fs *pflag.FlagSet) {
 			}
 		case IsSize(f):
 			f.Value = bytesValue{f.Value}
+		case strings.Contains(f.Value.Type(), "int"):
+			f.Value = decimalValue{f.Value}
 		}
 	})
 }
@@ -38,6 +40,10 @@ func (v durationValue) Set(text string) error {
 	}
 	return v.Value.Set(d.String())
 }
+
+type decimalValue struct{ pflag.Value }
+
+func (v decimalValue) Set(text string) error { return v.Value.Set(decimal(text)) }
 
 type bytesValue struct{ pflag.Value }
 

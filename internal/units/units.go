@@ -77,11 +77,16 @@ func durationUnit(name string) time.Duration {
 	return 0
 }
 
+var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
+
+// decimal removes the leading zeros for which Go reads a number as octal.
+func decimal(text string) string { return leadingZeros.ReplaceAllString(text, "$1$2") }
+
 // ParseBytes parses a whole number of bytes, or a size with a unit. GiB and Gi are powers
 // of 1024, GB and G powers of 1000, as in Kubernetes.
 func ParseBytes(text string) (int64, error) {
 	text = strings.TrimSpace(text)
-	if n, err := strconv.ParseInt(text, 0, 64); err == nil {
+	if n, err := strconv.ParseInt(decimal(text), 0, 64); err == nil {
 		return n, nil
 	}
 	// Helm prints large numbers as 8.589934592e+09.

@@ -27,7 +27,7 @@ func TestParseDuration(t *testing.T) {
 func TestParseBytes(t *testing.T) {
 	for text, want := range map[string]int64{
 		"8": 8, "-1": -1, "0x10": 16, "8GiB": 8 << 30, "8Gi": 8 << 30, "8 gib": 8 << 30, "8GB": 8e9, "8G": 8e9,
-		"1.5MiB": 3 << 19, "8.589934592e+09": 8 << 30, "8_000": 8000,
+		"1.5MiB": 3 << 19, "8.589934592e+09": 8 << 30, "8_000": 8000, "010": 10, "-09": -9, "00": 0,
 	} {
 		if got, err := ParseBytes(text); got != want || err != nil {
 			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
@@ -40,7 +40,7 @@ func TestParseBytes(t *testing.T) {
 	}
 }
 
-// FuzzParse: whatever Go's own parsers accept keeps its value.
+// FuzzParse: whatever Go's own parsers accept keeps its value, unless it looks octal.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{"1h30m", "7d", "-1.5s", "8GiB", "0x10", "1e9"} {
 		f.Add(seed)
@@ -51,7 +51,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q is %v, %v; want %v", text, d, err, want)
 		}
 		n, err := ParseBytes(text)
-		if want, wantErr := strconv.ParseInt(text, 0, 64); wantErr == nil && (err != nil || n != want) {
+		if want, wantErr := strconv.ParseInt(decimal(text), 0, 64); wantErr == nil && (err != nil || n != want) {
 			t.Errorf("%q is %v, %v; want %v", text, n, err, want)
 		}
 	})

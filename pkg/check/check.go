@@ -53,6 +53,9 @@ type Report struct {
 	// AuthEnabled says whether authentication is on. The output has it as a note.
 	AuthEnabled bool `json:"-"`
 
+	// Removed says that the data is that of a node that its cluster has removed.
+	Removed bool `json:"removed,omitempty"`
+
 	Findings []Finding `json:"findings"`
 	// More counts, by kind, the findings that Findings does not have: it has at most
 	// MaxFindings of a kind.

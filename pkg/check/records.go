@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -104,13 +105,15 @@ func problem(err error) string {
 	return strings.TrimPrefix(err.Error(), eventlog.ErrCorrupt.Error()+": ")
 }
 
+var passwordHash = regexp.MustCompile(`\$2[a-z]?\$`) // bcrypt
+
 // ofKey says to which key a record with a damaged header seems to belong. The key of a
 // user's record contains stored password data, so it is not shown.
 func ofKey(r *Row) string {
 	switch {
 	case len(r.Key) == 0:
 		return ""
-	case len(r.Header) > 1 && eventlog.Kind(r.Header[1]).IsAuth():
+	case len(r.Header) > 1 && eventlog.Kind(r.Header[1]).IsAuth(), passwordHash.Match(r.Key): // the kind may be damaged
 		return "; it seems to belong to a user or role"
 	}
 	return fmt.Sprintf("; it seems to belong to key %q", r.Key)
@@ -123,6 +126,8 @@ func (rs *records) missing(from, to int64) {
 
 func (rs *records) value(r *Row, rec *eventlog.Record, h eventlog.Header) {
 	switch {
+	case rec.Kind.IsAuth() && r.Value != nil: // its key may contain a password hash
+		rs.Found(KindValue, where(r.Seq), "the %v has a value", rec.Kind)
 	case (r.Value != nil) != (rec.Kind == eventlog.KindPut):
 		state := "has no value"
 		if r.Value != nil {

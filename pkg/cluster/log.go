@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -118,5 +121,10 @@ func (l *nodeLog) Close() error {
 		l.patience.Stop()
 	}
 	l.mu.Unlock()
+	if errors.Is(l.Err(), raftlog.ErrRemoved) {
+		if err := durable.Write(filepath.Join(l.node.dir, nodefile.Removed), nil); err != nil {
+			l.node.log.WithError(err).Warn("keelson check will not know that this node was removed")
+		}
+	}
 	return l.Log.Close()
 }

@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -36,6 +39,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {
+		_ = os.Remove(filepath.Join(n.dir, nodefile.Removed)) // only a node that was forced has it
 		n.waitsFor.Store(new(string))
 		ready()
 	}
@@ -86,6 +90,9 @@ func (n *Node) publish(ctx context.Context, st *store.Store) error {
 	name := n.publishedName(m)
 	if m.Name == name && slices.Equal(m.ClientURLs, n.self.ClientURLs) {
 		return nil
+	}
+	if slices.ContainsFunc(n.newest().Members().Members, func(o raftlog.Member) bool { return o.ID != m.ID && o.Name == name }) {
+		n.log.WithField("name", name).Warn("another member has the same name: remove it if this node replaces it, or restart this node with another --name")
 	}
 	m.Name, m.ClientURLs = name, n.self.ClientURLs
 	if err := n.peers.Publish(ctx, m); err != nil {

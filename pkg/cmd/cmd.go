@@ -109,7 +109,9 @@ func newRoot(args, environ []string) *cobra.Command {
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	root.Flags().BoolVar(&helpAll, "help-all", false, "list all server flags")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return expandPaths(cmd, environ) }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		return errors.Join(refuseDryRunVariable(cmd, environ), expandPaths(cmd, environ))
+	}
 	setHelp(root, c.Groups(), &helpAll)
 	root.AddCommand(status.Commands(environ)...)
 	root.AddCommand(transfer.Commands(environ)...)

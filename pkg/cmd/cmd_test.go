@@ -227,6 +227,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"snapshto", "save"}, "did you mean keelson snapshot?"},
 		{[]string{"snapshot", "restor", "backup.db", "--data-dir=d"}, "did you mean keelson snapshot restore?"},
 		{[]string{"snapshot", "stauts"}, "did you mean keelson snapshot status?"},
+		{[]string{"snapshot", "list"}, "keelson snapshot status describes"},
+		{[]string{"snapshot", "history"}, "keelson snapshot --help lists them"},
 		{[]string{"backup"}, "did you mean keelson snapshot save?"},
 		{[]string{"check", "--data-dir=$NOT_SET_ANYWHERE/data"}, "needs the variable NOT_SET_ANYWHERE"},
 		{[]string{"--listen-client-urls=https://127.0.0.1:0"}, "https://127.0.0.1:0: this URL needs a certificate"},

@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -35,6 +36,25 @@ func expandPaths(cmd *cobra.Command, environ []string) error {
 	}
 	for _, warning := range warnings {
 		cli.Warnf(cmd, "%s", warning)
+	}
+	return nil
+}
+
+// refuseDryRunVariable stops a command that would change data although KEELSON_DRY_RUN is set.
+// Obeying a forgotten variable would be as bad: a restore would succeed and do nothing.
+func refuseDryRunVariable(cmd *cobra.Command, environ []string) error {
+	const name = config.EnvPrefix + "DRY_RUN"
+	set := slices.ContainsFunc(environ, func(pair string) bool {
+		value, ok := strings.CutPrefix(pair, name+"=")
+		on, err := strconv.ParseBool(value)
+		return ok && value != "" && (on || err != nil)
+	})
+	switch flag := cmd.Flags().Lookup("dry-run"); {
+	case !set, !cmd.HasParent():
+	case flag == nil:
+		cli.Warnf(cmd, "%s is ignored: this command has no dry run", name)
+	case !flag.Changed:
+		return config.Usagef("%s is not supported: use --dry-run, or unset the variable", name)
 	}
 	return nil
 }

@@ -1,12 +1,15 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
@@ -61,6 +64,7 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	in, err := sqlite.Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
 		c.Damaged(KindFile, sqlite.FileName, err)
+		c.withdrawRepair(false)
 		return &c.Report, nil
 	}
 	if err != nil {
@@ -69,9 +73,17 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	position, err := c.database(ctx, in)
 	if err == nil && c.node {
 		c.Driver = "sqlite, a node of a cluster"
-		c.raft(dir, position)
+		c.raft(dir, position, in.ClusterID())
 	}
-	return &c.Report, errors.Join(err, in.Close(), ctx.Err())
+	err = errors.Join(err, in.Close(), ctx.Err())
+	c.withdrawRepair(true)
+	for _, pattern := range []string{sqlitefile.RepairDir, "before-repair-*.partial"} {
+		left, _ := durable.Match(dir, pattern) // the data does not depend on them
+		for _, path := range left {
+			c.Note("an interrupted repair has left %s, which may contain all Secrets; keelson does not need it, so you can delete it", path)
+		}
+	}
+	return &c.Report, err
 }
 
 // checker checks a data directory.
@@ -94,14 +106,14 @@ func (c *checker) advice(kind check.Kind) string {
 		return `keep this data directory, and follow "Conflicting histories" in docs/cluster.md`
 	case c.node:
 		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
-	case kind == KindFile && emptied(c.path):
-		return restoreAdvice
 	case kind == check.KindLease, kind == check.KindAuth:
 		return ""
 	case kind == check.KindValue:
 		return "reading this version fails, and so do backups; a repair may restore the value, so preview it with --dry-run, and then run: " + repair +
 			"; if it cannot restore the value, you can instead write or delete the key if it is the newest one, and then compact the current revision"
-	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindHeader, kind == check.KindColumn, kind == check.KindBatch:
+	case kind == check.KindHeader:
+		return "if only one bit or a login is damaged, this recovers the data: " + repair + "; if it fails, restore a backup"
+	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindColumn, kind == check.KindBatch:
 		return "to recover what is intact, run: " + repair
 	}
 	return ""
@@ -117,6 +129,35 @@ func emptied(path string) bool {
 	}
 	wal, err := os.Stat(path + "-wal")
 	return errors.Is(err, fs.ErrNotExist) || err == nil && wal.Size() == 0
+}
+
+// withdrawRepair replaces the advice to repair if a repair is certain to fail: the header or
+// records are lost, and no WAL has other versions of their pages. opened says whether SQLite
+// could open the database.
+func (c *checker) withdrawRepair(opened bool) {
+	if wal, err := os.Stat(c.path + "-wal"); c.node || err == nil && wal.Size() > 0 {
+		return
+	}
+	f, err := os.Open(c.path)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	var start [100]byte
+	n, _ := f.ReadAt(start[:], 0) // n says enough
+	sound := sqlitefile.SoundHeader([72]byte(start[:]))
+	wrong := sqlitefile.Differ(sound[:], start[:]) // a repair corrects one byte
+	lost := !opened && (n < len(start) || wrong > 1) || wrong != 1 && slices.ContainsFunc(c.Findings, func(f check.Finding) bool {
+		return f.Kind == check.KindRead || f.Kind == check.KindMissing || f.Kind == check.KindCounters
+	})
+	if !lost || strings.HasPrefix(string(start[:]), sqlitefile.Repairing) {
+		return
+	}
+	for i, f := range c.Findings {
+		if strings.Contains(f.Advice, sqlitefile.RepairCommand(c.path)) {
+			c.Findings[i].Advice = restoreAdvice
+		}
+	}
 }
 
 // database returns the position of the newest record.
@@ -213,8 +254,12 @@ func (d database) Rows(ctx context.Context, from int64, limit int, fn func(*chec
 // Damage implements check.Source.
 func (database) Damage(err error) bool { return sqlite.Damage(err) }
 
-// raft checks the Raft log in dir. position is that of the newest record in the database.
-func (c *checker) raft(dir string, position eventlog.Position) {
+// raft checks the Raft log in dir. position is that of the newest record in the database, and
+// stored is its cluster ID, which clients and status see in place of the Raft log's.
+func (c *checker) raft(dir string, position eventlog.Position, stored uint64) {
+	if c.Removed = nodefile.IsRemoved(dir); c.Removed {
+		c.Note("the cluster has removed this node, so it lacks all later writes: do not start it again with this data directory, and prefer a current member or a newer backup as a source of data")
+	}
 	in, err := raftlog.Inspect(dir)
 	if err != nil {
 		c.Damaged(KindRaft, "raft", err)
@@ -243,7 +288,7 @@ func (c *checker) raft(dir string, position eventlog.Position) {
 		c.Note("%s", forcedNote(in))
 	}
 	c.Note("node %x of cluster %x, %d members, entries %d to %d, the last of term %d, committed up to %d",
-		in.Node.Node, in.Node.Cluster, in.LastMembers, in.Mark, in.Last, in.LastTerm, in.Commit)
+		in.Node.Node, cmp.Or(stored, in.Node.Cluster), in.LastMembers, in.Mark, in.Last, in.LastTerm, in.Commit)
 }
 
 // forcedNote says how a node of a forced cluster compares with the nodes that were left behind.

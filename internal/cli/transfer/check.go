@@ -180,6 +180,8 @@ func summary(at cli.Location, r *check.Report) string {
 		verdict = "1 thing is wrong"
 	} else if n > 1 {
 		verdict = fmt.Sprintf("%d things are wrong", n)
+	} else if r.Removed {
+		verdict = "no damage found, but this node was removed from its cluster"
 	}
 	if r.Driver == "objects" {
 		switch {

@@ -18,6 +18,9 @@ func newSnapshot(environ []string) *cobra.Command {
 		Example: snapshotExamples,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
+				if args[0] == "list" || args[0] == "ls" {
+					return config.Usagef("unknown command %q: backups are the files in the server's --snapshot-dir; keelson snapshot status describes one, or a continuous backup", args[0])
+				}
 				if near := cli.NearestCommand(cmd, args[0]); near != "" {
 					return config.Usagef("unknown command %q: did you mean %s?", args[0], near)
 				}

@@ -64,6 +64,16 @@ func (l *Log) readClusterID() (id uint64, slot bool, err error) {
 	return id, true, err
 }
 
+// ClusterID returns the stored cluster ID, or 0 if there is none or it cannot be read.
+func (in *Inspector) ClusterID() (id uint64) {
+	_ = in.conn.query(func(r row) (err error) { // Integrity reports damage
+		text, _ := r[0].(string)
+		id, err = clusterid.Parse(text)
+		return err
+	}, selectClusterID)
+	return id
+}
+
 func writeClusterID(c *conn, id uint64) error {
 	if err := c.exec(createCluster); err != nil {
 		return err

@@ -1,0 +1,83 @@
+package cmd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func TestRemovedLockFile(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	data, endpoint := " --data-dir="+dir+"/d", "unix://"+dir+"/s"
+	server := startProcess(t, dir, nil, "--data-dir=d", "--listen-client-urls="+endpoint)
+	server.says(ready)
+	prints(t, exitOK, "snapshot save "+dir+"/b.db --endpoints="+endpoint)
+	server.signal(syscall.SIGSTOP) // or it would notice the removal, and exit
+	if err := os.Remove(filepath.Join(dir, "d", "keelson.db.lock")); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"repair --bump-revision=5", "snapshot restore " + dir + "/b.db --force", "snapshot save " + dir + "/c.db", "check"} {
+		prints(t, exitFailed, line+data, "in use by another process")
+	}
+	server.signal(syscall.SIGKILL)
+	server.ends()
+	prints(t, exitOK, "repair --bump-revision=5"+data, "repaired")
+}
+
+func TestIntegersAreDecimal(t *testing.T) {
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !strings.Contains(f.Value.Type(), "int") {
+				return
+			}
+			if err := f.Value.Set("010"); err != nil || f.Value.String() != "10" {
+				t.Errorf("%s --%s=010 is %s, %v", cmd.CommandPath(), f.Name, f.Value, err)
+			}
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	visit(New())
+}
+
+func TestDryRunVariableIsRefused(t *testing.T) {
+	t.Parallel()
+	for value, want := range map[string]int{"true": exitUsage, "yes": exitUsage, "false": exitFailed} {
+		p := startProcess(t, t.TempDir(), []string{"KEELSON_DRY_RUN=" + value}, "repair", "--data-dir=none")
+		if code := p.ends(); code != want {
+			t.Errorf("%s: exit code %d, want %d", value, code, want)
+		}
+	}
+}
+
+// TestGrownServer adds a node with a name that is taken to a former single server, and removes it.
+func TestGrownServer(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	endpoint, peerA, peerB := "unix://"+dir+"/a.sock", "unix://"+dir+"/pa", "unix://"+dir+"/pb"
+	a := startProcess(t, dir, nil, "--data-dir=a", "--listen-client-urls="+endpoint)
+	a.says(ready)
+	a.signal(syscall.SIGTERM)
+	a.ends()
+	startProcess(t, dir, nil, "--name=n", "--data-dir=a", "--listen-client-urls="+endpoint, "--initial-cluster=n="+peerA).says(ready)
+	added, err := connect(t, endpoint).MemberAddAsLearner(t.Context(), []string{peerB})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := startProcess(t, dir, nil, "--name=n", "--data-dir=b", "--listen-client-urls=unix://"+dir+"/b.sock",
+		"--initial-cluster=other="+peerA+",n="+peerB, "--initial-cluster-state=existing")
+	b.says("another member has the same name")
+	settles(t, exitFailed, "status --endpoints="+endpoint, "Several members are named n")
+	settles(t, exitOK, fmt.Sprintf("member remove %x --endpoints=%s", added.Member.ID, endpoint))
+	b.ends()
+	prints(t, exitOK, "check --data-dir="+dir+"/b", "but this node was removed", fmt.Sprintf("of cluster %x,", added.Header.ClusterId))
+}
