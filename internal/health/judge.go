@@ -367,6 +367,9 @@ func (r *Report) judgeContinuous() {
 	case !c.Active && r.Serving() && lacks < 0:
 		r.add(code, nil, "No server ships the continuous backup.", "Give every server the same --continuous-backup. After a start or a failover, wait a few seconds.")
 	case !c.Active:
+	case c.Vanished:
+		r.add(code, n, "The continuous backup has vanished from its location, which now has a new one.",
+			"Mount the backup's volume. To accept the loss instead, delete backup-vanished in the location.")
 	case !c.Restorable:
 		r.add(code, n, "The continuous backup has no full copy, so it cannot be restored yet.", next)
 	case c.LagSeconds > shippingLag.Seconds():

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -22,6 +23,29 @@ func (p *continuousPage) logs(text string, args ...string) {
 	server := startProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls=unix://"+shortDir(p.T)+"/k.sock", "--continuous-backup-interval=20ms")...)
 	server.says(text)
 	kill(server)
+}
+
+func TestStatusOfUnmountedBackupVolume(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t) + "/backup"
+	flags := []string{"--continuous-backup=" + dir, "--continuous-backup-interval=10ms"}
+	w := newWatched(t, flags...)
+	settles(t, exitOK, w.status, allWell)
+	w.stop(syscall.SIGTERM)
+	mount := unmount(t, dir)
+	for range 2 { // the alarm survives a restart
+		w.start(t, flags...)
+		settles(t, exitFailed, w.status, "has vanished", "Mount the backup's volume", "delete backup-vanished")
+	}
+	w.stop(syscall.SIGTERM)
+	mount()
+	w.start(t, flags...)
+	settles(t, exitOK, w.status, allWell)
+
+	unmount(t, dir)
+	settles(t, exitFailed, w.status, "has vanished")
+	must(t, os.Remove(dir+"/backup-vanished"))
+	settles(t, exitOK, w.status, allWell)
 }
 
 // A link into another file system passes for a mount point, and needs no privileges.
