@@ -17,6 +17,13 @@ type Roster interface {
 
 	// Instances returns those that have run in the last hour and have not stopped cleanly.
 	Instances(ctx context.Context) ([]Instance, error)
+
+	// Refusal returns the error for a database setting that prevents writes, or nil. It does no I/O.
+	// Only the advice after ": run " names roles and tables.
+	Refusal() error
+
+	// CheckHosts compares the hosts of the URL, and returns a warning for each one that endangers the data.
+	CheckHosts(ctx context.Context) []string
 }
 
 // Instance is what the database knows of one server.

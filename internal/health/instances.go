@@ -75,6 +75,10 @@ func (p *Reporter) stableFacts() ([]byte, error) {
 func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	roster := p.Roster()
 	self.ID, _ = roster.Self()
+	if err := roster.Refusal(); err != nil {
+		r.add("database-setting", self, self.Label()+" refuses writes because of a database setting: "+err.Error()+".",
+			"Correct that setting. Writes resume without a restart.")
+	}
 	if r.Via = self.ID; !self.Serving {
 		return
 	}
@@ -83,6 +87,11 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	if err != nil {
 		r.add("unchecked", nil, "The other instances could not be listed: "+describe(err)+".", "Check that the database is not overloaded, and run keelson status again.").Unknown = true
 		return
+	}
+	comparing, cancel := share(ctx, 0.8)
+	defer cancel()
+	for _, warning := range roster.CheckHosts(comparing) {
+		r.add("database-host", nil, "A database host needs attention: "+warning+".", `See "Several hosts" in docs/postgres.md.`)
 	}
 	slices.SortFunc(all, func(a, b driver.Instance) int { return cmp.Compare(a.Silent.Abs(), b.Silent.Abs()) })
 	for _, in := range all {

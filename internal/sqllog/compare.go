@@ -176,8 +176,8 @@ func (c *comparison) losesWrites(h *hostState) bool {
 
 // checkUnreadable refuses best while a host that answers with an error may have newer data.
 // Without evidence that writes are missing, only an error that passes by itself does so: a
-// standby with a wrong certificate must not prevent every start. A host that is down gets a
-// warning if best is empty: this is either the first start, or the data is on that host.
+// standby with a wrong certificate must not prevent every start. But no store is created until
+// every host has been read, and a host that is down gets a warning while best's store is empty.
 func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refusal error) {
 	for _, h := range states {
 		if h.err == nil || !h.alive && best.head.Position > 0 {
@@ -190,7 +190,11 @@ func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refu
 			err = fmt.Errorf("%s: correct that error, or stop the host or remove it from the URL to give up any newer writes", doubt)
 			refusal = err
 		}
-		if !h.alive {
+		if best.head.Epoch == 0 {
+			err = fmt.Errorf("database host %s has no keelson data, and %s, which may have it, cannot be read (%s): "+
+				"bring %[2]s back, or remove it from the URL to start with an empty store", best.host, h.host, h.err.Error())
+			refusal = err
+		} else if !h.alive {
 			err = fmt.Errorf("database host %s has no data, and %s does not answer (%s): unless this is a new cluster, stop keelson until %[2]s is back",
 				best.host, h.host, h.err.Error())
 		}
@@ -293,7 +297,8 @@ func (c *comparison) rank(h *hostState) int {
 }
 
 // warnOfStale logs each writable host that lacks data of best, and best if it is a replica, once.
-func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []*hostState) {
+// It returns the warnings about the writable hosts each time.
+func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []*hostState) (stale []string) {
 	if best.Unwritable != nil && c.logger != nil && !c.warned[best.host] {
 		c.logger.Warnf("reading from database host %v, which is not the primary and may lack the newest writes", best)
 		c.warned[best.host] = true
@@ -305,16 +310,20 @@ func (c *comparison) warnOfStale(ctx context.Context, best *hostState, states []
 			continue
 		}
 		if h.head.Epoch != best.head.Epoch && h.head.Position > 0 {
-			c.warnOfJump(h, best)
+			stale = append(stale, c.warnOfJump(h, best))
 			continue
 		}
 		ok, err := c.contains(ctx, h, best)
 		if err != nil {
 			continue
 		}
+		if !ok {
+			stale = append(stale, staleWarning(h, best))
+		}
 		if !ok && !c.warned[h.host] {
 			c.logger.Warn(staleWarning(h, best))
 		}
 		c.warned[h.host] = !ok
 	}
+	return stale
 }

@@ -56,6 +56,8 @@ type SQL struct {
 	Prune         string // deletes old reports; empty if Conn.Report does
 	Unsafe        string // -> the ALTERs for tables that are not crash-safe or not replicated; empty if none
 	Unindexed     string // -> one row for each missing primary key or index: the statement that creates it
+	Hidden        string // -> a table under row-level security, or ""; empty if the database has none
+	NewLessor     string // creates the lessor row; only shown as advice
 	CatchUp       string // returns once the server has applied all commits; empty if it never lags
 }
 

@@ -89,8 +89,9 @@ type failback struct {
 // selection is the result of a round.
 type selection struct {
 	host     string
-	complete bool // the host has everything that the log has seen
-	source   bool // the host replicates from no other
+	complete bool     // the host has everything that the log has seen
+	source   bool     // the host replicates from no other
+	stale    []string // warnings about other writable hosts
 	began    time.Time
 }
 
@@ -192,8 +193,8 @@ func (s *Selector) round(ctx context.Context, hosts []string, last selection) (s
 	if err := c.delayFailback(best); err != nil {
 		return selection{}, err
 	}
-	c.warnOfStale(ctx, best, states)
-	return selection{host: best.host, complete: best.complete, source: !best.Follows, began: began}, nil
+	stale := c.warnOfStale(ctx, best, states)
+	return selection{host: best.host, complete: best.complete, source: !best.Follows, stale: stale, began: began}, nil
 }
 
 // probeAll returns the state of each host. It stops waiting when the hosts that have not

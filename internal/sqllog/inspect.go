@@ -1,8 +1,8 @@
 package sqllog
 
 import (
+	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 
@@ -25,13 +25,24 @@ func (l *Log) Inspect(q Querier, end func() error) *Inspector {
 	return &Inspector{l, s, func() error { s.Stop(); return end() }}
 }
 
-// Check looks for damage, and closes in. driver names the datastore in the report.
-func Check(ctx context.Context, in *Inspector, driver string, progress check.Progress) (*check.Report, error) {
-	c := check.New(driver, progress)
+// CheckOptions has a driver's part of Check.
+type CheckOptions struct {
+	Driver   string   // names the datastore in the report
+	Prefix   string   // of table names in statements
+	Tables   []string // that a server needs, besides those of the log itself
+	Refusal  error    // why a server would refuse the database's settings, or nil
+	Progress check.Progress
+}
+
+// Check looks for damage, and closes in.
+func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report, error) {
+	c := check.New(opt.Driver, opt.Progress)
 	var alter string
 	err := in.q.QueryRow(ctx, in.log.SQL.Unsafe).Scan(&alter)
 	if alter != "" {
 		c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "some tables are not crash-safe or not replicated", Advice: "run " + alter})
+	} else if opt.Refusal != nil { // else it is about the same tables
+		c.Findings = append(c.Findings, check.Finding{Kind: "setting", Where: "database", Problem: opt.Refusal.Error(), Advice: "servers refuse this setting"})
 	}
 	if err == nil {
 		var create string
@@ -40,19 +51,51 @@ func Check(ctx context.Context, in *Inspector, driver string, progress check.Pro
 			return nil
 		})
 	}
+	before := len(c.Findings)
 	if err == nil {
-		err = in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Name).Scan(new(string)) })
-		if errors.Is(err, sql.ErrNoRows) {
-			c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: noName, Advice: "restore a backup"})
-			err = nil
-		} else if err != nil && in.log.Errors.Class(err).NoTables { // the log can be checked without it
-			err = nil
-		}
-	}
-	if err == nil {
+		in.checkTables(ctx, c, opt)
 		err = sharedlog.Check(ctx, c, in, RowOverhead)
 	}
+	if len(c.Findings) > before {
+		if hidden := in.log.hiddenRows(ctx, in.q); hidden != nil {
+			return nil, errors.Join(hidden, in.Close())
+		}
+	}
 	return &c.Report, errors.Join(err, in.Close())
+}
+
+// checkTables finds missing tables and rows that the log does not depend on, but a server does.
+func (in *Inspector) checkTables(ctx context.Context, c *check.Checker, opt CheckOptions) {
+	for _, table := range opt.Tables {
+		var rows int
+		err := in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, "SELECT COUNT(*) FROM "+opt.Prefix+table).Scan(&rows) })
+		f := check.Finding{Kind: "table", Where: "schema"}
+		switch {
+		case err != nil && in.log.Errors.Class(err).NoTables:
+			f.Problem = fmt.Sprintf("the table %s (keelson_%[1]s on MySQL) is missing", table)
+			f.Advice = "save the data with keelson snapshot save --offline, and restore it into a new schema or database"
+		case err != nil:
+			c.Note("the table %s was not checked: %s", table, err)
+			continue
+		case rows == 0 && table == "name":
+			f.Problem, f.Advice = noName, "restore a backup"
+		case rows == 0 && table == "lessor":
+			f.Problem, f.Advice = "the lessor's row is missing, so no lease expires", "run "+in.log.SQL.NewLessor
+		default:
+			continue
+		}
+		c.Findings = append(c.Findings, f)
+	}
+}
+
+// hiddenRows returns an error if rows that seem to be missing may only be hidden. It is no
+// reason to refuse data that looks complete, since a policy may show all rows.
+func (l *Log) hiddenRows(ctx context.Context, q Querier) error {
+	var table string
+	if l.SQL.Hidden != "" && q.QueryRow(ctx, l.SQL.Hidden).Scan(&table) == nil && table != "" {
+		return fmt.Errorf("cannot read all rows: row-level security applies to the table %s for this role: disable it on all of keelson's tables", table)
+	}
+	return nil
 }
 
 // savepoint runs fn so that its error does not abort the snapshot.
@@ -102,7 +145,7 @@ func (in *Inspector) Damage(err error) bool {
 func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	var ld loader
 	if err := in.log.load(ctx, in.q, &ld, fn); err != nil {
-		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, in.log.Errors.Wrap(err))
+		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, cmp.Or(in.log.hiddenRows(ctx, in.q), in.log.Errors.Wrap(err)))
 	}
 	if ld.head.Guard&Retired != 0 && ctx.Value(readRetired{}) == nil {
 		return eventlog.Head{}, ErrRetiredSource

@@ -74,16 +74,16 @@ func (c *comparison) isRival(ctx context.Context, h, jumped *hostState) (bool, e
 
 // warnOfJump logs, once, that the writable hosts h and best are in different epochs. It does
 // not say which to stop, since this instance may be the one on the stale host.
-func (c *comparison) warnOfJump(h, best *hostState) {
-	key := fmt.Sprint(h.host, " ", h.head.Epoch, " ", best.head.Epoch)
-	if c.warned[key] {
-		return
-	}
-	c.warned[key] = true
+func (c *comparison) warnOfJump(h, best *hostState) string {
 	jumped := best
 	if h.head.Epoch > best.head.Epoch {
 		jumped = h
 	}
-	c.logger.Errorf("not using database host %v: both it and %v accept writes, and %s has had a revision jump or a restore that the other lacks; "+
+	warning := fmt.Sprintf("not using database host %v: both it and %v accept writes, and %s has had a revision jump or a restore that the other lacks; "+
 		"other instances may be writing to %s: stop every host except the real primary", h, best, jumped.host, h.host)
+	if key := fmt.Sprint(h.host, " ", h.head.Epoch, " ", best.head.Epoch); !c.warned[key] {
+		c.warned[key] = true
+		c.logger.Error(warning)
+	}
+	return warning
 }

@@ -1,6 +1,7 @@
 package sqllog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -45,6 +46,9 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 				err = fmt.Errorf("%w: %s", eventlog.ErrCorrupt, noName)
 			}
 		}
+		if err != nil {
+			err = cmp.Or(l.hiddenRows(ctx, q), err)
+		}
 		end()
 	}
 	if err != nil {
@@ -53,6 +57,9 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	if ld.head.Guard&Retired != 0 {
 		l.bestEffort(ctx, l.SQL.Leave, l.Instance) // else an export would take this instance for a running one
 		return eventlog.Head{}, l.Fail(errRetired)
+	}
+	if ld.Head.Position == 0 {
+		l.warnOfKine(ctx)
 	}
 	l.observeHead(ld.head)
 	l.delivered(ld.Head)
@@ -66,6 +73,16 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.presence.confirm()
 	l.Spawn(func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) })
 	return ld.Result(), nil
+}
+
+// warnOfKine is for an empty log: a user who has kept kine's URL expects kine's data.
+func (l *Log) warnOfKine(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
+	defer cancel()
+	if l.Pool.With(ctx, func(c Conn) error { return c.QueryRow(ctx, "SELECT 1 FROM kine LIMIT 1").Scan(new(int)) }) == nil {
+		l.Logger.Warn("serving an EMPTY store although this database has data in kine's table: to use that data, " +
+			"stop keelson before any client writes, and run keelson kine --endpoint=URL instead (see docs/kine.md)")
+	}
 }
 
 // Counters reads the head and what compaction has deleted.

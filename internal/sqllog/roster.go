@@ -80,3 +80,17 @@ func (r roster) Instances(ctx context.Context) (all []driver.Instance, err error
 	})
 	return all, err
 }
+
+func (r roster) Refusal() error { return r.log.Monitor.Refusal() }
+
+func (r roster) CheckHosts(ctx context.Context) []string {
+	hosts := r.log.Hosts.several()
+	if hosts == nil || r.log.Ready(ctx) != nil {
+		return nil
+	}
+	chosen, err := r.log.Hosts.join(ctx, hosts)
+	if err != nil && ctx.Err() == nil { // new connections fail in the same way
+		return []string{err.Error()}
+	}
+	return chosen.stale
+}

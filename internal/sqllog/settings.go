@@ -28,13 +28,17 @@ const (
 // Findings is the result of reading a server's settings.
 type Findings struct {
 	Warnings  []string
-	Clustered bool // a setting could let this node split from its cluster
+	Refusal   error // a setting for which writes are refused, whether or not Read fails
+	Clustered bool  // a setting could let this node split from its cluster
 }
 
 // SettingsCheck is the check of one connection. It belongs to the connection's user.
 type SettingsCheck struct {
 	// Read reads the settings. It returns an error if the connection must not be used.
 	Read func(ctx context.Context) (Findings, error)
+
+	// Probe is set if the connection may lead to a host that the log does not use.
+	Probe bool
 
 	expires time.Time
 }
@@ -43,8 +47,9 @@ type SettingsCheck struct {
 type SettingsMonitor struct {
 	connections atomic.Int64 // how many new connections have passed their check
 
-	mu   sync.Mutex
-	seen map[string]time.Time // mu; when each warning was last found
+	mu      sync.Mutex
+	refusal error                // mu; of the latest check
+	seen    map[string]time.Time // mu; when each warning was last found
 }
 
 // Check runs c unless its last result is still valid, and logs new warnings if logger is not
@@ -55,6 +60,11 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 		return nil
 	}
 	found, err := c.Read(ctx)
+	if !c.Probe && (err == nil || found.Refusal != nil) {
+		m.mu.Lock()
+		m.refusal = found.Refusal
+		m.mu.Unlock()
+	}
 	if err != nil {
 		return err
 	}
@@ -65,12 +75,27 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 	if found.Clustered {
 		c.expires = now.Add(clusterCheckTerm)
 	}
+	if found.Refusal != nil && !c.Probe {
+		m.Warn(logger, "refusing writes: "+found.Refusal.Error())
+	}
 	for _, warning := range found.Warnings {
-		if logger != nil && m.isNew(warning, now) {
-			logger.Warn(warning)
-		}
+		m.Warn(logger, warning)
 	}
 	return nil
+}
+
+// Warn logs a warning unless it is a repetition, or logger is nil.
+func (m *SettingsMonitor) Warn(logger *logrus.Entry, warning string) {
+	if logger != nil && m.isNew(warning, time.Now()) {
+		logger.Warn(warning)
+	}
+}
+
+// Refusal returns the error for a setting that prevents writes, or nil.
+func (m *SettingsMonitor) Refusal() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refusal
 }
 
 func (m *SettingsMonitor) isNew(warning string, now time.Time) bool {

@@ -62,6 +62,16 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	return p
 }
 
+// writesRefused omits the advice, which names roles and tables.
+func (s *Server) writesRefused() (cause string) {
+	if s.reporter.Roster != nil {
+		if err := s.reporter.Roster().Refusal(); err != nil {
+			cause, _, _ = strings.Cut(err.Error(), ": run ")
+		}
+	}
+	return cause
+}
+
 // confirm is the fence of a linearizable read. It does not wait if that is known to fail.
 func (b *backend) confirm(ctx context.Context) error {
 	if _, ok := b.leader(); !ok {

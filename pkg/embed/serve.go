@@ -47,6 +47,7 @@ func (s *Server) build() error {
 		Report:               s.reporter.Report,
 		Leader:               s.backend.leader,
 		CheckJobs:            s.backend.jobs.Check,
+		WritesRefused:        s.writesRefused,
 		ClientClusterID:      s.clusterID.Load,
 		MemberID:             s.backend.memberID,
 		Name:                 set.Name,

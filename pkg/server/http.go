@@ -198,6 +198,11 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 			fmt.Fprintf(&report, "[+]%s ok\n", c.name)
 		}
 	}
+	if kind == "readyz" && s.cfg.WritesRefused != nil {
+		if cause := s.cfg.WritesRefused(); cause != "" {
+			fmt.Fprintf(&report, "[!]writes refused: %s\n", cause)
+		}
+	}
 	if failed {
 		if s.healthLog[kind].allow(1, time.Minute) {
 			s.log.WithField("report", report.String()).Warnf("/%s fails", kind)

@@ -98,6 +98,10 @@ type Config struct {
 	// only about those that are essential to clients.
 	CheckJobs func(essentialOnly bool) error
 
+	// WritesRefused, if set, returns why the datastore refuses writes, or "". /readyz shows that to
+	// anybody, but does not fail: reads may work, and other servers would refuse writes as well.
+	WritesRefused func() string
+
 	// Report, if set, returns the JSON report of keelson status. If alone is set, it covers only
 	// this server. If user is not empty, it names no other user.
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)

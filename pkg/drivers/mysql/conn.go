@@ -129,7 +129,7 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if err != nil {
 		return nil, c.set.explainLogin(err)
 	}
-	prepared, err := c.prepare(ctx, conn)
+	prepared, err := c.prepare(ctx, conn, false)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}

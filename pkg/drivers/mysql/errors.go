@@ -194,7 +194,7 @@ func classify(err error) error {
 	case damageCodes[e.Number]:
 		return fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
 	case e.Number == codeStatementMode:
-		return fmt.Errorf("%w: it replicates statements, not rows: SET GLOBAL binlog_format = 'ROW': %w", ErrUnsuited, err)
+		return fmt.Errorf("%w: %w", errStatements, err)
 	}
 	return err
 }

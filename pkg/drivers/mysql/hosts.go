@@ -106,12 +106,12 @@ func (c probeConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	if err != nil {
 		return nil, c.set.explainLogin(err)
 	}
-	prepared, err := c.prepare(ctx, conn)
+	prepared, err := c.prepare(ctx, conn, true)
 	if err == nil {
 		return prepared, nil
 	}
 	c.probe.Unwritable = err
-	if prepared, failed := newConnector(c.set, nil, true).prepare(ctx, conn); failed == nil {
+	if prepared, failed := newConnector(c.set, nil, true).prepare(ctx, conn, true); failed == nil {
 		return prepared, nil
 	}
 	return nil, errors.Join(err, conn.Close())

@@ -93,7 +93,8 @@ func newLog(set *settings, opt Options) *Log {
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectNotInnoDB, Unindexed: selectUnindexed,
-			CatchUp: updateGuard, // a write waits until the server has caught up
+			NewLessor: "INSERT INTO `" + set.database + "`.keelson_lessor VALUES (1, '', UTC_TIMESTAMP(6), 0)",
+			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrExists: datalog.ErrExists, ErrInUse: datalog.ErrInUse,

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/sirupsen/logrus"
 
@@ -54,7 +55,33 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 	if err != nil {
 		return nil, err
 	}
-	return sqllog.Check(ctx, in.inspector, "mysql", progress)
+	return sqllog.Check(ctx, in.inspector, sqllog.CheckOptions{
+		Driver: "mysql", Prefix: "keelson_", Tables: []string{"lessor", "renewal", "reader", "deadline", "name"}, Refusal: p.refusal(ctx), Progress: progress,
+	})
+}
+
+// refusal connects as a server would, and returns the error for a setting that it would refuse.
+// Other errors do not count: Check also works on a replica.
+func (p Place) refusal(ctx context.Context) error {
+	set, err := parseURL(string(p))
+	if err != nil {
+		return err
+	}
+	quiet := logrus.New() // Inspect has given the warnings
+	quiet.SetOutput(io.Discard)
+	l := newLog(set, Options{Logger: logrus.NewEntry(quiet)})
+	defer func() { _ = l.Close() }() // it is open
+	l.connector.create = false
+	ctx, cancel := context.WithTimeout(ctx, 3*connectTimeout)
+	defer cancel()
+	c, err := l.pool.Conn(ctx)
+	if err == nil {
+		err = errors.Join(l.checkServer(ctx, c), c.Close())
+	}
+	if errors.Is(err, ErrUnsuited) {
+		return err
+	}
+	return l.connector.monitor.Refusal()
 }
 
 // target writes the data of a database.

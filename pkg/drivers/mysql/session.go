@@ -146,7 +146,7 @@ type preparedConn struct {
 }
 
 // prepare sets up and checks a new connection.
-func (c *connector) prepare(ctx context.Context, conn driver.Conn) (*preparedConn, error) {
+func (c *connector) prepare(ctx context.Context, conn driver.Conn, probe bool) (*preparedConn, error) {
 	s, p := session{conn}, &preparedConn{driverConn: conn.(driverConn), connector: c}
 	if _, err := s.exec(ctx, setReadable); err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func (c *connector) prepare(ctx context.Context, conn driver.Conn) (*preparedCon
 			return nil, err
 		}
 	}
-	p.check.Read = p.readSettings
+	p.check.Read, p.check.Probe = p.readSettings, probe
 	return p, c.refusal(c.monitor.Check(ctx, &p.check, c.logger))
 }
 

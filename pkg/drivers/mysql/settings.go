@@ -21,6 +21,8 @@ const (
 	// was committed.
 	durable = "(@@GLOBAL.innodb_flush_log_at_trx_commit IN (1, 3) AND (@@GLOBAL.log_bin = 0 OR @@GLOBAL.sync_binlog = 1))"
 
+	logsStatements = "(@@GLOBAL.log_bin = 1 AND @@SESSION.binlog_format = 'STATEMENT')"
+
 	// minPacket is large enough for an escaped request of the default size.
 	minPacket = 4 << 20
 
@@ -48,6 +50,8 @@ var galeraFalse = []string{"false", "0", "n", "no", "off", "none", "nope"}
 
 // errSessionStale retires a connection: only new sessions get the server's new defaults.
 var errSessionStale = errors.New("max_allowed_packet or binlog_format has changed")
+
+var errStatements = fmt.Errorf("%w: it replicates statements, not rows: SET GLOBAL binlog_format = 'ROW'", ErrUnsuited)
 
 var errUnreplicated = fmt.Errorf("%w: the Galera node has wsrep_on=OFF, so its writes would not reach the cluster: SET GLOBAL wsrep_on = ON", ErrUnsuited)
 
@@ -154,15 +158,26 @@ func checkMember(ctx context.Context, s session) error {
 
 // readSettings implements sqllog.SettingsCheck. It selects the variables by name, because
 // SHOW VARIABLES evaluates all of the server's.
-func (p *preparedConn) readSettings(ctx context.Context) (sqllog.Findings, error) {
-	found := sqllog.Findings{Warnings: slices.Clone(p.warnings), Clustered: p.galera}
+func (p *preparedConn) readSettings(ctx context.Context) (found sqllog.Findings, err error) {
+	defer func() {
+		if errors.Is(err, ErrUnsuited) {
+			found.Refusal = err
+		}
+	}()
+	found = sqllog.Findings{Warnings: slices.Clone(p.warnings), Clustered: p.galera}
 	if p.connector.replicas { // these settings only affect writes
 		return found, nil
 	}
 	has := make(map[string]string, len(p.watched))
-	if err := (session{p}).query(ctx, "SELECT @@GLOBAL."+strings.Join(p.watched, ", @@GLOBAL."), func(row []driver.Value) error {
+	query := "SELECT " + durable + ", " + logsStatements + ", @@GLOBAL." + strings.Join(p.watched, ", @@GLOBAL.")
+	if err := (session{p}).query(ctx, query, func(row []driver.Value) error {
+		if text(row[0]) == "0" {
+			found.Refusal = notDurable()
+		} else if text(row[1]) == "1" {
+			found.Refusal = errStatements
+		}
 		for i, name := range p.watched {
-			has[name] = text(row[i])
+			has[name] = text(row[2+i])
 		}
 		return nil
 	}); err != nil {

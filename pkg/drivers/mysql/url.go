@@ -231,7 +231,7 @@ func (s *settings) readParam(name, value string) (err error) {
 		}
 		return s.tls.require(mode)
 	case "ssl-ca":
-		s.tls.ca = cmp.Or(value, s.tls.ca)
+		s.tls.ca, s.tls.namesCA = cmp.Or(value, s.tls.ca), true
 	case "ssl-cert":
 		s.tls.cert = value
 	case "ssl-key":

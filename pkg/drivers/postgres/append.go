@@ -58,7 +58,7 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 		err := c.QueryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
 			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
 		if err == nil && total != nil && *total < 0 {
-			return c.l.notDurable()
+			return c.l.set.notDurable()
 		}
 		return err
 	})

@@ -204,6 +204,6 @@ func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
 }
 
 // notDurable is the error of a database that may lose acknowledged commits.
-func (l *Log) notDurable() error {
-	return fmt.Errorf("%w: synchronous_commit is off for this user: %s", ErrNotDurable, l.set.advice("synchronous_commit", "on"))
+func (s *settings) notDurable() error {
+	return fmt.Errorf("%w: synchronous_commit is off for this user: %s", ErrNotDurable, s.advice("synchronous_commit", "on"))
 }

@@ -50,7 +50,7 @@ func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) 
 		return nil, nil, err
 	}
 	c := pooled.Hijack()
-	if _, err = c.BeginTx(ctx, snapshotTx()); err != nil {
+	if err = p.l.beginSnapshot(ctx, c); err != nil {
 		disconnect(c)
 		return nil, nil, err
 	}

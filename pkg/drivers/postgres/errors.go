@@ -90,7 +90,8 @@ func (classifier) Class(err error) sqllog.Class {
 func isBusy(e *pgconn.PgError) bool {
 	if e.Code == codeCannotConnectNow {
 		// Such a standby never accepts connections. Other details also come from a primary in
-		// crash recovery.
+		// crash recovery. Only the text differs, so a translated one counts as busy: the start is
+		// then refused with advice, which risks no data.
 		return e.Detail != "Hot standby mode is disabled."
 	}
 	// PgBouncer has one code for all its errors.

@@ -99,7 +99,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	}
 	c, err := set.connect(ctx)
 	if err == nil {
-		err = pgx.BeginTxFunc(ctx, c, snapshotTx(), func(tx pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, snapshotTx(""), func(tx pgx.Tx) error {
 			l := newLog(set, Options{})
 			if version, err := l.version(ctx, tx); err != nil || version <= 0 || opt.Replace {
 				return err

@@ -26,7 +26,11 @@ const (
 // looks for damage. It sees one state of the data, while instances may run, and changes
 // nothing. It is used by one goroutine. A hot standby may cancel its transaction after
 // max_standby_streaming_delay.
-type Inspector struct{ *inspector }
+type Inspector struct {
+	*inspector
+	log     *Log
+	version int // of the schema
+}
 
 type inspector = sqllog.Inspector
 
@@ -43,26 +47,27 @@ func Inspect(ctx context.Context, url string) (*Inspector, error) {
 	if err != nil {
 		return nil, fmt.Errorf("inspect %s: %w", set, err)
 	}
-	if err := l.beginInspection(ctx, c); err != nil {
+	version, err := l.beginInspection(ctx, c)
+	if err != nil {
 		disconnect(c)
 		return nil, fmt.Errorf("inspect %s: %w", set, err)
 	}
 	l.warnOfSearchPath()
-	return &Inspector{l.core.Inspect(conn{c, l}, func() error { disconnect(c); return nil })}, nil
+	return &Inspector{l.core.Inspect(conn{c, l}, func() error { disconnect(c); return nil }), l, version}, nil
 }
 
-func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) error {
-	_, err := c.BeginTx(ctx, snapshotTx())
+func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, err error) {
+	err = l.beginSnapshot(ctx, c)
 	if err == nil && !isCockroach(c) {
 		_, err = c.Exec(ctx, setIndexOnly)
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if version, err := l.version(ctx, c); err != nil || version > 0 {
-		return err
+	if version, err = l.version(ctx, c); err != nil || version > 0 {
+		return version, err
 	}
-	return ErrNoSchema
+	return 0, ErrNoSchema
 }
 
 // OpenReadOnly opens the log of a schema in its present state. The errors are those of

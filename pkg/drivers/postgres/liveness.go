@@ -25,9 +25,25 @@ func writeTx() pgx.TxOptions {
 	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + limitSilence(heartbeat.Limit())}
 }
 
-// snapshotTx sees one state of the database, and may take arbitrarily long.
-func snapshotTx() pgx.TxOptions {
-	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; " + setPatience(heartbeat.ReaderLimit())}
+// snapshotTx sees one state of the database, and may take arbitrarily long. lock runs first.
+func snapshotTx(lock string) pgx.TxOptions {
+	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; " + lock + setPatience(heartbeat.ReaderLimit())}
+}
+
+// beginSnapshot begins a snapshotTx. A table that is rewritten after the snapshot, as by SET
+// LOGGED, looks empty. So the locks come before the first SELECT, which takes the snapshot.
+func (l *Log) beginSnapshot(ctx context.Context, c *pgx.Conn) error {
+	var lock string
+	if !isCockroach(c) {
+		query := `SELECT coalesce('SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = 0; LOCK ' ||
+			string_agg('"` + l.set.schema + `".' || relname::text, ', ') || ' IN ACCESS SHARE MODE; ', '') ` + fromTables(l.set.schema) +
+			" AND relname IN ('log', 'head', 'kept', 'lessor', 'name', 'version') AND has_table_privilege(oid, 'SELECT')"
+		if err := c.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&lock); err != nil {
+			return err
+		}
+	}
+	_, err := c.BeginTx(ctx, snapshotTx(lock))
+	return err
 }
 
 // setPatience turns off all time limits of the transaction, except that for a silent client.
@@ -59,6 +75,22 @@ const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM 
 		WHERE n.nspname = '%[5]s' OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) IN (%[3]d, %[4]d)
 	)) END`
 
+// selectHiddenBlockers finds invisible sessions for which a statement on this schema has long been waiting.
+const selectHiddenBlockers = `SELECT DISTINCT b.pid::bigint, b.usename::text, quote_ident(current_user) FROM pg_stat_activity a, pg_stat_activity b
+	WHERE b.state IS NULL AND b.usename IS NOT NULL AND CASE WHEN a.wait_event_type = 'Lock' AND a.datname = current_database()
+		AND a.query LIKE '` + ownMark + `%%"%s".%%' AND a.query_start < now() - interval '%d ms' THEN b.pid = ANY(pg_blocking_pids(a.pid)) END`
+
+func (l *Log) warnOfHiddenBlockers(rows pgx.Rows) error {
+	var pid int64
+	var other, own string
+	_, err := pgx.ForEachRow(rows, []any{&pid, &other, &own}, func() error {
+		l.set.monitor.Warn(l.logger, fmt.Sprintf("session %d of the role %s blocks keelson, which cannot see or end it: "+
+			"if it belongs to a dead instance, run GRANT pg_read_all_stats, pg_signal_backend TO %s", pid, other, own))
+		return nil
+	})
+	return err
+}
+
 func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 	schema := p.l.set.schema // needs no escaping; without parameters, the statement is planned only once
 	query := fmt.Sprintf(endDeadSessions, heartbeat.Limit().Milliseconds(), heartbeat.ReaderLimit().Milliseconds(),
@@ -77,6 +109,7 @@ func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 			})
 			return err
 		})
+		batch.Queue(fmt.Sprintf(selectHiddenBlockers, schema, heartbeat.Limit().Milliseconds()/4)).Query(p.l.warnOfHiddenBlockers)
 		return c.SendBatch(ctx, &batch).Close()
 	})
 	return pids, err

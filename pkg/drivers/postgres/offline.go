@@ -84,7 +84,10 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 	if err != nil {
 		return nil, err
 	}
-	return sqllog.Check(ctx, in.inspector, "postgres", progress)
+	tables := []string{"lessor", "renewal", "reader", "deadline", "name"}[:2+min(in.version, 3)] // versions 2 and 3 add one each
+	return sqllog.Check(ctx, in.inspector, sqllog.CheckOptions{
+		Driver: "postgres", Prefix: DefaultSchema + ".", Tables: tables, Refusal: in.log.set.monitor.Refusal(), Progress: progress,
+	})
 }
 
 // target writes the data of a schema.

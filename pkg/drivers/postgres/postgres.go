@@ -122,6 +122,8 @@ func newLog(set *settings, opt Options) *Log {
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectUnlogged(set.schema), Unindexed: selectUnindexed(set.schema),
+			Hidden:    "SELECT coalesce(min(relname::text), '') " + fromTables(set.schema) + " AND row_security_active(oid)",
+			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
@@ -149,7 +151,7 @@ func (l *Log) checkServer(ctx context.Context, c *pgx.Conn) error {
 		return err
 	}
 	if !durable {
-		return l.notDurable()
+		return l.set.notDurable()
 	}
 	return nil
 }

@@ -272,11 +272,16 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 	return err
 }
 
-// selectUnlogged returns sqllog.SQL.Unsafe. The schema may have tables of other programs.
+// fromTables selects keelson's tables. The schema may have tables of other programs.
+func fromTables(schema string) string {
+	return `FROM pg_class WHERE relname IN ('log', 'head', 'kept', 'lessor', 'renewal', 'reader', 'deadline', 'name', 'version', 'history')
+		AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = '` + schema + `')`
+}
+
+// selectUnlogged returns sqllog.SQL.Unsafe.
 func selectUnlogged(schema string) string {
-	return `SELECT coalesce(string_agg('ALTER TABLE "` + schema + `".' || relname::text || ' SET LOGGED', '; '), '') FROM pg_class
-		WHERE relname IN ('log', 'head', 'kept', 'lessor', 'renewal', 'reader', 'deadline', 'name', 'version', 'history')
-			AND relpersistence = 'u' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = '` + schema + `')`
+	return `SELECT coalesce(string_agg('ALTER TABLE "` + schema + `".' || relname::text || ' SET LOGGED', '; '), '') ` +
+		fromTables(schema) + " AND relpersistence = 'u'"
 }
 
 // selectUnindexed returns sqllog.SQL.Unindexed. pg_restore creates indexes last, and some

@@ -63,7 +63,15 @@ func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
 	if _, err := c.PgConn().Exec(ctx, setVariables(c)).ReadAll(); err != nil {
 		return fmt.Errorf("set up the session: %w", err)
 	}
-	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) { return s.readSettings(ctx, c) }}
+	old := false
+	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) {
+		found, err := s.readSettings(ctx, c)
+		if old { // only a new session sees that ALTER ROLE has corrected the setting
+			err = cmp.Or(err, found.Refusal)
+		}
+		old = true
+		return found, err
+	}}
 	c.PgConn().CustomData()[checkKey] = check
 	return s.monitor.Check(ctx, check, s.logger)
 }
@@ -116,6 +124,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	row := results[0].Rows[0]
 	if alter := string(row[2]); alter != "" && !s.selector.Replicas {
 		err := fmt.Errorf("%w: UNLOGGED tables: %s", ErrNotDurable, sqllog.UnsafeTables(alter))
+		found.Refusal = err
 		if s.opened.Load() { // not final: requests fail until it is corrected, and the log survives
 			err = errors.New(err.Error())
 		}
@@ -128,6 +137,9 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	s.login.Store(&login{string(row[0]), string(row[1])})
 	advice := func(name, value string) string {
 		return s.advice(name, value) + "; then restart keelson and any connection pooler"
+	}
+	if has["synchronous_commit"] == "off" {
+		found.Refusal = s.notDurable()
 	}
 	for _, name := range []string{"fsync", "full_page_writes"} {
 		if has[name] == "off" {
