@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // fill creates a log with one record, and returns its URL.
@@ -114,6 +115,9 @@ func TestCheckTables(t *testing.T) {
 		d.findings(t, at, 0)
 		d.exec(t, "DROP TABLE "+prefix+"reader")
 		d.findings(t, at, 1)
+		source, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), snapshot.Aside{}, sharedtest.Quiet())
+		must(t, err) // as the advice needs
+		must(t, source.Close())
 		d.exec(t, "DELETE FROM "+prefix+"version")
 		if _, err := d.check(t.Context(), at); err == nil {
 			t.Error("the version is not missed")
