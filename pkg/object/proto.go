@@ -38,6 +38,9 @@ func decodeProtobuf(value []byte, short bool) (Object, error) {
 	var apiVersion, kind string
 	var raw []byte
 	err := eachField(value[len(magic):], func(w wire) error {
+		if w.number <= 4 && w.typ != protowire.BytesType { // 3 and 4 are the content's encoding and type
+			return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
+		}
 		switch w.number {
 		case 1:
 			return eachField(w.bytes, func(w wire) error {
@@ -387,7 +390,10 @@ func ownForm(typ schema.Type, data []byte) (value any, zero bool, err error) {
 		}
 		return quantity(string(last)), false, nil
 	case schema.IntOrString: // whether it is a string, the number, the string
-		if numbers[1] != 0 {
+		if numbers[1] != 0 && numbers[1] != 1 {
+			return nil, false, errors.New("neither a number nor a string")
+		}
+		if numbers[1] == 1 {
 			return string(last), false, nil
 		}
 		return numbers[2], numbers[2] == 0 && len(last) == 0, nil

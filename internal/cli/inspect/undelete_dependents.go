@@ -9,8 +9,14 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// workloadData lists the dependents that a workload's controller cannot bring back.
+// workloadData lists the kinds whose loss a controller would hide by creating new ones.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
+
+// workloads lists the built-in workloads, with the kinds that their controllers create.
+var workloads = map[string][]string{
+	"Deployment": {"ReplicaSet"}, "StatefulSet": {"Pod", "ControllerRevision"}, "DaemonSet": {"Pod", "ControllerRevision"},
+	"ReplicaSet": {"Pod"}, "ReplicationController": {"Pod"}, "CronJob": {"Job"}, "Job": {"Pod"},
+}
 
 // collectOwned adds dependents, and the contents of the namespaces and definitions among them.
 func (u *undeleter) collectOwned(ctx context.Context) error {
@@ -51,12 +57,14 @@ func (u *undeleter) noteNoContents(selected []*candidate) {
 func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
-	dataOnly := make(map[string]bool) // by UID, the workloads whose controllers recreate the rest
+	recreates := make(map[string][]string) // by UID, the kinds of dependents that need no restoring
 	for key, c := range u.byKey {
 		namespace := u.parseKey(&c.Version).namespace
-		custom := c.custom()
-		dataOnly[c.uid] = !custom && !c.held && (c.resource.Group == "apps" || c.resource.Group == "batch")
-		if (custom || c.held || dataOnly[c.uid] || u.manualService(c)) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
+		if !c.held {
+			recreates[c.uid] = workloads[c.resource.Kind]
+		}
+		workload := workloads[c.resource.Kind] != nil || c.resource.Kind == "Pod" && c.owner == ""
+		if (c.custom() || workload || u.manualService(c)) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
 			roots[key], namespaces[namespace], since[c.uid] = c, true, math.MaxInt64
 		}
 	}
@@ -82,13 +90,16 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 	for found := true; found; { // dependents have dependents
 		found = false
 		for _, c := range others {
-			owner := u.deletedBy(c)
-			if dataOnly[owner] && !slices.Contains(workloadData, c.resource.Kind) {
-				continue
-			}
-			if began, owned := since[owner]; owned && c.uid != "" && deleted[c] >= began && u.byKey[string(c.Key)] == nil {
+			for _, owner := range u.deletedBy(c) {
+				began, owned := since[owner]
+				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil || slices.Contains(recreates[owner], c.resource.Kind) {
+					continue
+				}
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
 				since[c.uid], found = began, true
+				if c.owner != "" {
+					c.owner = owner
+				}
 			}
 		}
 	}
@@ -150,16 +161,16 @@ func (u *undeleter) collectUnreadable(others []*candidate, deletedAfter func(c, 
 	}
 }
 
-// deletedBy returns the UID of the object whose deletion also deletes c. The API server deletes
+// deletedBy returns the UIDs of the objects whose deletion also deletes c. The API server deletes
 // Endpoints with their Service, without an owner reference.
-func (u *undeleter) deletedBy(c *candidate) string {
+func (u *undeleter) deletedBy(c *candidate) []string {
 	if c.resource.Kind == "Endpoints" && c.owner == "" {
 		e := u.parseKey(&c.Version)
 		if service := u.byKey[u.prefix+"services/specs/"+e.namespace+"/"+e.name]; service != nil && u.manualService(service) {
-			return service.uid
+			return []string{service.uid}
 		}
 	}
-	return c.owner
+	return c.owners
 }
 
 // manualService reports whether c is a Service whose endpoints no controller recreates.

@@ -36,8 +36,8 @@ type candidate struct {
 	tooOld   bool // it was deleted before --since
 	held     bool // see manifest.Held
 
-	uid, owner string // owner is the UID of its first owner
-	owners     int
+	uid, owner string   // owner is the UID of the owner that it is restored with, or else of its first
+	owners     []string // all their UIDs
 
 	linkedUID string // of a successor that has had as many owners
 	completed bool   // a successor of this Job has completed
@@ -111,8 +111,9 @@ func (u *undeleter) add(v *past.Version) *candidate {
 	e := u.peek(v)
 	c := &candidate{Version: *v, resource: e.resource, held: manifest.Held(e.object), uid: nested.String(e.object.Fields, "metadata", "uid")}
 	c.Key, c.Value, c.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), nil
-	if owners := nested.List(e.object.Fields, "metadata", "ownerReferences"); len(owners) > 0 {
-		c.owner, c.owners = nested.String(owners[0], "uid"), len(owners)
+	for _, owner := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
+		c.owners = append(c.owners, nested.String(owner, "uid"))
+		c.owner = c.owners[0]
 	}
 	u.byKey[e.key], u.candidates = c, append(u.candidates, c)
 	return c
@@ -369,6 +370,15 @@ func (u *undeleter) notDeleted(t target) error {
 	return fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.label)
 }
 
+// notGone explains an object that finalizers or a grace period still hold.
+func notGone(t target, r object.Resource) error {
+	err := fmt.Errorf("%s is still being deleted, which cannot be canceled; run the command again when it is gone", t.label)
+	if r.Kind == "PersistentVolumeClaim" || r.Kind == "PersistentVolume" {
+		return fmt.Errorf("%w; to keep the data, set the volume's reclaim policy to Retain now, before its pods stop", err)
+	}
+	return err
+}
+
 // collectOthers finds objects other than namespaces and definitions.
 func (u *undeleter) collectOthers(ctx context.Context, what targets, revision int64) (err error) {
 	for _, c := range u.candidates { // the user has asked for it, besides its namespace
@@ -406,13 +416,16 @@ func (u *undeleter) collectOthers(ctx context.Context, what targets, revision in
 		if !t.single() || u.byKey[t.From] != nil {
 			continue
 		}
-		exists := false
-		err = u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error { exists = true; return nil })
-		if err == nil && exists && revision == 0 {
-			err = u.notDeleted(t)
-		} else if err == nil {
-			err = u.notFound(t)
-		}
+		why := u.notFound(t)
+		err = u.Live(ctx, past.In(t.Range), 0, func(v *past.Version) error {
+			if revision == 0 && u.deleting(v) {
+				why = notGone(t, u.parseKey(v).resource)
+			} else if revision == 0 {
+				why = u.notDeleted(t)
+			}
+			return nil
+		})
+		err = cmp.Or(err, why)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ func (u *undeleter) readSuccessors(ctx context.Context) error {
 			return nil
 		}
 		fields := u.peek(v).object.Fields
-		if len(nested.List(fields, "metadata", "ownerReferences")) >= c.owners {
+		if len(nested.List(fields, "metadata", "ownerReferences")) >= len(c.owners) {
 			c.linkedUID = nested.String(fields, "metadata", "uid")
 		}
 		c.completed = c.completed || isJob(c) && slices.ContainsFunc(nested.List(fields, "status", "conditions"), func(condition any) bool {

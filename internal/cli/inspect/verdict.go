@@ -130,11 +130,16 @@ func (c *objectChecker) found(kind check.Kind, e *entry, format string, args ...
 	c.Found(kind, escape(e.key), "%s", escape(fmt.Sprintf(format, args...)))
 }
 
-// listedWith returns the built-in resource whose lists include a key of an unusual shape.
+// listedWith returns the resource whose lists include a key of an unusual shape.
 func (c *objectChecker) listedWith(key string) object.Resource {
 	for _, r := range object.Resources() {
 		if strings.HasPrefix(key, c.all.prefix+r.Prefix+"/") {
 			return r
+		}
+	}
+	for prefix := range c.definitions {
+		if group, name, _ := strings.Cut(prefix, "/"); strings.HasPrefix(key, c.all.prefix+prefix+"/") {
+			return object.Resource{Group: group, Name: name, Prefix: prefix}
 		}
 	}
 	return object.Resource{}

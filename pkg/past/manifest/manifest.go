@@ -107,6 +107,13 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		filter(metadata, "finalizers", func(item any) bool { return item != "batch.kubernetes.io/job-tracking" })
 	case "Job":
 		cleanJob(spec, metadata)
+		if n := nested.Get[int64](o.Fields, "status", "succeeded"); n > 0 && !finished(o, kind) {
+			m.warn("starts from the beginning, and repeats the work of %d succeeded pods", n)
+		}
+	case "Node":
+		if cidr := nested.String(spec, "podCIDR"); cidr != "" {
+			m.warn("keeps the pod CIDR %s, which Kubernetes may have given to another node since", cidr)
+		}
 	case "PersistentVolumeClaim":
 		m.cleanClaim(spec, metadata)
 	case "PersistentVolume":
@@ -116,7 +123,9 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		}
 		delete(ref, "resourceVersion")
 	case "Secret":
-		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that gets another identity
+		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that may get another identity
+			// These tokens have no time or nonce, so the same account and name give the same token.
+			m.warn("gets its old token back unless its ServiceAccount was deleted too, so a revoked token becomes valid again")
 			if remove(nested.Map(fields, "data"), "token", "ca.crt", "namespace"); len(nested.Map(fields, "data")) == 0 {
 				delete(fields, "data")
 			}

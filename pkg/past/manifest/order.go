@@ -12,9 +12,10 @@ import (
 var applyOrder = []string{
 	"namespaces", "customresourcedefinitions",
 	"serviceaccounts", "clusterroles", "clusterrolebindings", "roles", "rolebindings",
-	"networkpolicies", "limitranges",
+	"networkpolicies",
 	"secrets", "configmaps",
 	"priorityclasses", "runtimeclasses", "storageclasses", "volumeattributesclasses", "persistentvolumes", "persistentvolumeclaims",
+	"limitranges", // after the claims, which may be older and exceed them
 	"resourceclaimtemplates", "resourceclaims",
 	"services", "endpoints", "endpointslices",
 	"poddisruptionbudgets", "controllerrevisions", "replicasets", // their owners adopt them, and continue their numbering

@@ -1,0 +1,84 @@
+package cmd
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestUndeleteDependentsOfWorkloads(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	owned := func(uid string, owners ...string) string {
+		return `"uid":"` + uid + `","ownerReferences":[{"uid":"` + strings.Join(owners, `"},{"uid":"`) + `"}],`
+	}
+	objects := [][4]string{
+		{"deployments/shop/web", "apps/v1", "Deployment", `"uid":"web",`},
+		{"pods/shop/driver", "v1", "Pod", `"uid":"driver",`},
+		{"replicasets/shop/web-1", "apps/v1", "ReplicaSet", owned("web-1", "web")},
+		{"ingress/shop/door", "networking.k8s.io/v1", "Ingress", owned("door", "web")},
+		{"test.io/ships/shop/argo", "test.io/v1", "Ship", owned("argo", "web")},
+		{"secrets/shop/shared", "v1", "Secret", owned("shared", "other", "web")},
+		{"configmaps/shop/settings", "v1", "ConfigMap", owned("settings", "driver")},
+	}
+	for _, o := range objects {
+		s.object("/registry/"+o[0], o[1], o[2], o[3], "")
+	}
+	for _, o := range objects {
+		s.remove("/registry/" + o[0])
+	}
+	s.undeletes("deploy/web -n shop", "shared web door argo", exitOK)
+	s.undeletes("pod/driver -n shop", "settings driver", exitOK)
+}
+
+// TestUndeleteTerminatingClaim follows the advice to run the command again.
+func TestUndeleteTerminatingClaim(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const claim = "/registry/persistentvolumeclaims/shop/data"
+	s.object(claim, "v1", "PersistentVolumeClaim", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "")
+	s.undeletes(claim, "", exitFailed, "is still being deleted", "reclaim policy to Retain")
+	s.remove(claim)
+	s.undeletes(claim, "data", exitOK)
+}
+
+// TestUndeleteClaimBeforeLimitRange: a claim may be older than the limit that would refuse it.
+func TestUndeleteClaimBeforeLimitRange(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for _, o := range [][3]string{
+		{"limitranges/shop/limits", "v1", "LimitRange"},
+		{"persistentvolumeclaims/shop/data", "v1", "PersistentVolumeClaim"},
+		{"deployments/shop/web", "apps/v1", "Deployment"},
+	} {
+		s.object("/registry/"+o[0], o[1], o[2], "", "")
+		s.remove("/registry/" + o[0])
+	}
+	s.undeletes("deploy/web limits/limits pvc/data -n shop", "data limits web", exitOK)
+}
+
+func TestUndeleteWarnsOfEffects(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for _, o := range [][5]string{
+		{"secrets/shop/x", "v1", "Secret", `,"type":"kubernetes.io/service-account-token"`, "a revoked token becomes valid again"},
+		{"jobs/shop/x", "batch/v1", "Job", `,"status":{"succeeded":2}`, "repeats the work of 2 succeeded pods"},
+		{"minions/x", "v1", "Node", `,"spec":{"podCIDR":"10.244.1.0/24"}`, "keeps the pod CIDR 10.244.1.0/24"},
+	} {
+		s.object("/registry/"+o[0], o[1], o[2], "", o[3])
+		s.remove("/registry/" + o[0])
+		s.undeletes("/registry/"+o[0], "x", exitOK, o[4])
+	}
+}
+
+// TestCheckFindsWhatBreaksLists: each value makes kube-apiserver fail to list its resource.
+func TestCheckFindsWhatBreaksLists(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		strings.Replace(definition, `"group"`, `"versions":[{"name":"v1"}],"group"`, 1))
+	const service = "k8s\x00\x0a\x0d\x0a\x02v1\x12\x07Service"
+	s.put("/registry/test.io/ships/shop/a/b", "junk")
+	s.put("/registry/services/specs/shop/port", service+"\x12\x08\x12\x06\x0a\x04\x22\x02\x08\x02") // a targetPort of type 2
+	s.put("/registry/services/specs/shop/envelope", service+"\x18\x01")                             // a number as contentEncoding
+	prints(t, exitFailed, "check --objects --from="+s.endpoint, "ships/shop/a/b: it cannot", "shop/port: it cannot", "shop/envelope: it cannot")
+}
