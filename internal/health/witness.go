@@ -16,13 +16,16 @@ type Witness struct {
 	PinnedTo string `json:"pinned_to,omitempty"` // ID of the node that ran alone last, if the record still names it
 	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
 	Late     bool   `json:"late,omitempty"`      // Error only says that the check ran out of time
+
+	Wanted      string `json:"wanted,omitempty"`       // this node's --witness, if that asks for a change
+	ChangeError string `json:"change_error,omitempty"` // why this node, as the leader, cannot make that change
 }
 
 func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {
 		return nil
 	}
-	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk, Late: s.Late}
+	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk, Late: s.Late, Wanted: s.Wanted, ChangeError: s.ChangeErr}
 	if s.Pin != 0 {
 		w.PinnedTo = FormatID(s.Pin)
 	}
@@ -63,9 +66,10 @@ func (r *Report) judgeWitness() bool {
 				"Run keelson status again with --timeout=20s.").Unknown = true
 		case n.Witness.Error != "":
 			r.add("witness", n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
-				"Restore its access to "+n.Witness.Location+". If that storage is lost, restart one node after the other with a new --witness.")
+				"Restore its access to "+n.Witness.Location+". "+r.adviceForLostWitness())
 		}
 	}
+	r.judgeWitnessChange()
 	hosted := r.judgeLocalWitness()
 	ready := r.count(func(n *Node) bool {
 		return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) && n.Witness != nil && n.Witness.usable()
@@ -79,6 +83,34 @@ func (r *Report) judgeWitness() bool {
 		r.judgeNoLeader()
 	}
 	return true
+}
+
+// adviceForLostWitness depends on the other node, without which a restarted node needs the witness.
+func (r *Report) adviceForLostWitness() string {
+	switch {
+	case r.count(func(n *Node) bool { return n.Votes() && n.Serving }) == 1:
+		return "Until then, or until the other node is back or removed, do not restart the node that serves: it could not resume."
+	case r.count(func(n *Node) bool { return n.Votes() && n.State == Up }) < 2:
+		return `Or start the other node with its own data. Only if both are lost for good, see "When the majority is lost for good" in docs/cluster.md.`
+	}
+	return "If that storage is lost, restart one node after the other with a new --witness."
+}
+
+// judgeWitnessChange reports a --witness that is not in use. On one node, that is a step of a rolling restart.
+func (r *Report) judgeWitnessChange() {
+	n := r.withWitness(func(w *Witness) bool { return w.Wanted != "" })
+	if n == nil {
+		return
+	}
+	if r.count(func(o *Node) bool { return o.Votes() && o.Witness != nil && o.Witness.Wanted == n.Witness.Wanted }) < 2 {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s has --witness=%s, which takes effect only when both nodes have it.", n.Label(), n.Witness.Wanted))
+		return
+	}
+	text := "--witness=" + n.Witness.Wanted + " has not taken effect"
+	if leader := r.withWitness(func(w *Witness) bool { return w.ChangeError != "" }); leader != nil {
+		text += ": " + leader.Witness.ChangeError
+	}
+	r.add("witness-change", nil, text+".", "Keep "+n.Witness.Location+" available. If this lasts, correct --witness, or the nodes' access to it.")
 }
 
 // judgeLocalWitness reports whether one node shares the witness from its own disk. If it is local to

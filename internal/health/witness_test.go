@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -44,6 +45,25 @@ func TestJudgeWitness(t *testing.T) {
 		}
 		if !slices.Equal(codes, c.problems) || *r.Tolerates != c.tolerates || len(r.Notes) > 0 {
 			t.Errorf("%s: tolerates %d, with %+v and %q", name, *r.Tolerates, r.Problems, r.Notes)
+		}
+	}
+}
+
+// A node that restarts without its peer and its witness cannot resume.
+func TestAdviceForLostWitness(t *testing.T) {
+	node := func(serving bool) Node {
+		return Node{Role: Follower, State: Up, Serving: serving, Complete: true, Witness: &Witness{Votes: true, Error: "missing"}}
+	}
+	down := Node{Role: Voter, State: Down}
+	for want, nodes := range map[string][]Node{
+		"with a new --witness":               {node(true), node(true)},
+		"do not restart":                     {node(true), down},
+		"When the majority is lost for good": {node(false), down},
+	} {
+		r := Report{Datastore: Cluster, Nodes: nodes}
+		r.Judge()
+		if p := r.Problems[0]; p.Code != "witness" || !strings.Contains(p.Next, want) {
+			t.Errorf("want %q, got %+v", want, p)
 		}
 	}
 }

@@ -21,6 +21,9 @@ type State struct {
 	OwnDisk bool   // it was found on a local disk just now
 	Late    bool   // Err only says that the caller had no time to wait for the answer
 	Err     error  // of this node's last access
+
+	Wanted    string // this node's --witness, if that asks for a change
+	ChangeErr string // why this node, as the leader, cannot make that change
 }
 
 // Entry names an entry of the Raft log.

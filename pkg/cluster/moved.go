@@ -15,7 +15,10 @@ import (
 // answers there, this node runs on a copy of its disk. It would hear from no leader, so it would
 // take the witness from the healthy nodes and acknowledge writes that they never see.
 func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
-	members := log.Members()
+	members, err := log.LastMembers()
+	if err != nil {
+		return withRescue(err)
+	}
 	m, ok := members.Member(n.id.Node)
 	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
 	member := addresses(m.PeerURLs)

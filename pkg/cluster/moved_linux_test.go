@@ -50,3 +50,26 @@ func TestCopiedAndMovedNode(t *testing.T) {
 	})
 	other.serves().put("moved")
 }
+
+// TestCopiedAndMovedFirstNode: the log of a cluster's first node begins with one member.
+func TestCopiedAndMovedFirstNode(t *testing.T) {
+	t.Parallel()
+	all := newMachines(t, 3)
+	a, b, other := all[0], all[1], all[2]
+	a.start().serves().put("key")
+	oneCluster("key", a, b.join(a).start())
+
+	a.halt()
+	must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(a.cfg.DataDir)))
+	other.start()
+	testaid.Eventually(t, "the moved node advises an update", func() bool { return strings.Contains(other.said(), "--peer-urls="+other.url()) })
+	other.halt()
+
+	a.start().serves()
+	testaid.Eventually(t, "the copy stops", func() bool { // on a busy machine the original may answer too late
+		other.start()
+		testaid.Eventually(t, "the copy starts or stops", func() bool { return closed(other.ended) || other.running.Load() != nil })
+		return closed(other.ended)
+	})
+	other.refuses("is a copy of the data directory")
+}

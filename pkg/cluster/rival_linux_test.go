@@ -112,3 +112,39 @@ func TestStatusOfRivalAndMissingNode(t *testing.T) {
 	b.start().serves()
 	a.shows("follower", "!not serving", "!--cluster-size")
 }
+
+// TestStatusOfEmptyRivalOfGrownCluster: the first two nodes start empty, and their --join omits the third.
+func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
+	t.Parallel()
+	all := newMachines(t, 3)
+	a, b, c := all[0], all[1], all[2]
+	for _, m := range all[:2] {
+		m.cfg.Cluster.ClusterSize = 2
+		m.join(a, b).start()
+	}
+	a.serves().put("k")
+	oneCluster("k", a, b, c.join(a).start())
+	a.shows("can lose 1 node", "!another cluster")
+	for _, m := range all {
+		m.halt()
+	}
+	a.wipe().start()
+	b.wipe().start().serves()
+	c.start()
+	a.shows("has found another cluster")
+}
+
+func TestStatusOfFailedWitnessMove(t *testing.T) {
+	t.Parallel()
+	all, old, next := newMachines(t, 2), t.TempDir(), filepath.Join(t.TempDir(), "share")
+	a, b := all[0], all[1]
+	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = old, old
+	a.start().serves()
+	b.join(a).start().serves().shows("can lose 1 node")
+	a.cfg.Cluster.Witness = next
+	a.start().serves().shows("can lose 1 node", "only when both nodes", "!has not taken effect")
+	b.cfg.Cluster.Witness = next
+	b.start().serves().shows("has not taken effect.*does not exist")
+	must(t, os.Mkdir(next, 0o700))
+	b.shows("Witness: +"+regexp.QuoteMeta(next), "can lose 1 node", "!has not taken effect", "!only when both nodes")
+}

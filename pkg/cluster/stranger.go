@@ -58,6 +58,9 @@ func (n *Node) strangerOptions(failed func(error)) []grpc.ServerOption {
 
 func (n *Node) refuseStranger(ctx context.Context, method string, failed func(error)) error {
 	if !n.alwaysAlone() {
+		if origin := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(origin) == 1 && n.newest().OtherHistory(origin[0]) && n.noteStray() {
+			n.log.Error(`a node of another cluster takes this node for one of its members: the two have different histories. Keep every data directory, and see "Nodes that started empty" in docs/cluster.md`)
+		}
 		return nil
 	}
 	from, known := n.peers.Caller(ctx)
@@ -96,11 +99,17 @@ func (n *Node) claimed(ctx context.Context, unwritten bool) error {
 	if unwritten || (young || n.set.TokenFile != "") && len(md.Get(headerOrigin)) > 0 {
 		return n.giveWay(what)
 	}
-	n.strayAt.Store(new(time.Now()))
-	if now, last := time.Now().Unix(), n.strayLog.Load(); now-last >= 60 && n.strayLog.CompareAndSwap(last, now) {
+	if n.noteStray() {
 		n.log.Errorf("%s, and keeps serving it. If this node belongs to the other cluster, stop it now: its writes never reach that cluster. Then %s. Otherwise stop the other cluster's nodes, or remove this address from their members", what, wayBack)
 	}
 	return nil
+}
+
+// noteStray records a call from another cluster for keelson status, and reports whether to log it.
+func (n *Node) noteStray() bool {
+	n.strayAt.Store(new(time.Now()))
+	now, last := time.Now().Unix(), n.strayLog.Load()
+	return now-last >= 60 && n.strayLog.CompareAndSwap(last, now)
 }
 
 // giveWay returns the error with which the node stops, and refuses later starts.

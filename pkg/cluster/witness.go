@@ -262,6 +262,12 @@ func (n *Node) CheckWitness(ctx context.Context) witness.State {
 		s.Late, s.Err = known == nil, cmp.Or(known, s.Err)
 	}
 	s.OwnDisk = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
+	if s.ID != 0 && n.set.Witness != s.Location {
+		s.Wanted = n.set.Witness
+		if problem := n.witness.problem.Load(); problem != nil {
+			s.ChangeErr = *problem
+		}
+	}
 	if s.ID == 0 && n.wantsWitness() {
 		s.Location = n.set.Witness
 		if problem := n.witness.problem.Load(); problem != nil {

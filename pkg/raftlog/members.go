@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -153,6 +154,22 @@ type membership struct {
 
 // Members returns the members as of what is applied.
 func (l *Log) Members() Members { return *l.members.now.Load() }
+
+// LastMembers returns the members as of the last entry of the Raft log. Call it before Load,
+// when Members lacks the changes that are yet to be replayed.
+func (l *Log) LastMembers() (Members, error) {
+	mem := l.node.disk.mem
+	first, _ := mem.FirstIndex() // neither call fails
+	last, _ := mem.LastIndex()
+	if last < first {
+		return l.Members(), nil
+	}
+	entries, err := mem.Entries(first, last+1, math.MaxUint64)
+	if err != nil {
+		return Members{}, err
+	}
+	return membersAfter(l.Members(), entries)
+}
 
 // AddMember makes m a member, one that votes unless it is a Learner. Its node
 // may be started once this returns.

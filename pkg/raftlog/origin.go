@@ -68,6 +68,12 @@ func (l *Log) DataID(cluster uint64) (id uint64, certain bool) {
 	return binary.BigEndian.Uint64(sum[:]), true
 }
 
+// OtherHistory reports whether origin, from a peer's request, is that of a separately founded cluster.
+func (l *Log) OtherHistory(origin string) bool {
+	own, other := founding(localNode{l}.Origin()), founding(origin)
+	return own != "" && other != "" && own != other
+}
+
 var errOtherOrigin = errors.New(`these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories: keep every data directory, and follow "Nodes that started empty" in docs/cluster.md`)
 
 // origin is what a node knows of its cluster's origin.
