@@ -14,7 +14,6 @@ func TestUndeleteDependentsOfWorkloads(t *testing.T) {
 	objects := [][4]string{
 		{"deployments/shop/web", "apps/v1", "Deployment", `"uid":"web",`},
 		{"pods/shop/driver", "v1", "Pod", `"uid":"driver",`},
-		{"replicasets/shop/web-1", "apps/v1", "ReplicaSet", owned("web-1", "web")},
 		{"ingress/shop/door", "networking.k8s.io/v1", "Ingress", owned("door", "web")},
 		{"test.io/ships/shop/argo", "test.io/v1", "Ship", owned("argo", "web")},
 		{"secrets/shop/shared", "v1", "Secret", owned("shared", "other", "web")},

@@ -12,11 +12,8 @@ import (
 // workloadData lists the kinds whose loss a controller would hide by creating new ones.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
 
-// workloads lists the built-in workloads, with the kinds that their controllers create.
-var workloads = map[string][]string{
-	"Deployment": {"ReplicaSet"}, "StatefulSet": {"Pod", "ControllerRevision"}, "DaemonSet": {"Pod", "ControllerRevision"},
-	"ReplicaSet": {"Pod"}, "ReplicationController": {"Pod"}, "CronJob": {"Job"}, "Job": {"Pod"},
-}
+// workloads lists the built-in kinds that run pods.
+var workloads = []string{"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "CronJob", "Job"}
 
 // collectOwned adds dependents, and the contents of the namespaces and definitions among them.
 func (u *undeleter) collectOwned(ctx context.Context) error {
@@ -57,13 +54,9 @@ func (u *undeleter) noteNoContents(selected []*candidate) {
 func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
-	recreates := make(map[string][]string) // by UID, the kinds of dependents that need no restoring
 	for key, c := range u.byKey {
 		namespace := u.parseKey(&c.Version).namespace
-		if !c.held {
-			recreates[c.uid] = workloads[c.resource.Kind]
-		}
-		workload := workloads[c.resource.Kind] != nil || c.resource.Kind == "Pod" && c.owner == ""
+		workload := slices.Contains(workloads, c.resource.Kind) || c.resource.Kind == "Pod" && c.owner == ""
 		if (c.custom() || workload || u.manualService(c)) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
 			roots[key], namespaces[namespace], since[c.uid] = c, true, math.MaxInt64
 		}
@@ -92,7 +85,7 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 		for _, c := range others {
 			for _, owner := range u.deletedBy(c) {
 				began, owned := since[owner]
-				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil || slices.Contains(recreates[owner], c.resource.Kind) {
+				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil {
 					continue
 				}
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
