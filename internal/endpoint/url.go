@@ -21,6 +21,9 @@ type URL struct {
 // directory and unix:///name is absolute.
 func ParseURL(s string) (URL, error) {
 	u, err := url.Parse(s)
+	if at := strings.LastIndexByte(s, '@'); at >= 0 && !strings.HasPrefix(s, "unix") {
+		s = "…" + s[at:] // errors quote s, and must not show a password or token
+	}
 	if err != nil {
 		return URL{}, fmt.Errorf("%q is not a URL: write http://host:port, https://host:port or unix:///path", s)
 	}
