@@ -31,6 +31,7 @@ func (r *Report) Judge() {
 	slices.SortStableFunc(r.Nodes, func(a, b Node) int { return cmp.Compare(a.Label(), b.Label()) })
 	if r.Datastore == Cluster {
 		r.judgeCluster()
+		r.judgeLinks()
 	} else if up := r.count(func(n *Node) bool { return n.Serving }); r.Datastore != "" && up > 0 {
 		r.Tolerates = new(up - 1)
 	}

@@ -109,6 +109,8 @@ type Node struct {
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
 	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
+
+	Unreachable []string `json:"unreachable,omitempty"` // IDs of the members that it fails to connect to
 }
 
 // Disk is the file system of a data directory.

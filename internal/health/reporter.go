@@ -123,6 +123,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	metrics, err := p.read(&self)
 	asking.Wait()
 	self.Witness = witnessOf(w)
+	if p.Members != nil {
+		self.Unreachable = p.unreachable()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -64,6 +64,7 @@ func TestStatusOfCluster(t *testing.T) {
 	settles(t, exitFailed, status, "c voter down", "no answer in time", "cannot lose another node", "keelson member remove c")
 	c.kill("c")
 	settles(t, exitOK, list, "leader up", "follower up", "voter down", "!stale")
+	settles(t, exitFailed, status+" -o json", `"unreachable"`)
 	settles(t, exitFailed, "member remove b"+c.at("a"), "would have no majority: first start or remove c", "nothing was changed")
 	settles(t, exitFailed, "member leave"+c.at("a"), "would have no majority")
 	page.shows("keelson member remove c", true)

@@ -268,13 +268,14 @@ func keepsMajority(r *health.Report, id string) error {
 		return errors.New("the last voting node cannot be removed; to retire the cluster, stop it")
 	}
 	failed := slices.DeleteFunc(slices.Clone(rest), func(n health.Node) bool { return n.Serving || n.State == health.Unknown })
-	if len(rest)-len(failed) > len(rest)/2 {
+	if failed = append(failed, health.Disconnected(rest)...); len(rest)-len(failed) > len(rest)/2 {
 		return nil
 	}
-	return transient{
-		error:   fmt.Errorf("without %s, the cluster would have no majority: first start or remove %s", printable.Line(r.Node(id).Label()), labels(failed)),
-		patient: !slices.ContainsFunc(failed, func(n health.Node) bool { return n.State == health.Down }), // they are catching up
+	next, patient := "keelson status shows what is wrong with "+labels(failed), true // they may be catching up
+	if down := slices.DeleteFunc(failed, func(n health.Node) bool { return n.State != health.Down }); len(down) > 0 {
+		next, patient = "first start or remove "+labels(down), false
 	}
+	return transient{fmt.Errorf("without %s, the cluster would have no majority: %s", printable.Line(r.Node(id).Label()), next), patient}
 }
 
 // send requests the removal once.

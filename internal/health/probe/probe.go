@@ -92,7 +92,8 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 			r.Problems = append(r.Problems, health.Problem{Code: "no-leader", Text: a.err.Error(), Next: "Start the nodes that are down, or the database."})
 		case a.err != nil:
 			r.Problems = append(r.Problems, health.Problem{
-				Code: "endpoint", Text: a.err.Error(), Next: "If that server is stopped, start it. Otherwise correct --endpoints or the TLS flags.",
+				Code: "endpoint", Text: a.err.Error(),
+				Next: "If that server is stopped, start it. If it is waiting to join a cluster, its log says why. Otherwise correct --endpoints or the TLS flags.",
 			})
 		case a.report.ClusterID != r.ClusterID:
 			r.Problems = append(r.Problems, health.Problem{
