@@ -176,8 +176,8 @@ func (c *comparison) losesWrites(h *hostState) bool {
 
 // checkUnreadable refuses best while a host that answers with an error may have newer data.
 // Without evidence that writes are missing, only an error that passes by itself does so: a
-// standby with a wrong certificate must not prevent every start. But no store is created until
-// every host has been read, and a host that is down gets a warning while best's store is empty.
+// standby with a wrong certificate must not prevent every start. A host that is down gets a
+// warning if best is empty: this is either the first start, or the data is on that host.
 func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refusal error) {
 	for _, h := range states {
 		if h.err == nil || !h.alive && best.head.Position > 0 {
@@ -190,11 +190,7 @@ func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refu
 			err = fmt.Errorf("%s: correct that error, or stop the host or remove it from the URL to give up any newer writes", doubt)
 			refusal = err
 		}
-		if best.head.Epoch == 0 {
-			err = fmt.Errorf("database host %s has no keelson data, and %s, which may have it, cannot be read (%s): "+
-				"bring %[2]s back, or remove it from the URL to start with an empty store", best.host, h.host, h.err.Error())
-			refusal = err
-		} else if !h.alive {
+		if !h.alive {
 			err = fmt.Errorf("database host %s has no data, and %s does not answer (%s): unless this is a new cluster, stop keelson until %[2]s is back",
 				best.host, h.host, h.err.Error())
 		}

@@ -26,22 +26,19 @@ func (p onlyA) Probe(_ context.Context, host string) (*Probe, error) {
 	return &Probe{Querier: p.Querier, Close: func() {}}, nil
 }
 
-// TestEmptyHost: no store is created while a host that may have the data is down.
+// TestEmptyHost: a start without data warns, once, of a host that is down and may have it.
 func TestEmptyHost(t *testing.T) {
 	for want, a := range []Querier{&fakeHost{log: "x"}, emptyHost{}} {
 		synctest.Test(t, func(t *testing.T) {
 			logger, hook := logrustest.NewNullLogger()
 			s := &Selector{Prober: onlyA{a}, Errors: fakeErrors{}, Timeout: testTimeout, logger: logrus.NewEntry(logger)}
 			for range 2 {
-				if host, err := s.Select(t.Context(), []string{"a", "b"}); (err != nil) != (want == 1) {
+				if host, err := s.Select(t.Context(), []string{"a", "b"}); host != "a" {
 					t.Fatalf("got %q, %v", host, err)
 				}
 			}
 			if got := len(hook.AllEntries()); got != want {
 				t.Errorf("%d warnings, want %d", got, want)
-			}
-			if host, err := s.Select(t.Context(), []string{"a"}); host != "a" {
-				t.Errorf("without b: %q, %v", host, err)
 			}
 		})
 	}
