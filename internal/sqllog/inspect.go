@@ -36,6 +36,9 @@ type CheckOptions struct {
 
 // Check looks for damage, and closes in.
 func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report, error) {
+	if counters, err := in.Counters(ctx); err == nil && counters.Guard&Retired != 0 { // sharedlog.Check reports err
+		return nil, errors.Join(ErrRetiredSource, in.Close())
+	}
 	c := check.New(opt.Driver, opt.Progress)
 	var alter string
 	err := in.q.QueryRow(ctx, in.log.SQL.Unsafe).Scan(&alter)

@@ -89,6 +89,9 @@ func TestHandedBackData(t *testing.T) {
 		if !errors.Is(err, sqllog.ErrRetiredSource) {
 			t.Errorf("reading the stale data: %v", err)
 		}
+		if _, err := place.Check(t.Context(), nil); !errors.Is(err, sqllog.ErrRetiredSource) {
+			t.Errorf("checking the stale data: %v", err)
+		}
 		s.exec("UPDATE kine SET name = 'later' WHERE name = 'a'")
 		s.exec("DROP TABLE " + state)
 		check(t, s.handBack(Export{Force: true}))
