@@ -3,6 +3,7 @@ package sqllog_test
 import (
 	"context"
 	"errors"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -185,17 +186,18 @@ func TestDeadInstanceOfAnotherRole(t *testing.T) {
 	})
 }
 
-// TestEmptyTLSParameter: an unset variable in a URL does not allow plaintext.
+// TestEmptyTLSParameter: an unset variable in a URL does not allow plaintext silently.
 func TestEmptyTLSParameter(t *testing.T) {
-	for url, ok := range map[string]bool{
-		"postgres://h/d?sslmode=": false, "mysql://h/d?ssl-ca=": false, "mysql://h/d?ssl-mode=": false, "mysql://h/d?ssl-ca=&ssl-mode=VERIFY_IDENTITY": true,
-	} {
-		place := postgres.Driver{}.Place
-		if mysql.Is(url) {
-			place = mysql.Driver{}.Place
+	eachDatabase(t, func(t *testing.T, d database) {
+		for _, param := range pick(d, []string{"sslmode"}, []string{"ssl-ca", "ssl-mode"}) {
+			at, err := url.Parse(d.url(d.name))
+			must(t, err)
+			query := at.Query()
+			query.Set(param, "")
+			at.RawQuery = query.Encode()
+			if _, warnings := openWatched(t, d, at.String()); len(warnings(param+" is empty")) != 1 {
+				t.Errorf("no warning about %s", param)
+			}
 		}
-		if _, err := place(url, ""); (err == nil) != ok {
-			t.Errorf("%s: %v", url, err)
-		}
-	}
+	})
 }

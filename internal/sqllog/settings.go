@@ -119,3 +119,8 @@ func PowerCutWarning(setting string) string {
 func UnsafeTables(alter string) string {
 	return "a crash or a failover would lose the rows of some of keelson's tables: run " + alter
 }
+
+// EmptyTLSWarning is for a URL parameter without a value, which is probably an unset variable.
+func EmptyTLSWarning(param string) string {
+	return "the URL's " + param + " is empty, so the connection to the database may be unencrypted: give it a value, or remove it"
+}

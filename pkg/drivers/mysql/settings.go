@@ -207,6 +207,9 @@ func (p *preparedConn) readSettings(ctx context.Context) (found sqllog.Findings,
 	if p.maxPacket < minPacket && p.connector.opened.Load() { // Open refuses it
 		found.Warnings = append(found.Warnings, "large writes will fail: "+smallPacket(p.maxPacket))
 	}
+	if t := p.connector.set.tls; t.empty != "" && t.mode == tlsPreferred {
+		found.Warnings = append(found.Warnings, sqllog.EmptyTLSWarning(t.empty))
+	}
 	found.Warnings = append(found.Warnings, risks(has)...)
 	return found, nil
 }

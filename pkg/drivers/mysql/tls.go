@@ -27,14 +27,14 @@ var goModes = map[string]string{
 type tlsSettings struct {
 	mode, ca, cert, key string
 
-	namesCA bool // the URL has ssl-ca, perhaps empty
+	empty string // a parameter that has no value
 }
 
 // require sets the mode, unless a stricter one is set.
 func (t *tlsSettings) require(mode string) error {
 	order := []string{"", tlsDisabled, tlsPreferred, tlsRequired, tlsVerifyCA, tlsVerifyIdentity}
 	i := slices.Index(order, mode)
-	if i <= 0 {
+	if i < 0 {
 		return errors.New("ssl-mode: use DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
 	}
 	t.mode = order[max(i, slices.Index(order, t.mode))]
@@ -43,9 +43,6 @@ func (t *tlsSettings) require(mode string) error {
 
 func (t *tlsSettings) check() error {
 	if t.mode == "" {
-		if t.namesCA && t.ca == "" { // probably an unset variable, which must not allow plaintext
-			return errors.New("ssl-ca is empty: name the CA's file, or set ssl-mode")
-		}
 		t.mode = tlsPreferred
 		if t.ca != "" { // a user who names a CA wants the server to be verified
 			t.mode = tlsVerifyIdentity

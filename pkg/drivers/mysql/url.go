@@ -221,7 +221,11 @@ func (s *settings) readParams(text string) error {
 
 // readParam reads one parameter. If a security setting is given twice, the stricter value wins.
 func (s *settings) readParam(name, value string) (err error) {
-	switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
+	option := strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	if value == "" && (option == "ssl-mode" || option == "ssl-ca") {
+		s.tls.empty = option
+	}
+	switch option {
 	case "ssl-mode":
 		return s.tls.require(strings.ToUpper(strings.ReplaceAll(value, "-", "_")))
 	case "tls": // as in Go's driver
@@ -231,7 +235,7 @@ func (s *settings) readParam(name, value string) (err error) {
 		}
 		return s.tls.require(mode)
 	case "ssl-ca":
-		s.tls.ca, s.tls.namesCA = cmp.Or(value, s.tls.ca), true
+		s.tls.ca = cmp.Or(value, s.tls.ca)
 	case "ssl-cert":
 		s.tls.cert = value
 	case "ssl-key":

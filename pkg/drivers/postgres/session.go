@@ -138,6 +138,9 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	advice := func(name, value string) string {
 		return s.advice(name, value) + "; then restart keelson and any connection pooler"
 	}
+	if mode, ok := s.url.Params["sslmode"]; ok && mode == "" {
+		found.Warnings = append(found.Warnings, sqllog.EmptyTLSWarning("sslmode"))
+	}
 	if has["synchronous_commit"] == "off" {
 		found.Refusal = s.notDurable()
 	}

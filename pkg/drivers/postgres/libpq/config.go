@@ -114,9 +114,6 @@ func (u *URL) settings() (settings, error) {
 	if strings.HasPrefix(os.Getenv("PGREQUIRESSL"), "1") { // the predecessor of PGSSLMODE
 		s["sslmode"] = cmp.Or(s["sslmode"], os.Getenv("PGSSLMODE"), "require")
 	}
-	if _, ok := u.Params["sslmode"]; ok && s["sslmode"] == "" { // probably an unset variable, which must not allow plaintext
-		return nil, errors.New("sslmode is empty: use verify-full, or another mode")
-	}
 	return s, s.check()
 }
 
