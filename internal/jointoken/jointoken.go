@@ -21,6 +21,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -41,6 +42,11 @@ const (
 
 // New returns a token with 260 random bits.
 func New() string { return rand.Text() + rand.Text() }
+
+var generated = regexp.MustCompile(`\b[A-Z2-7]{52}\b`)
+
+// Mask hides in text whatever looks like a result of New.
+func Mask(text string) string { return generated.ReplaceAllString(text, "<a token>") }
 
 // Parse returns the tokens in a file, one on each line. It ignores a byte order mark, blank
 // lines, comments and surrounding spaces. Errors never quote the file.

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/jointoken"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -48,7 +49,7 @@ func report(err error, stderr io.Writer) int {
 	case err == nil:
 		return exitOK
 	case errors.Is(err, config.ErrUsage):
-		for line := range strings.Lines(err.Error()) {
+		for line := range strings.Lines(jointoken.Mask(err.Error())) { // usage errors quote arguments
 			fmt.Fprintln(stderr, "keelson:", strings.TrimRight(line, "\n"))
 		}
 		return exitUsage
