@@ -125,6 +125,11 @@ func (r *Report) judgeFormation() {
 		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
 			"Start the missing nodes, or see their logs. A node that was removed, also by --force-new-cluster, needs an empty data directory. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
+	voters := r.count((*Node).Votes)
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d. Raise it, or nodes that lose their disks can start a second cluster.",
+			plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize))
+	}
 }
 
 // split reports whether another node has a different history than n, as after an empty start of a majority.

@@ -31,6 +31,7 @@ func TestJudge(t *testing.T) {
 		verdict, text string
 	}{
 		{func(_, _ *Node) {}, OK, "can lose 1 node"},
+		{func(a, _ *Node) { a.ClusterSize = 2 }, OK, "has --cluster-size=2. Raise it"},
 		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},
 		{func(a, _ *Node) { a.Serving = false }, Unhealthy, "cannot lose another node"},
 		{func(a, _ *Node) { a.Complete = false }, Unknown, "Upgrade it"},
