@@ -7,9 +7,11 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 
@@ -48,6 +50,9 @@ func (o Object) Removed() (minor int) {
 // StoredAsYAML reports whether the value was YAML, which kube-apiserver reads only for built-in kinds.
 func (o Object) StoredAsYAML() bool { return o.yaml }
 
+// StoredAsProtobuf reports whether the value was protobuf, which kube-apiserver reads only for built-in kinds.
+func (o Object) StoredAsProtobuf() bool { return o.storedAs != "" }
+
 // StoredAsCBOR reports whether the value was CBOR.
 func (o Object) StoredAsCBOR() bool { return o.cbor }
 
@@ -60,7 +65,7 @@ func (o Object) StoredCompressed() bool { return o.compressed }
 func (o Object) CheckTypes() error {
 	var path string
 	if at, known := table().Kinds[o.StoredAs()]; known {
-		path = o.mistyped(at, o.Fields)
+		path = cmp.Or(o.mistyped(at, o.Fields), o.mistypedAnnotation())
 	} else if known, _ := o.BuiltIn(); known {
 		path = o.mistypedExtension()
 	}
@@ -68,6 +73,24 @@ func (o Object) CheckTypes() error {
 		return fmt.Errorf("the field %s has the wrong type or an invalid value", strings.TrimPrefix(path, "."))
 	}
 	return nil
+}
+
+// mistypedAnnotation returns the path of an annotation that kube-apiserver fails to convert to a number, or "".
+func (o Object) mistypedAnnotation() string {
+	var name string
+	switch o.StoredAs() {
+	case "apps/v1 DaemonSet":
+		name = "deprecated.daemonset.template.generation"
+	case "apps/v1 Deployment":
+		name = "deprecated.deployment.rollback.to"
+	default:
+		return ""
+	}
+	text, set := nested.Map(o.Fields, "metadata", "annotations")[name].(string)
+	if _, err := strconv.ParseInt(text, 10, 64); err == nil || !set || text == "" && o.Kind() == "Deployment" {
+		return ""
+	}
+	return "metadata.annotations[" + name + "]"
 }
 
 // mistyped returns the path of the first field with a wrong type, or "".

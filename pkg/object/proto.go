@@ -39,15 +39,17 @@ func decodeProtobuf(value []byte, short bool) (Object, error) {
 	var raw []byte
 	err := eachField(value[len(magic):], func(w wire) error {
 		if w.number <= 4 && w.typ != protowire.BytesType { // 3 and 4 are the content's encoding and type
-			return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
+			return w.wrongType()
 		}
 		switch w.number {
 		case 1:
 			return eachField(w.bytes, func(w wire) error {
-				switch w.number {
-				case 1:
+				switch {
+				case w.number <= 2 && w.typ != protowire.BytesType:
+					return w.wrongType()
+				case w.number == 1:
 					apiVersion = string(w.bytes)
-				case 2:
+				case w.number == 2:
 					kind = string(w.bytes)
 				}
 				return nil
@@ -87,6 +89,10 @@ type wire struct {
 	bytes  []byte // part of the value
 }
 
+func (w wire) wrongType() error {
+	return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
+}
+
 func eachField(data []byte, do func(wire) error) error {
 	for len(data) > 0 {
 		number, typ, n := protowire.ConsumeTag(data)
@@ -106,6 +112,8 @@ func eachField(data []byte, do func(wire) error) error {
 			w.varint = uint64(fixed)
 		case protowire.Fixed64Type:
 			w.varint, n = protowire.ConsumeFixed64(data)
+		case protowire.StartGroupType: // kube-apiserver skips it in an unknown field
+			n = protowire.ConsumeFieldValue(number, typ, data)
 		default:
 			return fmt.Errorf("field %d has the type %d", number, typ)
 		}
@@ -187,6 +195,9 @@ func (d *decoder) message(at int, data []byte, into map[string]any) (zero bool, 
 
 // field adds a field that is there to the object around it.
 func (d *decoder) field(f *schema.Field, w wire, into map[string]any) (zero bool, err error) {
+	if (f.Shape == schema.Map || f.Name == "") && w.typ != protowire.BytesType {
+		return false, w.wrongType()
+	}
 	switch f.Shape {
 	case schema.List:
 		list, _ := into[f.Name].([]any)
@@ -242,7 +253,9 @@ func (d *decoder) entry(f *schema.Field, w wire, into map[string]any) error {
 	err := eachField(w.bytes, func(w wire) error {
 		switch w.number {
 		case 1:
-			key = string(w.bytes)
+			if key = string(w.bytes); w.typ != protowire.BytesType {
+				return w.wrongType()
+			}
 		case 2:
 			value = w
 		}
@@ -347,7 +360,7 @@ func ownForm(typ schema.Type, data []byte) (value any, zero bool, err error) {
 		switch {
 		case int(w.number) > len(types): // an unknown field
 		case w.typ != types[w.number-1]:
-			return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
+			return w.wrongType()
 		case w.typ == protowire.BytesType:
 			last = w.bytes
 			if typ == schema.Strings {
@@ -385,8 +398,11 @@ func ownForm(typ schema.Type, data []byte) (value any, zero bool, err error) {
 	case schema.Duration:
 		return time.Duration(numbers[1]).String(), numbers[1] == 0, nil
 	case schema.Quantity:
-		if len(last) == 0 {
+		if last == nil {
 			return "0", true, nil
+		}
+		if len(last) == 0 || len(bytes.TrimSpace(last)) < len(last) { // only JSON may have padding
+			return nil, false, errors.New("an empty or padded quantity")
 		}
 		return quantity(string(last)), false, nil
 	case schema.IntOrString: // whether it is a string, the number, the string

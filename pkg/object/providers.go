@@ -55,7 +55,9 @@ func (k *Keys) For(r Resource) *Keys {
 func (k *Keys) rulesFor(r Resource) (rules []rule) {
 	patterns := []string{strings.TrimSuffix(r.Name+"."+r.Group, "."), "*." + r.Group, "*.*"}
 	for _, rule := range k.rules {
-		if i := slices.IndexFunc(patterns, func(p string) bool { return slices.Contains(rule.resources, p) }); i >= 0 {
+		if i := slices.IndexFunc(patterns, func(p string) bool {
+			return slices.Contains(rule.resources, p) || !strings.Contains(p, ".") && slices.Contains(rule.resources, p+".")
+		}); i >= 0 {
 			patterns, rules = patterns[i:i+1], append(rules, rule)
 		}
 	}

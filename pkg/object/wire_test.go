@@ -14,3 +14,14 @@ func TestWireTypes(t *testing.T) {
 		}
 	}
 }
+
+// TestResourceWithEmptyGroup: kube-apiserver reads "secrets." as "secrets".
+func TestResourceWithEmptyGroup(t *testing.T) {
+	keys, err := ReadKeys([]byte(`{kind: EncryptionConfiguration, resources: [{resources: [secrets.], providers: [{kms: {name: a}}]}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := keys.Accepts(Resource{Name: "secrets"}, []byte("k8s:enc:kms:v2:a:x")); err != nil {
+		t.Error(err)
+	}
+}

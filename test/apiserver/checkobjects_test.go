@@ -74,10 +74,12 @@ func (v verdicts) compareValues(t *testing.T) {
 		configMap = `{"apiVersion":"v1","kind":"ConfigMap",` + metadata
 		secret    = `{"apiVersion":"v1","kind":"Secret",` + metadata + `}`
 		right     = "0123456789abcdef"
+		named     = "\x0a\x03\x0a\x01x"
 	)
 	lists := map[string]string{
 		"configmaps": "/api/v1/configmaps", "secrets": "/api/v1/secrets", "cronjobs": "/apis/batch/v1/cronjobs",
-		"test.keelson.io": "/apis/test.keelson.io/v1/ships",
+		"test.keelson.io": "/apis/test.keelson.io/v1/ships", "resourcequotas": "/api/v1/resourcequotas",
+		"daemonsets": "/apis/apps/v1/daemonsets", "deployments": "/apis/apps/v1/deployments",
 	}
 	for _, test := range []struct {
 		name, key, value string
@@ -94,6 +96,16 @@ func (v verdicts) compareValues(t *testing.T) {
 		{"truncated", "configmaps/default/x", configMap, false},
 		{"a wrong type", "configmaps/default/x", configMap + `,"data":{"a":1}}`, false},
 		{"a wrong kind", "configmaps/default/x", secret, false},
+		{"a custom resource as protobuf", "test.keelson.io/ships/default/x", protobufValue(t, "test.keelson.io/v1", "Ship", named), false},
+		{"a number as the key of a map", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x12\x02\x08\x05"), false},
+		{"a number as a map", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x10\x05"), false},
+		{"an unknown protobuf group", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x7b\x7c"), true},
+		{"an empty quantity", "resourcequotas/default/x", protobufValue(t, "v1", "ResourceQuota", named+"\x12\x09\x0a\x07\x0a\x01a\x12\x02\x0a\x00"), false},
+		{"a padded quantity", "resourcequotas/default/x", protobufValue(t, "v1", "ResourceQuota", named+"\x12\x0b\x0a\x09\x0a\x01a\x12\x04\x0a\x021 "), false},
+		{"text as a generation", "daemonsets/default/x",
+			`{"apiVersion":"apps/v1","kind":"DaemonSet","metadata":{"name":"x","annotations":{"deprecated.daemonset.template.generation":"q"}}}`, false},
+		{"text as a rollback revision", "deployments/default/x",
+			`{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"x","annotations":{"deprecated.deployment.rollback.to":"q"}}}`, false},
 		{"a damaged custom resource", "test.keelson.io/ships/default/x", "\xd9\xd9\xf7\xa3", false},
 		{"encrypted", "secrets/default/x", seal(t, rotatedKey, right, "secrets/default/x", secret), true},
 		{"a replaced key", "secrets/default/x", seal(t, rotatedKey, "fedcba9876543210", "secrets/default/x", secret), false},

@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -121,9 +122,18 @@ func (c *objectChecker) add(e *entry) {
 		countKey(c.unchecked, "they are encrypted by a KMS, or by another API server", e.key)
 	case errors.Is(e.err, object.ErrUnsupported), errors.Is(e.err, object.ErrNotObject) && !served:
 		countKey(c.unchecked, "keelson does not know their format", e.key)
+	case errors.Is(e.err, object.ErrNotObject) && e.resource.Kind != "" && c.untyped(e):
+		countKey(c.unchecked, "they lack a kind or apiVersion, which kube-apiserver may infer; list the resource with kubectl get", e.key)
 	default:
 		c.found(kindObject, e, "it cannot be decoded: %s", e.err)
 	}
+}
+
+// untyped reports whether a value that is no object is empty or a JSON object.
+func (c *objectChecker) untyped(e *entry) bool {
+	plain, err := c.all.keys.Decrypt(e.key, e.Value)
+	var fields map[string]any
+	return err == nil && (len(plain) == 0 || json.Unmarshal(plain, &fields) == nil && fields != nil)
 }
 
 func (c *objectChecker) found(kind check.Kind, e *entry, format string, args ...any) {
@@ -193,6 +203,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
 	case versions != nil && o.StoredAsYAML():
 		c.found(kindObject, e, "it is stored as YAML, which kube-apiserver cannot read for a custom resource")
+	case versions != nil && o.StoredAsProtobuf():
+		c.found(kindObject, e, "it is stored as protobuf, which kube-apiserver cannot read for a custom resource")
 	case versions != nil && o.Name() == "": // without metadata, kube-apiserver panics
 		c.found(kindObject, e, "it has no metadata.name")
 	case versions != nil:
