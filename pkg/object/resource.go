@@ -63,10 +63,13 @@ func FindResource(name string, custom ...Resource) (Resource, bool) {
 		if !slices.Contains(called, short) {
 			continue
 		}
-		if !grouped || group == r.Group {
+		inGroup := func(group string) bool { // both groups of events share their keys
+			return group == r.Group || group == "events.k8s.io" && r.Prefix == "events"
+		}
+		if !grouped || inGroup(group) {
 			return r, true
 		}
-		if version, group, versioned := strings.Cut(group, "."); versioned && group == r.Group && versionName.MatchString(version) {
+		if version, group, versioned := strings.Cut(group, "."); versioned && inGroup(group) && versionName.MatchString(version) {
 			return r, true
 		}
 	}

@@ -157,7 +157,7 @@ func (c *cluster) populate(t *testing.T) {
 		c.kubectl(t, "", append([]string{"-n", "shop", "patch", "--type=merge"}, args...)...)
 	}
 	patch("sa/default", "-p", `{"metadata":{"annotations":{"role":"reader"}}}`)
-	patch("ship/argo", "--subresource=status", "-p", `{"status":{"berth":"A7"}}`)
+	patch("ship/argo", "--subresource=status", "--type=json", "-p", `[{"op":"add","path":"/status","value":{"berth":"A7","pilot":null}}]`)
 	for owner, dependents := range map[string][]string{"deploy/web": {"secret/password", "cm/empty"}, "ship/argo": {"ship/boat", "svc/fixed"}} {
 		ref := strings.Fields(c.kubectl(t, "", "-n", "shop", "get", owner, "-o", "jsonpath={.apiVersion} {.kind} {.metadata.name} {.metadata.uid}"))
 		patch(append(dependents, "-p", fmt.Sprintf(`{"metadata":{"ownerReferences":[{"apiVersion":%q,"kind":%q,"name":%q,"uid":%q,"controller":true}]}}`, ref[0], ref[1], ref[2], ref[3]))...)

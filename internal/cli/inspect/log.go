@@ -248,8 +248,13 @@ func (o *objectReader) changeOf(e *entry) (c change.Change) {
 	}
 	if o.masks(e.key, now) || beforeErr == nil && o.masks(e.key, before) {
 		now.Mask()
-		for i := range c.Fields {
-			c.Fields[i].Before, c.Fields[i].After = maskedValue(c.Fields[i].Before), maskedValue(c.Fields[i].After)
+		before.Mask()
+		harmless := change.Compare(before.Fields, now.Fields)
+		for i, f := range c.Fields {
+			c.Fields[i].Before, c.Fields[i].After = maskedValue(f.Before), maskedValue(f.After)
+			if at := slices.IndexFunc(harmless, func(h change.Field) bool { return h.Path == f.Path }); at >= 0 {
+				c.Fields[i] = harmless[at]
+			}
 		}
 	}
 	e.object = now

@@ -55,6 +55,7 @@ const (
 	deletedEarlier = "deleted before their namespace or definition"
 	interruptedRun = "unfinished; a CronJob creates only its next scheduled run"
 	beforeSince    = "deleted before --since"
+	otherLabels    = "deleted with their owners, but do not match the label selector"
 	existsAgain    = "exist again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
 )
@@ -137,10 +138,12 @@ type undeleter struct {
 
 	candidates  []*candidate
 	byKey       map[string]*candidate
+	owners      map[string]*candidate    // by UID, those whose dependents were collected
 	definitions map[string]object.Object // by key
 	current     *entry                   // the object whose manifest is being made
 	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
 	noContents  bool
+	pastVersion bool // --revision or --at is set
 	since       time.Time
 
 	skipped    map[string]map[string][]string // names, by reason and kind
@@ -187,7 +190,12 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	case e.err != nil:
 		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", escape(e.title()), e.err))
 		return object.Object{}
-	case !u.labels.matches(e.object), e.resource.Name == "" && e.object.Name() == "": // the API server's own records have no name
+	case !u.labels.matches(e.object):
+		if slices.ContainsFunc(u.deletedBy(c), func(uid string) bool { return u.owners[uid] != nil }) {
+			u.skip(otherLabels, e)
+		}
+		return object.Object{}
+	case e.resource.Name == "" && e.object.Name() == "": // the API server's own records have no name
 		return object.Object{}
 	}
 	unknown, notes := e.object.DropUnknown(), len(u.notes)
@@ -298,7 +306,7 @@ func blockMasked(secret object.Object) {
 }
 
 // printed counts the manifests, and those that kubectl cannot restore completely.
-type printed struct{ objects, secrets, definitions, ownerless, statusless int }
+type printed struct{ objects, secrets, definitions, ownerless, statusless, immutable int }
 
 func (u *undeleter) count(sum *printed, made object.Object) {
 	sum.objects++
@@ -313,6 +321,8 @@ func (u *undeleter) count(sum *printed, made object.Object) {
 		}
 	case "Secret":
 		sum.secrets++
+	case "Job", "Pod":
+		sum.immutable++
 	case "CustomResourceDefinition":
 		if _, used := u.definitions[u.current.key]; used {
 			sum.definitions++
@@ -333,6 +343,10 @@ func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
 	}
 	if sum.statusless > 0 {
 		cli.Warnf(cmd, "%d custom resources are printed without their status; to restore it, use --apply instead of kubectl", sum.statusless)
+	}
+	if sum.immutable > 0 && u.pastVersion {
+		cli.Warnf(cmd, "kubectl replace refuses Jobs and pods, whose specs are immutable; "+
+			"to go back to this version, delete the Job or pod and use kubectl create, which runs it again")
 	}
 	if sum.definitions > 0 {
 		cli.Warnf(cmd, "an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again")

@@ -1,19 +1,18 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // workloadData lists the kinds whose loss a controller would hide by creating new ones.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
-
-// workloads lists the built-in kinds that run pods.
-var workloads = []string{"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "CronJob", "Job"}
 
 // collectOwned adds dependents, and the contents of the namespaces and definitions among them.
 func (u *undeleter) collectOwned(ctx context.Context) error {
@@ -48,17 +47,16 @@ func (u *undeleter) noteNoContents(selected []*candidate) {
 	}
 }
 
-// collectDependents adds the objects that were deleted with custom resources, workloads and
-// Services, or are about to be. Their controllers would replace them with empty volumes, new
-// passwords or another version. A namespace already comes with these objects.
+// collectDependents adds the objects that were deleted with the candidates, or are about to be.
+// Controllers would replace them with empty volumes, new passwords or another version, or not
+// at all. The objects in a namespace can only own others in it, and it already comes with these.
 func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
 	for key, c := range u.byKey {
-		namespace := u.parseKey(&c.Version).namespace
-		workload := slices.Contains(workloads, c.resource.Kind) || c.resource.Kind == "Pod" && c.owner == ""
-		if (c.custom() || workload || u.manualService(c)) && c.uid != "" && !c.earlier && u.byKey[u.prefix+"namespaces/"+namespace] == nil && u.labels.matches(u.peek(&c.Version).object) {
-			roots[key], namespaces[namespace], since[c.uid] = c, true, math.MaxInt64
+		if c.uid != "" && !c.earlier && (u.noContents || u.namespaceUID(c) == "") && u.labels.matches(u.peek(&c.Version).object) {
+			roots[key], namespaces[u.parseKey(&c.Version).namespace], since[c.uid] = c, true, math.MaxInt64
+			u.owners[c.uid] = c
 		}
 	}
 	if len(roots) == 0 {
@@ -77,7 +75,8 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 	}
 	s.Match = func(key []byte) bool {
 		e := u.parseKey(&past.Version{Key: key})
-		return e.resource.Name != "" && !noisy(e.resource) && u.byKey[e.key] == nil && (namespaces[""] || namespaces[e.namespace])
+		ignored := e.resource.Name == "" || e.resource.Kind == "Event" // by the garbage collector
+		return !ignored && u.byKey[e.key] == nil && (namespaces[""] || namespaces[e.namespace])
 	}
 	others, deleted, err := u.possibleDependents(ctx, s)
 	for found := true; found; { // dependents have dependents
@@ -85,18 +84,19 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 		for _, c := range others {
 			for _, owner := range u.deletedBy(c) {
 				began, owned := since[owner]
-				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil {
+				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil || owner == u.namespaceUID(c) {
 					continue
 				}
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
 				since[c.uid], found = began, true
+				u.owners[c.uid], c.tooOld = c, u.owners[owner].tooOld
 				if c.owner != "" {
 					c.owner = owner
 				}
 			}
 		}
 	}
-	u.collectUnreadable(others, func(c, root *candidate) bool { return deleted[c] >= since[root.uid] }, roots)
+	u.collectUnreadable(others, deleted, roots, since)
 	return err
 }
 
@@ -109,7 +109,7 @@ func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([
 	err := u.Live(ctx, s, 0, func(v *past.Version) error {
 		if !u.live {
 			deleted[others.add(v)] = math.MaxInt64
-		} else if len(nested.List(u.peek(v).object.Fields, "metadata", "ownerReferences")) > 0 {
+		} else if o := u.peek(v).object; len(nested.List(o.Fields, "metadata", "ownerReferences")) > 0 || tokenAccount(o) != "" {
 			c := remaining.add(v)
 			c.doomed, deleted[c] = true, math.MaxInt64-1 // matches only an owner that was written again
 		}
@@ -127,24 +127,29 @@ func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([
 
 // collectUnreadable handles objects whose owners are unknown, such as encrypted Secrets. If a
 // custom resource may have owned one, it is added, so that it fails and holds the resource back.
-// Workloads rarely own one and never replace it, so they only get a warning.
-func (u *undeleter) collectUnreadable(others []*candidate, deletedAfter func(c, root *candidate) bool, roots map[string]*candidate) {
+// Built-in kinds rarely own one and never replace it, so they only get a warning.
+func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidate]int64, roots map[string]*candidate, since map[string]int64) {
+	type scope struct {
+		namespace string
+		custom    bool
+	}
+	first := make(map[scope]int64) // where the earliest deletion of a root began
+	for _, root := range roots {
+		s := scope{u.parseKey(&root.Version).namespace, root.custom()}
+		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
+	}
 	var names []string
 	for _, c := range others {
-		if c.uid != "" || !slices.Contains(workloadData, c.resource.Kind) {
+		if c.uid != "" {
 			continue
 		}
-		e, suspect, needed := u.peek(&c.Version), false, false
-		for _, root := range roots {
-			namespace := u.parseKey(&root.Version).namespace
-			if e.err != nil && (namespace == "" || namespace == e.namespace) && deletedAfter(c, root) {
-				suspect, needed = true, needed || root.custom()
-			}
-		}
-		if suspect {
+		e := u.peek(&c.Version)
+		follows := func(s scope) bool { return e.err != nil && first[s] != 0 && deleted[c] >= first[s] }
+		custom := follows(scope{"", true}) || follows(scope{e.namespace, true})
+		if custom || follows(scope{"", false}) || follows(scope{e.namespace, false}) {
 			names = append(names, fullTitle(e))
 		}
-		if needed {
+		if custom && slices.Contains(workloadData, c.resource.Kind) {
 			u.byKey[e.key], u.candidates = c, append(u.candidates, c)
 		}
 	}
@@ -155,20 +160,34 @@ func (u *undeleter) collectUnreadable(others []*candidate, deletedAfter func(c, 
 }
 
 // deletedBy returns the UIDs of the objects whose deletion also deletes c. The API server deletes
-// Endpoints with their Service, without an owner reference.
+// Endpoints with their Service, and a controller tokens with their account, without an owner reference.
 func (u *undeleter) deletedBy(c *candidate) []string {
 	if c.resource.Kind == "Endpoints" && c.owner == "" {
 		e := u.parseKey(&c.Version)
-		if service := u.byKey[u.prefix+"services/specs/"+e.namespace+"/"+e.name]; service != nil && u.manualService(service) {
+		if service := u.byKey[u.prefix+"services/specs/"+e.namespace+"/"+e.name]; service != nil {
 			return []string{service.uid}
 		}
+	}
+	if c.account != "" {
+		return append(slices.Clip(c.owners), c.account)
 	}
 	return c.owners
 }
 
-// manualService reports whether c is a Service whose endpoints no controller recreates.
-func (u *undeleter) manualService(c *candidate) bool {
-	return c.resource.Kind == "Service" && len(nested.Map(u.peek(&c.Version).object.Fields, "spec", "selector")) == 0
+// tokenAccount returns the UID of a token Secret's ServiceAccount, or "".
+func tokenAccount(o object.Object) string {
+	if !o.IsSecret() || o.Fields["type"] != "kubernetes.io/service-account-token" {
+		return ""
+	}
+	return nested.String(o.Fields, "metadata", "annotations", "kubernetes.io/service-account.uid")
+}
+
+// namespaceUID returns the UID of c's namespace if that is a candidate, or "".
+func (u *undeleter) namespaceUID(c *candidate) string {
+	if namespace := u.byKey[u.prefix+"namespaces/"+u.parseKey(&c.Version).namespace]; namespace != nil {
+		return namespace.uid
+	}
+	return ""
 }
 
 func (c *candidate) custom() bool { return c.resource.Name != "" && c.resource.Kind == "" }

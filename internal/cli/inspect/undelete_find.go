@@ -38,6 +38,7 @@ type candidate struct {
 
 	uid, owner string   // owner is the UID of the owner that it is restored with, or else of its first
 	owners     []string // all their UIDs
+	account    string   // see tokenAccount
 
 	linkedUID string // of a successor that has had as many owners
 	completed bool   // a successor of this Job has completed
@@ -69,7 +70,8 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 			u.noteNoContents(u.candidates[named:])
 		}
 	}
-	if revision == 0 {
+	if u.pastVersion = revision != 0; !u.pastVersion {
+		u.owners = make(map[string]*candidate)
 		if err := u.collectOwned(ctx); err != nil {
 			u.notef("cannot tell which objects were deleted with their owners: %s", err)
 		}
@@ -110,7 +112,7 @@ func (u *undeleter) add(v *past.Version) *candidate {
 	}
 	e := u.peek(v)
 	c := &candidate{Version: *v, resource: e.resource, held: manifest.Held(e.object), uid: nested.String(e.object.Fields, "metadata", "uid")}
-	c.Key, c.Value, c.Before = bytes.Clone(v.Key), bytes.Clone(v.Value), nil
+	c.Key, c.Value, c.Before, c.account = bytes.Clone(v.Key), bytes.Clone(v.Value), nil, tokenAccount(e.object)
 	for _, owner := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
 		c.owners = append(c.owners, nested.String(owner, "uid"))
 		c.owner = c.owners[0]

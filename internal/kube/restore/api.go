@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -152,7 +153,18 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 			patch["metadata"] = make(map[string]any)
 		}
 		nested.Map(patch, "metadata")["resourceVersion"] = nested.String(o.current, "metadata", "resourceVersion")
-		updated, err := r.write(ctx, http.MethodPatch, o.path()+subresource, patch)
+		var body any = patch
+		if status := patch["status"]; status != nil { // a merge patch would drop its nulls
+			text, err := json.Marshal([]map[string]any{
+				{"op": "replace", "path": "/metadata/resourceVersion", "value": nested.String(patch, "metadata", "resourceVersion")},
+				{"op": "add", "path": "/status", "value": status},
+			})
+			if err != nil {
+				return err
+			}
+			body = json.RawMessage(text)
+		}
+		updated, err := r.write(ctx, http.MethodPatch, o.path()+subresource, body)
 		if kube.Code(err) == http.StatusConflict {
 			var readErr error
 			if updated, readErr = r.do(ctx, http.MethodGet, o.path(), nil); readErr != nil {

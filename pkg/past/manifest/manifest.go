@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -277,9 +278,12 @@ func cleanJob(spec, metadata map[string]any) {
 		return
 	}
 	delete(spec, "selector")
-	own := []string{"controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name"}
-	remove(nested.Map(metadata, "labels"), own...)
-	remove(nested.Map(spec, "template", "metadata", "labels"), own...)
+	labels, template := nested.Map(metadata, "labels"), nested.Map(spec, "template", "metadata", "labels")
+	if reflect.DeepEqual(labels, template) { // the API server copies them to a Job that has none
+		clear(labels)
+	}
+	remove(labels, "controller-uid", "batch.kubernetes.io/controller-uid")
+	remove(template, "controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")
 }
 
 // cleanClaim unbinds a claim, unless its volume has retained the data.

@@ -58,7 +58,7 @@ func TestMake(t *testing.T) {
 		{"a pod that has ended", "Pod", "", `,"status":{"phase":"Succeeded"}`, Ended},
 		{"a job that has ended", "Job", "", `,"status":{"conditions":[{"type":"Complete","status":"True"}]}`, Ended},
 		{"a job that was at work", "Job", `,"labels":{"job-name":"x","a":"b"}`, `,"spec":{"selector":{"matchLabels":{"controller-uid":"u"}},"template":{"metadata":{"labels":{"controller-uid":"u","a":"b"}}}}`,
-			`"labels":{"a":"b"}|,"spec":{"template":{"metadata":{"labels":{"a":"b"}}}}`},
+			`"labels":{"a":"b","job-name":"x"}|,"spec":{"template":{"metadata":{"labels":{"a":"b"}}}}`},
 		{"a claim whose volume has gone", "PersistentVolumeClaim", `,"annotations":{"pv.kubernetes.io/bind-completed":"yes"}`, `,"spec":{"volumeName":"gone"}`, `|,"spec":{}`},
 		{"a claim whose volume was kept", "PersistentVolumeClaim", controlledBy("apps/v1", "StatefulSet"), `,"spec":{"volumeName":"kept"}`, `|,"spec":{"volumeName":"kept"}`},
 		{"a token", "Secret", `,"annotations":{"kubernetes.io/service-account.name":"a","kubernetes.io/service-account.uid":"u"}`, `,"type":"kubernetes.io/service-account-token","data":{"token":"x"}`,

@@ -44,6 +44,8 @@ items:
   metadata: {name: db}
   spec: {selector: {matchLabels: {app: db}}, template: {metadata: {labels: {app: db}}, spec: *pod}, volumeClaimTemplates: [{metadata: {name: data}, spec: *claim}]}
 - {apiVersion: batch/v1, kind: Job, metadata: {name: running}, spec: &job {template: {spec: {<<: *pod, restartPolicy: Never}}}}
+- {apiVersion: batch/v1, kind: Job, metadata: {name: named, labels: {job-name: mine, a: b}}, spec: {<<: *job, suspend: true}}
+- {apiVersion: batch/v1, kind: Job, metadata: {name: inherits}, spec: {suspend: true, template: {metadata: {labels: {a: b}}, spec: {<<: *pod, restartPolicy: Never}}}}
 - {apiVersion: batch/v1, kind: CronJob, metadata: {name: nightly}, spec: {schedule: "0 3 * * *", suspend: true, jobTemplate: {spec: *job}}}
 - {apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web}, spec: {maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}}
 - {apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: lock}, spec: {holderIdentity: a}}
