@@ -37,7 +37,7 @@ const (
 
 	maxTokens = 4
 
-	advice = "create one with: keelson token > token"
+	advice = "copy the token from another node, or for a new cluster create one with: keelson token > token"
 )
 
 // New returns a token with 260 random bits.

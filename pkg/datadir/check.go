@@ -61,6 +61,7 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 		c.Found(KindFile, nodefile.Name, "a restore into this directory was interrupted")
 		return &c.Report, nil
 	}
+	defer c.distrustCounts()
 	in, err := sqlite.Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
 		c.Damaged(KindFile, sqlite.FileName, err)
@@ -84,6 +85,15 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 		}
 	}
 	return &c.Report, err
+}
+
+// distrustCounts warns against comparing nodes by numbers that omit what could not be read.
+func (c *checker) distrustCounts() {
+	if c.node && slices.ContainsFunc(c.Findings, func(f check.Finding) bool {
+		return f.Kind == KindFile || f.Kind == check.KindRead || f.Kind == check.KindHeader || f.Kind == check.KindMissing
+	}) {
+		c.Note("the counts and the revision may be too low because of the damage: do not compare them with another node's")
+	}
 }
 
 // checker checks a data directory.
@@ -173,6 +183,8 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 		if err != nil {
 			return 0, err
 		}
+	} else if errors.Is(in.CheckWAL(), eventlog.ErrCorrupt) {
+		c.Note("%s-wal is incomplete, as after a power cut: the counts and the revision omit writes that a start takes from the Raft log", sqlite.FileName)
 	}
 	if err := in.CheckVacuum(); errors.Is(err, sqlite.ErrForeign) { // Integrity reports other errors
 		c.Damaged(KindFile, sqlite.FileName, err)

@@ -10,7 +10,7 @@ import (
 )
 
 // CheckDatabaseWAL returns an eventlog.ErrCorrupt if SQLite's WAL in the data directory of a
-// node is damaged before the point from which the Raft log could replace it. It changes nothing.
+// node is damaged and the Raft log cannot replace what follows the damage. It changes nothing.
 //
 // Call it before the database is opened. SQLite takes damage for the end of the WAL, and its
 // first checkpoint would write old pages over the newer ones that a repair can still recover.
@@ -26,6 +26,9 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 		return nil
 	}
 	log, err := Inspect(dir)
+	if errors.Is(err, eventlog.ErrCorrupt) {
+		return fmt.Errorf("%w; the Raft log cannot replace what follows the damage: %w. Nothing was changed: %s", damage, err, joinAgain)
+	}
 	if err != nil || log.Durable == nil {
 		return nil // opening the Raft log reports it
 	}

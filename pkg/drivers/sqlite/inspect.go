@@ -13,7 +13,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-const selectStored = "SELECT seq, header, key, value, batch, revision FROM log WHERE seq >= ? ORDER BY seq LIMIT ?"
+// seq is another name for rowid, unless the text of the schema is damaged.
+const selectStored = "SELECT rowid, header, key, value, batch, revision FROM log WHERE rowid >= ? ORDER BY rowid LIMIT ?"
 
 // Stored is a row as it is stored, whether it is right or wrong.
 type Stored struct {
@@ -123,6 +124,10 @@ func (in *Inspector) Integrity(ctx context.Context, limit int, fn func(string)) 
 			fn("the header has no schema version")
 		}
 	}
+	// SQLite accepts any words as the type of a column.
+	if n, err := in.conn.int("SELECT count(*) FROM pragma_table_info('log') WHERE name = 'seq' AND pk = 0"); err == nil && n > 0 {
+		fn("seq is not the primary key of the table log")
+	}
 	err := in.conn.queryContext(ctx, func(r row) error {
 		text, _ := r[0].(string)
 		for line := range strings.Lines(text) {
@@ -140,7 +145,7 @@ func (in *Inspector) Integrity(ctx context.Context, limit int, fn func(string)) 
 
 // Newest returns the seq of the last row; 0 if there is none.
 func (in *Inspector) Newest() (int64, error) {
-	newest, err := in.conn.int("SELECT max(seq) FROM log")
+	newest, err := in.conn.int("SELECT max(rowid) FROM log")
 	return newest, classify(err)
 }
 
