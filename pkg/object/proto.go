@@ -93,13 +93,19 @@ func (w wire) wrongType() error {
 	return fmt.Errorf("field %d has the wrong wire type %d", w.number, w.typ)
 }
 
-func eachField(data []byte, do func(wire) error) error {
+func eachField(data []byte, do func(wire) error) error { return eachFieldAs(data, nil, do) }
+
+// eachFieldAs reads the fields from 1 on as these types, whatever their tags say.
+func eachFieldAs(data []byte, types []protowire.Type, do func(wire) error) error {
 	for len(data) > 0 {
 		number, typ, n := protowire.ConsumeTag(data)
 		if n < 0 {
 			return protowire.ParseError(n)
 		}
 		data = data[n:]
+		if int(number) <= len(types) {
+			typ = types[number-1]
+		}
 		w := wire{number: number, typ: typ}
 		switch typ {
 		case protowire.VarintType:
@@ -250,12 +256,11 @@ func (d *decoder) entry(f *schema.Field, w wire, into map[string]any) error {
 	if f.Type == schema.Int || f.Type == schema.Bool {
 		value.typ = protowire.VarintType
 	}
-	err := eachField(w.bytes, func(w wire) error {
+	// kube-apiserver ignores the wire types of the key and the value.
+	err := eachFieldAs(w.bytes, []protowire.Type{protowire.BytesType, value.typ}, func(w wire) error {
 		switch w.number {
 		case 1:
-			if key = string(w.bytes); w.typ != protowire.BytesType {
-				return w.wrongType()
-			}
+			key = string(w.bytes)
 		case 2:
 			value = w
 		}

@@ -98,6 +98,7 @@ func (v verdicts) compareValues(t *testing.T) {
 		{"a wrong kind", "configmaps/default/x", secret, false},
 		{"a custom resource as protobuf", "test.keelson.io/ships/default/x", protobufValue(t, "test.keelson.io/v1", "Ship", named), false},
 		{"a number as the key of a map", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x12\x02\x08\x05"), false},
+		{"wrong tags in a sound map", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x12\x06\x08\x01a\x10\x01b"), true},
 		{"a number as a map", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x10\x05"), false},
 		{"an unknown protobuf group", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", named+"\x7b\x7c"), true},
 		{"an empty quantity", "resourcequotas/default/x", protobufValue(t, "v1", "ResourceQuota", named+"\x12\x09\x0a\x07\x0a\x01a\x12\x02\x0a\x00"), false},
