@@ -192,6 +192,10 @@ func TestContinuousBackupTimelinesAreHistory(t *testing.T) {
 	}
 	s.expect("undelete cm/b", exitOK, "k: brief")
 	s.expect("diff --revision=3 --to-at=2026-01-02T08:30:00Z --summary", 1, "configmap/b", "!configmap/a")
+	s.expect("diff --revision=500", 2, "outside the restorable window")
+	s.expect("diff --revision=500 --from="+s.endpoint, 1, "warning", "outside the restorable window")
+	s.expect("diff --at=2026-01-01T20:00:00Z", 1, "between timelines 1 and 2", "+ k: two")
+	s.expect("diff --at=2026-01-01T10:00:00Z", 1, "!between timelines", "+ k: two")
 
 	restore("snapshot", "restore", s.location, "--revision=3")
 	s.start(3)

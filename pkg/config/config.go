@@ -130,6 +130,12 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 	}
 	c.zeroIsOff()
 	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
+	// embed would use the default, although 0 suggests "at once" or "forever".
+	for _, name := range []string{"continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention"} {
+		if c.Server.Backup.Continuous != "" && fs.Lookup(name).Value.String() == "0s" {
+			return Usagef("--%s cannot be 0: set a time, or remove the flag to use %s", name, fs.Lookup(name).DefValue)
+		}
+	}
 	c.warnSmallSizes(fs)
 	if err := c.applyEtcd(); err != nil {
 		return err

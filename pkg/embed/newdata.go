@@ -83,6 +83,7 @@ func (s *settings) restoreCommand(file string) string {
 	add("AWS_REGION", s.Backup.S3Region)
 	add("AWS_CA_BUNDLE", absolute(s.Backup.S3CAFile))
 	words = append(words, "keelson snapshot restore", shellquote.Word(file))
+	add("--backup-identity-file", absolute(s.Backup.IdentityFile))
 	dir, walDir := s.place.Directory(), ""
 	switch {
 	case dir != "":

@@ -20,3 +20,11 @@ func TestRestoreCommandOfNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreCommandNamesIdentity(t *testing.T) {
+	s := &settings{place: datadir.Place(t.TempDir())}
+	s.Backup.IdentityFile = "/etc/keelson/backup.key"
+	if command := s.restoreCommand("backup.db.age"); !strings.Contains(command, " --backup-identity-file=/etc/keelson/backup.key ") {
+		t.Error(command)
+	}
+}

@@ -120,6 +120,34 @@ func beginsBy(t continuous.Timeline, m continuous.Moment) bool {
 	return (m.Revision == 0 || first.Revision <= m.Revision) && (m.Time.IsZero() || !first.Time.After(m.Time))
 }
 
+// checkBetweenTimelines asks the backup for a state that lies between two of its timelines. The
+// joined history would silently use a neighboring state. Other sources may have the right one, so
+// with those a gap is only a warning.
+func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []source, m continuous.Moment) error {
+	for i := 1; i < len(from); i++ {
+		later, earlier := from[i-1].timeline, from[i].timeline
+		if later == nil || earlier == nil || later.backup != earlier.backup || beginsBy(later.Timeline, m) ||
+			m.Revision <= earlier.Newest.Revision && !m.Time.After(earlier.Newest.Time) {
+			continue
+		}
+		wait := waitForBackup(ctx, from[i].Address)
+		src, err := earlier.backup.Read(ctx, continuous.Query{Revision: m.Revision, At: m.Time})
+		wait.End()
+		switch {
+		case err == nil:
+			for _, warning := range src.Warnings {
+				cli.Warnf(cmd, "%s", warning)
+			}
+			return src.Close()
+		case slices.ContainsFunc(from, func(s source) bool { return s.timeline == nil || s.timeline.backup != earlier.backup }):
+			cli.Warnf(cmd, "the result is wrong unless another source has the earlier state: %s", escape(err.Error()))
+			return nil
+		}
+		return err
+	}
+	return nil
+}
+
 func waitForBackup(ctx context.Context, name string) *waiting.Wait {
 	return waiting.For(ctx, name+": the backup is large, or its storage is slow")
 }

@@ -129,6 +129,11 @@ func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *object
 		flags.window = cmp.Or(between(states[0], states[0]), onlyNewest)
 	}
 	from, err := flags.sources(ctx, cmd, environ)
+	for _, state := range states {
+		if err == nil && !m.twoLocations { // with two, each side is read up to its state
+			err = checkBetweenTimelines(ctx, cmd, from, state)
+		}
+	}
 	if err != nil {
 		return err
 	}
