@@ -50,6 +50,9 @@ func (d *DataFlags) Location(cmd *cobra.Command, environ []string) (Location, er
 	if err != nil {
 		return Location{}, config.Usagef("%s", strings.TrimPrefix(err.Error(), embed.ErrConfig.Error()+": "))
 	}
+	if directory && !typed && d.Config.Server.DataDir == "" {
+		return Location{}, config.Usagef("--data-dir is empty: name the directory")
+	}
 	if directory && !typed && (database != "" || !isDirectory(d.Config.Server.DataDir, dir)) {
 		return Location{}, config.Usagef("--data-dir names a directory, but KEELSON_DATASTORE or the configuration file selects other data: to use the directory, add --datastore=sqlite; to use the other data, leave out --data-dir")
 	}

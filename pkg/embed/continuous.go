@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,7 @@ func (c *BackupConfig) strayS3() bool {
 
 func (s *settings) resolveContinuous() (err error) {
 	c := &s.Backup
+	c.Continuous = strings.TrimSpace(c.Continuous) // with a stray space, --restore-if-empty would find no backup
 	if s.backupKeys, err = agekey.Load(c.EncryptTo, c.IdentityFile); err != nil {
 		return err
 	}
@@ -55,6 +57,8 @@ func (s *settings) resolveContinuous() (err error) {
 		return errors.New("--restore-if-empty needs --continuous-backup")
 	case c.Continuous == "":
 		return nil
+	case slices.Contains([]string{"true", "false", "on", "off", "yes", "no", "none"}, strings.ToLower(c.Continuous)):
+		return fmt.Errorf("--continuous-backup=%s: name a directory or an s3:// URL, or remove the flag; for a directory of that name, write ./%[1]s", c.Continuous)
 	case c.ContinuousInterval < 10*time.Millisecond || c.ContinuousLazyInterval < 0:
 		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
 	case c.ContinuousRetention < time.Hour:

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
@@ -35,6 +36,23 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, revi
 			cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
 		}
 	}
+}
+
+// checkUnprotected refuses to remove the users of a shared database on which servers run: they
+// would serve every key without a login at once. Data that cannot be read has no such servers.
+func checkUnprotected(ctx context.Context, cmd *cobra.Command, to cli.Location) error {
+	if to.Kind != cli.KindData || to.Directory() != "" {
+		return nil
+	}
+	defer to.StartWait(ctx).End()
+	old, err := to.Data.Source(ctx, snapshot.Aside{}, cli.QuietLogger(cmd))
+	if err != nil {
+		return nil //nolint:nilerr // see above
+	}
+	if state := old.State(); state.InUse && state.Auth.Enabled() {
+		err = fmt.Errorf("nothing was changed: servers use %s, and --without-auth would make them serve every key without a login: stop them all, and try again; a server that has crashed counts for up to 15 s", to)
+	}
+	return errors.Join(err, old.Close())
 }
 
 // warnIfMember warns if the data in dir, which is about to become a single server's, belongs to

@@ -130,6 +130,9 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 		walDir = r.data.Config.Server.Cluster.WALDir
 	}
 	refused := cmp.Or(to.CheckSink(ctx, datalog.NewSink(target, datalog.Options{})), checkWritable(walDir)) // before reading the file, which may be large
+	if refused == nil && r.force && r.withoutAuth {
+		refused = checkUnprotected(ctx, cmd, to)
+	}
 	if refused != nil && !r.dryRun {
 		return refused
 	}
