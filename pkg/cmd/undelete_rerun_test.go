@@ -46,6 +46,7 @@ func TestApplyAgainKeepsLaterChanges(t *testing.T) {
 	s.remove(job)
 	prints(t, exitOK, command, "child -n shop: not linked to configmap/owner again", "left out: 1 Job", "2 objects: 0 created")
 	prints(t, exitOK, command+" --include=finished", "migrate -n shop: created")
+	prints(t, exitOK, command+" --revision=4", "--apply does not roll back objects that exist")
 }
 
 func TestUndeleteFromWithinDeletion(t *testing.T) {

@@ -94,6 +94,8 @@ func (c *cluster) restoreClaims(t *testing.T) {
 	)
 	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"spare"},"spec":{`+spec+`,"capacity":{"storage":"1Gi"},"hostPath":{"path":"/spare"}}}
 		{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},"spec":{`+spec+`,"resources":{"requests":{"storage":"1Gi"}}}}`, "create", "-f", "-")
+	c.mustShell(t, bound+` && kubectl delete pv/spare --wait=false && kubectl patch pv/spare -p '{"metadata":{"finalizers":null}}'`+
+		" && kubectl wait --timeout=180s pvc/orders --for=jsonpath={.status.phase}=Lost && keelson undelete pv/spare --apply")
 	c.mustShell(t, bound+" && "+remove+" && keelson undelete pvc/orders | kubectl create -f -")
 	contains(t, c.mustShell(t, "keelson undelete pvc/orders --apply && "+bound+" && "+remove), "given its retained volume spare")
 	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},"spec":{`+spec+`,"resources":{"requests":{"storage":"1Gi"}}}}`, "create", "-f", "-")

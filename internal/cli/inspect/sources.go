@@ -190,7 +190,9 @@ func backupsIn(dir string) (files []string, err error) {
 		if drivers.IsDataDirFile(file) {
 			return nil, nil
 		}
-		if !isAuxiliary(file) && (etcdfile.IsFile(file) || cli.IsCompressed(file) || !e.IsDir() && withoutCompression(file) != file) {
+		// The name counts too, so that a backup without a readable header is reported and not overlooked.
+		named := !e.IsDir() && (withoutCompression(file) != file || filepath.Ext(file) == ".db")
+		if !isAuxiliary(file) && (named || etcdfile.IsFile(file) || cli.IsCompressed(file)) {
 			files = append(files, file)
 		}
 	}

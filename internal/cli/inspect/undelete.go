@@ -207,6 +207,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	if uninstalledRelease(e.object) {
 		u.Warn("is an uninstalled Helm release, which helm upgrade refuses; for an earlier version, use --revision (keelson log lists them)")
 	}
+	if c.replaced && !c.exists {
+		u.Warn("was created and deleted again since; this restores its older version, so if you want the newer one, undelete it by name first")
+	}
 	made, left := u.Make(e.object)
 	switch {
 	case left != "" && c.earlier: // routine turnover, such as the pods of a rollout

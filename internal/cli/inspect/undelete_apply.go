@@ -77,6 +77,9 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 		created = "would be created"
 	}
 	cli.Notef(cmd, "%d objects: %d %s, %d exist, %d failed", len(objects), sum.Created, created, sum.Existing, sum.Failed)
+	if u.pastVersion && sum.Existing > 0 {
+		cli.Notef(cmd, "--apply does not roll back objects that exist")
+	}
 	switch {
 	case err != nil && ctx.Err() != nil:
 		err = errors.New("interrupted; run the command again to continue")

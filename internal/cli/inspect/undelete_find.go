@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -32,6 +33,7 @@ type candidate struct {
 	resource object.Resource
 	earlier  bool // it was deleted before its namespace or definition
 	exists   bool // it was deleted, and exists again
+	replaced bool // it was created again in the successor of its namespace or definition
 	doomed   bool // it still exists, but its owner was deleted
 	tooOld   bool // it was deleted before --since
 	held     bool // see manifest.Held
@@ -187,10 +189,14 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		return nil
 	}
 	if chosen {
-		return u.Live(ctx, within, revision, add)
+		if err := u.Live(ctx, within, revision, add); err != nil {
+			return err
+		}
+		u.collectEarlierAt(ctx, t, within, revision)
+		return ctx.Err()
 	}
 	newest, compacted := u.Revisions()
-	began, stored, err := u.deletionBegan(ctx, t)
+	began, stored, err := u.deletionBegan(ctx, t, math.MaxInt64)
 	switch {
 	case err != nil:
 		return err
@@ -223,13 +229,25 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 			return err
 		}
 	}
-	if err := u.collectEarlier(ctx, within, revision, began); err != nil {
-		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
-	}
+	u.collectEarlier(ctx, t, within, revision, began)
 	if !began.exists {
 		return ctx.Err()
 	}
 	u.notef("%s exists again; using revision %d, from before its last deletion", t.label, revision)
+	return u.markRecreated(ctx, within, revision)
+}
+
+// markRecreated marks the candidates that exist now, and those that were created again after a revision.
+func (u *undeleter) markRecreated(ctx context.Context, within past.Selection, revision int64) error {
+	err := u.Versions(ctx, within, func(v *past.Version) error {
+		if c := u.byKey[string(v.Key)]; c != nil && !v.Deleted && v.Created > max(revision, c.Revision) {
+			c.replaced = true
+		}
+		return nil
+	})
+	if err != nil {
+		u.notef("cannot tell which objects were deleted a second time: %s", err)
+	}
 	return u.Live(ctx, within, 0, func(v *past.Version) error {
 		if c := u.byKey[string(v.Key)]; c != nil {
 			c.exists = true
@@ -267,22 +285,39 @@ func (u *undeleter) noteDeletion(t target, revision int64) {
 
 // collectEarlier finds the objects that were deleted shortly before their namespace or
 // definition, as tools do that uninstall an application.
-func (u *undeleter) collectEarlier(ctx context.Context, within past.Selection, revision int64, container deletion) error {
+func (u *undeleter) collectEarlier(ctx context.Context, t target, within past.Selection, revision int64, container deletion) {
 	if _, compacted := u.Revisions(); revision <= compacted {
-		return nil
+		return
 	}
 	_, err := u.collectDeleted(ctx, within, revision, func(d deletion) bool {
 		recent := d.time.IsZero() || container.time.IsZero() || container.time.Sub(d.time) < earlierWindow
 		return !d.exists && d.revision > container.created && recent
 	}, func(c *candidate, _ deletion) { c.earlier = true })
-	return err
+	if err != nil {
+		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
+	}
 }
 
-// deletionBegan returns where the last deletion of an object began. stored is false if the
-// history has no version of it.
-func (u *undeleter) deletionBegan(ctx context.Context, t target) (began deletion, stored bool, err error) {
+// collectEarlierAt does the same for a chosen revision if a deletion began right after it. The web
+// page and undelete's own advice name such revisions.
+func (u *undeleter) collectEarlierAt(ctx context.Context, t target, within past.Selection, revision int64) {
+	began, _, err := u.deletionBegan(ctx, t, revision)
+	if err == nil && began.revision == revision+1 {
+		u.collectEarlier(ctx, t, within, revision, began)
+	} else if u.Include(deletedEarlier) {
+		u.notef("objects that were deleted before revision %d are not included, because no deletion of %s is known to begin right after it; "+
+			"for them, choose an earlier revision or time", revision, t.label)
+	}
+}
+
+// deletionBegan returns where the last deletion of an object began, ignoring those that began later
+// than right after the revision until. stored is false if the history has no version of it.
+func (u *undeleter) deletionBegan(ctx context.Context, t target, until int64) (began deletion, stored bool, err error) {
 	var created int64
 	err = u.Versions(ctx, past.In(t.Range), func(v *past.Version) error {
+		if cmp.Or(v.Unseen, v.Revision-1) > until {
+			return nil
+		}
 		if !v.Deleted {
 			stored, created = true, v.Created
 		}

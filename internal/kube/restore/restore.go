@@ -191,6 +191,11 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 			return err
 		}
 	}
+	if o.is("PersistentVolume") {
+		if err := r.rejoinClaim(ctx, o); err != nil {
+			return err
+		}
+	}
 	if r.dryRun && r.namespaces[o.namespace()] {
 		o.created = true
 		r.report(o.Title, "would be created (not validated: its namespace does not exist yet)")

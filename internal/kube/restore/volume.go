@@ -92,6 +92,26 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 	})
 }
 
+// rejoinClaim gives a volume that is about to be created the UID of the claim that has outlived it.
+// A claim that was once bound stays Lost if its volume names it without the UID.
+func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
+	ref := nested.Map(volume.Manifest, "spec", "claimRef")
+	namespace, name := nested.String(ref, "namespace"), nested.String(ref, "name")
+	if namespace == "" || name == "" {
+		return nil
+	}
+	claim, err := r.get(ctx, "/api/v1/namespaces/"+url.PathEscape(namespace)+"/persistentvolumeclaims/"+url.PathEscape(name))
+	if kube.Code(err) == http.StatusForbidden {
+		r.report(volume.Title, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; if the claim still exists, it stays Lost", namespace, name))
+		return nil
+	}
+	// A claim that is being deleted would release the volume, and its reclaim policy may be Delete.
+	if err == nil && nested.String(claim, "spec", "volumeName") == volume.name() && !deleting(claim) {
+		ref["uid"] = nested.String(claim, "metadata", "uid")
+	}
+	return err
+}
+
 // volumeMissing is the outcome for a claim whose volume this run should have created.
 func (r *restorer) volumeMissing(name string) error {
 	if r.dryRun {
