@@ -72,11 +72,18 @@ func TestPostgresPage(t *testing.T) {
 
 	m.Setenv("URL", m.Here("postgres://keelson@db.example.com/keelson?sslmode=verify-full&sslrootcert=/etc/keelson/db-ca.crt&target_session_attrs=read-write"))
 	dump := page.Take(t, postgresBackup, "pg_dump")
+	if out, err := m.Try(dump); err == nil {
+		t.Errorf("a dump without $SCHEMA may hold another cluster's data: %s", out)
+	}
+	m.Setenv("SCHEMA", "keelson")
 	m.Run(dump)
 	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.dump.*")))
 	m.Run("etcdctl put after 3")
 	m.Run(dump) // must leave the first one alone
 	restore := page.Take(t, postgresBackup, "pg_restore")
+	if out, err := m.Try("SCHEMA=other; " + restore); err == nil {
+		t.Errorf("the restore of a schema that the dump lacks succeeded: %s", out)
+	}
 	m.Run(restore)
 	m.Says(a, "the data is open again")
 	m.Run("etcdctl put more 4")

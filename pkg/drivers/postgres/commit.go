@@ -196,7 +196,9 @@ func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
 }
 
 func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
-	if err := c.l.core.CommitAfter(ctx, p); err != nil {
+	if err := c.l.core.CommitAfter(ctx, p); errors.Is(err, ErrUnavailable) {
+		return fmt.Errorf("%w; if the database has a synchronous standby, check that it is running", err)
+	} else if err != nil {
 		return err
 	}
 	c.l.learnDurable(p.Position)

@@ -163,7 +163,8 @@ func notDone(err error) bool {
 		}
 		return severity == "ERROR" && e.Code != codeCompletionUnknown && !strings.HasPrefix(e.Code, classConnection)
 	}
-	return pgconn.SafeToRetry(err)
+	// pgx also calls it safe to retry if the connection ends while a sent COMMIT awaits its answer.
+	return pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
 }
 
 // classify adds the sentinel that says what a server's error means for the data.

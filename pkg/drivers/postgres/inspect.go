@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -33,6 +34,10 @@ type Inspector struct {
 }
 
 type inspector = sqllog.Inspector
+
+const selectPartial = "SELECT count(*) = 2 FROM pg_tables WHERE schemaname = $1 AND tablename IN ('log', 'head')"
+
+var errNoVersion = errors.New("postgres: the schema has keelson's log, but the table version is missing, as after an incomplete restore of a dump")
 
 // Inspect opens an Inspector. The errors are ErrURL, ErrNewer, ErrNoSchema, or the
 // database's.
@@ -66,6 +71,10 @@ func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, er
 	}
 	if version, err = l.version(ctx, c); err != nil || version > 0 {
 		return version, err
+	}
+	var partial bool
+	if err := c.QueryRow(ctx, selectPartial, l.set.schema).Scan(&partial); err == nil && partial {
+		return 0, errNoVersion
 	}
 	return 0, ErrNoSchema
 }
