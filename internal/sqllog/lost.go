@@ -31,7 +31,17 @@ func (l *Log) failIfLost(cause error) error {
 		ctx, cancel := context.WithTimeout(context.Background(), l.Timeout)
 		defer cancel()
 		seen := l.Seen()
-		if failed := l.Pool.With(ctx, func(c Conn) error { return l.newEpoch(ctx, c, &seen, true) }); failed != nil {
+		var hidden error
+		failed := l.Pool.With(ctx, func(c Conn) error {
+			if hidden = l.hiddenRows(ctx, c); hidden != nil {
+				return hidden
+			}
+			return l.newEpoch(ctx, c, &seen, true)
+		})
+		if hidden != nil {
+			return l.Errors.Unavailable(hidden)
+		}
+		if failed != nil {
 			err = fmt.Errorf("%w; the revision could not be raised above what clients have seen: %w", err, failed)
 		}
 	}

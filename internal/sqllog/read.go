@@ -118,6 +118,9 @@ func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
 		if !errors.Is(err, sharedlog.ErrGap) {
 			return err
 		}
+		if hidden := l.hiddenRows(ctx, c); hidden != nil {
+			return l.Errors.Unavailable(hidden)
+		}
 		var floor, newest, found int64
 		if err := c.QueryRow(ctx, l.SQL.Missing, c.List(f.Missing())...).Scan(&floor, &newest, &found); err != nil {
 			return err

@@ -25,7 +25,10 @@ func (l *Log) withOf(ctx context.Context, db *sql.DB, fn func(*sql.Conn) error) 
 		return cmp.Or(l.Check(), err)
 	}
 	defer c.Close()
-	return fn(c)
+	if err = fn(c); isCode(err, codeTableDenied) { // only a new session sees a GRANT on the database
+		_ = c.Raw(func(any) error { return driver.ErrBadConn })
+	}
+	return err
 }
 
 // beginSnapshot begins a read-only transaction that sees one state of the database. Closing

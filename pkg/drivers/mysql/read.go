@@ -71,7 +71,8 @@ func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, p
 		p.Rows = nil
 	}
 	_, galera, _ := serverOf(c.my) // the other nodes get a commit before this one shows it
-	return p, provisional && !galera, err
+	// Crash recovery commits what was still waiting for a semi-synchronous replica.
+	return p, provisional && !galera || c.semiSync(), err
 }
 
 // first returns the seq of the first record of t's next page. If there is none, it

@@ -72,6 +72,9 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 			return err
 		}
 	}
+	if set := p.connector.set; set.socket == "" && set.tls.mode == tlsVerifyCA && set.tls.ca == "" {
+		p.warnings = append(p.warnings, "ssl-mode=VERIFY_CA without ssl-ca accepts any server with a certificate from a public CA: set ssl-ca, or use VERIFY_IDENTITY")
+	}
 	p.mariaDB = strings.Contains(has["version"], "MariaDB")
 	if isOn(has["log_bin"]) && !p.connector.replicas {
 		if err := p.checkFilters(ctx); err != nil {
@@ -307,8 +310,8 @@ func risks(has map[string]string) (warnings []string) {
 	} else if value == "DETECT_ONLY" { // a torn page cannot be repaired
 		warnings = append(warnings, sqllog.PowerCutWarning("innodb_doublewrite=DETECT_ONLY"))
 	}
-	if has["innodb_flush_method"] == "nosync" {
-		warnings = append(warnings, sqllog.PowerCutWarning("innodb_flush_method=nosync"))
+	if method := has["innodb_flush_method"]; method == "nosync" || method == "littlesync" {
+		warnings = append(warnings, sqllog.PowerCutWarning("innodb_flush_method="+method))
 	}
 	for _, prefix := range []string{"rpl_semi_sync_master_", "rpl_semi_sync_source_"} {
 		if isOn(has[prefix+"enabled"]) && has[prefix+"wait_point"] == "AFTER_COMMIT" {
@@ -336,6 +339,16 @@ func serverOf(c *sql.Conn) (maxPacket int, galera bool, err error) {
 		return nil
 	})
 	return maxPacket, galera, err
+}
+
+// semiSync reports whether commits waited for a replica at the last check of c.
+func (c conn) semiSync() (on bool) {
+	_ = c.my.Raw(func(raw any) error { // on a closed connection, the statement fails too
+		has := raw.(*preparedConn).globals
+		on = isOn(has["rpl_semi_sync_master_enabled"]) || isOn(has["rpl_semi_sync_source_enabled"])
+		return nil
+	})
+	return on
 }
 
 // maxPacket returns how many bytes the session accepts in a statement.

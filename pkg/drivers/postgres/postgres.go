@@ -122,7 +122,7 @@ func newLog(set *settings, opt Options) *Log {
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectUnlogged(set.schema), Unindexed: selectUnindexed(set.schema),
-			Hidden:    "SELECT coalesce(min(relname::text), '') " + fromTables(set.schema) + " AND row_security_active(oid)",
+			Hidden:    selectHidden(set.schema),
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,

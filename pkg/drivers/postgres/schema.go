@@ -257,6 +257,8 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 			return fmt.Errorf("make the schema: %w", err)
 		}
 		version = 0
+	} else if err := exec("SELECT fence FROM keelson.head"); err != nil {
+		return fmt.Errorf("if the table version belongs to another program, use another schema: %w", err)
 	}
 	for i, step := range migrations[version:] {
 		if err := exec(step); err != nil {
@@ -282,6 +284,11 @@ func fromTables(schema string) string {
 func selectUnlogged(schema string) string {
 	return `SELECT coalesce(string_agg('ALTER TABLE "` + schema + `".' || relname::text || ' SET LOGGED', '; '), '') ` +
 		fromTables(schema) + " AND relpersistence = 'u'"
+}
+
+// selectHidden returns sqllog.SQL.Hidden.
+func selectHidden(schema string) string {
+	return "SELECT coalesce(min(relname::text), '') " + fromTables(schema) + " AND row_security_active(oid)"
 }
 
 // selectUnindexed returns sqllog.SQL.Unindexed. pg_restore creates indexes last, and some

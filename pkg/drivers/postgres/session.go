@@ -116,7 +116,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	for _, v := range variables {
 		names = append(names, v.name)
 	}
-	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), ("+selectUnlogged(s.schema)+"), "+
+	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), ("+selectUnlogged(s.schema)+"), ("+selectHidden(s.schema)+"), "+
 		"current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
 	if err != nil {
 		return found, err
@@ -132,7 +132,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	}
 	has := make(map[string]string, len(names))
 	for i, name := range names {
-		has[name] = string(row[3+i])
+		has[name] = string(row[4+i])
 	}
 	s.login.Store(&login{string(row[0]), string(row[1])})
 	advice := func(name, value string) string {
@@ -140,6 +140,12 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	}
 	if mode, ok := s.url.Params["sslmode"]; ok && mode == "" {
 		found.Warnings = append(found.Warnings, sqllog.EmptyTLSWarning("sslmode"))
+	}
+	if table := string(row[3]); table != "" {
+		found.Warnings = append(found.Warnings, "row-level security applies to the table "+table+" for this role, and may hide rows: disable it on all of keelson's tables")
+	}
+	if s.trustsAnyName() {
+		found.Warnings = append(found.Warnings, "sslmode=verify-ca without sslrootcert accepts any server with a certificate from a public CA: set sslrootcert, or use verify-full")
 	}
 	if has["synchronous_commit"] == "off" {
 		found.Refusal = s.notDurable()
@@ -164,6 +170,12 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 		}
 	}
 	return found, nil
+}
+
+// trustsAnyName reports whether sslmode is verify-ca with the system's CAs, which libpq refuses.
+func (s *settings) trustsAnyName() bool {
+	t := s.pool.ConnConfig.TLSConfig
+	return t != nil && t.VerifyPeerCertificate != nil && t.RootCAs == nil
 }
 
 // login has the server's names for a session, which a pooler's may differ from.

@@ -50,6 +50,9 @@ func Parse(raw string) (*URL, error) {
 	scheme, rest, _ := strings.Cut(raw, "://")
 	u := &URL{Params: map[string]string{}, Defaults: map[string]string{}, shown: scheme + "://"}
 	if i := strings.IndexAny(rest, "@/"); i >= 0 && rest[i] == '@' {
+		if passwordParam.MatchString(rest[:i]) { // as a user's name, it would be logged
+			return nil, errAt
+		}
 		user, password, _ := strings.Cut(rest[:i], ":")
 		if err := errors.Join(u.set("user", user), u.set("password", password)); err != nil {
 			return nil, err
@@ -112,6 +115,9 @@ func (u *URL) setHosts(text string) error {
 
 // secrets has the parameters that String leaves out.
 var secrets = []string{"password", "sslpassword", "scram_client_key", "scram_server_key", "oauth_client_secret"}
+
+// passwordParam matches parameters that include a password.
+var passwordParam = regexp.MustCompile(`\?(.*&)?(ssl)?password=`)
 
 // parameterName matches names that may be a setting of the server.
 var parameterName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]*$`)

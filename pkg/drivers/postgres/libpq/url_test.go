@@ -21,6 +21,8 @@ func TestMistakes(t *testing.T) {
 		{"postgres://u:geh@eim@db/k", errAt},
 		{"postgres://u:geh@eim/k@db/k", errAt},
 		{"postgres://u:geh@eim:5@db/k", errAt},
+		{"postgres://db?password=geheim&user=u@tenant", errAt},
+		{"postgres://db:5432?user=u&password=geh@eim", errAt},
 		{"postgres://u:geh%zzeim@db/k", errPercent},
 		{"postgres://u:geheim%@db/k", errPercent},
 		{"postgres://u:geheim%4@db/k", errPercent},

@@ -1,0 +1,84 @@
+package sqllog_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// TestRowsHiddenLater: rows that become hidden from a running log are neither lost nor damaged.
+func TestRowsHiddenLater(t *testing.T) {
+	for _, table := range []string{"head", "kept", "log"} {
+		t.Run(table, func(t *testing.T) {
+			d := sharedServer(t, "postgres").fresh()
+			d.exec(t, d.createUser, d.grantAll)
+			log, warnings := openWatched(t, d, d.as("NAME:first"))
+			var head eventlog.Head
+			sharedtest.AppendPut(t, log, &head, "a")
+			d.exec(t, "ALTER TABLE NAME."+table+" ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+			check := func(err error) {
+				t.Helper()
+				if !errors.Is(err, postgres.ErrUnavailable) || !strings.Contains(err.Error(), "row-level security applies to the table "+table) {
+					t.Fatal(err)
+				}
+			}
+			if table == "log" {
+				_, err := log.Values(t.Context(), []int64{1}, nil)
+				check(err)
+			}
+			retryUntil(t, func() error {
+				d.disconnect(t)
+				_, err := log.Head(t.Context())
+				if err == nil || len(warnings("row-level security applies to the table "+table)) == 0 {
+					return errors.New("no failure or no warning")
+				}
+				check(err)
+				return nil
+			})
+			d.exec(t, "ALTER TABLE NAME."+table+" DISABLE ROW LEVEL SECURITY")
+			sharedtest.AppendPut(t, log, &head, "b")
+		})
+	}
+}
+
+// TestLateGrant: a log recovers once its user gets a missing privilege.
+func TestLateGrant(t *testing.T) {
+	d := sharedServer(t, "mysql").fresh()
+	d.exec(t, d.createUser, d.grantAll)
+	log := d.load(t, d.as("NAME:first"), sharedtest.Quiet())
+	d.exec(t, "REVOKE UPDATE ON NAME.* FROM NAME")
+	d.disconnect(t)
+	b := sharedtest.Put(eventlog.Head{}, "a")
+	retryUntil(t, func() error {
+		if err := log.Append(t.Context(), &b); err == nil || !strings.Contains(err.Error(), "UPDATE command denied") {
+			return errors.Join(errors.New("not denied"), err)
+		}
+		return nil
+	})
+	d.exec(t, d.grantAll)
+	for range 20 { // more than the pool has connections
+		if log.Append(t.Context(), &b) == nil {
+			return
+		}
+	}
+	t.Error("the privilege has no effect")
+}
+
+// TestForeignVersion: another program's table with the name version is not changed.
+func TestForeignVersion(t *testing.T) {
+	d := sharedServer(t, "postgres").fresh()
+	d.exec(t, "CREATE SCHEMA NAME; CREATE TABLE NAME.version AS SELECT 1 AS id, 2 AS version")
+	log, err := d.open(d.url(d.name), sharedtest.Quiet())
+	if err == nil {
+		_ = log.Close()
+	}
+	var version int
+	must(t, d.admin.QueryRow(d.expand("SELECT version FROM NAME.version")).Scan(&version))
+	if version != 2 || err == nil || !strings.Contains(err.Error(), "use another schema") {
+		t.Errorf("version %d, %v", version, err)
+	}
+}
