@@ -178,9 +178,11 @@ func (c *comparison) losesWrites(h *hostState) bool {
 // Without evidence that writes are missing, only an error that passes by itself does so: a
 // standby with a wrong certificate must not prevent every start. A host that is down gets a
 // warning if best is empty: this is either the first start, or the data is on that host.
+// A command that only reads always warns, since it has seen no earlier state to compare with.
 func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refusal error) {
+	reader := c.Replicas && best.Unwritable == nil // warnOfStale covers a replica
 	for _, h := range states {
-		if h.err == nil || !h.alive && best.head.Position > 0 {
+		if h.err == nil || !h.alive && best.head.Position > 0 && !reader {
 			continue
 		}
 		// The cause is not wrapped, since the result must be transient.
@@ -190,7 +192,9 @@ func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refu
 			err = fmt.Errorf("%s: correct that error, or stop the host or remove it from the URL to give up any newer writes", doubt)
 			refusal = err
 		}
-		if !h.alive {
+		if !h.alive && reader {
+			err = fmt.Errorf("%s: reading from %s, which lacks the newest writes if %s is the primary", doubt, best.host, h.host)
+		} else if !h.alive {
 			err = fmt.Errorf("database host %s has no data, and %s does not answer (%s): unless this is a new cluster, stop keelson until %[2]s is back",
 				best.host, h.host, h.err.Error())
 		}

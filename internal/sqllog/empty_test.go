@@ -3,6 +3,7 @@ package sqllog
 import (
 	"context"
 	"database/sql"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -42,4 +43,18 @@ func TestEmptyHost(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestReaderBesideSilentHost: a backup of an old primary must not pass for current in silence.
+func TestReaderBesideSilentHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logger, hook := logrustest.NewNullLogger()
+		s := &Selector{Prober: onlyA{&fakeHost{log: "x"}}, Errors: fakeErrors{}, Timeout: testTimeout, Replicas: true, logger: logrus.NewEntry(logger)}
+		if host, err := s.Select(t.Context(), []string{"a", "b"}); host != "a" {
+			t.Fatalf("got %q, %v", host, err)
+		}
+		if last := hook.LastEntry(); last == nil || !strings.HasSuffix(last.Message, "lacks the newest writes if b is the primary") {
+			t.Errorf("the last warning is %v", last)
+		}
+	})
 }

@@ -7,6 +7,9 @@ func behind(h, other *hostState) string {
 	if h.head.Revision == other.head.Revision {
 		return h.host + " is behind " + other.host
 	}
+	if h.head.Revision > other.head.Revision {
+		return fmt.Sprintf("%v lacks writes of %v", h, other)
+	}
 	return fmt.Sprintf("%v is behind %v", h, other)
 }
 

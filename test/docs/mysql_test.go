@@ -59,6 +59,7 @@ func TestMySQLPage(t *testing.T) {
 	m.Run("keelson check")
 
 	m.Setenv("MYSQL_PWD", "secret")
+	m.Setenv("DB", "keelson")
 	dump := page.Take(t, mysqlBackup, "mariadb-dump")
 	_, err = db.Query("CREATE USER dumper IDENTIFIED BY 'secret'; GRANT SELECT, SHOW VIEW ON keelson.* TO dumper")
 	check(t, err)
