@@ -55,8 +55,11 @@ func (r *Report) judgeWitness() bool {
 	}
 	alone := r.withWitness(func(w *Witness) bool { return w.Alone })
 	if alone != nil {
-		r.add("alone", alone, alone.Label()+" is running alone: new writes have one copy, and there is no failover.",
-			"Bring the other node back, and do not cut this one's power until then. This clears a few seconds after that node has caught up.")
+		next := "Bring the other node back, and do not cut this one's power until then. This clears a few seconds after that node has caught up."
+		if alone.Witness.Error != "" && r.count(func(n *Node) bool { return n.Votes() && n.Serving }) == 2 {
+			next = "Restore its access to the witness: the other node is back, but the witness has not recorded that."
+		}
+		r.add("alone", alone, alone.Label()+" is running alone: new writes have one copy, and there is no failover.", next)
 	}
 	for i := range r.Nodes {
 		switch n := &r.Nodes[i]; {

@@ -67,3 +67,13 @@ func TestAdviceForLostWitness(t *testing.T) {
 		}
 	}
 }
+
+func TestAloneWithoutWitness(t *testing.T) {
+	r := Report{Datastore: Cluster}
+	for _, w := range []Witness{{Votes: true, Alone: true, Error: "refused"}, {Votes: true}} {
+		r.Nodes = append(r.Nodes, Node{Role: Follower, State: Up, Serving: true, Complete: true, Witness: &w})
+	}
+	if r.Judge(); r.Problems[0].Code != "alone" || !strings.HasPrefix(r.Problems[0].Next, "Restore its access to the witness") {
+		t.Errorf("got %+v", r.Problems)
+	}
+}

@@ -1,17 +1,21 @@
 package witness
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -71,22 +75,38 @@ func Probe(ctx context.Context, b Bucket) error {
 	return err
 }
 
-// Check is Read that also fails if the storage is full. An S3 server may test the probe's condition
-// before its free space, so only an unconditional write shows that. Any other refusal of such a
-// write says nothing about conditional ones.
+// Check is Read that also fails if the storage takes no writes. An S3 server may test the probe's
+// condition before its free space or its write quorum, so only an unconditional write shows that.
 func (s *Store) Check(ctx context.Context) (Record, error) {
 	var writing sync.WaitGroup
 	var refusal error
 	if opened, ok := s.bucket.(*storage); ok && opened.err == nil {
 		if s3, ok := opened.bucket.(*backup.S3); ok {
-			writing.Go(func() { _, refusal = opened.run(ctx, func() ([]byte, error) { return nil, s3.Try(ctx) }) })
+			writing.Go(func() { _, refusal = opened.run(ctx, func() ([]byte, error) { return nil, opened.tryWrite(ctx, s3) }) })
 		}
 	}
 	r, err := s.Read(ctx)
-	if writing.Wait(); err == nil && backup.IsFull(refusal) {
-		err = refusal
+	writing.Wait()
+	return r, cmp.Or(err, refusal)
+}
+
+// tryWrite returns why s3 would refuse a new version of a record.
+func (s *storage) tryWrite(ctx context.Context, s3 *backup.S3) error {
+	err := s3.Try(ctx)
+	switch response, answered := errors.AsType[minio.ErrorResponse](err); {
+	case err == nil || errors.Is(err, backup.ErrNotRemoved):
+		return nil
+	case backup.IsFull(err) || !answered:
+		return err
+	case response.StatusCode < http.StatusInternalServerError: // it may refuse only unconditional writes
+		return nil
 	}
-	return r, err
+	return s.createAny(ctx) // or only frequent writes to one key
+}
+
+// createAny writes an object with a new name.
+func (s *storage) createAny(ctx context.Context) error {
+	return s.create(ctx, "keelson-probe-"+rand.Text(), []byte("keelson tests writes with this object.\n"))
 }
 
 // Used reports whether location has a record of any cluster.
@@ -167,7 +187,7 @@ func (s *storage) check(ctx context.Context) error {
 		}
 	}
 	if s.unwritable.Load() { // a full bucket can pass the probe, whose object exists
-		if err := s.create(ctx, "keelson-probe-"+rand.Text(), []byte("keelson tests writes with this object.\n")); err != nil {
+		if err := s.createAny(ctx); err != nil {
 			return err
 		}
 	}

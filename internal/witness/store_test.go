@@ -190,12 +190,14 @@ func TestStorageThatChanges(t *testing.T) {
 }
 
 // MinIO tests a condition before its free space, so the probe passes when it is full.
-func TestCheckFindsFullStorage(t *testing.T) {
-	var refusal atomic.Int64
+func TestCheckFindsUnwritableStorage(t *testing.T) {
+	var refusal, newObjects atomic.Int64 // statuses of unconditional and of conditional writes
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case r.Header.Get("If-None-Match") != "":
+		case strings.HasSuffix(r.URL.Path, "/keelson-probe"):
 			w.WriteHeader(http.StatusPreconditionFailed)
+		case r.Header.Get("If-None-Match") != "":
+			w.WriteHeader(int(newObjects.Load()))
 		case r.Method != http.MethodGet:
 			w.WriteHeader(int(refusal.Load()))
 		case strings.HasSuffix(r.URL.Path, "1"):
@@ -211,10 +213,17 @@ func TestCheckFindsFullStorage(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
 	s := NewStore(Open("s3://bucket/prefix"), 1, 2)
-	for _, code := range []int64{http.StatusInsufficientStorage, http.StatusForbidden, http.StatusOK} {
-		refusal.Store(code)
-		if r, err := s.Check(t.Context()); r.Serial != 1 || (err != nil) != (code == http.StatusInsufficientStorage) {
-			t.Errorf("status %d: %+v, %v", code, r, err)
+	for _, c := range [][2]int64{
+		{http.StatusInsufficientStorage, http.StatusInsufficientStorage},
+		{http.StatusForbidden, http.StatusOK},                          // a policy requires the condition
+		{http.StatusServiceUnavailable, http.StatusServiceUnavailable}, // MinIO without a write quorum
+		{http.StatusServiceUnavailable, http.StatusOK},                 // a limit on writes to one key
+		{http.StatusOK, http.StatusOK},
+	} {
+		refusal.Store(c[0])
+		newObjects.Store(c[1])
+		if r, err := s.Check(t.Context()); r.Serial != 1 || (err == nil) != (c[1] == http.StatusOK) {
+			t.Errorf("statuses %d: %+v, %v", c, r, err)
 		}
 	}
 }

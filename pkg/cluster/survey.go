@@ -166,7 +166,7 @@ func (s *survey) err() error {
 func (n *Node) describeAll(ctx context.Context, target string, self profile) (found []profile, err error) {
 	all := []string{target}
 	if host, _, _ := net.SplitHostPort(target); !strings.HasPrefix(target, "unix:") && net.ParseIP(host) == nil {
-		resolving, cancel := context.WithTimeout(ctx, joinTimeout)
+		resolving, cancel := context.WithTimeout(ctx, raftpeer.LookupTimeout)
 		defer cancel()
 		if all, err = addressesOf(resolving, target); err != nil {
 			return nil, err
@@ -188,6 +188,8 @@ func (n *Node) describeAll(ctx context.Context, target string, self profile) (fo
 	for i, address := range all {
 		if len(found) > 0 && !answered[address[0] == '['] {
 			errs[i] = nil
+		} else if errs[i] != nil && address != target { // /etc/hosts often maps a machine's own name to 127.0.1.1
+			errs[i] = fmt.Errorf("%s resolves to %s: %w", target, address, errs[i])
 		}
 	}
 	return found, errors.Join(errs...)
