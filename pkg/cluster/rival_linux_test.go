@@ -102,6 +102,7 @@ func TestStatusOfRivalAndMissingNode(t *testing.T) {
 	}
 	a.cfg.Cluster.ClusterSize = 2
 	a.join(a, b).start().serves().shows("has found another cluster", "has 1 member, but .* --cluster-size=2")
+	b.cfg.Cluster.ClusterSize = 2
 	oneCluster("k", a, b.wipe().join(a).start())
 	a.shows("follower", "!another cluster", "!--cluster-size")
 
