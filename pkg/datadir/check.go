@@ -270,7 +270,7 @@ func (database) Damage(err error) bool { return sqlite.Damage(err) }
 // stored is its cluster ID, which clients and status see in place of the Raft log's.
 func (c *checker) raft(dir string, position eventlog.Position, stored uint64) {
 	if c.Removed = nodefile.IsRemoved(dir); c.Removed {
-		c.Note("the cluster has removed this node, so it lacks all later writes: do not start it again with this data directory, and prefer a current member or a newer backup as a source of data")
+		c.Note("the cluster has removed this node: do not start it again with this data directory. It lacks the cluster's later writes. If --force-new-cluster removed it, it may also have the only copy of earlier ones: keep the directory, and compare its last entry as in %q in docs/cluster.md", "When the majority is lost for good")
 	}
 	in, err := raftlog.Inspect(dir)
 	if err != nil {
