@@ -82,9 +82,12 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline, rev
 		}
 		if d.tip.Data != s.name {
 			unused = unused && d.unusedRestore()
-		} else if unused && revision >= d.Newest.Revision {
+			continue
+		}
+		if unused && revision >= d.Newest.Revision {
 			return nil
-		} else if t != b.newest() && revision > 1 {
+		}
+		if t != b.newest() && revision > 1 {
 			cause = fmt.Sprintf("A restored copy has replaced this server's data after timeline %d. To continue with that copy", t.number)
 			break
 		}

@@ -145,7 +145,7 @@ func TestEmptyFounder(t *testing.T) {
 	refusal := refusedStart(t, cfg, "Replace the damaged node")
 
 	// Kept on purpose, the new cluster is established: the others no longer stop it.
-	noError(t, os.Remove(regexp.MustCompile(`delete (\S+)$`).FindStringSubmatch(refusal)[1]))
+	noError(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(refusal)[1]))
 	s, hook := start(t, cfg)
 	awaitLine(t, hook, "keeps serving it")
 	testaid.Eventually(t, "the status shows the rival", func() bool {

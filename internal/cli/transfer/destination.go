@@ -47,7 +47,7 @@ func checkUnprotected(ctx context.Context, cmd *cobra.Command, to cli.Location) 
 	defer to.StartWait(ctx).End()
 	old, err := to.Data.Source(ctx, snapshot.Aside{}, cli.QuietLogger(cmd))
 	if err != nil {
-		return nil //nolint:nilerr // see above
+		return nil
 	}
 	if state := old.State(); state.InUse && state.Auth.Enabled() {
 		err = fmt.Errorf("nothing was changed: servers use %s, and --without-auth would make them serve every key without a login: stop them all, and try again; a server that has crashed counts for up to 15 s", to)
