@@ -128,7 +128,8 @@ func (s *Store) History(ctx context.Context, key, end []byte, from int64, limit 
 		if !ok {
 			p = st.newCursor(sp, from)
 		}
-		refs := p.page(limit, prevKV)
+		// A cursor may be older than a compaction at from, which keeps only a key's last put there.
+		refs := slices.DeleteFunc(p.page(limit, prevKV), func(r revisionRef) bool { return !r.entry.kept(r.index, st.compacted) })
 		next = p.from
 		if len(p.refs) > 0 {
 			s.cursors.put(p)

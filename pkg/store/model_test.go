@@ -524,7 +524,7 @@ func (m *model) history(key, end string, from, to int64, prevKV bool) []*mvccpb.
 	kept := m.kept(m.compacted)
 	var events []*mvccpb.Event
 	for i, c := range m.changes {
-		if c.main < from || c.main >= to || !within(c.key, key, end) {
+		if c.main < from || c.main >= to || !within(c.key, key, end) || !slices.Contains(kept, c) {
 			continue
 		}
 		event := proto.CloneOf(m.events[i])
