@@ -87,8 +87,8 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 			return newest, "", err
 		}
 	}
-	if newest.tip.Keys != "" && !s.Keys.Encrypts() {
-		return newest, "", fmt.Errorf("%w: the backup is encrypted: set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted", errConflict)
+	if err := s.checkEncryption(ctx, b, newest); err != nil {
+		return newest, "", err
 	}
 	// After this, the store has everything that an earlier leader can have shipped.
 	if err := s.Store.Fence(ctx); err != nil {
@@ -133,6 +133,26 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		return newest, reasonDiverged, nil
 	}
 	return newest, reasonDiverged, s.displaced(ctx, b, newest, revision)
+}
+
+// checkEncryption keeps a forgotten --backup-encrypt-to from exposing the data. If nothing was
+// written since encryption was turned on, only the newest full copy shows it.
+func (s *Shipper) checkEncryption(ctx context.Context, b *Backup, newest Timeline) error {
+	t, keys := b.newest(), newest.tip.Keys
+	if t == nil || s.Keys.Encrypts() {
+		return nil
+	}
+	if keys == "" && len(t.fulls) > 0 {
+		manifest, err := b.named(ctx, t.fulls[len(t.fulls)-1].name())
+		if err != nil && !errors.Is(err, errDamaged) {
+			return err
+		}
+		keys = manifest.Keys
+	}
+	if keys != "" {
+		return fmt.Errorf("%w: the backup is encrypted: set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted", errConflict)
+	}
+	return nil
 }
 
 // fork begins a timeline at the current position.

@@ -119,3 +119,21 @@ func TestFullCopyFromClockThatIsBehind(t *testing.T) {
 		t.Errorf("%s was removed within the retention", first)
 	}
 }
+
+// TestForgottenEncryptionWithoutWrites: only the newest full copy shows that encryption was turned on.
+func TestForgottenEncryptionWithoutWrites(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	must(t, err)
+	s := newServer(t, newMemBucket(), "a")
+	s.put("a", "")
+	s.sync()
+	s.Keys, err = agekey.Load(id.Recipient().String(), "")
+	must(t, err)
+	s.restart(s.Options)
+	s.sync()
+
+	s.Keys = agekey.Keys{}
+	s.restart(s.Options)
+	s.put("secret", "")
+	expectError(t, s.flush(), "the backup is encrypted")
+}
