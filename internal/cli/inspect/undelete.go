@@ -26,7 +26,8 @@ import (
 const undeleteHelp = `Undelete prints deleted objects as manifests, in an order that kubectl create can apply.
 With --apply, it creates them through the API server instead. That also restores owner
 references and the status of custom resources, skips what exists, and can be repeated.
-Undelete never writes to the store, so admission control and quotas apply as usual.
+Undelete never writes to the store, so admission control applies as usual. Restored quotas
+are created after the workloads, so they limit only later changes.
 
 A namespace comes with everything it had when its deletion began, and a custom resource
 definition with all its resources. From a running server, or a database that servers use,
