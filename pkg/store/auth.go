@@ -84,8 +84,7 @@ func (s *Store) ChangeAuth(ctx context.Context, change func(*auth.State) ([]even
 }
 
 // UseToken returns the caller with a simple token. If this store has not seen the token's
-// login yet, UseToken catches up with the log. It waits for no later position: after a
-// restore, an old token names one that the log has not reached.
+// login yet, UseToken waits for it, at most until ctx ends or RequestTimeout passes.
 func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok bool) {
 	if c, ok := s.tokens.UseAgain(s.Auth(), token); ok {
 		return c, true
@@ -94,7 +93,7 @@ func (s *Store) UseToken(ctx context.Context, token string) (c auth.Caller, ok b
 	if !ok {
 		return auth.Caller{}, false
 	}
-	if position > s.current().position && s.Fence(ctx) != nil {
+	if position > s.current().position && s.waitApplied(ctx, position, 0, &s.timeout) != nil {
 		return auth.Caller{}, false
 	}
 	return s.tokens.Use(s.Auth(), token)

@@ -115,11 +115,10 @@ func TestLogin(t *testing.T) {
 			t.Errorf("%q is of %+v, %v", token, c, ok)
 		}
 	}
-	// As after a restore. The log has no such login, so there is nothing to wait for.
-	patient, cancel := context.WithTimeout(t.Context(), time.Minute)
+	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, ok := open(t, disk, Options{RequestTimeout: time.Hour}).UseToken(patient, auth.Token("secret", login.Position+1)); ok || patient.Err() != nil {
-		t.Errorf("a token of a future login is valid, or the store waited for it: %v", ok)
+	if _, ok := one.UseToken(short, auth.Token("secret", login.Position+1)); ok || short.Err() == nil {
+		t.Errorf("a token of a future login is valid, or the store did not wait for it: %v", ok)
 	}
 	if _, ok := open(t, disk, Options{}).UseToken(t.Context(), token); ok {
 		t.Error("a token is valid after a restart")
