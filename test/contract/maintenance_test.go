@@ -37,6 +37,7 @@ var maintenance = []statement{
 
 func serverStatus(e *env) {
 	e.put("a", "1")
+	e.awaitStorageVersion()
 	st, err := e.maint.Status(e.ctx, &pb.StatusRequest{})
 	must(e, err)
 	equal(e, "version", st.Version, "3.7.3")

@@ -28,9 +28,19 @@ var snapshots = []statement{
 	{name: "issue_18055_two_quick_snapshots", run: twoSnapshots},
 }
 
+// awaitStorageVersion waits for etcd, which sets that version a moment after it begins to serve.
+func (e *env) awaitStorageVersion() {
+	e.Helper()
+	harness.Eventually(e, "the storage has a version", func() bool {
+		st, err := e.maint.Status(e.ctx, &pb.StatusRequest{})
+		return err != nil || st.StorageVersion != "" // the caller's own request reports an error
+	})
+}
+
 // snapshot reads a whole snapshot, and checks how it is streamed.
 func (e *env) snapshot() ([]byte, error) {
 	e.Helper()
+	e.awaitStorageVersion()
 	stream, err := e.maint.Snapshot(e.ctx, &pb.SnapshotRequest{})
 	must(e, err)
 	var file []byte
