@@ -200,6 +200,16 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.verify()
+	// A program that is still writing can take the reserve as it is released. Deletes need that
+	// reserve, so fill the disk again while no client writes.
+	if err := os.Remove(other); err != nil {
+		t.Fatal(err)
+	}
+	w.untilTaken()
+	if err := fillDisk(other); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+	w.untilFull()
 	w.free()
 	srv.Kill()
 	if err := fillDisk(other + "2"); !errors.Is(err, syscall.ENOSPC) { // using the space that the server has just freed
