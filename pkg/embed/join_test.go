@@ -49,12 +49,13 @@ func TestJoinWaits(t *testing.T) {
 	dir := shortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+	cfg := nodeConfig(dir, 1, ClusterStateNew, 1)
+	first := readyNodes(t, cfg)[0]
+	addLearner(t, first, dir, 2) // beforehand: a node that is no member soon gives up
+	closeNodes(t, first)
 	hook, started := join(ctx, t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2))
 	awaitReason(t, hook, "no node in --initial-cluster has answered")
-	first := startNode(t, nodeConfig(dir, 1, ClusterStateNew, 1))
-	if _, err := first.client.MemberAdd(ctx, []string{"unix://" + dir + "/p2"}); err != nil {
-		t.Fatal(err)
-	}
+	startNode(t, cfg)
 	if err := <-started; err != nil {
 		t.Errorf("Start: %v", err)
 	}
