@@ -450,6 +450,11 @@ func (s *sequence) progress(st *stream) {
 				s.fatalf("progress of %s: %s\n%s", names[i], wrong, s.transcripts(st))
 			}
 		}
+	} else {
+		// A server that read the request only after the next write could answer it. A stream's
+		// requests are handled in order, so a refusal shows that it has been read.
+		s.toBoth(st, &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{StartRevision: -1}}})
+		st.answers++
 	}
 	s.settle(st, "progress")
 }
