@@ -120,6 +120,9 @@ type RestoreOptions struct {
 	// Relisting, if not nil, is called if the clients must list again. Those that have seen a
 	// revision above seen may not notice.
 	Relisting func(seen int64)
+	// OverQuota, if not nil, is called if the restored tenant uses too much of its own quota to
+	// create keys. used omits the history before the restore.
+	OverQuota func(used, quota int64)
 }
 
 func (o RestoreOptions) relisting(seen int64) {
@@ -142,6 +145,10 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 	}
 	defer l.unlock()
 	users, withheld, err := s.splitRevoked(ctx, name, users)
+	if err != nil {
+		return Changes{}, err
+	}
+	used, err := l.checkRestoreFits(ctx, saved, src)
 	if err != nil {
 		return Changes{}, err
 	}
@@ -178,7 +185,10 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		err = l.activate(ctx, t)
 	}
 	if err != nil {
-		return changes, fmt.Errorf("%w; the tenant may be unable to write until you run the restore again", err)
+		return changes, fmt.Errorf("%w; the tenant may be unable to write until you run the restore again, or abandon it with keelson tenant resume", err)
+	}
+	if opt.OverQuota != nil && t.Quota > 0 && used > t.Quota-t.Quota/8 {
+		opt.OverQuota(used, t.Quota)
 	}
 	return changes, nil
 }
@@ -250,7 +260,7 @@ func (l *locked) receive(ctx context.Context, from *Tenant, users []string, forc
 	}
 	t, err := l.get(ctx, from.Name)
 	switch {
-	case errors.Is(err, ErrNotFound):
+	case errors.Is(err, ErrNotFound), errors.Is(err, ErrNoPrefix):
 		return l.claim(ctx, from.Name, from.Prefix, users, force)
 	case err != nil:
 		return nil, err
@@ -391,6 +401,11 @@ func (s Server) Move(ctx context.Context, name string, to Server, aside snapshot
 func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot.Aside) (err error) {
 	if err := errors.Join(t.allow(leaving), src.checkStoppable(ctx, t)); err != nil {
 		return err
+	}
+	if t.mark(leaving) == "" {
+		if err := dst.checkMoveFits(ctx, t, src.Server); err != nil {
+			return err
+		}
 	}
 	holders, err := src.users(ctx, t.Name)
 	if err != nil {

@@ -3,6 +3,8 @@ package tenant
 import (
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -38,5 +40,36 @@ func TestDisabledStaysDisabled(t *testing.T) {
 		check(h, "the restore of a missing tenant")
 		equal(t, "resume", h.Resume(ctx, "a", false), nil)
 		equal(t, "state after resume", h.state("a"), "active")
+	}
+}
+
+// TestHandMadeStaysDisabled: a role without marks has no permissions left once it is disabled.
+func TestHandMadeStaysDisabled(t *testing.T) {
+	t.Parallel()
+	h, ctx := newHost(t), t.Context()
+	for _, name := range []string{"created", "restored", "adopted"} {
+		prefix := "/" + name + "/"
+		end, c := clientv3.GetPrefixRangeEnd(prefix), h.login(name)
+		must(h.RoleAdd(ctx, name))
+		must(h.RoleGrantPermission(ctx, name, prefix, end, clientv3.PermissionType(clientv3.PermReadWrite)))
+		must(h.UserGrantRole(ctx, name, name))
+		must(c.Put(ctx, prefix+"k", "1"))
+		if name == "created" {
+			must(h.Create(ctx, name, CreateOptions{}))
+		}
+		saved := h.backup(name)
+		must(h.RoleRevokePermission(ctx, name, prefix, end))
+		if name != "created" {
+			refused(t, errOf(h.Remove(ctx, name, true)), "its prefix is unknown")
+		}
+		switch name {
+		case "restored":
+			must(h.Restore(ctx, name, saved, forced))
+		case "adopted":
+			must(h.Create(ctx, name, CreateOptions{Force: true}))
+		}
+		equal(t, name, h.state(name), "disabled")
+		refused(t, errOf(c.Get(ctx, prefix+"k")), "permission denied")
+		equal(t, "deleted", must(h.Remove(ctx, name, true)), 1)
 	}
 }

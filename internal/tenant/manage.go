@@ -39,7 +39,7 @@ func (s Server) Create(ctx context.Context, name string, opt CreateOptions) (*Te
 	}
 	t, err := s.get(ctx, name)
 	switch {
-	case errors.Is(err, ErrNotFound):
+	case errors.Is(err, ErrNotFound), errors.Is(err, ErrNoPrefix):
 		if opt.Prefix == "" {
 			opt.Prefix = "/" + name + "/"
 		}
@@ -50,7 +50,9 @@ func (s Server) Create(ctx context.Context, name string, opt CreateOptions) (*Te
 	case err == nil && opt.Prefix != "" && opt.Prefix != t.Prefix:
 		err = fmt.Errorf("tenant %s exists with the prefix %s, which cannot be changed", name, t.Prefix)
 	case err == nil:
-		err = t.allow()
+		if err = t.allow(); err == nil { // a role that was made by hand lacks the mark
+			err = s.setMark(ctx, t, markPrefix, t.Prefix)
+		}
 	}
 	if err == nil && opt.Quota != nil {
 		err = s.setQuota(ctx, t, *opt.Quota)
@@ -70,7 +72,8 @@ func (s Server) Create(ctx context.Context, name string, opt CreateOptions) (*Te
 	return t, l.activate(ctx, t)
 }
 
-// claim adds the role of a new tenant, which has no access yet.
+// claim adds the role of a new tenant, which has no access yet. If the role already has users,
+// an administrator may have revoked its permission, so the tenant is disabled.
 func (l *locked) claim(ctx context.Context, name, prefix string, users []string, force bool) (*Tenant, error) {
 	if prefix == "/" || strings.HasPrefix(prefix, rolemark.Reserved) {
 		return nil, fmt.Errorf("%s cannot be the prefix of a tenant: use one such as /%s/", prefix, name)
@@ -89,7 +92,11 @@ func (l *locked) claim(ctx context.Context, name, prefix string, users []string,
 	if _, err := l.RoleAdd(ctx, name); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
 		return nil, err
 	}
-	if err := l.setMark(ctx, t, markDue, dueNew); err != nil {
+	if _, err := l.get(ctx, name); errors.Is(err, ErrNotFound) {
+		if err := l.setMark(ctx, t, markDue, dueNew); err != nil {
+			return nil, err
+		}
+	} else if !errors.Is(err, ErrNoPrefix) && err != nil {
 		return nil, err
 	}
 	if err := l.setMark(ctx, t, markPrefix, prefix); err != nil {
@@ -249,19 +256,43 @@ func (s Server) Resume(ctx context.Context, name string, force bool) error {
 	if err != nil {
 		return err
 	}
-	switch state := t.State(); {
-	case state == moved && !force:
-		return fmt.Errorf("tenant %s may already be writing to the destination of its move: run the move again, or add --force if that server is lost", name)
-	case state == restoring && !force:
-		return fmt.Errorf("tenant %s is partly restored: run the restore again, or add --force to continue with a mix of old and new keys", name)
-	}
-	if err := t.allow(leaving, moved, restoring); err != nil {
+	keys, err := s.Keys(ctx, t)
+	if err != nil {
 		return err
 	}
-	if t.State() == "disabled" {
+	state := t.State()
+	inRestore := state == restoring || state == arriving && t.mark(arriving) == noMove
+	switch {
+	case state == moved && !force:
+		return fmt.Errorf("tenant %s may already be writing to the destination of its move: run the move again, or add --force if that server is lost", name)
+	case inRestore && !force && (state == restoring || keys > 0):
+		return fmt.Errorf("tenant %s may be partly restored: run the restore again, or add --force to continue with a mix of old and new keys", name)
+	case !inRestore:
+		err = t.allow(leaving, moved)
+	case t.access == noAccess:
+		err = s.hideHistory(ctx, t)
+	}
+	if err != nil {
+		return err
+	}
+	if state == "disabled" {
 		if err := s.setAccess(ctx, t, readWrite); err != nil {
 			return err
 		}
 	}
 	return l.activate(ctx, t)
+}
+
+// hideHistory makes the clients of t list again, as the abandoned restore would have done.
+func (s Server) hideHistory(ctx context.Context, t *Tenant) error {
+	if t.State() == arriving {
+		if err := s.hidePredecessor(ctx, t); err != nil {
+			return err
+		}
+	}
+	now, err := s.Get(ctx, t.Prefix, clientv3.WithCountOnly()) // hidePast would fail on a full server
+	if err != nil {
+		return err
+	}
+	return s.setMark(ctx, t, rolemark.Oldest, strconv.FormatInt(now.Header.Revision, 10))
 }

@@ -35,6 +35,8 @@ import (
 var (
 	// ErrNotFound: there is no tenant of this name.
 	ErrNotFound = errors.New("no such tenant")
+	// ErrNoPrefix: the role may be a tenant that was made by hand, and then disabled.
+	ErrNoPrefix = errors.New("its prefix is unknown")
 	// ErrHasKeys: the operation would replace, delete or hand over keys, and was not forced.
 	ErrHasKeys = errors.New("nothing was changed")
 )
@@ -166,10 +168,17 @@ type Server struct{ *clientv3.Client }
 // String returns the server's address.
 func (s Server) String() string { return strings.Join(s.Endpoints(), ",") }
 
-// get returns a tenant. A role without permissions, or with only its first mark, counts as
-// missing: a create that was killed leaves one.
+// get returns a tenant. A role without permissions and users, or with only its first mark,
+// counts as missing: a create that was killed leaves one.
 func (s Server) get(ctx context.Context, name string) (*Tenant, error) {
 	role, err := s.RoleGet(ctx, name)
+	if err == nil && len(role.Perm) == 0 && name != auth.Root {
+		var holders map[string][]string
+		if holders, err = s.users(ctx, name); len(holders) > 0 {
+			return nil, fmt.Errorf("the role %s at %s has users but no permissions, so %w: if it is a disabled tenant, "+
+				"grant its permission again, or run keelson tenant create with --prefix and --force", name, s, ErrNoPrefix)
+		}
+	}
 	switch {
 	case errors.Is(err, rpctypes.ErrRoleNotFound), err == nil && len(role.Perm) == 0,
 		err == nil && len(role.Perm) == 1 && string(role.Perm[0].Key) == rolemark.Key(markDue, dueNew):

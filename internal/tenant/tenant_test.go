@@ -458,6 +458,7 @@ func TestNoRoom(t *testing.T) {
 	from.add("a", "1="+large, "2="+large, "3="+large)
 	neighbor := to.add("b")
 	refused(t, errOf(from.Move(ctx, "a", to.Server, snapshot.Aside{})), "raise --quota-backend-bytes there first")
+	equal(t, "after the refusal", from.state("a")+" "+to.state("a"), "active none")
 	must(neighbor.Put(ctx, "/b/k", "1"))
 	equal(t, "moved elsewhere", must(from.Move(ctx, "a", newHost(t).Server, snapshot.Aside{})), true)
 }

@@ -30,7 +30,28 @@ type version struct {
 	revision eventlog.Revision
 	sum      [sha256.Size]byte // of the value
 	lease    int64
-	size     int // of the key and the value
+	size     int64
+}
+
+func (v version) matches(kv *mvccpb.KeyValue) bool {
+	return v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value)
+}
+
+// sizeOf returns how much a version counts toward a tenant's quota. For the server's quota, it is an estimate.
+func sizeOf(key, value []byte) int64 { return int64(len(key)+len(value)) + 256 }
+
+// wanted returns the keys of t in src.
+func wanted(ctx context.Context, t *Tenant, src snapshot.Source) (map[string]version, error) {
+	want, prefix := map[string]version{}, []byte(t.Prefix)
+	err := src.Records(ctx, func(r *eventlog.Record) error {
+		if r.Kind == eventlog.KindDelete {
+			delete(want, string(r.Key))
+		} else if bytes.HasPrefix(r.Key, prefix) {
+			want[string(r.Key)] = version{r.Revision, sha256.Sum256(r.Value), r.Lease, sizeOf(r.Key, r.Value)}
+		}
+		return nil
+	})
+	return want, err
 }
 
 // write makes the keys of t equal to those in src, and reads them back. Each change gets its
@@ -39,15 +60,7 @@ type version struct {
 func (l *locked) write(ctx context.Context, t *Tenant, src snapshot.Source) (Changes, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the keep-alives
-	want, prefix := map[string]version{}, []byte(t.Prefix)
-	err := src.Records(ctx, func(r *eventlog.Record) error {
-		if r.Kind == eventlog.KindDelete {
-			delete(want, string(r.Key))
-		} else if bytes.HasPrefix(r.Key, prefix) {
-			want[string(r.Key)] = version{r.Revision, sha256.Sum256(r.Value), r.Lease, len(r.Key) + len(r.Value)}
-		}
-		return nil
-	})
+	want, err := wanted(ctx, t, src)
 	if err == nil {
 		err = l.grantLeases(ctx, t, src.State().Leases, want)
 	}
@@ -56,7 +69,7 @@ func (l *locked) write(ctx context.Context, t *Tenant, src snapshot.Source) (Cha
 	}
 	equal, extra, err := l.compare(ctx, t, want)
 	if err == nil {
-		err = l.checkRoom(ctx, want, equal)
+		err = l.checkRoom(ctx, needed(want, equal)) // again, because clients have written since the first check
 	}
 	if err != nil {
 		return Changes{}, err
@@ -71,15 +84,46 @@ func (l *locked) write(ctx context.Context, t *Tenant, src snapshot.Source) (Cha
 	return changes, err
 }
 
-// checkRoom fails if the writes would exceed the server's quota: its alarm would stop all tenants.
-func (l *locked) checkRoom(ctx context.Context, want map[string]version, equal map[string]bool) error {
-	const overhead = 256 // an estimate for each version
-	var need int64
+// needed returns the size of the keys that must be written.
+func needed(want map[string]version, equal map[string]bool) (size int64) {
 	for key, v := range want {
 		if !equal[key] {
-			need += int64(v.size) + overhead
+			size += v.size
 		}
 	}
+	return size
+}
+
+// checkRestoreFits calls checkRoom for a restore that has not begun. It returns the least that
+// the tenant will use until the next compaction.
+func (l *locked) checkRestoreFits(ctx context.Context, t *Tenant, src snapshot.Source) (used int64, err error) {
+	want, err := wanted(ctx, t, src)
+	if err != nil {
+		return 0, err
+	}
+	equal := map[string]bool{}
+	err = l.each(ctx, t, func(kv *mvccpb.KeyValue) {
+		used += sizeOf(kv.Key, kv.Value)
+		equal[string(kv.Key)] = want[string(kv.Key)].matches(kv)
+	})
+	if err != nil {
+		return 0, err
+	}
+	need := needed(want, equal)
+	return used + need, l.checkRoom(ctx, need)
+}
+
+// checkMoveFits calls checkRoom for a move that has not begun.
+func (l *locked) checkMoveFits(ctx context.Context, t *Tenant, from Server) error {
+	var need int64
+	if err := from.each(ctx, t, func(kv *mvccpb.KeyValue) { need += sizeOf(kv.Key, kv.Value) }); err != nil {
+		return err
+	}
+	return l.checkRoom(ctx, need)
+}
+
+// checkRoom fails if need bytes would exceed the server's quota: its alarm would stop all tenants.
+func (l *locked) checkRoom(ctx context.Context, need int64) error {
 	status, err := pb.NewMaintenanceClient(l.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 	if err != nil {
 		return rpctypes.Error(err)
@@ -90,20 +134,27 @@ func (l *locked) checkRoom(ctx context.Context, want map[string]version, equal m
 	return nil
 }
 
+// each calls fn with every key of t.
+func (s Server) each(ctx context.Context, t *Tenant, fn func(*mvccpb.KeyValue)) error {
+	r, err := remote.NewReader(ctx, s.Client)
+	if err != nil {
+		return err
+	}
+	return r.Each(ctx, t.Prefix, t.end(), func(kv *mvccpb.KeyValue) error {
+		fn(kv)
+		return nil
+	})
+}
+
 // compare returns the server's keys that are as wanted, and those that are not wanted at all.
 func (l *locked) compare(ctx context.Context, t *Tenant, want map[string]version) (equal map[string]bool, extra []string, err error) {
-	r, err := remote.NewReader(ctx, l.Client)
-	if err != nil {
-		return nil, nil, err
-	}
 	equal = map[string]bool{}
-	err = r.Each(ctx, t.Prefix, t.end(), func(kv *mvccpb.KeyValue) error {
+	err = l.each(ctx, t, func(kv *mvccpb.KeyValue) {
 		if v, ok := want[string(kv.Key)]; !ok {
 			extra = append(extra, string(kv.Key))
-		} else if v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value) {
+		} else if v.matches(kv) {
 			equal[string(kv.Key)] = true
 		}
-		return nil
 	})
 	return equal, extra, err
 }

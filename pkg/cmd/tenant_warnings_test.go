@@ -68,6 +68,27 @@ func TestTenantWarnings(t *testing.T) {
 	}
 }
 
+// TestTenantRestoreOverQuota: the version that a restore replaces still counts.
+func TestTenantRestoreOverQuota(t *testing.T) {
+	t.Parallel()
+	endpoint := startPair(t).endpoint(0)
+	addUsers(t, connect(t, endpoint))
+	root, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Username: "root", Password: "secret"})
+	must(t, err)
+	defer root.Close()
+	as, file := " --user=root:secret --endpoints="+endpoint, filepath.Join(t.TempDir(), "shop.db")
+	prints(t, exitOK, "tenant create shop --quota-bytes=1MiB"+as)
+	_, err = root.Put(t.Context(), "/shop/k", strings.Repeat("a", 500<<10))
+	must(t, err)
+	prints(t, exitOK, "tenant backup shop "+file+as)
+	if out := prints(t, exitOK, "tenant restore shop --force "+file+as); strings.Contains(out, "quota") {
+		t.Errorf("a restore within the quota warns:\n%s", out)
+	}
+	_, err = root.Put(t.Context(), "/shop/k", strings.Repeat("b", 500<<10))
+	must(t, err)
+	prints(t, exitOK, "tenant restore shop --force "+file+as, "1 keys written", "of its quota")
+}
+
 func grantRead(t *testing.T, root *clientv3.Client, role, key, end string) {
 	t.Helper()
 	_, err := root.RoleAdd(t.Context(), role)

@@ -165,7 +165,7 @@ func (c *tenantCommand) warnOfOtherRoles(ctx context.Context, s tenant.Server) {
 	case len(roles) > 0:
 		cli.Warnf(c.cmd, "other roles at %s can access keys under %s, whichever tenant has that prefix: %s. Unless that is intended, revoke or narrow their permissions",
 			s, printable.Lines(prefix), printable.Lines(strings.Join(roles, ", ")))
-	case err != nil && !errors.Is(err, tenant.ErrNotFound):
+	case err != nil && !errors.Is(err, tenant.ErrNotFound) && !errors.Is(err, tenant.ErrNoPrefix):
 		cli.Warnf(c.cmd, "cannot check which other roles at %s can access the tenant's keys: %v", s, err)
 	}
 }
@@ -254,6 +254,10 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 	opt.Relisting = func(seen int64) {
 		cli.Warnf(c.cmd, "clients that have seen a revision above %d on another server may miss changes: "+
 			"if there are any, restore again with that revision in --bump-revision", seen)
+	}
+	opt.OverQuota = func(used, quota int64) {
+		cli.Warnf(c.cmd, "tenant %[1]s uses at least %[2]s of its quota of %[3]s, so its writes may fail. Replaced keys count until the next compaction. "+
+			"To raise the quota, run keelson tenant create %[1]s --quota-bytes=SIZE", c.args[0], printable.Bytes(used), printable.Bytes(quota))
 	}
 	changes, err := c.server.Restore(ctx, c.args[0], src, opt)
 	if err == nil {
