@@ -74,6 +74,11 @@ func (s *Shipper) attach(ctx context.Context) error {
 				"you can stop all servers and run keelson snapshot restore with --timeline=%[1]d --force, which discards the current data",
 				previous.Number, previous.Newest.Revision)
 		}
+		if reason == reasonRestored && s.Seed.missed(s.name, previous) {
+			s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
+				"To get them, stop both servers and run keelson snapshot restore with --timeline=%[2]d --force, which discards the current data",
+				s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
+		}
 	}
 	s.tip, s.gap, s.detached = newest.tip, false, 0
 	s.tip.ID, s.hasParent = newest.start.ID, newest.start.Parent != parent{}

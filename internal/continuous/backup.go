@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -228,6 +229,34 @@ func (b *Backup) Timelines(ctx context.Context) (all []Timeline, err error) {
 	return all, err
 }
 
+// checkStart is for a timeline whose own object, with this ID, disagrees with another of its objects.
+// It blames the former if the full copies and both ends of the log agree with each other.
+func (b *Backup) checkStart(ctx context.Context, t *objects, id string) error {
+	var names []string
+	for _, c := range t.fulls {
+		names = append(names, c.name())
+	}
+	if len(t.log) > 0 {
+		names = slices.Compact(append(names, t.log[0].name, t.log[len(t.log)-1].name))
+	}
+	votes := make(map[string]int)
+	for _, name := range names {
+		frames, err := b.frames(ctx, name)
+		if err != nil && !errors.Is(err, errDamaged) {
+			return err
+		}
+		if len(frames) > 0 {
+			votes[frames[0].ID]++
+		}
+	}
+	for other, n := range votes {
+		if len(votes) == 1 && other != id && n > 1 {
+			return damaged(fmt.Sprintf(timelineName, t.number), "it belongs to another backup than the timeline's other objects: if those are yours, move it away")
+		}
+	}
+	return nil
+}
+
 func (b *Backup) describe(ctx context.Context, t *objects) (Timeline, error) {
 	start, startErr := b.named(ctx, fmt.Sprintf(timelineName, t.number))
 	d := Timeline{Number: t.number, Reason: start.Reason, Bytes: t.bytes, start: start.header, tip: start.header}
@@ -236,6 +265,11 @@ func (b *Backup) describe(ctx context.Context, t *objects) (Timeline, error) {
 		last := t.log[len(t.log)-1]
 		var frames []frame
 		frames, tipErr = b.frames(ctx, last.name)
+		if len(frames) > 0 && startErr == nil && frames[0].ID != start.ID {
+			if startErr = b.checkStart(ctx, t, start.ID); startErr != nil {
+				start, d.start, d.Reason = frame{}, header{}, ""
+			}
+		}
 		if len(frames) > 0 && startErr == nil && (frames[0].ID != start.ID || frames[0].After.Position+1 != last.first) {
 			frames, tipErr = nil, damaged(last.name, "it has the content of another object")
 		}

@@ -39,6 +39,7 @@ type Seed struct {
 	Position eventlog.Position `json:"position"`
 	Revision int64             `json:"revision"`
 	Parent   parent            `json:"parent"`
+	Newest   bool              `json:"newest,omitempty"` // the restore asked for the newest state
 }
 
 // SeedFile, in a data directory, passes a Seed from a restore to the next server that ships.
@@ -70,7 +71,13 @@ func (o *Options) takeSeed() {
 // Seeding returns target, which fills in seed once it has all of s under this name.
 func (s *Source) Seeding(target datalog.Target, name string, seed *Seed) datalog.Target {
 	from := parent{s.Timeline, s.id, s.position, s.seq, s.state.Revision}
-	return seedingTarget{target, func(head eventlog.Head) { *seed = Seed{name, head.Position, head.Revision, from} }}
+	newest := s.query.Timeline == 0 && s.query.Revision == 0 && s.query.At.IsZero()
+	return seedingTarget{target, func(head eventlog.Head) { *seed = Seed{name, head.Position, head.Revision, from, newest} }}
+}
+
+// missed reports whether previous has writes that reached the backup after the restore of this data.
+func (s Seed) missed(data string, previous Timeline) bool {
+	return s.Newest && s.Data == data && previous.Restorable() && !previous.unusedRestore() && previous.Newest.Revision > s.Parent.Revision
 }
 
 type seedingTarget struct {

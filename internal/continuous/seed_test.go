@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus"
+	logtest "github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -200,5 +203,28 @@ func TestSeedOfAnotherBackupIsIgnored(t *testing.T) {
 	s.restart(s.Options)
 	if must(t, s.flush()); s.hasParent {
 		t.Error("the timeline builds on other data")
+	}
+}
+
+func TestWritesShippedAfterRestoreAreReported(t *testing.T) {
+	for _, tt := range []struct {
+		query      Query
+		late, want bool
+	}{{Query{}, true, true}, {Query{}, false, false}, {Query{Revision: 4}, false, false}} {
+		old, _ := filled(t)
+		s := old.replacement(tt.query)
+		if tt.late {
+			old.put("late", "")
+			must(t, old.flush())
+		}
+		logger, logged := logtest.NewNullLogger()
+		s.Shipper.Log = logrus.NewEntry(logger)
+		s.sync()
+		got := slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool {
+			return strings.Contains(e.Message, "after this data was restored") && strings.Contains(e.Message, "--timeline=1")
+		})
+		if got != tt.want {
+			t.Errorf("%+v: reported: %t", tt, got)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,7 +118,10 @@ func (b *Backup) manifest(ctx context.Context, c fullCopy) (manifest frame, err 
 	}
 	switch start, err := b.named(ctx, fmt.Sprintf(timelineName, c.timeline)); {
 	case err == nil && start.ID != manifest.ID:
-		return manifest, damaged(c.name(), "it belongs to another backup")
+		if i := slices.IndexFunc(b.timelines, func(t *objects) bool { return t.number == c.timeline }); i >= 0 {
+			err = b.checkStart(ctx, b.timelines[i], start.ID)
+		}
+		return manifest, cmp.Or(err, damaged(c.name(), "it belongs to another backup"))
 	case err != nil && !errors.Is(err, errDamaged): // a restore does not need that object
 		return manifest, err
 	}

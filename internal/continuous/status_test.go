@@ -125,3 +125,18 @@ func TestStatusNamesForeignFullCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestForeignTimelineObjectIsNamed(t *testing.T) {
+	s, m := filled(t)
+	_, other := filled(t)
+	const name = "timeline-00000001"
+	const want = name + ": it belongs to another backup"
+	m.objects[name] = other.objects[name]
+	if problem := status(t, m)[0].Problem; !strings.Contains(problem, want) {
+		t.Errorf("got the problem %q", problem)
+	}
+	_, err := read(t, m, s.Keys, Query{})
+	expectError(t, err, want)
+	delete(m.objects, name) // as advised
+	s.expect(Query{}, s.live())
+}
