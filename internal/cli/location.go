@@ -204,7 +204,11 @@ func (p Location) CheckSpace(s snapshot.State) error {
 	if left, err := os.Lstat(filepath.Join(p.Directory(), sqlitefile.DatabaseName+".new")); err == nil && p.Kind == KindData {
 		needed -= left.Size() // of a killed import, which the next one removes first
 	}
-	return durable.CheckRoom(p.Directory(), needed, 0)
+	err := durable.CheckRoom(p.Directory(), needed, 0)
+	if err != nil && p.Kind == KindData {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	return err
 }
 
 // Target returns the target that writes keelson's data at p.

@@ -83,7 +83,7 @@ func NewImporter(opt ImportOptions) (*Importer, error) {
 		return nil, fmt.Errorf("import into %s: %w", dir, err)
 	}
 	if err := im.begin(); err != nil {
-		return nil, errors.Join(fmt.Errorf("import into %s: %w", dir, err), im.leave())
+		return nil, errors.Join(fmt.Errorf("import into %s: %w", dir, im.unchanged(err)), im.leave())
 	}
 	return im, nil
 }
@@ -174,7 +174,15 @@ func (im *Importer) exists() (bool, error) {
 func (im *Importer) Add(r *eventlog.Record, id *eventlog.BatchID) error {
 	var row eventlog.Row
 	row, im.scratch = eventlog.AppendRow(im.scratch[:0], r, id)
-	return im.insert(r, &row)
+	return im.unchanged(im.insert(r, &row))
+}
+
+// unchanged adds to an error from before install that the data to replace is still there.
+func (im *Importer) unchanged(err error) error {
+	if err == nil || !im.opt.Replace {
+		return err
+	}
+	return fmt.Errorf("%w; nothing was changed", err)
 }
 
 // insert adds the row of a record.
@@ -205,7 +213,7 @@ func (im *Importer) Finish(head eventlog.Head) error {
 			eventlog.ErrCorrupt, im.newest.Seq, im.newest.Position, head.Seq, head.Position))
 	}
 	if err := im.complete(head); err != nil {
-		return errors.Join(err, im.Abort())
+		return errors.Join(im.unchanged(err), im.Abort())
 	}
 	err := im.install()
 	if err != nil {
