@@ -214,6 +214,9 @@ func TestUserWithPrefix(t *testing.T) {
 	for _, text := range []string{leftOut, "3 keys", "2 of 2 answer"} {
 		page.shows(text, true)
 	}
+	if text := page.get("/object?key=/app/persistentvolumeclaims/shop/c"); !strings.Contains(text, " --user=app --apply") {
+		t.Errorf("the command needs the user, without the password:\n%s", text)
+	}
 	root, err := clientv3.New(clientv3.Config{Endpoints: []string{p.endpoint(0)}, Username: "root", Password: "secret"})
 	must(t, err)
 	_, err = root.Put(t.Context(), "/shared/later", "v")

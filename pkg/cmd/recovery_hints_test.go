@@ -180,3 +180,22 @@ func TestStatusOfStartingServer(t *testing.T) {
 		t.Errorf("it counts as an older server: %+v", r.Problems)
 	}
 }
+
+func TestMisleadingSelections(t *testing.T) {
+	t.Parallel()
+	s, backup := newKubeStore(t), t.TempDir()+"/1.db"
+	from := " --from=" + s.endpoint
+	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", "", "")
+	s.remove("/registry/configmaps/shop/app")
+	mustRun(t, "snapshot", "save", backup, "--endpoints="+s.endpoint)
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
+	s.object("/registry/test.io/ships/shop/argo", "test.io/v1", "Ship", "", "")
+	sides := " -n shop --summary --from=" + backup + " --to=" + s.endpoint
+	prints(t, exitFailed, "diff ships"+sides, "created   ship")
+	prints(t, exitUsage, "diff boats"+sides, `no resource type "boats"`)
+	prints(t, exitUsage, "diff --to-at=noon"+from, `--to-at "noon"`)
+	prints(t, exitOK, "undelete cm/app -n other -A"+from, "-n is ignored, since -A is set")
+	if out := prints(t, exitOK, "undelete cm/app -A"+from); strings.Contains(out, "is ignored") {
+		t.Errorf("without -n:\n%s", out)
+	}
+}

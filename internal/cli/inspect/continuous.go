@@ -53,10 +53,15 @@ func (o *objectFlags) addSinceFlag(cmd *cobra.Command) {
 // sinceTime parses --since. It returns zero without the flag.
 func (o *objectFlags) sinceTime() (time.Time, error) {
 	m, err := moment(0, o.since)
-	if err != nil {
-		err = config.Usagef("%s", strings.Replace(err.Error(), "--at", "--since", 1))
+	return m.Time, forFlag("--since", err)
+}
+
+// forFlag makes an error of parseTime name another flag than --at.
+func forFlag(name string, err error) error {
+	if err == nil {
+		return nil
 	}
-	return m.Time, err
+	return config.Usagef("%s", strings.Replace(err.Error(), "--at", name, 1))
 }
 
 // timeline is the part of a continuous backup that a command needs.

@@ -124,9 +124,9 @@ func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *object
 		return err
 	}
 	var states [2]continuous.Moment
-	for i := range states {
+	for i, flag := range []string{"--at", "--to-at"} {
 		if states[i], err = moment(m.revision[i], m.at[i]); err != nil {
-			return err
+			return forFlag(flag, err)
 		}
 	}
 	from, err := m.firstSources(ctx, cmd, flags, environ, states)
@@ -161,6 +161,7 @@ func (m *comparison) open(ctx context.Context, cmd *cobra.Command, flags *object
 		if m.second, err = flags.openLocation(ctx, cmd, to, true); err != nil {
 			return errors.Join(err, m.first.Close())
 		}
+		m.first.otherSide = m.second
 	}
 	return nil
 }

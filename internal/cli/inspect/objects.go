@@ -119,6 +119,7 @@ type objectReader struct {
 
 	custom       []object.Resource
 	customLoaded bool
+	otherSide    *objectReader // of a diff; it may define more types
 
 	unknownCount   int    // number of objects with fields that only a newer Kubernetes knows
 	unknownExample string // one of them
@@ -250,6 +251,9 @@ func readOnly(run func(ctx context.Context, cmd *cobra.Command, args []string) e
 			if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 				cli.Warnf(cmd, "--%s is ignored, since it is empty", name)
 			}
+		}
+		if all, _ := cmd.Flags().GetBool("all-namespaces"); all && cmd.Flags().Changed("namespace") { // false without such a flag
+			cli.Warnf(cmd, "-n is ignored, since -A is set")
 		}
 		cli.NoteYesterday(cmd)
 		switch err := run(ctx, cmd, args); {

@@ -25,6 +25,12 @@ func (o *objectReader) resource(ctx context.Context, name string) (object.Resour
 		}
 		r, ok = object.FindResource(name, o.custom...)
 	}
+	if !ok && o.otherSide != nil {
+		if r, err := o.otherSide.resource(ctx, name); !errors.Is(err, config.ErrUsage) {
+			o.otherSide.warnAmbiguous(name, r)
+			return r, err
+		}
+	}
 	if !ok {
 		return r, config.Usagef("%s has no resource type %q: use kubectl's names, such as deploy or deployments.apps, or --raw for keys", o.location, name)
 	}

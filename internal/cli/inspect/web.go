@@ -362,6 +362,10 @@ func (s *webSource) undeleteCommand(all *objectReader, versions []*entry, shown 
 			for _, from := range s.reader.from {
 				command += " --from=" + shellquote.Word(from)
 			}
+		case "user": // the flag would override a variable that has the password, and a colon would begin one
+			if access := &s.flags.access; access.WithoutVariables().User != "" && !strings.Contains(access.User, ":") {
+				command += " --user=" + shellquote.Word(access.User)
+			}
 		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag:
 			command += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
 		}
