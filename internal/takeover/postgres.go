@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"net/url"
 	"regexp"
 	"strings"
@@ -178,20 +177,15 @@ func inSearchPath(schema string) string {
 	return strings.ReplaceAll(url.QueryEscape(pgx.Identifier{schema}.Sanitize()), "+", "%20")
 }
 
-var plainSchema = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
-
 // ownSchema returns keelson's schema for the kine table in schema. Clusters that share a
 // database differ in their search_path. A schema with the user's name would come first in the
 // default search_path, and kine would create a new table there. So avoid is set for the user
 // keelson, and for every user once that one has taken over.
 func ownSchema(schema string, avoid bool) string {
-	switch {
-	case schema == "public" && !avoid:
+	if schema == "public" && !avoid {
 		return "keelson"
-	case plainSchema.MatchString(schema):
-		return "keelson_" + schema
 	}
-	return fmt.Sprintf("keelson_%08x", crc32.ChecksumIEEE([]byte(schema)))
+	return sqllog.KineSchema(schema)
 }
 
 // execOnce runs a statement and closes db.

@@ -39,7 +39,7 @@ func TestKineURLAsDatastore(t *testing.T) {
 	}
 	const want = "keelson kine stores this database's data in the schema keelson_public: add schema=keelson_public to the URL"
 	for name, use := range map[string]func(string) error{"start": start, "restore": restore} {
-		if err := use(s.url); err == nil || !strings.HasSuffix(err.Error(), want) || errors.Is(err, pgdriver.ErrUnavailable) {
+		if err := use(s.url); err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, pgdriver.ErrUnavailable) {
 			t.Fatalf("%s: got %v, want %s", name, err, want)
 		}
 		check(t, use(s.url+"&schema=keelson_public"))
@@ -138,6 +138,60 @@ func TestRestoreWithSearchPath(t *testing.T) {
 	}
 	check(t, restore(s.url+"&schema=keelson_k3s"))
 	s.keelsonHas("a")
+}
+
+// TestSearchPathOfServer: a search_path that is not in the URL does not lead to a neighbor's data either.
+func TestSearchPathOfServer(t *testing.T) {
+	server := pgtest.ForTest(t, "fsync=off")
+	for _, c := range []struct{ name, setup, own string }{
+		{"role", `CREATE SCHEMA b; ALTER ROLE b IN DATABASE role SET search_path = b`, "keelson_b"},
+		{"db", `CREATE SCHEMA "b.1"; ALTER DATABASE db SET search_path = "b.1"`, "keelson_eecbcf4a"},
+		{"dollar", `CREATE SCHEMA b`, "keelson_b"}, // "$user"
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			as := func(user string) subject {
+				u, err := neturl.Parse(server.URL(c.name))
+				check(t, err)
+				u.User = neturl.UserPassword(user, "secret")
+				return subject{t, u.String()}
+			}
+			a, b := as("a"), as("b")
+			admin := subject{t, server.URL(c.name) + "&search_path=public"}
+			admin.run(`DO $$ BEGIN CREATE ROLE a LOGIN SUPERUSER PASSWORD 'secret'; CREATE ROLE b LOGIN SUPERUSER PASSWORD 'secret';
+				EXCEPTION WHEN duplicate_object THEN END $$`, c.setup, `ALTER ROLE a SET search_path = public`, `SELECT 1`)
+			b.write(keys{"b"})
+			a.write(keys{"a"})
+			check(t, errors.Join(useEveryWay(t, a.url)...))
+			check(t, errors.Join(useEveryWay(t, b.url+"&schema="+c.own)...))
+			check(t, errors.Join(useEveryWay(t, b.url+"&schema=keelson")...))
+			for _, then := range []string{"SELECT 1", "DROP SCHEMA " + c.own + " CASCADE"} {
+				admin.exec(then)
+				for i, err := range useEveryWay(t, b.url) {
+					if !errors.Is(err, pgdriver.ErrURL) || !strings.Contains(err.Error(), "add schema="+c.own+" ") {
+						t.Errorf("after %s, use %d: %v", then, i, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// useEveryWay returns the errors of a restore's check, a restore, an export and a start. It changes no data.
+func useEveryWay(t *testing.T, url string) []error {
+	opt := pgdriver.ImportOptions{URL: url, Replace: true, Logger: quiet}
+	im, restore := pgdriver.NewImporter(t.Context(), opt)
+	if restore == nil {
+		restore = im.Abort()
+	}
+	src, export := pgdriver.Place(url).Source(t.Context(), snapshot.Aside{}, quiet)
+	if export == nil {
+		export = src.Close()
+	}
+	l, start := pgdriver.Open(t.Context(), pgdriver.Options{URL: url, Logger: quiet})
+	if start == nil {
+		start = l.Close()
+	}
+	return []error{pgdriver.CheckImport(t.Context(), opt), restore, export, start}
 }
 
 // TestSearchPathAdviceIsQuoted: the advice works for a schema with capital letters.

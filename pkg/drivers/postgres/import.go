@@ -108,6 +108,9 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 				return err
 			}
 			l := newLog(set, Options{})
+			if err := l.checkKine(ctx, c, true); err != nil {
+				return err
+			}
 			if version, err := l.version(ctx, tx); err != nil || version <= 0 || opt.Replace {
 				return err
 			}
@@ -144,6 +147,9 @@ func (p pool) BeginImport(ctx context.Context) (sqllog.ImportTx, error) {
 
 // begin migrates an existing schema before the transaction, so that its users do not wait.
 func (im *importTx) begin(ctx context.Context) error {
+	if err := im.l.checkKine(ctx, im.pg, true); err != nil {
+		return err
+	}
 	version, err := im.l.version(ctx, im.pg)
 	if err != nil {
 		return err

@@ -80,6 +80,9 @@ func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, er
 	if err == nil && !isCockroach(c) {
 		_, err = c.Exec(ctx, setIndexOnly)
 	}
+	if err == nil {
+		err = l.checkKine(ctx, c, false)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -259,7 +259,7 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 		if err := l.checkNoTables(ctx, tx); err != nil {
 			return err
 		}
-		if err := l.checkKine(ctx, tx); err != nil {
+		if err := l.checkNewSchema(ctx, tx.Conn()); err != nil {
 			return err
 		}
 	}

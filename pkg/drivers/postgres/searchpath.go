@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/sqllog"
 )
 
 // kine's users separate clusters with search_path. keelson names the schema in every statement,
@@ -39,10 +41,11 @@ func setsSearchPath(params map[string]string) bool {
 }
 
 // checkSearchPath refuses to create tables for an ambiguous URL. Existing ones may hold this
-// cluster's data, so they only cause a warning.
+// cluster's data, so they only cause a warning, unless checkKine knows better.
 func (l *Log) checkSearchPath(ctx context.Context) error {
-	if !l.set.ambiguous {
-		return nil
+	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error { return l.checkKine(ctx, c, false) })
+	if err != nil || !l.set.ambiguous {
+		return err
 	}
 	var version int
 	if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
@@ -69,28 +72,59 @@ func (l *Log) warnOfSearchPath() {
 
 var errKineSchema = fmt.Errorf("%w: keelson kine stores this database's data in the schema", ErrURL)
 
-// selectKine returns the schema of kine's table, whether a takeover has created a schema named
-// after that one, and whether the schema $1 is new and comes first in the default search_path.
-const selectKine = `SELECT nspname::text, EXISTS (SELECT 1 FROM pg_namespace own WHERE own.nspname::text = 'keelson_' || n.nspname::text),
+// selectKine returns the schema of kine's table, whether a takeover has fenced the table, and
+// whether the schema $1 would come first in the default search_path.
+const selectKine = `SELECT nspname::text,
+		EXISTS (SELECT 1 FROM pg_attribute WHERE attrelid = c.oid AND attname = '` + sqllog.KineFencedName + `'),
 		current_user::text = $1 AND current_setting('search_path') LIKE '"$user"%' AND nspname::text <> $1
 	FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('kine')`
 
-// checkKine runs before the tables are created, in a database that kine may use.
-func (l *Log) checkKine(ctx context.Context, tx pgx.Tx) error {
-	if isCockroach(tx.Conn()) {
+// kineTable describes the table kine that the session finds, wherever its search_path was set.
+type kineTable struct {
+	schema         string // empty if there is no such table
+	fenced, hidden bool
+}
+
+func (l *Log) findKine(ctx context.Context, c *pgx.Conn) (k kineTable, err error) {
+	if isCockroach(c) {
+		return k, nil
+	}
+	if err = c.QueryRow(ctx, ownMark+selectKine, l.set.schema).Scan(&k.schema, &k.fenced, &k.hidden); errors.Is(err, pgx.ErrNoRows) {
+		return k, nil
+	}
+	return k, err
+}
+
+// checkKine refuses a URL without a schema if keelson kine uses another schema than the default
+// for it: the default one may be another cluster's. After an export to kine, it refuses only
+// callers that write new data.
+func (l *Log) checkKine(ctx context.Context, c *pgx.Conn, newData bool) error {
+	if l.set.named {
 		return nil
 	}
-	var schema string
-	var takenOver, hides bool
-	switch err := tx.QueryRow(ctx, ownMark+selectKine, l.set.schema).Scan(&schema, &takenOver, &hides); {
-	case errors.Is(err, pgx.ErrNoRows):
-	case err != nil:
+	k, err := l.findKine(ctx, c)
+	if err != nil || k.schema == "" || !k.fenced && !newData {
 		return err
-	case takenOver && !l.set.named:
-		return fmt.Errorf("%w keelson_%[2]s: add schema=keelson_%[2]s to the URL", errKineSchema, schema)
-	case hides:
-		l.logger.Warnf("the new schema %s has the name of the database user, so kine would create an EMPTY table there: "+
-			"before you start kine again, add search_path=%s to kine's URL", l.set.schema, schema)
 	}
-	return nil
+	own := sqllog.KineSchema(k.schema)
+	if !k.fenced || k.schema == "public" { // otherwise the data belongs there, even if it was lost
+		var schemas int
+		if err := c.QueryRow(ctx, ownMark+selectSchema, own).Scan(&schemas); err != nil || schemas == 0 {
+			return err
+		}
+	}
+	return fmt.Errorf("%w %[2]s: add schema=%[2]s to the URL, or schema=%[3]s if you mean that schema", errKineSchema, own, DefaultSchema)
+}
+
+// checkNewSchema runs before the tables are created, in a database that kine may use.
+func (l *Log) checkNewSchema(ctx context.Context, c *pgx.Conn) error {
+	if err := l.checkKine(ctx, c, true); err != nil {
+		return err
+	}
+	k, err := l.findKine(ctx, c)
+	if k.hidden {
+		l.logger.Warnf("the new schema %s has the name of the database user, so kine would create an EMPTY table there: "+
+			"before you start kine again, add search_path=%s to kine's URL", l.set.schema, k.schema)
+	}
+	return err
 }
