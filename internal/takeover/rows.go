@@ -55,7 +55,7 @@ func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export) (stri
 	if _, err := tx.ExecContext(ctx, `DELETE FROM kine`); err != nil {
 		return "", err
 	}
-	w := &rowWriter{tx: tx, numbered: t.sql.numbered, newest: state.Revision, ttls: map[int64]int64{}}
+	w := &rowWriter{tx: tx, sql: t.sql, newest: state.Revision, ttls: map[int64]int64{}}
 	for _, l := range state.Leases {
 		w.ttls[l.ID] = min(l.TTL, math.MaxInt32)
 	}
@@ -230,9 +230,9 @@ func refuseTwins(live map[string]eventlog.Revision) error {
 
 // rowWriter inserts rows in batches.
 type rowWriter struct {
-	tx       *sql.Tx
-	numbered bool
-	ttls     map[int64]int64 // by lease; kine stores the TTL in place of a lease
+	tx   *sql.Tx
+	sql  *dialect
+	ttls map[int64]int64 // by lease; kine stores the TTL in place of a lease
 
 	newest   int64 // the highest revision in use
 	previous int64 // the main revision of the last key
@@ -266,7 +266,7 @@ func (w *rowWriter) addKey(ctx context.Context, r *eventlog.Record) error {
 
 func (w *rowWriter) add(id int64, name string, created, createRevision, previous, ttl int64, value []byte) {
 	nameParam, valueParam := "?", "?"
-	if w.numbered {
+	if w.sql.numbered {
 		nameParam, valueParam = "$"+strconv.Itoa(len(w.args)+1), "$"+strconv.Itoa(len(w.args)+2)
 	}
 	w.tuples = append(w.tuples, fmt.Sprintf("(%d, %s, %d, 0, %d, %d, %d, %s)", id, nameParam, created, createRevision, previous, ttl, valueParam))
@@ -275,7 +275,7 @@ func (w *rowWriter) add(id int64, name string, created, createRevision, previous
 }
 
 func (w *rowWriter) flush(ctx context.Context) error {
-	_, err := w.tx.ExecContext(ctx, insertRows+strings.Join(w.tuples, ", "), w.args...)
+	_, err := w.tx.ExecContext(ctx, w.sql.insertRows()+strings.Join(w.tuples, ", "), w.args...)
 	w.tuples, w.args, w.bytes = w.tuples[:0], w.args[:0], 0
 	return err
 }

@@ -77,6 +77,18 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 		}
 	})
 
+	t.Run("identity column", func(t *testing.T) {
+		s := subject{t, server.URL("identity")}
+		check(t, s.handBack(Export{Source: keys{"a"}}))
+		s.run(`ALTER TABLE kine ALTER id DROP DEFAULT`, `DROP SEQUENCE kine_id_seq`,
+			`ALTER TABLE kine ALTER id ADD GENERATED ALWAYS AS IDENTITY`, `DELETE FROM kine`, `SELECT 1`)
+		s.write(keys{"a", "b", "c"}) // the takeover seeds the empty table
+		check(t, s.handBack(Export{}))
+		if follows := s.run(`INSERT INTO kine (name) VALUES ('d') RETURNING id = (SELECT MAX(id) + 1 FROM kine)`); follows != "true" {
+			t.Error("kine's next revision does not follow the last one")
+		}
+	})
+
 	t.Run("trigger", func(t *testing.T) {
 		subject{t, server.URL("audited")}.dryRunMentions(`CREATE TRIGGER audit BEFORE UPDATE ON kine FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()`)
 	})

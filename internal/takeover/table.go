@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
 
-// fencedName is the name of the column "name" in a fenced table. Package kine knows it.
-const fencedName = "name_taken_over_by_keelson"
+const fencedName = sqllog.KineFencedName
 
 // dialect has the statements about kine's table that differ between databases.
 type dialect struct {
@@ -25,6 +25,8 @@ type dialect struct {
 	triggers string // if set, counts the triggers on the table
 
 	patience string // if set, turns off the server's time limits for a transaction
+
+	override string // lets an INSERT set an id that is GENERATED ALWAYS
 
 	numbered bool // parameters are $1, $2 and so on
 }
@@ -44,6 +46,7 @@ var postgresDialect = dialect{
 		SELECT setval(COALESCE((` + selectSequence + `), pg_get_serial_sequence('kine', 'id')::regclass), MAX(id)) FROM kine`,
 	triggers: `SELECT COUNT(*) FROM pg_trigger WHERE tgrelid = to_regclass('kine') AND NOT tgisinternal`,
 	patience: libpq.SetPatience,
+	override: "OVERRIDING SYSTEM VALUE",
 	numbered: true,
 }
 
@@ -73,7 +76,9 @@ var sqliteDialect = dialect{
 	unfence: `ALTER TABLE kine RENAME ` + fencedName + ` TO name`,
 }
 
-const insertRows = `INSERT INTO kine (id, ` + fencedName + `, created, deleted, create_revision, prev_revision, lease, value) VALUES `
+func (d *dialect) insertRows() string {
+	return `INSERT INTO kine (id, ` + fencedName + `, created, deleted, create_revision, prev_revision, lease, value) ` + d.override + ` VALUES `
+}
 
 type tableState int
 
@@ -136,7 +141,7 @@ func (t *table) seed(ctx context.Context) error {
 	if empty, err := t.empty(ctx); err != nil || !empty {
 		return err
 	}
-	_, err := t.db.ExecContext(ctx, insertRows+`(1, 'compact_rev_key', 1, 0, 0, 0, 0, '')`)
+	_, err := t.db.ExecContext(ctx, t.sql.insertRows()+`(1, 'compact_rev_key', 1, 0, 0, 0, 0, '')`)
 	return step(err)
 }
 
