@@ -241,6 +241,13 @@ func TestLeftoverData(t *testing.T) {
 	k.run(upgrade + "s3://b/old/")
 	k.refused(upgrade+"s3://b/new", "delete the ConfigMap keelson")
 	k.run("kubectl delete configmap keelson; " + upgrade + "s3://b/new")
+
+	const endpoint = upgrade + "s3://b/new,settings.snapshot-s3-endpoint="
+	k.refused(endpoint+"https://a.example.com", "keep settings.snapshot-s3-endpoint")
+	// An older chart did not record the endpoint.
+	k.run(`kubectl patch configmap keelson -p '{"data": {"bucketEndpoint": null}}' && ` + endpoint + "https://a.example.com")
+	k.run(endpoint + "https://a.example.com/")
+	k.refused(endpoint+"https://b.example.com", "keep settings.snapshot-s3-endpoint")
 }
 
 // TestChangedValues: an upgrade neither ignores a change nor silently loses the data or the token.

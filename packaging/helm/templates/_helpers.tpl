@@ -85,6 +85,9 @@ metadata:
   {{- if and .bucket (ne (toString .bucket) (trimSuffix "/" $.Values.bucket.url)) }}
     {{- fail (printf "the data is in %s, and the pod would start without it: keep bucket.url, or delete the ConfigMap %s if the new location has the data" .bucket $name) }}
   {{- end }}
+  {{- if and (hasKey . "bucketEndpoint") (ne (toString .bucketEndpoint) (include "keelson.bucketEndpoint" $)) }}
+    {{- fail (printf "the data is at %s, and the pod would start without it: keep settings.snapshot-s3-endpoint, or delete the ConfigMap %s if the new location has the data" (.bucketEndpoint | default "the default S3 endpoint") $name) }}
+  {{- end }}
   {{- $database := include "keelson.database" $ }}
   {{- if not .databaseFormat }}{{/* an older chart did not record these parameters */}}
     {{- $database = regexReplaceAll " (hostaddr|service|servicefile)=[^ ]*" $database "" }}
@@ -102,4 +105,8 @@ metadata:
     {{- fail "cluster.shrinkFrom is left over, and would let a later upgrade drop members unchecked: set it to 0" }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{- define "keelson.bucketEndpoint" }}
+{{- get (.Values.settings | default dict) "snapshot-s3-endpoint" | default "" | toString | trimSuffix "/" }}
 {{- end }}

@@ -10,6 +10,7 @@ data:
   mode: {{ .Values.mode }}
   {{- with .Values.bucket.url }}
   bucket: {{ trimSuffix "/" . | quote }}
+  bucketEndpoint: {{ include "keelson.bucketEndpoint" $ | quote }}
   {{- end }}
   {{- if .Values.database.url }}
   database: {{ include "keelson.database" . | quote }}
