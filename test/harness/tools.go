@@ -100,7 +100,8 @@ func (spec tool) build(name string) (string, error) {
 		return "", err
 	}
 	args := []string{"-trimpath", "-ldflags", spec.ldflags, spec.pkg}
-	return path, goBuild(filepath.Join(root, spec.module), path, spec.env, args...)
+	env := append([]string{"CGO_ENABLED=0"}, spec.env...) // a static program also runs in an image without a C library
+	return path, goBuild(filepath.Join(root, spec.module), path, env, args...)
 }
 
 var built struct {
