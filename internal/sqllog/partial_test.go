@@ -37,8 +37,12 @@ func TestInterruptedRestore(t *testing.T) {
 			if _, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "as after an interrupted restore") {
 				t.Errorf("%q: Check: %v", cut, err)
 			}
-			d.exec(t, pick(d, "DROP SCHEMA NAME CASCADE", "DROP TABLE IF EXISTS NAME.keelson_"+
-				strings.Join(strings.Fields("deadline history kept lessor log name reader renewal status version"), ", NAME.keelson_")))
+			if !strings.HasSuffix(err.Error(), " tables to start empty") {
+				t.Errorf("%q: the advice must keep the schema: %v", cut, err)
+			}
+			in := pick(d, "NAME.", "NAME.keelson_")
+			tables := strings.Fields("deadline head history kept lessor log name reader renewal status version")
+			d.exec(t, "DROP TABLE IF EXISTS "+in+strings.Join(tables, ", "+in)+" CASCADE")
 			d.load(t, at, sharedtest.Quiet())
 		}
 	})

@@ -198,8 +198,9 @@ func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
 	}
 }
 
-// errPartial: a dump fills the table version last.
-var errPartial = errors.New("postgres: the table version is empty, as after an interrupted restore: load the whole dump, or drop the schema to start empty")
+// errPartial: a dump fills the table version last. The advice keeps the schema, which may
+// hold other tables, and which keelson's role may not be allowed to create.
+var errPartial = errors.New("postgres: the table version is empty, as after an interrupted restore: load the whole dump, or drop all of keelson's tables to start empty")
 
 var errForeign = errors.New("postgres: the table version is not keelson's, or the table head is missing: if another program uses this schema, use another schema")
 
