@@ -139,7 +139,9 @@ func WithoutArchive(r Reader) Reader {
 func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 	l := &historyReader{Reader: s, compacted: s.compacted, scanFunc: s.scanHistory}
 	err := s.callVersions(ctx, nil, func(resp *historypb.VersionsResponse) error {
-		l.oldest = resp.GetRevisions().GetOldest()
+		if l.oldest = resp.GetRevisions().GetOldest(); l.oldest == 1 && s.compacted == 0 {
+			l.oldest = 0 // a compaction at revision 1 removes nothing, and no watch reveals it
+		}
 		return nil
 	})
 	switch {
@@ -161,7 +163,7 @@ func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Versio
 	}
 	return s.callVersions(ctx, ranges, func(resp *historypb.VersionsResponse) error {
 		// It may be lower: to a tenant's watches, revisions before the tenant's own are compacted.
-		if r := resp.Revisions; r != nil && r.Compacted > s.compacted {
+		if r := resp.Revisions; r != nil && r.Compacted > max(s.compacted, 1) {
 			return errors.New("the history was compacted while it was read: try again")
 		}
 		for _, v := range resp.Versions {

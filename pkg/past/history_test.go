@@ -291,3 +291,21 @@ func TestHistoryIsProtected(t *testing.T) {
 		}
 	}
 }
+
+// TestCompactedAtFirstRevision: keelson kine creates its store in this state.
+func TestCompactedAtFirstRevision(t *testing.T) {
+	cfg := withHistory(shortDir(t), "a")
+	cfg.HistoryRetention = 0
+	c := dial(t, begin(t, cfg))
+	_, err := c.Compact(t.Context(), 1)
+	check(t, err)
+	put(t, c, "a", "1")
+	r, err := OfServer(t.Context(), c)
+	check(t, err)
+	defer func() { check(t, r.Close()) }()
+	n := 0
+	check(t, r.Versions(t.Context(), In(Key("a")), func(*Version) error { n++; return nil }))
+	if _, compacted := r.Revisions(); n != 1 || compacted != 0 {
+		t.Errorf("got %d versions since revision %d, want 1 since 0", n, compacted)
+	}
+}
