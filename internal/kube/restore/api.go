@@ -57,7 +57,9 @@ func (r *restorer) find(ctx context.Context, apiVersion, kind string) (resource,
 	}
 	all := nested.List(list, "resources")
 	for _, item := range all {
-		if name := nested.String(item, "name"); nested.String(item, "kind") == kind && !strings.Contains(name, "/") {
+		name, served := nested.String(item, "name"), nested.String(item, "kind")
+		// The garbage collector also follows an owner reference with a lower-case kind.
+		if (kind == served || kind == strings.ToLower(served)) && !strings.Contains(name, "/") {
 			status := slices.ContainsFunc(all, func(sub any) bool { return nested.String(sub, "name") == name+"/status" })
 			found := resource{base: base, name: name, namespaced: nested.Get[bool](item, "namespaced"), status: status}
 			r.resources[apiVersion+" "+kind] = found

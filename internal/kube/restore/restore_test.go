@@ -2,8 +2,15 @@ package restore
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/kube"
 )
 
 func TestPlannedDependency(t *testing.T) {
@@ -37,5 +44,27 @@ func TestUncollectedDependent(t *testing.T) {
 		if err := refusal(); err == nil || err.Error() != "it is still being deleted" {
 			t.Errorf("%s that is being deleted: %v", kind, err)
 		}
+	}
+}
+
+func TestOwnerWithLowerCaseKind(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"metadata":{"uid":"u"},"resources":[{"name":"configmaps","kind":"ConfigMap","namespaced":true}]}`)
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	config := `{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "` + api.URL + `"}}]}`
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	client, err := kube.Open(kube.Options{Kubeconfig: file})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	r := restorer{client: client, resources: make(map[string]resource)}
+	uid, err := r.ownerUID(t.Context(), "shop", map[string]any{"apiVersion": "v1", "kind": "configmap", "name": "owner", "uid": "u"})
+	if uid != "u" || err != nil {
+		t.Errorf("got the UID %q, %v; want u", uid, err)
 	}
 }
