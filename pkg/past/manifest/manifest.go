@@ -76,6 +76,9 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	} else {
 		m.cleanBuiltin(o, kind, fields)
 	}
+	if paths := invalidText("", fields); len(paths) > 0 {
+		m.warn("has bytes that are not UTF-8, and is restored with U+FFFD in their place: %s", strings.Join(paths, ", "))
+	}
 	for _, name := range []string{"annotations", "labels"} {
 		if len(nested.Map(metadata, name)) == 0 {
 			delete(metadata, name)
@@ -101,6 +104,8 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		if len(spec) == 0 {
 			delete(fields, "spec")
 		}
+	case "ConfigMap":
+		m.keepBytes(fields)
 	case "Service":
 		m.cleanService(o, spec)
 	case "Pod":

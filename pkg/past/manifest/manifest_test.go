@@ -156,3 +156,18 @@ func TestAppliedValuesStay(t *testing.T) {
 		t.Errorf("got %s and the warning %q", spec, warning)
 	}
 }
+
+func TestBytesThatAreNotUTF8(t *testing.T) {
+	o := stored(t, "ConfigMap", "", "")
+	o.Fields["data"] = map[string]any{"latin": "\xfc", "text": "ü"}
+	o.Fields["metadata"].(map[string]any)["annotations"] = map[string]any{"note": "\xfc"}
+	var warnings []string
+	made, _ := (&Maker{Warn: func(text string) { warnings = append(warnings, text) }}).Make(o)
+	got, want := []any{made.Fields["data"], made.Fields["binaryData"]}, []any{map[string]any{"text": "ü"}, map[string]any{"latin": "/A=="}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("data and binaryData are %q, want %q", got, want)
+	}
+	if len(warnings) != 2 || !strings.Contains(warnings[0], "in latin") || !strings.HasSuffix(warnings[1], ": metadata.annotations.note") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}
