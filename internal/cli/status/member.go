@@ -241,7 +241,7 @@ func (m *removal) try(ctx context.Context) error {
 	case !via.Serving: // its member list may be stale
 		hopeless := slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == "no-majority" })
 		if hopeless {
-			return transient{error: errors.New("the cluster has no majority, which a removal needs: keelson status shows what to do")}
+			return transient{error: errors.New("this node reaches no majority, which a removal needs: try another node, or see keelson status")}
 		}
 		return transient{errors.New("the server has no leader, or is catching up"), true}
 	}
@@ -268,6 +268,10 @@ func (m *removal) try(ctx context.Context) error {
 
 // find returns the member that was named, or nil.
 func (m *removal) find(r *health.Report) (*health.Node, error) {
+	if i := slices.IndexFunc(r.Problems, func(p health.Problem) bool { return p.Code == "other-cluster" }); i >= 0 {
+		// A node that has just been added can look like that.
+		return nil, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
+	}
 	if m.name == "" {
 		return r.Node(r.Via), nil
 	}
@@ -293,6 +297,11 @@ func (m *removal) find(r *health.Report) (*health.Node, error) {
 		// Nodes can advertise the same client URL, so no member is suggested.
 		if slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(n.ClientURLs, strings.TrimRight(m.name, "/")) }) {
 			return nil, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
+		}
+		if slices.ContainsFunc(r.Nodes, func(n health.Node) bool {
+			return n.Witness != nil && (m.name == "witness" || strings.TrimRight(m.name, "/") == n.Witness.Location)
+		}) {
+			return nil, config.Usagef("the witness is not a member: to remove it, restart one node after the other with --witness=none")
 		}
 		return nil, nil
 	case len(found) > 1:

@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -83,6 +84,24 @@ func TestSharedName(t *testing.T) {
 	for endpoint, want := range map[string]bool{"all:1": true, "https://all:1/": true, "dual:1": false, "twice:1": false, "unix://all:1": false} {
 		if got := isShared(t.Context(), lookup, endpoint); got != want {
 			t.Errorf("%s: %t", endpoint, got)
+		}
+	}
+}
+
+func TestRemovalRefusesTwoClusters(t *testing.T) {
+	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a"}}, Problems: []health.Problem{{Code: "other-cluster"}}}
+	for _, name := range []string{"a", "b"} {
+		if _, err := (&removal{name: name}).find(r); err == nil || !strings.Contains(err.Error(), "only one cluster") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRemovalOfWitness(t *testing.T) {
+	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a", Witness: &health.Witness{Location: "/mnt/w"}}}}
+	for name, want := range map[string]bool{"witness": true, "/mnt/w/": true, "b": false} {
+		if _, err := (&removal{name: name}).find(r); errors.Is(err, config.ErrUsage) != want {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
