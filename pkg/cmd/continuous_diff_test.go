@@ -35,3 +35,24 @@ func TestDiffAcrossRestoreToEarlierState(t *testing.T) {
 		}
 	}
 }
+
+// A key that the restore removed does not contradict the restored data: it looks like a deletion.
+func TestLogLeavesOutUndoneCreation(t *testing.T) {
+	p := newContinuousPage(t)
+	location, dataDir := p.dir+"/log", "--data-dir="+p.dir+"/data"
+	server, c := p.serve(dataDir, "--continuous-backup="+location)
+	kept := p.put(c, location, "earlier-key")
+	p.put(c, location, "discarded-key")
+	kill(server)
+	if _, errs, code := keelson(t, nil, "snapshot", "restore", location, dataDir, "--force", fmt.Sprint("--revision=", kept)); code != 0 {
+		t.Fatal(errs)
+	}
+	server, c = p.serve(dataDir, "--continuous-backup="+location)
+	p.put(c, location, "later-key")
+	kill(server)
+
+	out, errs, code := keelson(t, nil, "log", "--raw", "*", "--from="+location)
+	if code != 0 || !strings.Contains(out, "earlier-key") || strings.Contains(out, "discarded-key") || !strings.Contains(errs, "--timeline=1") {
+		t.Errorf("exit code %d: %s%s", code, out, errs)
+	}
+}

@@ -71,6 +71,7 @@ type timeline struct {
 	query  continuous.Query
 
 	undoneAfter int64 // a restore went back to this revision; 0 if none did
+	undone      bool  // a restore discarded its end, or all of it
 }
 
 // timelinesAt returns the sources that cover the window q, or nil if text names no continuous
@@ -122,19 +123,23 @@ func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continu
 	})...), err
 }
 
-// withBranches adds the part of each timeline up to the revision that a restore went back to. The
-// whole timeline is only joined if its later changes do not contradict the restored data.
+// withBranches adds the part of each timeline up to the revision that a restore went back to. It
+// marks the timelines with undone changes, since those need not contradict the restored data.
 func withBranches(timelines []source) (all []source) {
 	var parent, revision int64
 	for _, s := range timelines {
 		all = append(all, s)
 		t := s.timeline
-		if t == nil || parent != 0 && t.Number > parent {
+		if t == nil {
+			continue
+		}
+		if parent != 0 && t.Number > parent {
+			t.undone = true
 			continue
 		}
 		if t.Number == parent && t.Oldest.Revision <= revision && revision < t.Newest.Revision {
 			kept := *t
-			s.timeline, kept.query.Revision, t.undoneAfter = &kept, revision, revision
+			s.timeline, kept.query.Revision, t.undoneAfter, t.undone = &kept, revision, revision, true
 			all = append(all, s)
 		}
 		parent, revision = t.Branch()
@@ -187,6 +192,9 @@ func waitForBackup(ctx context.Context, name string) *waiting.Wait {
 func (o *objectReader) openTimeline(ctx context.Context, cmd *cobra.Command, from source) (past.Reader, error) {
 	defer waitForBackup(ctx, from.Address).End()
 	q := from.timeline.query
+	if from.timeline.undone && q.Since.Revision == 0 { // --revision may select an undone state
+		return nil, fmt.Errorf("%w: a restore undid its changes", past.ErrOtherHistory)
+	}
 	q.History = !o.flags.storedOnly
 	src, err := from.timeline.backup.Read(ctx, q)
 	if err != nil {

@@ -74,7 +74,7 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 	case len(found.Snapshots) > 0:
 		return nil, cli.Location{}, config.Usagef("%s has only snapshots, so --revision and --timeline do not apply: use --at, or name one snapshot", text)
 	case selects:
-		return nil, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state", text)
+		return nil, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state: check the path or prefix", text)
 	}
 	from, err := cli.ParseLocation(text) // for etcd's data directory, this is the file in it
 	if err == nil && from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
