@@ -31,7 +31,7 @@ func (c current) Serving(ctx context.Context) (server.Generation, error) {
 func (c current) Newest() server.Generation { return c.newest().served() }
 
 func (g *generation) served() server.Generation {
-	return server.Generation{Store: g.store, Hub: g.hub, Lessor: g.lessor}
+	return server.Generation{Store: g.front, Hub: g.hub, Lessor: g.lessor}
 }
 
 // leader answers etcd's question for a leader on a datastore: this instance can serve

@@ -27,6 +27,7 @@ type generation struct {
 
 	// Made by load.
 	store  *store.Store
+	front  server.Store // store, as requests use it
 	hub    *watch.Hub
 	lessor *lease.Lessor
 
@@ -73,11 +74,12 @@ func (g *generation) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("load the data: %w", err)
 	}
-	g.store = s
+	g.store, g.front = s, s
 	g.hub = watch.New(s, watchOptions(b.set, b.open))
 	leases := lease.Options{Logger: b.log}
 	if shared := sharedOf(g.data); shared != nil {
-		leases.Shared = sharedLeases{shared, s}
+		notes := sharedLeases{shared, s}
+		leases.Shared, g.front = notes, sharedStore{s, notes}
 	}
 	g.lessor = lease.New(g.revoke, leases)
 	for _, l := range s.Leases() {
