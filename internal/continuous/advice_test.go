@@ -3,6 +3,10 @@ package continuous
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -23,6 +27,37 @@ func TestAdvisedRevisionKeepsUsers(t *testing.T) {
 	logs := m.names("-log-")
 	m.objects[logs[len(logs)-1]] = nil
 	s.expect(Query{Revision: revision}, want)
+}
+
+func TestUndatedChangeOfUsersWarns(t *testing.T) {
+	s, m := filled(t)
+	at := s.Now()
+	s.clock.Add(60)
+	_, err := s.Store.ChangeAuth(t.Context(), func(a *auth.State) ([]eventlog.Record, error) { return a.AddUser("root", nil, true) })
+	must(t, err)
+	s.Tap.release(s.Store.Position() + 1) // as a restart does
+	must(t, s.flush())
+	b, err := Open(t.Context(), m, s.Keys)
+	must(t, err)
+	for at, want := range map[time.Time]bool{at: true, s.Now(): false} {
+		src, err := b.Read(t.Context(), Query{At: at, Aside: s.Aside})
+		must(t, err)
+		if strings.Contains(strings.Join(src.Warnings, " "), "users or roles") != want {
+			t.Errorf("at %s: got the warnings %q", at, src.Warnings)
+		}
+		must(t, src.Close())
+	}
+}
+
+func TestSharedDataWarnsOfEmptyLocation(t *testing.T) {
+	s := newServer(t, newMemBucket(), "a")
+	logger, hook := test.NewNullLogger()
+	s.Shared, s.Options.Log = true, logrus.NewEntry(logger)
+	s.put("a", "1")
+	must(t, s.flush())
+	if first := hook.AllEntries()[0]; first.Level != logrus.WarnLevel || !strings.Contains(first.Message, "mount its volume") {
+		t.Errorf("got %q", first.Message)
+	}
 }
 
 func TestRunningServerAdvisesNoRestore(t *testing.T) {

@@ -46,6 +46,9 @@ func (s *Shipper) attach(ctx context.Context) error {
 	}
 	s.setVanished(vanished)
 	if b.writer == 0 && b.newest() == nil { // before the claim: see CheckUnused
+		if revision, _ := s.Store.Revision(); s.Shared && !vanished && revision > 1 { // this server cannot know what others have shipped
+			s.Log.Warn("the location of the continuous backup is empty: if it should have a backup, check its name and mount its volume")
+		}
 		if newest, err = s.fork(ctx, b, 1, reason); err != nil {
 			return err
 		}

@@ -178,7 +178,7 @@ func (t Timeline) Lacks(previous Timeline) string {
 		return fmt.Sprintf("timeline %d began with repaired data, which may lack writes that timeline %d has, up to revision %d, from %s: "+
 			"to restore that state, without the changes since the repair, use keelson snapshot restore with --timeline=%[2]d",
 			t.Number, previous.Number, previous.Newest.Revision, previous.Newest.Time.Format(time.RFC3339))
-	case t.Reason == reasonDiverged && t.start.Revision > previous.Newest.Revision: // a failover raises the revision
+	case t.Reason == reasonDiverged && t.start.Revision != previous.Newest.Revision: // a failover raises the revision, and an old copy catches up
 		return fmt.Sprintf("timeline %d began with data that may lack writes that timeline %d has, up to revision %d: "+
 			"to restore that state, without the later changes, use keelson snapshot restore with --timeline=%[2]d", t.Number, previous.Number, previous.Newest.Revision)
 	}
@@ -191,7 +191,7 @@ func Losses(all []Timeline) (warnings []string) {
 	for i := 1; i < len(all); i++ {
 		previous, t := all[i-1], all[i]
 		outdated := slices.ContainsFunc(all[i+1:], func(later Timeline) bool {
-			if previous.Newest.Revision > t.Newest.Revision {
+			if previous.Newest.Revision > t.start.Revision {
 				return later.Restorable() && later.Newest.Revision >= previous.Newest.Revision
 			}
 			return later.Restorable() && later.Reason == reasonRestored && later.start.Data != t.tip.Data // a repair keeps the name

@@ -34,6 +34,7 @@ func TestLossesOmitsOutdatedAdvice(t *testing.T) {
 		"old copy, restore":    {old, timeline(reasonRestored, "b", 200, 200), false},
 		"old copy, older copy": {old, timeline(reasonDiverged, "a", 2, 3), true},
 		"old copy, no backup":  {old, Timeline{Newest: first.Newest}, true},
+		"old copy, caught up":  {timeline(reasonDiverged, "a", 4, 12), Timeline{}, true},
 		"repair, restore":      {repaired, timeline(reasonRestored, "b", 200, 200), false},
 		"repair, repair":       {repaired, timeline(reasonRestored, "a", 200, 200), true},
 		"repair, gap":          {repaired, timeline(reasonGap, "a", 200, 200), true},

@@ -41,6 +41,7 @@ type Source struct {
 
 	stopTime     int64 // of the first record after query.At; 0 if there is none
 	stopPosition eventlog.Position
+	undated      bool // the state has a change of users or roles that may be from after query.At
 }
 
 // load reads a full copy, and replays the log on it.
@@ -79,6 +80,10 @@ func (b *Backup) load(ctx context.Context, t *objects, base fullCopy, q Query) (
 	if n := len(t.fulls); err == nil && n > 0 && int64(s.position) < t.fulls[n-1].position {
 		last := t.fulls[n-1]
 		err = damaged(last.name(), "the batches %d to %d before it are missing", s.position+1, last.position)
+	}
+	if s.undated && !q.History {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("this state includes changes of users or roles that may be from after that time: "+
+			"check them after the restore, or select a time before %s", s.Time.Format(time.RFC3339)))
 	}
 	switch {
 	case s.stopTime != 0:
@@ -184,7 +189,7 @@ func (s *Source) loadLog(ctx context.Context, b *Backup, t *objects, p *replay) 
 			case r.Position > s.position+1 || s.seq != 0 && r.Seq != s.seq+1:
 				return damaged(name, "its records are out of order")
 			}
-			return s.add(p, r, max(r.Time, f.Times[r.Position]))
+			return s.add(p, r, max(r.Time, f.Times[r.Position]), f.Time)
 		})
 		if err != nil {
 			return err
@@ -220,7 +225,7 @@ func (s *Source) loadLog(ctx context.Context, b *Backup, t *objects, p *replay) 
 }
 
 // add applies a record of the log, unless it is after the selected state. written is 0 if unknown.
-func (s *Source) add(p *replay, r *eventlog.Record, written int64) error {
+func (s *Source) add(p *replay, r *eventlog.Record, written, shipped int64) error {
 	if r.Position > s.position {
 		if err := s.endBatch(p); err != nil {
 			return err
@@ -240,7 +245,9 @@ func (s *Source) add(p *replay, r *eventlog.Record, written int64) error {
 	}
 	s.position, s.seq = r.Position, r.Seq
 	if written != 0 {
-		s.Time = time.Unix(written, 0)
+		s.Time, s.undated = time.Unix(written, 0), false
+	} else if at := s.query.At; !at.IsZero() && shipped > at.Unix() && r.Kind.IsAuth() && !isLazy(r) {
+		s.undated = true // only the tap knew its time, and a restart or a long outage empties the tap
 	}
 	if isVersion(r) && s.changed != nil {
 		s.changed[string(r.Key)] = r.Seq
