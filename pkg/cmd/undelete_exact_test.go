@@ -87,6 +87,38 @@ func TestApplyOnPruningServer(t *testing.T) {
 		"changed -n shop: exists, but with other data", "same -n shop: exists\n", "raft -n shop: left WITHOUT its status")
 }
 
+// TestApplyWaitsForReplicaSets uses an API server that refuses ReplicaSets, and has the namespace without its label.
+func TestApplyWaitsForReplicaSets(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("namespaces/shop", "v1", "Namespace", `"labels":{"a":"b"},`, "")
+	for name, spec := range map[string]string{"paused": `,"spec":{"paused":true}`, "plain": ""} {
+		s.deleted("deployments/shop/"+name, "apps/v1", "Deployment", `"uid":"`+name+`",`, spec)
+		s.deleted("replicasets/shop/"+name+"-1", "apps/v1", "ReplicaSet",
+			`"uid":"`+name+`-1","ownerReferences":[{"apiVersion":"apps/v1","kind":"Deployment","name":"`+name+`","uid":"`+name+`","controller":true}],`, "")
+	}
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case strings.HasSuffix(path, "/replicasets"):
+			w.WriteHeader(http.StatusForbidden)
+		case r.Method == http.MethodPost:
+			_, _ = io.Copy(w, r.Body)
+		case strings.HasSuffix(path, "/namespaces/shop"):
+			fmt.Fprint(w, `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"shop","uid":"new"}}`)
+		case strings.Contains(path, "/namespaces/"):
+			w.WriteHeader(http.StatusNotFound)
+		default:
+			fmt.Fprint(w, `{"resources":[{"name":"namespaces","kind":"Namespace"},
+				{"name":"deployments","kind":"Deployment","namespaced":true},{"name":"replicasets","kind":"ReplicaSet","namespaced":true}]}`)
+		}
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	prints(t, exitFailed, "undelete all -n shop --include=controlled --apply --kubeconfig="+file+" --from="+s.endpoint,
+		"deployment.apps/paused -n shop: failed: not attempted", "deployment.apps/plain -n shop: created", "namespace/shop: exists, but with other labels")
+}
+
 func TestCheckNamesResourceWithItems(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)

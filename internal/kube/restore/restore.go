@@ -72,6 +72,7 @@ type restorer struct {
 	namespaces map[string]bool     // those that the run has created
 	defined    map[string]bool     // group and kind of the run's definitions that exist
 	missing    map[string]string   // by namespace, a claim or Secret that failed
+	replicas   map[string]string   // by the old UID of its owner, a ReplicaSet that failed
 	planned    []*Object           // what a dry run would have created so far
 	dropped    []string            // the fields that the last write lost, until they are reported
 	warnings   []string            // of the last write, until they are reported
@@ -84,6 +85,7 @@ func Run(ctx context.Context, client *kube.Client, objects []*Object, dryRun boo
 	r := &restorer{
 		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool), missing: make(map[string]string),
+		replicas: make(map[string]string),
 	}
 	var sum Summary
 	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
@@ -129,6 +131,11 @@ func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
 	}
 	if o.current == nil && (o.is("PersistentVolumeClaim") || o.is("Secret")) {
 		r.missing[o.namespace()] = o.Title
+	}
+	if o.current == nil && o.is("ReplicaSet") {
+		for _, owner := range nested.List(o.Stored, "metadata", "ownerReferences") {
+			r.replicas[nested.String(owner, "uid")] = o.Title
+		}
 	}
 	if ctx.Err() != nil || errors.Is(err, kube.ErrNoAnswer) || kube.Code(err) == http.StatusUnauthorized {
 		return err
@@ -192,6 +199,11 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if missing := r.missing[o.namespace()]; missing != "" && (o.custom() || o.is("StatefulSet")) {
 		return fmt.Errorf("not attempted, because its controller could replace the missing %s with a new one", missing)
 	}
+	// Once the owner exists, a second run leaves its ReplicaSets to a controller that never recreates them.
+	if missing := r.replicas[o.UID]; missing != "" && manifest.Held(object.Object{Fields: o.Stored}) {
+		return fmt.Errorf("not attempted, because its controller might not recreate the missing %s; "+
+			"to restore it regardless, omit --apply and pipe the output to kubectl create -f -", missing)
+	}
 	if o.is("PersistentVolumeClaim") {
 		if err := r.chooseVolume(ctx, o); err != nil {
 			return err
@@ -231,7 +243,9 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		r.report(o.Title, "would be created (not validated: "+needed.Title+" does not exist yet)")
 		return nil
 	}
-	if err != nil {
+	if err != nil && strings.Contains(err.Error(), "status unknown for quota") {
+		return fmt.Errorf("%w; the quota controller can take five minutes to count a new resource type", err)
+	} else if err != nil {
 		return err
 	}
 	if o.created = true; r.dryRun {
@@ -317,9 +331,12 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		}
 		return err
 	}
-	if o.otherData() {
+	switch {
+	case o.otherData():
 		r.report(o.Title, "exists, but with other data, which is not replaced")
-	} else {
+	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies
+		r.report(o.Title, "exists, but with other labels, which are not replaced")
+	default:
 		r.report(o.Title, "exists")
 	}
 	if o.is("PersistentVolumeClaim") {
@@ -346,14 +363,15 @@ func (o *Object) leaving() error {
 
 // otherData reports whether an existing Secret or ConfigMap lacks or has changed an entry of the manifest.
 func (o *Object) otherData() bool {
-	if !o.is("Secret") && !o.is("ConfigMap") {
-		return false
-	}
-	for _, field := range []string{"data", "binaryData"} {
-		for name := range nested.Map(o.Manifest, field) {
-			if nested.String(o.Manifest, field, name) != nested.String(o.current, field, name) {
-				return true
-			}
+	return (o.is("Secret") || o.is("ConfigMap")) && (o.lacks("data") || o.lacks("binaryData"))
+}
+
+// lacks reports whether the existing object lacks or has changed an entry of a string map in the manifest.
+func (o *Object) lacks(path ...string) bool {
+	wanted, current := nested.Map(o.Manifest, path...), nested.Map(o.current, path...)
+	for name := range wanted {
+		if nested.String(wanted, name) != nested.String(current, name) {
+			return true
 		}
 	}
 	return false
