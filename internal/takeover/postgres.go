@@ -117,6 +117,9 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 	}
 	u.KeepEncoding(config)
 	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if err := checkOnePrimary(ctx, config); err != nil {
+		return nil, err
+	}
 	db := stdlib.OpenDB(*config)
 	var schema, first, hiding string
 	var avoid, stray bool
