@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -31,7 +32,12 @@ type version struct {
 	sum      [sha256.Size]byte // of the value
 	lease    int64
 	size     int64
+	created  int64  // the create revision
+	value    string // only if the key has a lease, and was updated
 }
+
+// early reports whether the key must be written before its turn in the source.
+func (v version) early() bool { return v.lease != 0 && v.created < v.revision.Main }
 
 func (v version) matches(kv *mvccpb.KeyValue) bool {
 	return v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value)
@@ -47,7 +53,11 @@ func wanted(ctx context.Context, t *Tenant, src snapshot.Source) (map[string]ver
 		if r.Kind == eventlog.KindDelete {
 			delete(want, string(r.Key))
 		} else if bytes.HasPrefix(r.Key, prefix) {
-			want[string(r.Key)] = version{r.Revision, sha256.Sum256(r.Value), r.Lease, sizeOf(r.Key, r.Value)}
+			v := version{r.Revision, sha256.Sum256(r.Value), r.Lease, sizeOf(r.Key, r.Value), r.CreateRevision, ""}
+			if v.early() {
+				v.value = string(r.Value)
+			}
+			want[string(r.Key)] = v
 		}
 		return nil
 	})
@@ -160,7 +170,7 @@ func (l *locked) compare(ctx context.Context, t *Tenant, want map[string]version
 }
 
 // apply writes the keys that differ, and then deletes the extra ones. Keys with a lease are
-// written one after the other, since their order decides who holds a lock.
+// written one after the other, in order of creation, since that decides who holds a lock.
 func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string]version, equal map[string]bool, extra []string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(writesAtOnce)
@@ -179,9 +189,22 @@ func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string
 		}
 		return nil
 	}
+	var early []string
+	for key, v := range want {
+		if v.early() && !equal[key] {
+			early = append(early, key)
+		}
+	}
+	slices.SortFunc(early, func(a, b string) int { return cmp.Compare(want[a].created, want[b].created) })
 	err := src.Records(ctx, func(r *eventlog.Record) error {
+		for ; len(early) > 0 && want[early[0]].created < r.Revision.Main; early = early[1:] {
+			v := want[early[0]]
+			if err := do(clientv3.OpPut(early[0], v.value, clientv3.WithLease(clientv3.LeaseID(v.lease)))); err != nil {
+				return err
+			}
+		}
 		v, ok := want[string(r.Key)]
-		if !ok || v.revision != r.Revision || equal[string(r.Key)] {
+		if !ok || v.revision != r.Revision || equal[string(r.Key)] || v.early() {
 			return nil
 		}
 		put := clientv3.OpPut(string(r.Key), string(r.Value), clientv3.WithLease(clientv3.LeaseID(v.lease)))

@@ -57,3 +57,22 @@ func TestAbandonRestoreWithoutKeys(t *testing.T) {
 	interrupt("id")
 	refused(t, h.Resume(ctx, "a", true), "tenant move again")
 }
+
+// TestRestoreKeepsLeader: the oldest key leads an election, even if it was updated last.
+func TestRestoreKeepsLeader(t *testing.T) {
+	t.Parallel()
+	h, ctx := newHost(t), t.Context()
+	a := h.add("a")
+	lease := clientv3.WithLease(must(a.Grant(ctx, 600)).ID)
+	for _, key := range []string{"z", "y", "x", "x", "z"} {
+		must(a.Put(ctx, "/a/"+key, key, lease))
+	}
+	saved := h.backup("a")
+	must(a.Delete(ctx, "/a/", clientv3.WithPrefix()))
+	must(h.Restore(ctx, "a", saved, forced))
+	var order string
+	for _, kv := range must(a.Get(ctx, "/a/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))).Kvs {
+		order += string(kv.Value)
+	}
+	equal(t, "order of creation", order, "zyx")
+}
