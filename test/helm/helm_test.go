@@ -285,6 +285,7 @@ func TestChangedValues(t *testing.T) {
 	const change = "helm upgrade db packaging/helm --reuse-values --set database.url="
 	k.run("helm install db" + chart + ",mode=database,database.url=postgres://u@db/old")
 	k.run(change + "'postgres://other@db/old?sslmode=require'")
+	k.refused(change+"mysql://u@db/old", "the data is in PostgreSQL,")
 	k.refused(change+"postgres://u@db/new", "the data is in db/old,")
 	k.refused(change+"'postgres://u@db/old?schema=new'", "the data is in db/old,")
 	k.run("kubectl delete configmap db-keelson; " + change + "postgres://u@db/new")

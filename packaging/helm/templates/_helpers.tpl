@@ -34,6 +34,10 @@ metadata:
 {{- range regexFindAll "[?&](schema|dbname|database|host|port|socket|hostaddr|service|servicefile)=[^&]*" $url -1 }} {{ substr 1 -1 . }}{{ end }}
 {{- end }}
 
+{{- define "keelson.databaseType" -}}
+{{ ternary "PostgreSQL" "MySQL" (hasPrefix "postgres" .Values.database.url) }}
+{{- end }}
+
 {{/* The checks that the schema cannot make, or cannot explain. */}}
 {{- define "keelson.check" -}}
 {{- $name := include "keelson.name" . }}
@@ -94,6 +98,9 @@ metadata:
   {{- end }}
   {{- if and (or .database .databaseFormat) (ne (toString .database) $database) }}
     {{- fail (printf "the data is in %s, and the pods would start without it: keep database.url, or delete the ConfigMap %s if the new location has the data" .database $name) }}
+  {{- end }}
+  {{- if and .databaseType (ne .databaseType (include "keelson.databaseType" $)) }}
+    {{- fail (printf "the data is in %s, and the pods would start without it: keep database.url, or delete the ConfigMap %s if the new location has the data" .databaseType $name) }}
   {{- end }}
   {{- if and .tlsSecret (not $.Values.tls.secret) (ne (toString .tlsSecret) (print $name "-tls")) }}
     {{- fail (printf "the pods use the Secret %s, and the chart's CA would lock out their clients: keep tls.secret, or first remove the key tlsSecret from the ConfigMap %s" .tlsSecret $name) }}

@@ -15,6 +15,7 @@ data:
   {{- if .Values.database.url }}
   database: {{ include "keelson.database" . | quote }}
   databaseFormat: "2"
+  databaseType: {{ include "keelson.databaseType" . }}
   {{- end }}
   {{- with .Values.tls.secret }}
   tlsSecret: {{ quote . }}
