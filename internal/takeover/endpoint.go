@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/sirupsen/logrus"
@@ -49,8 +50,8 @@ func Parse(endpoint string, opt Options) (Endpoint, error) {
 	return nil, errors.New("write sqlite://FILE, postgres://user@host/database or mysql://user@tcp(host:port)/database")
 }
 
-// parseFile reads a file name, or one of SQLite's file: URIs. Except for mode, the parameters
-// tune kine's connections, and do not apply to keelson's.
+// parseFile reads a file name, or one of SQLite's file: URIs. The parameters do not apply to
+// keelson's connections, but mode and those that change kine's locks restrict the takeover.
 func parseFile(text string) (Endpoint, error) {
 	path, params, _ := strings.Cut(cmp.Or(text, "db/state.db"), "?")
 	var mode string
@@ -81,7 +82,19 @@ func parseFile(text string) (Endpoint, error) {
 	if err != nil || path == "" || strings.HasSuffix(path, "/") || strings.Contains(absolute, "?") {
 		return nil, errors.Join(errors.New("name a file, without ? in its path, such as sqlite:///data/state.db"), err)
 	}
-	return &file{path: followLinks(absolute), mode: mode}, nil // the data belongs on the file's volume
+	return &file{path: followLinks(absolute), mode: mode, foreignLocks: foreignLocks(params)}, nil // the data belongs on the file's volume
+}
+
+// foreignLocks returns the parameter, if any, that keeps kine from taking SQLite's usual file locks.
+func foreignLocks(params string) string {
+	for param := range strings.SplitSeq(params, "&") {
+		switch name, value, _ := strings.Cut(param, "="); {
+		case name == "vfs" && !slices.Contains([]string{"", "unix", "unix-excl"}, value),
+			name == "nolock" && !slices.Contains([]string{"", "0", "no", "false", "off"}, strings.ToLower(value)):
+			return param
+		}
+	}
+	return ""
 }
 
 var percent = regexp.MustCompile(`%([0-9A-Fa-f]{2})?`)

@@ -48,6 +48,8 @@ type file struct {
 	path string
 	mode string   // the parameter of a file: URI
 	lock *os.File // held from Take or HandBack until Close
+
+	foreignLocks string // a parameter with which a running kine can be neither detected nor fenced
 }
 
 func (f *file) dir() string { return f.path + dirSuffix }
@@ -136,6 +138,11 @@ func (f *file) conflict(what string) error {
 		f.path, what, f.dir(), shellquote.Word("kine:"+f.path))
 }
 
+func (f *file) undetectable() error {
+	return refusef("with %s, keelson cannot detect or lock out a running kine, whose writes would be lost: "+
+		"first stop every kine that uses %s, and then remove that parameter from the endpoint", f.foreignLocks, f.path)
+}
+
 func (f *file) lost() error {
 	const problem = "keelson has taken over from kine here, but %s has no data: restore it"
 	if _, err := os.Stat(f.path + keptSuffix); errors.Is(err, os.ErrNotExist) {
@@ -190,6 +197,8 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 		err = f.lost()
 	case state != replaced && f.mounted():
 		err = refusef("%s is a mount point, so keelson cannot replace it and keep its data beside it: mount its directory instead", f.path)
+	case state == open && f.foreignLocks != "":
+		err = f.undetectable()
 	case !hasData:
 		err = f.importTable(ctx, log, t)
 	case state == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
@@ -307,6 +316,8 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", f.conflict("is a database of kine again")
 	case !own && (state != missing || hasOwn) && !opt.Force:
 		return "", refusef(hasData)
+	case state == open && f.foreignLocks != "":
+		return "", f.undetectable()
 	}
 	kept := ""
 	if state == open { // it may have writes that the source lacks
