@@ -29,6 +29,23 @@ func TestUndeleteDependentsOfWorkloads(t *testing.T) {
 	s.undeletes("pod/driver -n shop", "settings driver", exitOK)
 }
 
+// TestUndeleteClaimsOfPod: Kubernetes recreates only the claims of ephemeral volumes.
+func TestUndeleteClaimsOfPod(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const pod, claim = "/registry/pods/shop/driver", "/registry/persistentvolumeclaims/shop/driver-"
+	s.object(pod, "v1", "Pod", `"uid":"driver",`,
+		`,"spec":{"volumes":[{"name":"tmp","ephemeral":{}},{"name":"data","persistentVolumeClaim":{"claimName":"driver-data"}}]}`)
+	s.remove(pod)
+	for _, name := range []string{"tmp", "data"} {
+		s.object(claim+name, "v1", "PersistentVolumeClaim",
+			`"uid":"`+name+`","ownerReferences":[{"apiVersion":"v1","kind":"Pod","name":"driver","uid":"driver","controller":true}],`, "")
+		s.remove(claim + name)
+	}
+	s.undeletes("pod/driver -n shop", "driver-data driver", exitOK, "(recreated by controllers)\n  persistentvolumeclaim/driver-tmp")
+	s.undeletes("pvc/driver-data -n shop", "driver-data", exitOK)
+}
+
 // TestUndeleteTerminatingClaim follows the advice to run the command again.
 func TestUndeleteTerminatingClaim(t *testing.T) {
 	t.Parallel()

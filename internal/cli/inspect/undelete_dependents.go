@@ -174,6 +174,35 @@ func (u *undeleter) deletedBy(c *candidate) []string {
 	return c.owners
 }
 
+// readClaimOwners reads the pods that own claims, even if they are not restored with them.
+func (u *undeleter) readClaimOwners(ctx context.Context) error {
+	needed, pods := make(map[string]bool), make(map[string]object.Object)
+	u.Pod = func(uid string) object.Object { return pods[uid] }
+	for _, c := range u.candidates {
+		if c.resource.Kind != "PersistentVolumeClaim" {
+			continue
+		}
+		e := u.peek(&c.Version)
+		for _, owner := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
+			if nested.String(owner, "kind") == "Pod" {
+				needed[u.prefix+"pods/"+e.namespace+"/"+nested.String(owner, "name")] = true
+			}
+		}
+	}
+	if len(needed) == 0 {
+		return nil
+	}
+	s := past.In(past.Prefix(u.prefix + "pods/"))
+	s.Match = func(key []byte) bool { return needed[string(key)] }
+	return u.Versions(ctx, s, func(v *past.Version) error {
+		if !v.Deleted {
+			pod := u.peek(v).object
+			pods[nested.String(pod.Fields, "metadata", "uid")] = pod
+		}
+		return nil
+	})
+}
+
 // tokenAccount returns the UID of a token Secret's ServiceAccount, or "".
 func tokenAccount(o object.Object) string {
 	if !o.IsSecret() || o.Fields["type"] != "kubernetes.io/service-account-token" {

@@ -100,6 +100,9 @@ func (u *undeleter) collect(ctx context.Context, args []string, revision int64) 
 	if err := u.readSuccessors(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		u.notef("cannot tell what happened after an earlier restore: %s", err)
 	}
+	if err := u.readClaimOwners(ctx); err != nil {
+		u.notef("cannot tell which claims belong to ephemeral volumes: %s", err)
+	}
 	// Dependents precede their owners, whose controllers would otherwise create new ones.
 	owners, held := make(map[string]string), make(map[string]bool)
 	for _, c := range u.candidates {

@@ -50,6 +50,9 @@ type Maker struct {
 	// Holds reports whether the owner with this UID is being restored and is Held.
 	Holds func(uid string) bool
 
+	// Pod returns the pod with this UID; without Fields if it is unknown.
+	Pod func(uid string) object.Object
+
 	// Include reports whether objects are wanted although they have a reason to be left out.
 	Include func(reason string) bool
 

@@ -105,8 +105,8 @@ func (m *Maker) controlled(o object.Object, kind string) bool {
 			return false
 		}
 		switch kind {
-		case "PersistentVolumeClaim": // the claim of an ephemeral volume is named after its pod
-			return strings.HasPrefix(o.Name(), nested.String(owner, "name")+"-")
+		case "PersistentVolumeClaim":
+			return m.ephemeral(o.Name(), owner)
 		case "ResourceClaim":
 			return annotations["resource.kubernetes.io/pod-claim-name"] != nil
 		case "Job":
@@ -115,6 +115,19 @@ func (m *Maker) controlled(o object.Object, kind string) bool {
 		return true
 	}
 	return false
+}
+
+// ephemeral reports whether a claim belongs to an ephemeral volume of its owner. Such a claim is
+// named after the pod and the volume, but programs also name ordinary claims after their pods.
+func (m *Maker) ephemeral(claim string, owner any) bool {
+	name, prefixed := strings.CutPrefix(claim, nested.String(owner, "name")+"-")
+	if !prefixed || m.Pod == nil {
+		return prefixed
+	}
+	pod := m.Pod(nested.String(owner, "uid")).Fields
+	return pod == nil || slices.ContainsFunc(nested.List(pod, "spec", "volumes"), func(volume any) bool {
+		return nested.String(volume, "name") == name && nested.Map(volume, "ephemeral") != nil
+	})
 }
 
 // finished reports whether the object is a completed Job or Pod, which would run again.
