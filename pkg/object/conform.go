@@ -175,11 +175,15 @@ func textHasType(text string, t schema.Type) bool {
 		_, err = time.ParseDuration(text)
 	case schema.Quantity:
 		text = strings.TrimSpace(text)
-		return text != "" && quantityText.MatchString(text)
+		parts := quantityText.FindStringSubmatch(text)
+		if text == "" || parts == nil {
+			return false
+		}
+		_, err = strconv.ParseInt(cmp.Or(parts[1], "0"), 10, 64)
 	default:
 		return t == schema.String || t == schema.IntOrString
 	}
 	return err == nil
 }
 
-var quantityText = regexp.MustCompile(`^[+-]?[0-9]*\.?[0-9]*([KMGTPE]i|[numkMGTPE]|[eE][+-]?0*[0-9]{1,19})?$`)
+var quantityText = regexp.MustCompile(`^[+-]?[0-9]*\.?[0-9]*(?:[KMGTPE]i|[numkMGTPE]|[eE]([+-]?[0-9]+))?$`)

@@ -18,7 +18,7 @@ func TestCheckTypes(t *testing.T) {
 		quota + `"spec":{"hard":{"cpu":"1.2.3"}}}`:                                                                "spec.hard",
 		quota + `"metadata":{"resourceVersion":5}}`:                                                               "resourceVersion",
 		quota + `"metadata":{"resourceVersion":"5"}}`:                                                             "",
-		quota + `"spec":{"hard":{"cpu":"1e99999999999999999999"}}}`:                                               "spec.hard",
+		quota + `"spec":{"hard":{"cpu":"1e9999999999999999999"}}}`:                                                "spec.hard",
 		`{"apiVersion":"v1","kind":"Secret","data":{"a":["x"]}}`:                                                  "data",
 		`{"apiVersion":"v1","kind":"Secret","data":{"a":[0,255]}}`:                                                "",
 		quota + `"spec":{"hard":{"cpu":""}}}`:                                                                     "spec.hard",
