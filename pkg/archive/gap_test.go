@@ -267,3 +267,16 @@ func TestDataBehindHistory(t *testing.T) {
 		begins(t, a, 30, want)
 	}
 }
+
+type unlisted struct{ Blobs }
+
+func (unlisted) List(context.Context) (map[string]int64, error) {
+	return nil, errors.New("permission denied")
+}
+
+// TestUnreadableWithoutRetention: the server cannot know whether it should continue a history.
+func TestUnreadableWithoutRetention(t *testing.T) {
+	a, hook := start(t, unlisted{InDirectory(t.TempDir())}, Options{}, 0)
+	compact(t, a, 10)
+	warned(t, hook, "the history cannot be read")
+}

@@ -81,6 +81,9 @@ func (a *Archive) skip(compacted int64) {
 	defer a.unlock()
 	a.base = max(a.base, compacted)
 	if a.opened != nil { // a history may turn up once the blobs can be listed
+		if a.once("unlisted") {
+			a.opt.Logger.Warn("the history cannot be read, so compactions do not continue it, if there is one: keelson check shows the cause")
+		}
 		a.opened = &Opened{Revision: max(a.opened.Revision, compacted), Compacted: a.base, Done: true}
 	}
 }

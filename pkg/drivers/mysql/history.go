@@ -69,6 +69,23 @@ func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) erro
 	return fn(c)
 }
 
+// List implements archive.Blobs. information_schema omits a table on which the user has no
+// privilege, so only a query shows that there is no history.
+func (h history) List(ctx context.Context) (map[string]int64, error) {
+	sizes, err := h.History.List(ctx)
+	if err != nil || len(sizes) > 0 {
+		return sizes, err
+	}
+	err = h.with(ctx, true, func(c *sql.Conn) error { return conn{my: c}.Exec(ctx, "SELECT 1 FROM keelson_history LIMIT 0") })
+	if err == nil || isCode(err, codeNoTable) || isCode(err, codeNoDatabase) {
+		return sizes, nil
+	}
+	if isCode(err, codeTableDenied) {
+		err = fmt.Errorf("%w: grant this user's privileges on the whole database", err)
+	}
+	return nil, err
+}
+
 // Put implements archive.Blobs.
 func (h history) Put(ctx context.Context, name string, data []byte) error {
 	split := false
