@@ -76,6 +76,10 @@ func (l *Log) CheckEmpty(ctx context.Context, q Querier) error {
 	return err
 }
 
+// HistoryRemains is the warning for an import that could not delete the history of the old data.
+// It does so after its commit, since the table is optional and may be large.
+const HistoryRemains = "the retained history of the replaced data, if any, was not deleted: fix the cause, and start keelson once with --history-retention=0"
+
 // UnnamedDatabase returns the warning for an import whose URL names no database.
 func UnnamedDatabase(used string) string {
 	return "the URL names no database, so the data goes into " + used + "; keelson kine would use kubernetes instead, so name that database if you run it"

@@ -248,9 +248,10 @@ func (a *Archive) compare(c contents, data Opened) {
 func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 	c, err := read(ctx, blobs)
 	if err == nil && len(c.segments)+len(c.notes) == 0 {
-		return
-	}
-	if err == nil {
+		if err = blobs.Delete(ctx); err == nil { // a database may still have the history of replaced data
+			return
+		}
+	} else if err == nil {
 		err = remove(ctx, blobs, c.segments, c.notes)
 	}
 	switch {

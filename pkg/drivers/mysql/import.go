@@ -120,7 +120,13 @@ func (im *importTx) Commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return im.confirmCommit(context.WithoutCancel(ctx))
+	if err := im.confirmCommit(context.WithoutCancel(ctx)); err != nil {
+		return err
+	}
+	if err := im.Exec(ctx, historySQL.Clear); err != nil && !isCode(err, codeNoTable) {
+		im.l.logger.WithError(err).Warn(sqllog.HistoryRemains)
+	}
+	return nil
 }
 
 func (im *importTx) Close() {

@@ -199,10 +199,15 @@ func (im *importTx) Commit(ctx context.Context) error {
 			return fmt.Errorf("%w: the data is there, but may not be on the synchronous standby: %w", eventlog.ErrUnknown, err)
 		}
 	}
-	if err == nil && im.creates {
-		im.l.tune(ctx, im.pg)
+	if err != nil {
+		return err
 	}
-	return err
+	if im.creates {
+		im.l.tune(ctx, im.pg)
+	} else if err := im.Exec(ctx, clearHistory); err != nil && !isCode(err, codeNoTable) && !isCode(err, codeNoColumn) {
+		im.l.logger.WithError(err).Warn(sqllog.HistoryRemains)
+	}
+	return nil
 }
 
 // Close relies on the pool, which discards a connection whose transaction is still open.

@@ -125,9 +125,15 @@ func (h *History) Get(ctx context.Context, name string) (data []byte, err error)
 	return data, err
 }
 
-// Delete implements archive.Blobs.
+// Delete implements archive.Blobs. It also removes the segments of other data, which List omits.
 func (h *History) Delete(ctx context.Context, names ...string) error {
 	return h.with(false, func(db *sql.DB) error {
+		if there, err := h.exists(ctx, db); err != nil || !there {
+			return err
+		}
+		if _, err := db.ExecContext(ctx, h.SQL.Clear); err != nil {
+			return err
+		}
 		for _, name := range names {
 			if _, err := db.ExecContext(ctx, h.SQL.Delete, name); err != nil {
 				return err
