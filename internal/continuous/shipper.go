@@ -160,8 +160,10 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 		case err == nil && final && s.restorable.Load() == s.progress.Load().timeline:
 			return true
 		case err == nil:
-			if !logged.IsZero() {
+			if !logged.IsZero() && leads {
 				s.Log.Info("the continuous backup has stopped failing")
+			} else if !logged.IsZero() {
+				s.Log.Warn("this server no longer writes the continuous backup, which may still fail: check keelson status")
 			}
 			failures, logged, complete = 0, time.Time{}, final && s.hasParent // the full copy still gets its time
 		default:

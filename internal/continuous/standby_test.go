@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -80,5 +81,25 @@ func TestStandbyReportsIdleLeader(t *testing.T) {
 		if s.sync(); watch() {
 			t.Error("an error although the leader has shipped everything")
 		}
+	}
+}
+
+func TestLosingLeadershipIsNoRecovery(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, &faulty{Bucket: newMemBucket(), crash: true}, "a")
+	logger, hook := test.NewNullLogger()
+	logged := func(text string) bool {
+		return slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool { return strings.Contains(e.Message, text) })
+	}
+	opt := s.Options
+	opt.Metrics, opt.Log = NewMetrics(), logrus.NewEntry(logger)
+	opt.Leads = func() (bool, error) { return !logged("the continuous backup fails"), nil }
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan bool)
+	go func() { done <- NewShipper(opt).Run(ctx, nil) }()
+	testaid.Eventually(t, "the server reports the change", func() bool { return logged("no longer writes") || logged("stopped failing") })
+	cancel()
+	if <-done; logged("stopped failing") {
+		t.Error("a recovery although nothing was shipped")
 	}
 }
