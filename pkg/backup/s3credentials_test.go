@@ -78,6 +78,13 @@ func TestS3MistypedNames(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "the spelling of the prefix") {
 		t.Error(err)
 	}
+	prefix := "s3://" + bucket + "/prefix"
+	if err := s.place(t, S3Options{URL: prefix}).Create(t.Context(), "object", []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	if err = Fetch(t.Context(), prefix, S3Options{Endpoint: s.URL}, nil, nil); err == nil || !strings.Contains(err.Error(), "is a prefix") {
+		t.Error(err)
+	}
 	if _, err = s.place(t, S3Options{URL: "s3://typo"}).Sizes(t.Context()); err == nil || !strings.Contains(err.Error(), "check the bucket's name") {
 		t.Error(err)
 	}

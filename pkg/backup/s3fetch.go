@@ -38,6 +38,9 @@ func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64)
 	defer object.Close()
 	info, err := object.Stat()
 	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+		if below, _ := List(ctx, url, opt); len(below) > 0 { // listing may be forbidden
+			return fmt.Errorf("%s is a prefix, not a snapshot: name one snapshot in it; a continuous backup must first be restored with keelson snapshot restore", url)
+		}
 		return fmt.Errorf("%s: %w Check the endpoint, and the spelling of the prefix or the name", url, err)
 	}
 	if err != nil {

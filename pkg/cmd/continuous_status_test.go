@@ -8,6 +8,7 @@ import (
 func TestStatusOfDirectoryWithoutBackups(t *testing.T) {
 	t.Parallel()
 	says(t, exitFailed, "has no backups: check the path", "snapshot", "status", t.TempDir())
+	says(t, exitUsage, "its volume is mounted", "snapshot", "restore", t.TempDir(), "--data-dir", t.TempDir())
 }
 
 func TestStatusDoesNotVouchForKey(t *testing.T) {

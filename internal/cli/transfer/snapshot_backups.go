@@ -78,7 +78,8 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 	}
 	from, err := cli.ParseLocation(text) // for etcd's data directory, this is the file in it
 	if err == nil && from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
-		err = config.Usagef("%s is not a file in etcd's format: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import", from)
+		err = config.Usagef("%s is not a file in etcd's format, and has no backups: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import. "+
+			"If it should have backups, check the path, and that its volume is mounted", from)
 	}
 	return nil, from, err
 }
