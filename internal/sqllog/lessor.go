@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -94,6 +95,11 @@ func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (left map[int64]tim
 		left, err = c.Expire(ctx, ids)
 		return err
 	})
+	if err != nil {
+		// On an idle store this is the only write that shows a blocked commit. The expiry job
+		// may not show it: its failures are forgotten whenever the lessor's role is claimed again.
+		l.reportJob(ctx, jobs.Write, err)
+	}
 	return left, err
 }
 

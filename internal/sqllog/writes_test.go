@@ -7,6 +7,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/lease"
 )
 
 // TestRefusedWritesAreReported: a database that answers reads but refuses writes fails the
@@ -24,5 +25,18 @@ func TestRefusedWritesAreReported(t *testing.T) {
 		d.exec(t, "ALTER TABLE "+table+" DROP CONSTRAINT refuse")
 		must(t, log.Append(ctx, &b))
 		must(t, monitor.Check(false))
+	})
+}
+
+// TestRefusedExpiryIsReported: on an idle store, expiring a lease is the only write.
+func TestRefusedExpiryIsReported(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d database) {
+		log, _ := openWatched(t, d, d.url(d.name))
+		monitor := jobs.NewMonitor(sharedtest.Quiet())
+		d.exec(t, "ALTER TABLE "+pick(d, "NAME.renewal", "NAME.keelson_renewal")+" ADD CONSTRAINT refuse CHECK (lease < 1)")
+		testaid.Eventually(t, "the write counts as failed", func() bool {
+			_, err := log.(lease.Notes).ExpireLeases(monitor.Context(t.Context()), []int64{1})
+			return err != nil && monitor.Recent(jobs.Write) != nil
+		})
 	})
 }
