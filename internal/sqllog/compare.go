@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -32,6 +33,7 @@ type hostState struct {
 	*Probe   // nil if the connection failed
 	host     string
 	err      error
+	doubt    string             // the warning if a server continues without having read it
 	alive    bool               // it has answered, if only with err
 	head     sharedlog.Counters // zero without tables
 	complete bool               // it has everything in comparison.seen
@@ -254,6 +256,8 @@ func (c *comparison) checkUnreadable(best *hostState, states []*hostState) (refu
 		c.doubted[h.host] = true
 		if reader {
 			c.doubts = append(c.doubts, err.Error())
+		} else {
+			h.doubt = strings.Join(strings.Fields(err.Error()), " ") // status prints one line
 		}
 	}
 	return refusal

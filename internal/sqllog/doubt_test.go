@@ -48,3 +48,19 @@ func TestDoubtfulHost(t *testing.T) {
 		})
 	}
 }
+
+// TestUnreadHost: a server that starts without having read a host warns until it can read it.
+func TestUnreadHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := fakeHosts{"a": &fakeHost{log: "x"}, "b": &fakeHost{err: errLogin}}
+		s := hosts.selector("", "")
+		for _, want := range []int{1, 1, 0} {
+			if want == 0 {
+				hosts["b"] = &fakeHost{log: "x", readOnly: true}
+			}
+			if got := hosts.pick(t.Context(), s); got != "a" || len(s.unreadWarnings()) != want {
+				t.Fatalf("got %q with the warnings %q, want a with %d", got, s.unreadWarnings(), want)
+			}
+		}
+	})
+}

@@ -97,6 +97,9 @@ type selection struct {
 	stale    []string // warnings about the other hosts
 	refusal  error    // why a starting server would use none of the hosts
 	began    time.Time
+
+	// unread has a warning for each host that may have newer data, until it can be read.
+	unread map[string]string
 }
 
 // Select returns the host for a new connection. A single host is not probed.
@@ -119,6 +122,9 @@ func (s *Selector) latest() selection {
 	defer s.mu.Unlock()
 	return s.last
 }
+
+// unreadWarnings returns the warnings about hosts that were never compared with the one in use.
+func (s *Selector) unreadWarnings() []string { return slices.Sorted(maps.Values(s.latest().unread)) }
 
 // several returns the hosts if there is a choice.
 func (s *Selector) several() []string {
@@ -201,7 +207,13 @@ func (s *Selector) round(ctx context.Context, hosts []string, last selection) (s
 	}
 	refusal := c.startRefusal(ctx, states)
 	stale := append(c.warnOfStale(ctx, best, states), c.doubts...)
-	return selection{host: best.host, complete: best.complete, source: !best.Follows, stale: stale, refusal: refusal, began: began}, nil
+	unread := make(map[string]string)
+	for _, h := range states {
+		if doubt := cmp.Or(h.doubt, last.unread[h.host]); doubt != "" && h.err != nil {
+			unread[h.host] = doubt
+		}
+	}
+	return selection{host: best.host, complete: best.complete, source: !best.Follows, stale: stale, refusal: refusal, began: began, unread: unread}, nil
 }
 
 // probeAll returns the state of each host. It stops waiting when the hosts that have not

@@ -98,7 +98,9 @@ func (r roster) Retried(since time.Time) error {
 
 func (r roster) Limit() string { return r.log.Monitor.Limit() }
 
-func (r roster) Warnings() []string { return append(r.log.Monitor.Warnings(), r.log.busyWarning()...) }
+func (r roster) Warnings() []string {
+	return slices.Concat(r.log.Monitor.Warnings(), r.log.busyWarning(), r.log.Hosts.unreadWarnings())
+}
 
 func (r roster) CheckHosts(ctx context.Context) []string {
 	hosts := r.log.Hosts.several()
