@@ -49,6 +49,22 @@ func TestUndeleteDependentsNotYetDeleted(t *testing.T) {
 	s.undeletes(ship, "data argo", exitOK)
 }
 
+func TestUndeleteDependentWithAnotherOwner(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const ship, other = "/registry/test.io/ships/shop/argo", "/registry/configmaps/shop/other"
+	owners := strings.Replace(ownedByArgo, "]", `,{"apiVersion":"v1","kind":"ConfigMap","name":"other","uid":"other"}]`, 1)
+	s.object(ship, "test.io/v1", "Ship", `"uid":"argo",`, "")
+	s.object(other, "v1", "ConfigMap", `"uid":"other",`, "")
+	s.object("/registry/configmaps/shop/shared", "v1", "ConfigMap", `"uid":"shared",`+owners, "")
+	s.remove(ship)
+	if out := prints(t, exitOK, "undelete "+ship+" --from="+s.endpoint, "argo"); strings.Contains(out, "shared") {
+		t.Errorf("an object that Kubernetes keeps is treated as deleted:\n%s", out)
+	}
+	s.remove(other)
+	s.undeletes(ship, "argo", exitOK, "1 ConfigMap (their owners were deleted, but")
+}
+
 func TestUndeleteServiceWithoutSelector(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // workloadData lists the kinds whose loss a controller would hide by creating new ones.
@@ -87,6 +88,9 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 				if !owned || c.uid == "" || deleted[c] < began || u.byKey[string(c.Key)] != nil || owner == u.namespaceUID(c) {
 					continue
 				}
+				if c.doomed && owner != c.account && u.hasOtherOwner(ctx, c, since) {
+					continue
+				}
 				u.byKey[string(c.Key)], u.candidates = c, append(u.candidates, c)
 				since[c.uid], found = began, true
 				u.owners[c.uid], c.tooOld = c, u.owners[owner].tooOld
@@ -98,6 +102,18 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 	}
 	u.collectUnreadable(others, deleted, roots, since)
 	return err
+}
+
+// hasOtherOwner reports whether c has an existing owner that is not among the deleted UIDs. The
+// garbage collector keeps such an object.
+func (u *undeleter) hasOtherOwner(ctx context.Context, c *candidate, deleted map[string]int64) bool {
+	e := u.peek(&c.Version)
+	return slices.ContainsFunc(nested.List(e.object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
+		text := func(name string) string { return nested.String(ref, name) }
+		_, gone := deleted[text("uid")]
+		return !gone && u.ownerExists(ctx, e.namespace,
+			manifest.Owner{APIVersion: text("apiVersion"), Kind: text("kind"), Name: text("name"), UID: text("uid")})
+	})
 }
 
 // possibleDependents returns the selected objects that may have gone with an owner, and the

@@ -355,6 +355,7 @@ func (o *Object) leaving() error {
 		return errors.New("it is still being deleted")
 	case !o.Doomed || nested.String(o.current, "metadata", "uid") != o.UID:
 		return nil
+	case len(nested.List(o.current, "metadata", "ownerReferences")) > 1: // another owner may keep it
 	case o.is("Secret"), o.is("ConfigMap"): // deleting other kinds may destroy data that is not in the store
 		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
 	}

@@ -40,6 +40,10 @@ func TestUncollectedDependent(t *testing.T) {
 		if err := refusal(); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", kind, err, want)
 		}
+		metadata["ownerReferences"] = []any{map[string]any{"uid": "a"}, map[string]any{"uid": "b"}}
+		if err := refusal(); err == nil || !strings.HasSuffix(err.Error(), "kubectl edit x") {
+			t.Errorf("%s with two owners: %v", kind, err)
+		}
 		metadata["deletionTimestamp"] = "2026-01-02T03:04:05Z"
 		if err := refusal(); err == nil || err.Error() != "it is still being deleted" {
 			t.Errorf("%s that is being deleted: %v", kind, err)
