@@ -198,12 +198,17 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 	if !authored("healthCheckNodePort") {
 		release(spec, "healthCheckNodePort")
 	}
+	chosen := make(map[int64]bool) // TCP and UDP can share a node port that only one of them requests
+	for _, port := range nested.List(spec, "ports") {
+		number := nested.Get[int64](port, "nodePort")
+		chosen[number] = chosen[number] || isManaged(o, "f:spec", "f:ports", portKey(nested.Map(port)), "f:nodePort")
+	}
 	for _, item := range nested.List(spec, "ports") {
 		port := nested.Map(item)
 		pinned := slices.ContainsFunc(nested.List(applied, "ports"), func(p any) bool {
 			return nested.Get[float64](p, "nodePort") == float64(nested.Get[int64](port, "nodePort"))
 		})
-		if !pinned && !isManaged(o, "f:spec", "f:ports", portKey(port), "f:nodePort") {
+		if !pinned && !chosen[nested.Get[int64](port, "nodePort")] {
 			release(port, "nodePort")
 		}
 	}
