@@ -280,7 +280,7 @@ func (s *shipping) start(g *generation) {
 			b.log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 		}
 	case continuous.Directory:
-		if rel, err := filepath.Rel(set.DataDir, string(bucket)); err == nil && filepath.IsLocal(rel) {
+		if rel, err := filepath.Rel(realPath(set.DataDir), realPath(string(bucket))); err == nil && filepath.IsLocal(rel) {
 			b.log.Warn("the continuous backup is inside the data directory, and would be lost with it")
 		}
 	}
@@ -320,4 +320,15 @@ func (s *shipping) await(limit time.Duration) {
 	case <-s.done:
 	case <-time.After(limit):
 	}
+}
+
+// realPath resolves the symbolic links in the part of path that exists.
+func realPath(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(realPath(parent), filepath.Base(path))
+	}
+	return path
 }
