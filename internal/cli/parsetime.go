@@ -18,6 +18,9 @@ const TimeFormats = "10:15 or '2026-01-02 10:15' in local time, 2026-01-02T03:04
 // posixRule matches a TZ such as CET-1CEST with an offset or summer time. Go takes it for UTC.
 var posixRule = regexp.MustCompile(`^([A-Za-z]{3,}|<[^>]+>)[-+]?(0*[1-9]|0+[A-Za-z]{3})`)
 
+// utcSuffix matches the end of a time in UTC, as systemd and Go print it.
+var utcSuffix = regexp.MustCompile(`( \+0000)? UTC$`)
+
 // misspelled reports whether zone has the form Area/City, but is unknown. Go takes it for UTC too.
 func misspelled(zone string) bool {
 	zone = strings.TrimPrefix(zone, ":")
@@ -43,7 +46,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if zone := os.Getenv("TZ"); (posixRule.MatchString(zone) || misspelled(zone)) && now.Location().String() == "UTC" {
 		return time.Time{}, config.Usagef("--at %q: keelson cannot use TZ=%s: write the time with its offset, as in 2026-01-02T10:15:00+01:00", text, zone)
 	}
-	dated := strings.Replace(text, "T", " ", 1)
+	// Only UTC is accepted by name: other abbreviations are ambiguous.
+	dated := strings.Replace(utcSuffix.ReplaceAllString(text, "Z"), "T", " ", 1)
 	for _, clock := range []string{"15:04:05", "15:04"} {
 		if t, err := time.Parse(clock, text); err == nil {
 			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location())
@@ -55,7 +59,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		if t, err := time.ParseInLocation(time.DateOnly+" "+clock, dated, now.Location()); err == nil {
 			return unambiguous(text, t, now)
 		}
-		for _, zone := range []string{"Z07:00", " Z07:00", " -0700"} {
+		for _, zone := range []string{"Z07:00", " Z07:00", " -0700", "-07"} {
 			if t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, dated, now.Location()); err == nil {
 				return t, nil
 			}
