@@ -221,6 +221,14 @@ all                    3        2.4 KiB
 	check(s.dir)
 }
 
+func TestTopWithoutWrites(t *testing.T) {
+	t.Parallel()
+	finds(t, newKubeStore(t).endpoint, `no writes after revision 1, where the history begins
+BY    RESOURCE   WRITES   BYTES
+all              0        0 B
+`, "top", "--writes")
+}
+
 func TestLog(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)

@@ -171,7 +171,11 @@ func (o *objectReader) topWrites(ctx context.Context, cmd *cobra.Command, show i
 	if !first.IsZero() {
 		period = fmt.Sprintf("%s until %s, %v", formatTime(first), formatTime(last), last.Sub(first))
 	}
-	cli.Printf(cmd, "revisions %d to %d: %s", max(compacted, 1)+1, newest, period)
+	if oldest := max(compacted, 1) + 1; oldest <= newest {
+		cli.Printf(cmd, "revisions %d to %d: %s", oldest, newest, period)
+	} else {
+		cli.Printf(cmd, "no writes after revision %d, where the history begins", newest)
+	}
 	out := newColumns(cmd.OutOrStdout())
 	fmt.Fprintln(out, "BY\tRESOURCE\tWRITES\tBYTES")
 	most := slices.SortedFunc(maps.Keys(writers), func(a, b writer) int {
