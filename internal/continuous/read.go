@@ -135,7 +135,7 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 // lostChanges is for a backup whose newest state is empty. It returns an error if there was more.
 func (l listing) lostChanges() error {
 	if _, used := l.sizes[usedName]; used {
-		return fmt.Errorf("%w: all its changes are missing, and only the empty state of its first start is left", errDamaged)
+		return fmt.Errorf("%w: all its changes are missing or were never uploaded, and only the empty state of its first start is left", errDamaged)
 	}
 	return nil
 }

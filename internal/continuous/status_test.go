@@ -43,7 +43,7 @@ func TestLostChangesAreNoEmptyStore(t *testing.T) {
 	must(t, s.flush())
 	delete(m.objects, m.names("-log-")[0])
 	_, err := read(t, m, s.Keys, Query{})
-	expectError(t, err, "all its changes are missing")
+	expectError(t, err, "all its changes are missing or were never uploaded")
 	b, err := Open(t.Context(), m, s.Keys)
 	must(t, err)
 	if all, err := b.Status(t.Context()); err != nil || all[0].Problem == "" {
