@@ -12,3 +12,15 @@ func TestGetAt(t *testing.T) {
 			name, "cm", "-n", "shop", "-o", "name", "--at=2020-01-02 10:15Z")
 	}
 }
+
+func TestAtUsesTheTimesOfChanges(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for _, hour := range []string{"10", "11", "12", "11"} { // the last write puts an old version back
+		s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", `"creationTimestamp":"2020-01-02T10:00:00Z","managedFields":[{"manager":"ci",`+
+			`"operation":"Update","time":"2020-01-02T`+hour+`:00:00Z","fieldsV1":{"f:data":{"f:v":{}}}}],`, `,"data":{"v":"`+hour+`"}`)
+	}
+	for at, revision := range map[string]string{"10:30": "2", "11:30": "3", "12:30": "4"} {
+		prints(t, exitOK, "get cm/a -n shop --at=2020-01-02T"+at+":00Z --from="+s.endpoint, "using revision "+revision+",")
+	}
+}

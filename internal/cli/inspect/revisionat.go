@@ -59,8 +59,8 @@ func (m *revisionFlags) resolve(ctx context.Context, cmd *cobra.Command, all *ob
 }
 
 // revisionAt returns the newest revision that is known to be from a time or earlier. If
-// the place has no times, it uses the creation times of objects and the renewal times of
-// leases.
+// the place has no times, it uses the times in objects: of their creation, of their
+// changes as log shows them, and of the renewal of leases.
 func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, error) {
 	dated := past.In(past.Prefix(o.prefix))
 	if r, ok := o.Reader.(*restrictedReader); ok {
@@ -69,13 +69,15 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 		dated = past.In(past.Prefix(""))
 	}
 	_, compacted := o.Revisions()
+	dated.Before = true
+	managers := o.newManagerHistory()
 	var newest int64
 	over, renewed := false, make(map[string]time.Time)
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
 		if over {
 			return nil
 		}
-		at, lease := o.writtenAt(v)
+		at, lease := o.writtenAt(v, managers)
 		if lease {
 			if renewed[string(v.Key)].Equal(at) {
 				return nil // changed, but not renewed
@@ -100,15 +102,18 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 	return newest, err
 }
 
-// writtenAt returns when a version was written, according to the place, a new object or a
-// renewed lease; zero if that is unknown.
-func (o *objectReader) writtenAt(v *past.Version) (at time.Time, lease bool) {
+// writtenAt returns when a version was written, according to the place, a new or changed
+// object or a renewed lease; zero if that is unknown.
+func (o *objectReader) writtenAt(v *past.Version, managers managerHistory) (at time.Time, lease bool) {
 	if !v.Time.IsZero() || v.Deleted {
 		return v.Time, false
 	}
-	e := o.parseKey(v)
+	e := managers.parse(v)
 	lease = e.resource.Name == "leases" && e.resource.Group == "coordination.k8s.io"
 	if !lease && v.Created != v.Revision {
+		if v.Before != nil && v.Unseen == 0 { // otherwise managedFields may date an earlier write
+			at = o.changeOf(e).At
+		}
 		return at, lease
 	}
 	from, name := "metadata", "creationTimestamp"
