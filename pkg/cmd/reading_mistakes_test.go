@@ -30,6 +30,7 @@ func TestReadingMistakes(t *testing.T) {
 	s.object("/registry/configmaps/shop/b", "v1", "ConfigMap", "", "")
 	addUsers(t, s.Client)
 	prints(t, exitUnchecked, "check --objects --etcd-prefix=/ --user=app:secret"+from, "may not read were not checked")
+	prints(t, exitFailed, "ls --user=app"+from, "set both --user and ETCDCTL_PASSWORD")
 }
 
 func TestReadingAcrossRestore(t *testing.T) {
