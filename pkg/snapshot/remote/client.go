@@ -99,7 +99,7 @@ func (c Config) login(ctx context.Context) (*clientv3.Client, error) {
 		_, err = client.Get(ctx, "\x00")
 	}
 	if errors.Is(err, rpctypes.ErrUserEmpty) { // etcd's client does not log in without a password
-		err = fmt.Errorf("the server requires a login (%w): set both --user and ETCDCTL_PASSWORD (for a second server, --to-user=name:password), or use a client certificate", err)
+		err = fmt.Errorf("the server requires a login (%w): set both --user and ETCDCTL_PASSWORD (for a second server, --to-user and KEELSON_TO_PASSWORD), or use a client certificate", err)
 	}
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, errors.Join(err, client.Close())
