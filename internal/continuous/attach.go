@@ -19,7 +19,14 @@ var errConflict = errors.New("this server's data is NOT backed up")
 func (s *Shipper) attach(ctx context.Context) error {
 	s.detached = cmp.Or(s.detached, s.Now().Unix())
 	if s.writer != 0 {
-		if err := checkClaim(ctx, s.Bucket, s.writer, s.claim); errors.Is(err, errDamaged) {
+		if err := checkClaim(ctx, s.Bucket, s.writer, s.claim); isUnreadable(err) {
+			s.Log.WithError(err).Warn("this server cannot read its claim to the continuous backup; attaching again")
+			fenceErr := checkFence(ctx, s.Bucket, s.writer)
+			if fenceErr != nil && !errors.Is(fenceErr, errSuperseded) {
+				return fenceErr
+			}
+			s.writer, s.fenced = 0, s.fenced || fenceErr != nil
+		} else if errors.Is(err, errDamaged) {
 			s.Log.WithError(err).Warn("the location of the continuous backup was replaced or emptied; attaching again")
 			s.writer = 0
 		} else if err != nil {
@@ -70,6 +77,10 @@ func (s *Shipper) attach(ctx context.Context) error {
 	if previous := newest; reason != "" {
 		if newest, err = s.fork(ctx, b, newest.Number+1, reason); err != nil {
 			return err
+		}
+		if reason == reasonDamaged {
+			s.Metrics.failures.Inc()
+			s.Log.WithField("error", previous.Problem).Error(damageFound)
 		}
 		if reason == reasonDiverged && previous.Restorable() && !previous.unusedRestore() {
 			s.Log.Errorf("the continuous backup has writes that this server's data lacks: timeline %d reaches revision %d. "+
@@ -157,8 +168,13 @@ func (s *Shipper) checkEncryption(ctx context.Context, b *Backup, newest Timelin
 		return nil
 	}
 	if keys == "" && len(t.fulls) > 0 {
-		manifest, err := b.named(ctx, t.fulls[len(t.fulls)-1].name())
-		if err != nil && !errors.Is(err, errDamaged) {
+		last := t.fulls[len(t.fulls)-1]
+		manifest, err := b.named(ctx, last.name())
+		if errors.Is(err, errDamaged) && last.parts > 0 {
+			manifest, err = b.named(ctx, last.part(0))
+		}
+		unknown := isUnreadable(err) && last.parts > 0 && int64(newest.tip.End.Position) <= last.position
+		if unknown || err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
 		keys = manifest.Keys

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/agekey"
@@ -22,6 +23,8 @@ type Backup struct {
 	bucket Bucket
 	keys   agekey.Keys
 	listing
+
+	unreadable atomic.Pointer[unreadableError] // the last one; fetch reads concurrently
 }
 
 // Open lists a backup. The error is ErrNoBackup if the bucket has none.
@@ -65,7 +68,7 @@ func (b *Backup) list(ctx context.Context) error {
 
 // frames fetches an object. With an error, it returns the frames before the damage.
 func (b *Backup) frames(ctx context.Context, name string) ([]frame, error) {
-	data, err := b.bucket.Get(ctx, name)
+	data, err := b.get(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, damaged(name, "it is missing")
 	}

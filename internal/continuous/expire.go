@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -14,11 +15,12 @@ import (
 // removeLeftovers deletes what interrupted uploads, merges and removals have left.
 func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) error {
 	var names []string
+	expired := b.expired(k.Now(), k.Retention)
 	for _, t := range b.timelines {
 		names = append(names, t.covered...)
-		for c, attached := range t.attached {
-			if c.writer <= p.writer && !slices.Contains(t.fulls, c) {
-				names = append(names, attached...)
+		for _, c := range t.orphans {
+			if c.writer <= p.writer && (slices.Contains(expired, t.attached[c][0]) || k.abandoned(ctx, b, c)) {
+				names = append(names, t.attached[c]...)
 			}
 		}
 	}
@@ -29,6 +31,45 @@ func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) er
 		}
 	}
 	return k.remove(ctx, names)
+}
+
+// abandoned reports whether a full copy without a listed manifest was certainly never finished.
+// Otherwise the manifest may come back, so the copy stays until it expires.
+func (k *keeper) abandoned(ctx context.Context, b *Backup, c fullCopy) bool {
+	if b.verified(c) {
+		if !slices.Contains(k.reported, c) {
+			k.reported = append(k.reported, c)
+			k.Metrics.failures.Inc()
+			k.Log.WithError(missingManifest(c)).Error("a full copy of the continuous backup cannot be restored; its other objects stay until it expires")
+		}
+		return false
+	}
+	if c != k.unfinished && b.hasAllParts(c) {
+		return false
+	}
+	_, err := k.Bucket.Get(ctx, c.name())
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func missingManifest(c fullCopy) error {
+	return damaged(c.name(), "it is missing, or the storage cannot read it")
+}
+
+// removal returns the objects of a full copy in the order of deletion. The markers go first, so that
+// an interrupted removal does not look like damage.
+func (t *objects) removal(c fullCopy) (names []string) {
+	var parts []string
+	for _, name := range t.attached[c] {
+		if name == c.name()+provenSuffix || name == c.name()+checkedSuffix {
+			names = append(names, name)
+		} else {
+			parts = append(parts, name)
+		}
+	}
+	if slices.Contains(t.fulls, c) {
+		names = append(names, c.name())
+	}
+	return append(names, parts...)
 }
 
 // expired returns the objects that no state within the retention needs, in a safe order of deletion.
@@ -46,7 +87,15 @@ func (l listing) expired(now time.Time, retention time.Duration) (names []string
 			covered = covered || ages[t.fulls[keep]] >= int64(retention/time.Second)
 		}
 		for _, c := range t.fulls[:keep] {
-			names = append(append(names, c.name()), t.attached[c]...)
+			names = append(names, t.removal(c)...)
+		}
+		for _, c := range t.orphans {
+			if covered && kept >= 2 && (keep == len(t.fulls) || c.compare(t.fulls[keep]) < 0) {
+				names = append(names, t.removal(c)...)
+			}
+		}
+		if len(t.orphans) > 0 && (!covered || kept < 2) {
+			continue // a copy whose manifest comes back needs its log
 		}
 		if len(t.fulls) > 0 && (!covered || kept < 2) && t != l.timelines[0] {
 			continue // while earlier copies stay, the whole log can replace a damaged first copy: see standIn

@@ -23,6 +23,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
+func init() { rereadPause = 0 }
+
 var errInjected = errors.New("injected failure")
 
 // faulty is a Bucket whose writes can fail. Only the test's goroutine writes.

@@ -22,6 +22,7 @@ func (k *keeper) copyAll(ctx context.Context, p *progress) error {
 	if err != nil {
 		return err
 	}
+	k.unfinished = c
 	var stored int64
 	put := func(h header, data []byte) error {
 		h.ID, h.Time = p.id, c.time
@@ -47,6 +48,7 @@ func (k *keeper) copyAll(ctx context.Context, p *progress) error {
 	if err := put(header{Name: c.name(), Revision: c.revision, Hash: hash, Bytes: stored}, segment.Seal(state)); err != nil {
 		return err
 	}
+	k.unfinished = fullCopy{}
 	k.Log.WithFields(logrus.Fields{"timeline": c.timeline, "revision": c.revision, "bytes": parts.size}).Info("the continuous backup has a new full copy")
 	return nil
 }

@@ -8,24 +8,25 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 )
 
 // hiding is a Bucket that omits objects from listings, and fails to read them unless err is nil.
 type hiding struct {
 	Bucket
-	part string
+	part string // of their names, which end with $
 	err  error
 }
 
 func (h hiding) Sizes(ctx context.Context) (map[string]int64, error) {
 	sizes, err := h.Bucket.Sizes(ctx)
-	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return strings.Contains(name, h.part) })
+	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return strings.Contains(name+"$", h.part) })
 	return sizes, err
 }
 
 func (h hiding) Get(ctx context.Context, name string) ([]byte, error) {
 	data, err := h.Bucket.Get(ctx, name)
-	if err == nil && strings.Contains(name, h.part) {
+	if err == nil && strings.Contains(name+"$", h.part) {
 		err = h.err
 	}
 	return data, err
@@ -52,6 +53,50 @@ func TestDenialDoesNotProveEmptiness(t *testing.T) {
 		}}
 		if err := ConfirmEmpty(t.Context(), denying); readable && err != nil || !readable && !errors.Is(err, errHidden) {
 			t.Errorf("readable %t: %v", readable, err)
+		}
+	}
+}
+
+// While a manifest is absent, the rest of its copy and the log after it stay, until they expire.
+func TestCopyOutlastsAbsentManifest(t *testing.T) {
+	for _, kind := range []string{"unreadable", "unlisted", "moved", "moved and unproven"} {
+		s, m := filled(t)
+		s.Retention = 100 * time.Hour
+		revision, manifest := s.put("a", ""), m.names("-full-")[0]
+		for range 2 {
+			s.put("b", "")
+			s.clock.Add(day)
+			s.sync()
+		}
+		data, opt := m.objects[manifest], s.Options
+		switch kind {
+		case "unreadable":
+			opt.Bucket = hiding{m, manifest + "$", errInjected}
+		case "unlisted":
+			opt.Bucket = hiding{m, manifest + "$", nil}
+		case "moved":
+			delete(m.objects, manifest)
+			if problem := status(t, m)[0].Problem; !strings.Contains(problem, manifest+": it is missing") {
+				t.Errorf("got the problem %q", problem)
+			}
+		default:
+			delete(m.objects, manifest)
+			delete(m.objects, manifest+provenSuffix)
+		}
+		s.restart(opt)
+		s.clock.Add(day)
+		s.sync()
+		opt.Bucket, m.objects[manifest] = m, data
+		s.restart(opt)
+		s.expect(Query{Revision: revision}, s.states[revision])
+
+		delete(m.objects, manifest)
+		for range 3 {
+			s.clock.Add(day)
+			s.sync()
+		}
+		if left := m.names(manifest); len(left) > 0 {
+			t.Errorf("%s: %q never expire", kind, left)
 		}
 	}
 }

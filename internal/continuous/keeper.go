@@ -18,13 +18,17 @@ const (
 
 	// minLogBytes is the least log that causes an early full copy.
 	minLogBytes = 256 << 20
+
+	damageFound = "objects of the continuous backup are missing or damaged; making a new full copy"
 )
 
 // keeper makes full copies, and merges, removes and proves. It runs beside the shipper, so that a
 // long upload does not delay the log.
 type keeper struct {
 	*Shipper
-	disproved fullCopy // its proof has failed, and is not repeated
+	disproved  fullCopy   // its proof has failed, and is not repeated
+	unfinished fullCopy   // this process has begun it, and has not seen its manifest stored
+	reported   []fullCopy // their absent manifests are logged
 
 	intact map[string]int64 // the sizes that merged objects had when they were last read
 }
@@ -125,8 +129,11 @@ func (k *keeper) fullCopyDue(ctx context.Context, b *Backup, t *objects, broken 
 	if err != nil || int64(broken) > last.position {
 		k.Metrics.failures.Inc()
 		k.Metrics.restorable.Set(0)
+		if unreadable := b.unreadable.Load(); err == nil && unreadable != nil {
+			err = unreadable
+		}
 		err = cmp.Or(err, damaged(last.name(), "a part of the log after it is missing or unreadable"))
-		k.Log.WithError(err).Error("objects of the continuous backup are missing or damaged; making a new full copy")
+		k.Log.WithError(err).Error(damageFound)
 		return true, nil
 	}
 	age := k.Now().Sub(time.Unix(last.time, 0)).Abs()

@@ -62,10 +62,15 @@ func (f fullCopy) name() string {
 
 func (f fullCopy) part(i int64) string { return f.name() + fmt.Sprintf(partSuffix, i) }
 
+func (f fullCopy) compare(o fullCopy) int {
+	return cmp.Or(cmp.Compare(f.position, o.position), cmp.Compare(f.writer, o.writer), cmp.Compare(f.time, o.time))
+}
+
 // objects are the objects of one timeline.
 type objects struct {
 	number    int64
 	fulls     []fullCopy            // those with a manifest, the oldest first
+	orphans   []fullCopy            // those whose manifest is not listed: unfinished, partly removed, or damaged
 	attached  map[fullCopy][]string // parts and markers, also without a manifest
 	log       []logObject           // in order
 	covered   []string              // log objects that a merged one has replaced
@@ -130,9 +135,13 @@ func parseListing(sizes map[string]int64) listing {
 }
 
 func (t *objects) sort() {
-	slices.SortFunc(t.fulls, func(a, b fullCopy) int {
-		return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.writer, b.writer), cmp.Compare(a.time, b.time))
-	})
+	for c := range t.attached {
+		if !slices.Contains(t.fulls, c) {
+			t.orphans = append(t.orphans, c)
+		}
+	}
+	slices.SortFunc(t.fulls, fullCopy.compare)
+	slices.SortFunc(t.orphans, fullCopy.compare)
 	slices.SortFunc(t.log, func(a, b logObject) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(b.last, a.last)) })
 	var merged eventlog.Position
 	t.log = slices.DeleteFunc(t.log, func(o logObject) bool {
@@ -150,15 +159,29 @@ func (l listing) lostCopy(t *objects) error {
 	if len(t.fulls) > 0 {
 		return nil
 	}
-	for c, names := range t.attached {
-		if slices.Contains(names, c.name()+provenSuffix) || slices.Contains(names, c.name()+checkedSuffix) {
-			return damaged(c.name(), "it is missing, so timeline %d has no complete full copy", t.number)
-		}
+	if i := slices.IndexFunc(t.orphans, l.verified); i >= 0 {
+		return damaged(t.orphans[i].name(), "it is missing, so timeline %d has no complete full copy", t.number)
 	}
 	if !l.pending(t) {
 		return damaged(fmt.Sprintf(timelineName, t.number), "it has no complete full copy")
 	}
 	return nil
+}
+
+// verified reports whether a full copy has a marker, so it was finished and its removal has not begun.
+func (l listing) verified(c fullCopy) bool {
+	_, proven := l.sizes[c.name()+provenSuffix]
+	_, checked := l.sizes[c.name()+checkedSuffix]
+	return proven || checked
+}
+
+func (l listing) hasAllParts(c fullCopy) bool {
+	for i := range c.parts {
+		if _, ok := l.sizes[c.part(i)]; !ok {
+			return false
+		}
+	}
+	return true
 }
 
 func (l listing) pending(t *objects) bool {

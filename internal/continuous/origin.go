@@ -72,6 +72,9 @@ func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool
 // If damage has left no name to compare with, any data is accepted.
 func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
 	names, err := b.dataNames(ctx)
+	if unreadable := b.unreadable.Load(); len(names) == 0 && unreadable != nil {
+		return false, unreadable
+	}
 	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
 		prefix := originPrefix(name)
 		return name == s.name || strings.HasPrefix(s.name, prefix) || strings.HasPrefix(s.NodeName, prefix)

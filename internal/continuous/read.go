@@ -72,6 +72,8 @@ func (b *Backup) Read(ctx context.Context, q Query) (src *Source, err error) {
 	return src, nil
 }
 
+const earlierAdvice = "if keelson snapshot status shows an earlier timeline, keelson snapshot restore and keelson get select it with --timeline"
+
 func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 	var warnings []string
 	newest := q.Revision == 0 && q.At.IsZero()
@@ -91,9 +93,12 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 				if !slices.ContainsFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }) {
 					return nil, fmt.Errorf("%w. %s", err, remainsAdvice)
 				}
-				return nil, fmt.Errorf("%w; if keelson snapshot status shows an earlier timeline, keelson snapshot restore and keelson get select it with --timeline", err)
+				return nil, fmt.Errorf("%w; %s", err, earlierAdvice)
 			}
 			if newest {
+				if _, err := b.named(ctx, fmt.Sprintf(timelineName, t.number)); isUnreadable(err) { // it may name a parent state
+					return nil, fmt.Errorf("%w; %s", err, earlierAdvice)
+				}
 				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
 			}
 			continue

@@ -18,7 +18,13 @@ func (b *Backup) Status(ctx context.Context) (all []Timeline, err error) {
 		}
 		for _, t := range b.timelines {
 			i := slices.IndexFunc(all, func(d Timeline) bool { return d.Number == t.number })
-			if i < 0 || all[i].Problem != "" || !all[i].Restorable() {
+			if i < 0 || all[i].Problem != "" {
+				continue
+			}
+			if j := slices.IndexFunc(t.orphans, b.verified); j >= 0 {
+				all[i].Problem, damage = missingManifest(t.orphans[j]).Error(), errDamaged
+			}
+			if !all[i].Restorable() {
 				continue
 			}
 			if err := b.checkWindow(ctx, t); errors.Is(err, errDamaged) {

@@ -1,0 +1,68 @@
+package continuous
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"time"
+)
+
+// rereads is how often a failed read is repeated before the object is blamed for it.
+const rereads = 3
+
+var rereadPause = 500 * time.Millisecond // tests shorten it
+
+// unreadableError: reads of one object keep failing while the storage answers for others. That is
+// how MinIO and most disks report bit rot. It counts as errDamaged, so that a server and a restore
+// work around the object. But the object may come back, so this error never justifies a deletion,
+// and never lifts a guard.
+type unreadableError struct {
+	name  string
+	cause error
+}
+
+func (e *unreadableError) Error() string {
+	return fmt.Sprintf("%s cannot be read, although other objects can, so it may be damaged: check the storage's disks and permissions (%v)", e.name, e.cause)
+}
+
+func (e *unreadableError) Is(target error) bool { return target == errDamaged } //nolint:errorlint // errors.Is unwraps
+
+func isUnreadable(err error) bool {
+	var unreadable *unreadableError
+	return errors.As(err, &unreadable)
+}
+
+// get is Bucket.Get that tells an unreadable object from an outage.
+func (b *Backup) get(ctx context.Context, name string) ([]byte, error) {
+	for try := 0; ; try++ {
+		data, err := b.bucket.Get(ctx, name)
+		var network net.Error
+		slow := errors.As(err, &network) && network.Timeout() // a bad link may pass only small objects
+		if err == nil || errors.Is(err, fs.ErrNotExist) || slow || !b.answers(ctx) {
+			return data, err
+		}
+		if try == rereads {
+			unreadable := &unreadableError{name, err}
+			b.unreadable.Store(unreadable)
+			return nil, unreadable
+		}
+		if b.unreadable.Load() == nil { // a command reads some objects many times
+			select {
+			case <-time.After(rereadPause):
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	}
+}
+
+// answers reports whether the storage can read one of the small objects that every backup has.
+func (b *Backup) answers(ctx context.Context) bool {
+	return slices.ContainsFunc([]string{probeName, usedName}, func(name string) bool {
+		_, err := b.bucket.Get(ctx, name)
+		return err == nil
+	})
+}
