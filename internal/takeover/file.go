@@ -224,7 +224,7 @@ func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) err
 	if err != nil {
 		return err
 	}
-	return importer{t, "sqlite://" + f.path, kine.Options{Aside: snapshot.Aside{Beside: f.dir()}}, log}.run(ctx, im)
+	return importer{t, "sqlite://" + f.path, kine.Options{Aside: snapshot.Aside{Beside: f.dir()}}, log}.run(ctx, im, 0)
 }
 
 // settle moves the write-ahead log into the file, and removes it. It fails while another
@@ -328,13 +328,14 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		if err := kine.CheckUnused(f.path); err != nil {
 			return "", err
 		}
-		return f.export(ctx, log, opt, "")
+		return f.export(ctx, log, opt, "", 0)
 	case state == open || state == fenced:
 		if err := f.settle(ctx, t); err != nil {
 			return "", err
 		}
 	}
-	if said, err = f.export(ctx, log, opt, kept); err != nil {
+	revision := f.replacedRevision(ctx, log, t, state, hasOwn && !own)
+	if said, err = f.export(ctx, log, opt, kept, revision); err != nil {
 		return "", err
 	}
 	if hasOwn {
@@ -347,9 +348,29 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 	return said, t.unfence(ctx)
 }
 
+// replacedRevision returns the highest revision of kine's table and, with withOwn, of keelson's
+// data. It only warns of errors, because damage may be the reason for the export.
+func (f *file) replacedRevision(ctx context.Context, log *logrus.Entry, t *table, state tableState, withOwn bool) (revision int64) {
+	var err error
+	if state == open || state == fenced {
+		err = t.db.QueryRowContext(ctx, selectRevision).Scan(&revision)
+	}
+	if withOwn {
+		own, ownErr := drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+		if err = errors.Join(err, ownErr); ownErr == nil {
+			revision = max(revision, own.State().Revision)
+			_ = own.Close() // it was only read
+		}
+	}
+	if err != nil {
+		log.Warnf("cannot read the revision of the replaced data, so its watchers may miss changes: restart every kube-apiserver: %v", err)
+	}
+	return revision
+}
+
 // export replaces the file with a new, fenced one, except in a dry run. If kept is set, the old
-// file gets that name.
-func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept string) (said string, err error) {
+// file gets that name. revision is the highest one of the replaced data.
+func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept string, revision int64) (said string, err error) {
 	src := opt.Source
 	if src == nil {
 		if src, err = drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log); err != nil {
@@ -369,7 +390,7 @@ func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept s
 		return "", err
 	}
 	if err = t.create(ctx); err == nil {
-		said, err = t.fill(ctx, src, opt)
+		said, err = t.fill(ctx, src, revision, opt)
 	}
 	if err = errors.Join(err, t.db.Close(), f.giveToOwner(part)); err != nil {
 		return "", errors.Join(err, os.Remove(part))

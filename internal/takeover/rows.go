@@ -31,12 +31,18 @@ const (
 	apiCompactKey = "compact_rev_key_apiserver"
 )
 
+// selectRevision returns the revision of kine's table, or 0. It may be the compact revision, if
+// compaction has deleted the newest row.
+const selectRevision = `SELECT COALESCE(MAX(n), 0) FROM (SELECT MAX(id) AS n FROM kine UNION ALL SELECT MAX(prev_revision) FROM kine) AS newest`
+
 // fill replaces the rows of the fenced table with the live keys of src. It returns a line for the user.
 //
 // kine's table has one change per revision, so it cannot hold etcd's history. The table is
 // marked as compacted instead. Each key keeps its revisions, except that of several keys that
 // were written in one transaction, all but the first get a new mod revision.
-func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export) (string, error) {
+//
+// other is the highest revision of any data outside the table that the export replaces.
+func (t *table) fill(ctx context.Context, src snapshot.Source, other int64, opt Export) (string, error) {
 	state := src.State()
 	live, _, err := t.liveKeys(ctx, src, opt)
 	if err != nil {
@@ -52,10 +58,15 @@ func (t *table) fill(ctx context.Context, src snapshot.Source, opt Export) (stri
 			return "", err
 		}
 	}
+	var old int64
+	if err := tx.QueryRowContext(ctx, selectRevision).Scan(&old); err != nil {
+		return "", fmt.Errorf("read the revision of the table kine: %w", err)
+	}
 	if _, err := tx.ExecContext(ctx, `DELETE FROM kine`); err != nil {
 		return "", err
 	}
-	w := &rowWriter{tx: tx, sql: t.sql, newest: state.Revision, ttls: map[int64]int64{}}
+	// A watcher of the replaced data resumes at the next revision, so that one counts as used.
+	w := &rowWriter{tx: tx, sql: t.sql, newest: max(state.Revision, old+1, other+1), ttls: map[int64]int64{}}
 	for _, l := range state.Leases {
 		w.ttls[l.ID] = min(l.TTL, math.MaxInt32)
 	}

@@ -123,9 +123,10 @@ func TestMySQLLeavesNoGap(t *testing.T) {
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.run(`SET @unused = 0 /*M! , GLOBAL alter_algorithm = INSTANT */`, `SELECT 1`) // too strict to reset the counter
 	check(t, s.handBack(Export{Source: keys{"a", "b", "c"}}))
+	s.exec(`ALTER TABLE kine ALGORITHM = DEFAULT, AUTO_INCREMENT = 100`) // as after failed inserts
 	check(t, s.handBack(Export{Source: keys{"a"}, Force: true}))
-	if id := s.run(`INSERT INTO kine (name) VALUES ('d')`, `SELECT MAX(id) FROM kine`); id != "4" {
-		t.Errorf("kine's next revision is %s, want 4", id)
+	if id := s.run(`INSERT INTO kine (name) VALUES ('d')`, `SELECT MAX(id) FROM kine`); id != "8" {
+		t.Errorf("kine's next revision is %s, want 8", id)
 	}
 	s.dryRunMentions(`CREATE TRIGGER audit BEFORE INSERT ON kine FOR EACH ROW SET @last = NEW.id`)
 }

@@ -228,6 +228,10 @@ func (c *connection) importTable(ctx context.Context, log *logrus.Entry, positio
 	if err != nil {
 		return err
 	}
+	revision, err := c.number(ctx, c.head, "SELECT revision FROM "+c.head.quoted+" WHERE position > 0 AND "+c.headRow)
+	if err != nil {
+		return err
+	}
 	im, err := target.Begin(ctx)
 	if errors.Is(err, datalog.ErrExists) {
 		return errOvertaken
@@ -237,7 +241,7 @@ func (c *connection) importTable(ctx context.Context, log *logrus.Entry, positio
 	if base, _ := im.Base(); int64(base) != position {
 		return errors.Join(errOvertaken, im.Abort())
 	}
-	return importer{&c.table, c.source, c.options, log}.run(ctx, im)
+	return importer{&c.table, c.source, c.options, log}.run(ctx, im, revision)
 }
 
 // Confirm implements Endpoint.
@@ -308,6 +312,7 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 		}
 	}
 	src := opt.Source
+	var revision int64 // of keelson's data, if another source replaces it
 	if s.position > 0 {
 		own, err := c.openIdle(ctx, log)
 		if err != nil {
@@ -316,6 +321,8 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 		defer func() { _ = own.Close() }() // it was only read
 		if src == nil {
 			src = own
+		} else {
+			revision = own.State().Revision
 		}
 	}
 	if opt.DryRun {
@@ -329,7 +336,7 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 			return "", err
 		}
 	}
-	if said, err = c.fill(ctx, src, opt); err != nil {
+	if said, err = c.fill(ctx, src, revision, opt); err != nil {
 		if s.table == open && errors.Is(err, ErrRefused) {
 			err = errors.Join(err, c.unfence(ctx))
 		}

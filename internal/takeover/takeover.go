@@ -145,7 +145,8 @@ type importer struct {
 
 // run fences the table and imports it into an import that has begun, and always ends that.
 // Whatever can be checked is checked before the fence, so that kine survives a refusal.
-func (i importer) run(ctx context.Context, to datalog.Import) (err error) {
+// previous is the revision of keelson's data that the import replaces, or 0.
+func (i importer) run(ctx context.Context, to datalog.Import, previous int64) (err error) {
 	target := &begun{to}
 	defer func() {
 		if target.unused != nil {
@@ -162,12 +163,13 @@ func (i importer) run(ctx context.Context, to datalog.Import) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	copied, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), neverEmpty{src}, nil)
+	data := imported{src, previous}
+	copied, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), data, nil)
 	if err := step(err); err != nil {
 		return fmt.Errorf("import kine's table: %w; to return to kine instead, run keelson export --to=kine:ENDPOINT", err)
 	}
 	if copied.Records > 0 {
-		i.log.WithFields(logrus.Fields{"revision": src.State().Revision, "records": copied.Records, "took": time.Since(began).Round(time.Millisecond).String()}).
+		i.log.WithFields(logrus.Fields{"revision": data.State().Revision, "records": copied.Records, "took": time.Since(began).Round(time.Millisecond).String()}).
 			Info("imported kine's table")
 	}
 	return nil
@@ -215,12 +217,21 @@ func (b *begun) Begin(context.Context) (datalog.Import, error) {
 	return im, nil
 }
 
-// neverEmpty gives a source without records a compaction, so that each import appends to the log.
-type neverEmpty struct{ snapshot.Source }
+// imported is kine's table with the revisions that keelson's data gets.
+type imported struct {
+	snapshot.Source
+	previous int64 // see importer.run
+}
 
-func (n neverEmpty) State() snapshot.State {
-	state := n.Source.State()
-	if state.Records == 0 {
+func (i imported) State() snapshot.State {
+	state := i.Source.State()
+	// An export compacts above keelson's revision, so this table has another history. keelson's
+	// watchers resume at the next revision, and must list again.
+	if i.previous > 0 && state.Compacted <= i.previous {
+		state.Compacted = i.previous + 2
+		state.Revision = max(state.Revision, state.Compacted)
+	}
+	if state.Records == 0 { // each import must append to the log
 		state.Compacted = max(state.Compacted, 1)
 	}
 	return state
