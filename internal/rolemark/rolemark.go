@@ -6,6 +6,7 @@
 package rolemark
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -35,6 +36,17 @@ func (l *Limits) Add(permissions []*authpb.Permission) {
 	l.Quota = max(l.Quota, Number(permissions, Quota))
 	l.Oldest = max(l.Oldest, Number(permissions, Oldest))
 	l.Created = max(l.Created, Number(permissions, Created))
+}
+
+// DropRevisions removes the marks that are revisions, for a copy that renumbers them. It
+// replaces each role's slice of permissions, which may be shared.
+func DropRevisions(roles []*authpb.Role) {
+	for _, r := range roles {
+		r.KeyPermission = slices.DeleteFunc(slices.Clone(r.KeyPermission), func(p *authpb.Permission) bool {
+			name, _, ok := Parse(p)
+			return ok && (name == Oldest || name == Created)
+		})
+	}
 }
 
 // RaiseKey begins the keys that raise the revision. If root puts a decimal number there, the

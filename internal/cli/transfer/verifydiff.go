@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -147,6 +148,10 @@ func compareAuth(a, b *auth.State, revisions bool, differ func(string)) {
 	}
 	users, roles := a.Messages()
 	otherUsers, otherRoles := b.Messages()
+	if !revisions {
+		rolemark.DropRevisions(roles)
+		rolemark.DropRevisions(otherRoles)
+	}
 	compareNamed("user", users, otherUsers, differ)
 	compareNamed("role", roles, otherRoles, differ)
 }

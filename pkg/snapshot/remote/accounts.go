@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
@@ -35,6 +36,7 @@ type accounts struct {
 func newAccounts(ctx context.Context, client *clientv3.Client, source *auth.State, existing bool) (*accounts, error) {
 	a := &accounts{AuthClient: clientv3.RetryAuthClient(client), enabled: source.Enabled()}
 	a.users, a.roles = source.Messages()
+	rolemark.DropRevisions(a.roles)
 	if len(a.users)+len(a.roles) == 0 {
 		return nil, nil
 	}
