@@ -40,6 +40,10 @@ type Options struct {
 	// NodeName is the name that a restore gave to a node's data. Name is that of the whole cluster.
 	NodeName string
 
+	// RefusePlain, if set, returns an error if uploads must wait, such as ErrEncrypted. After an attach,
+	// it is called before each upload until it is sure. Calls may overlap.
+	RefusePlain func(context.Context) (sure bool, err error)
+
 	Seed Seed // set if this process has restored the data
 
 	Aside   snapshot.Aside   // for full copies and proofs
@@ -64,6 +68,8 @@ type Shipper struct {
 	local bool // the bucket is a directory, which a mount can replace at any time
 
 	standbyPause time.Duration // between the checks of watchLeader
+
+	mayShipPlain atomic.Bool // RefusePlain was sure
 
 	progress   atomic.Pointer[progress] // timeline 0 before the first attach
 	wanted     atomic.Int64             // a position that the keeper waits for
@@ -107,6 +113,9 @@ func NewShipper(opt Options) *Shipper {
 		}
 	}}
 	s := &Shipper{Options: opt, local: local, audited: time.Now(), unfenced: time.Now(), keep: make(chan struct{}, 1)}
+	if opt.RefusePlain != nil {
+		s.Bucket = guarded{opt.Bucket, s}
+	}
 	s.standbyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
 	s.progress.Store(&progress{next: make(chan struct{})})
 	return s
@@ -205,6 +214,7 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	s.attached = s.attached && s.audit(ctx) == nil // otherwise attach finds and reports the cause
 	if s.reattach.Swap(false) || !s.attached {
 		s.Metrics.behind(time.Now())
+		s.mayShipPlain.Store(false) // another server may have encrypted meanwhile
 		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
 			s.Metrics.conflict.Set(truth(err != nil))
 		}

@@ -156,6 +156,9 @@ func (s *S3) Delete(ctx context.Context, name string) error {
 	})
 }
 
+// IsDenied reports whether err says that a file system or a bucket does not permit the call.
+func IsDenied(err error) bool { return isDenied(err) || errors.Is(err, fs.ErrPermission) }
+
 // IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.
 func IsFull(err error) bool {
 	var response minio.ErrorResponse

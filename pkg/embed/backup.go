@@ -62,6 +62,7 @@ func (s *settings) resolveBackup() error {
 	if err := s.resolveContinuous(); err != nil {
 		return err
 	}
+	defer func() { s.plainGuard = s.newPlainGuard() }() // once both locations are known
 	c := s.Backup
 	if c.Schedule == "" {
 		if c.Dir != "" || c.Retention != DefaultSnapshotRetention || c.strayS3() {
@@ -221,7 +222,7 @@ func (b *backend) backupID(ctx context.Context) (string, error) { return b.newes
 
 // writeSnapshot writes the data of now to a new file.
 func (b *backend) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
-	if err := b.set.backup.destination.refusePlain(ctx); err != nil {
+	if _, err := b.set.plainGuard.refusePlain(ctx, snapshotDirFlag); err != nil {
 		return c, err
 	}
 	g, err := b.generation(ctx)

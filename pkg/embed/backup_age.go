@@ -3,10 +3,11 @@ package embed
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
@@ -43,45 +44,76 @@ func (p encryptingPlace) List(ctx context.Context, prefix string) ([]string, err
 	return names, err
 }
 
-var errWasEncrypted = errors.New("the newest backup in --snapshot-dir is encrypted: set --backup-encrypt-to, " +
-	"or set --snapshot-dir to an empty location to save unencrypted backups")
+// backupLocation is --snapshot-dir or --continuous-backup, for a server without --backup-encrypt-to.
+type backupLocation struct {
+	place  backup.Place // only List is called, which is safe for concurrent use
+	bucket continuous.Bucket
 
-// refusePlain keeps a forgotten --backup-encrypt-to from exposing the data. It looks at the backups
-// of every ID, since a replacement machine has a new one.
-func (p encryptingPlace) refusePlain(ctx context.Context) error {
-	if p.keys.Encrypts() {
-		return nil
-	}
-	names, _ := p.Place.List(ctx, "keelson-") // backups continue without a listing, whose failure is logged elsewhere
-	var newest time.Time
-	var refusal error
-	for _, name := range names {
-		name, encrypted := strings.CutSuffix(name, agekey.Suffix)
-		if _, _, at, ok := backup.ParseName(name); ok && at.After(newest) {
-			if newest, refusal = at, nil; encrypted {
-				refusal = errWasEncrypted
-			}
-		}
-	}
-	if refusal == nil && p.shippedEncrypted(ctx, newest) {
-		return errWasEncrypted
-	}
-	return refusal
+	plain, encrypted atomic.Bool // the result of the last complete check; neither before the first one
 }
 
-// shippedEncrypted reports whether the location has an encrypted continuous backup that was written after a time.
-func (p encryptingPlace) shippedEncrypted(ctx context.Context, after time.Time) bool {
-	if names, _ := p.Place.List(ctx, "timeline-"); len(names) == 0 { // avoids listing a whole shared location
-		return false
+// check looks for encrypted backups of either kind. Any ID counts, since a replacement machine has
+// a new one. So does any age, or a single unencrypted upload would end the protection.
+func (l *backupLocation) check(ctx context.Context) error {
+	encrypted := false
+	for _, prefix := range []string{"keelson-", ".keelson-", "timeline-"} { // avoids listing a whole shared location
+		names, err := l.place.List(ctx, prefix)
+		if prefix != "timeline-" {
+			encrypted = slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, agekey.Suffix) })
+		} else if err == nil && len(names) > 0 {
+			encrypted, err = continuous.IsEncrypted(ctx, l.bucket)
+		}
+		if encrypted {
+			break
+		}
+		if err != nil {
+			return err
+		}
 	}
-	b, err := continuous.Open(ctx, p.bucket, p.keys)
-	if err != nil {
-		return false
+	l.plain.Store(!encrypted)
+	l.encrypted.Store(encrypted)
+	return nil
+}
+
+// plainGuard keeps a forgotten --backup-encrypt-to from exposing the data. It has the server's
+// backup locations by flag, and is empty if the server encrypts.
+type plainGuard map[string]*backupLocation
+
+func (s *settings) newPlainGuard() plainGuard {
+	g := make(plainGuard)
+	if s.backupKeys.Encrypts() {
+		return g
 	}
-	timelines, _ := b.Timelines(ctx) // as for the listing in refusePlain
-	return slices.ContainsFunc(timelines, func(t continuous.Timeline) bool {
-		return (t.Encrypted || t.PartlyEncrypted) && t.Newest.Time.After(after)
-	})
+	if s.backup != nil {
+		g[snapshotDirFlag] = &backupLocation{place: s.backup.destination.Place, bucket: s.backup.destination.bucket}
+	}
+	switch bucket := s.continuous.bucket.(type) {
+	case *backup.S3:
+		g[continuousFlag] = &backupLocation{place: bucket, bucket: bucket}
+	case continuous.Directory:
+		g[continuousFlag] = &backupLocation{place: backup.Directory(bucket), bucket: bucket}
+	}
+	return g
+}
+
+const snapshotDirFlag, continuousFlag = "--snapshot-dir", "--continuous-backup"
+
+// refusePlain returns an error if an upload to the location of the flag target must wait. If sure
+// is false, a location has denied the check, as with write-only credentials: repeat it for each upload.
+func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, failed error) {
+	sure = true
+	for flag, l := range g {
+		switch err := l.check(ctx); {
+		case l.encrypted.Load():
+			return false, fmt.Errorf("%w: set --backup-encrypt-to, or set %s to an empty location to back up unencrypted", continuous.ErrEncrypted, flag)
+		case err == nil, flag != target && l.plain.Load(): // an outage of one location must not stop the other
+		case backup.IsDenied(err):
+			sure = false
+		default:
+			failed = fmt.Errorf("unencrypted uploads wait until %s can be checked for encrypted backups: %w", flag, err)
+		}
+	}
+	return sure && failed == nil, failed
 }
 
 // Keep implements backup.Place.

@@ -1,11 +1,19 @@
 package embed
 
 import (
+	"context"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"filippo.io/age"
+
+	"github.com/keelson-io/keelson/internal/continuous"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 func TestForgottenEncryptionIsRefused(t *testing.T) {
@@ -17,9 +25,10 @@ func TestForgottenEncryptionIsRefused(t *testing.T) {
 		files          []string
 		encryptTo, log string
 	}{
-		"forgotten":          {[]string{old, recent + ".age"}, "", errWasEncrypted.Error()},
+		"forgotten":          {[]string{old, recent + ".age"}, "", continuous.ErrEncrypted.Error()},
 		"flag set again":     {[]string{old, recent + ".age"}, key.Recipient().String(), "backup done"},
-		"turned off earlier": {[]string{old + ".age", recent}, "", "backup done"},
+		"plain one is newer": {[]string{old + ".age", recent}, "", continuous.ErrEncrypted.Error()},
+		"unconfirmed":        {[]string{"." + recent + ".unconfirmed.age"}, "", continuous.ErrEncrypted.Error()},
 		"empty location":     {nil, "", "backup done"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -41,7 +50,7 @@ func TestNoPlainSnapshotBesideEncryptedContinuousBackup(t *testing.T) {
 	t.Parallel()
 	key, err := age.GenerateX25519Identity()
 	noError(t, err)
-	for encryptTo, want := range map[string]string{key.Recipient().String(): errWasEncrypted.Error(), "": "backup done"} {
+	for encryptTo, want := range map[string]string{key.Recipient().String(): "write the snapshot: " + continuous.ErrEncrypted.Error(), "": "backup done"} {
 		location := t.TempDir()
 		run := func(backup BackupConfig, message string) {
 			dir := shortDir(t)
@@ -51,5 +60,53 @@ func TestNoPlainSnapshotBesideEncryptedContinuousBackup(t *testing.T) {
 		}
 		run(BackupConfig{Continuous: location, EncryptTo: encryptTo}, "has a new full copy")
 		run(BackupConfig{Schedule: "@every 1s", Dir: location}, want)
+		run(BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), Continuous: location}, want)
+	}
+}
+
+func TestNoPlainLogBesideEncryptedSnapshots(t *testing.T) {
+	t.Parallel()
+	settings := BackupConfig{Schedule: "@daily", Dir: t.TempDir(), Continuous: t.TempDir(), ContinuousInterval: 10 * time.Millisecond}
+	noError(t, os.WriteFile(filepath.Join(settings.Dir, encryptedSnapshot), nil, 0o600))
+	_, hook := start(t, Config{Backup: settings})
+	testaid.Eventually(t, "the shipper has decided", func() bool { return countLog(hook, "NOT backed up")+countLog(hook, "new timeline") > 0 })
+	if shipped, err := os.ReadDir(settings.Continuous); err != nil || len(shipped) > 0 {
+		t.Errorf("shipped %v, %v", shipped, err)
+	}
+}
+
+const encryptedSnapshot = "keelson-0123456789abcdef-9-20200101T000000Z.db.age"
+
+// listing is a Place with a fixed answer to List.
+type listing struct {
+	backup.Place
+	names []string
+	err   error
+}
+
+func (l listing) List(context.Context, string) ([]string, error) { return l.names, l.err }
+
+func TestFailedCheckForEncryption(t *testing.T) {
+	outage, l := errors.New("outage"), new(backupLocation)
+	guard := plainGuard{snapshotDirFlag: l}
+	for i, step := range []struct {
+		answer listing
+		target string
+		sure   bool
+		want   error
+	}{
+		{listing{err: outage}, snapshotDirFlag, false, outage},
+		{listing{err: outage}, continuousFlag, false, outage},
+		{listing{err: fs.ErrPermission}, snapshotDirFlag, false, nil},
+		{listing{}, snapshotDirFlag, true, nil},
+		{listing{err: outage}, snapshotDirFlag, false, outage},
+		{listing{err: outage}, continuousFlag, true, nil},
+		{listing{names: []string{encryptedSnapshot}}, continuousFlag, false, continuous.ErrEncrypted},
+		{listing{err: fs.ErrPermission}, snapshotDirFlag, false, continuous.ErrEncrypted},
+	} {
+		l.place = step.answer
+		if sure, err := guard.refusePlain(t.Context(), step.target); sure != step.sure || !errors.Is(err, step.want) {
+			t.Errorf("step %d: got %t, %v", i, sure, err)
+		}
 	}
 }

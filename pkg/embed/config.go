@@ -192,6 +192,7 @@ type settings struct {
 	policy         compactor.Policy
 	backup         *backupSettings // nil: none are made
 	backupKeys     agekey.Keys
+	plainGuard     plainGuard
 	continuous     continuousSettings
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration

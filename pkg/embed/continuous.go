@@ -258,6 +258,7 @@ func (s *shipping) start(g *generation) {
 		Interval: set.Backup.ContinuousInterval, LazyInterval: set.Backup.ContinuousLazyInterval, Retention: set.Backup.ContinuousRetention,
 		Store: g.store, Tap: s.tap, Name: g.data.Name, Leads: g.data.Leads, Shared: b.node != nil || sharedOf(g.data) != nil,
 		Aside: snapshot.Aside{Beside: set.place.Directory()}, DataDir: set.place.Directory(), Now: set.Now, Seed: set.continuous.seed,
+		RefusePlain: func(ctx context.Context) (bool, error) { return set.plainGuard.refusePlain(ctx, continuousFlag) },
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
