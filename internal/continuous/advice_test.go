@@ -60,6 +60,15 @@ func TestSharedDataWarnsOfEmptyLocation(t *testing.T) {
 	}
 }
 
+func TestClusterIsAdvisedToRestoreAllNodes(t *testing.T) {
+	_, m := filled(t)
+	s := newServer(t, m, "empty")
+	s.Shared = true
+	expectError(t, s.flush(), "stop all servers")
+	s.DataDir = t.TempDir()
+	expectError(t, s.flush(), "restore every node")
+}
+
 func TestRunningServerAdvisesNoRestore(t *testing.T) {
 	s, m := filled(t)
 	m.objects[m.names("-log-")[0]] = nil

@@ -82,23 +82,32 @@ func (s *Shipper) attach(ctx context.Context) error {
 			s.Metrics.failures.Inc()
 			s.Log.WithField("error", previous.Problem).Error(damageFound)
 		}
-		if reason == reasonDiverged && previous.Restorable() && !previous.unusedRestore() {
-			s.Log.Errorf("the continuous backup has writes that this server's data lacks: timeline %d reaches revision %d. "+
-				"If the server runs on an old copy of the data by mistake, stop it and start it on the right data. If the writes are lost, "+
-				"you can stop all servers and run keelson snapshot restore with --timeline=%[1]d --force, which discards the current data",
-				previous.Number, previous.Newest.Revision)
-		}
-		if reason == reasonRestored && s.Seed.missed(s.name, previous) {
-			s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
-				"To get them, stop both servers and run keelson snapshot restore with --timeline=%[2]d --force, which discards the current data",
-				s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
-		}
+		s.reportMissed(reason, previous)
 	}
 	s.tip, s.gap, s.detached = newest.tip, false, 0
 	s.tip.ID, s.hasParent = newest.start.ID, newest.start.Parent != parent{}
 	s.rememberLocation()
 	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, claim: s.claim, shipped: s.tip.End.Position})
 	return nil
+}
+
+// reportMissed logs the writes of the previous timeline that the data of a new one lacks by accident.
+func (s *Shipper) reportMissed(reason string, previous Timeline) {
+	advice := s.restoreAdvice(fmt.Sprintf("--timeline=%d --force", previous.Number))
+	switch {
+	case reason == reasonDiverged && previous.Restorable() && !previous.unusedRestore():
+		s.Log.Errorf("the continuous backup has writes that this server's data lacks: timeline %d reaches revision %d. "+
+			"If the server runs on an old copy of the data by mistake, stop it and start it on the right data. If the writes are lost, you can %s",
+			previous.Number, previous.Newest.Revision, advice)
+	case reason != reasonRestored || !s.Seed.missed(s.name, previous):
+	case s.Seed.Parent.Timeline == 0:
+		s.Log.Warnf("this data was restored from a snapshot at revision %d, but timeline %d of the continuous backup reaches revision %d. To get the later writes, %s",
+			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision, advice)
+	default:
+		s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
+			"To get them, stop both servers and run keelson snapshot restore with --timeline=%[2]d --force, which discards the current data",
+			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
+	}
 }
 
 // survey compares the data with the newest timeline. It returns the reason to begin another one,

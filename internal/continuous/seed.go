@@ -42,6 +42,12 @@ type Seed struct {
 	Newest   bool              `json:"newest,omitempty"` // the restore asked for the newest state
 }
 
+// SnapshotSeed describes data that was restored under this name from a snapshot at this revision.
+// Its parent has no timeline, so it stands in for no full copy.
+func SnapshotSeed(name string, revision int64) Seed {
+	return Seed{Data: name, Parent: parent{Revision: revision}, Newest: true}
+}
+
 // SeedFile, in a data directory, passes a Seed from a restore to the next server that ships.
 const SeedFile = "restored-from"
 

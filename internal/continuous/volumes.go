@@ -107,7 +107,22 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline, rev
 			break
 		}
 	}
-	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, stop the server and run keelson snapshot restore with --force, which discards the current data. To keep the current data, set --continuous-backup to an empty location", errConflict, newest.Newest.Revision, cause)
+	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, %s. To keep the current data, set --continuous-backup to an empty location",
+		errConflict, newest.Newest.Revision, cause, s.restoreAdvice("--force"))
+}
+
+// restoreAdvice says how to replace this server's data with a restore that has these flags.
+func (s *Shipper) restoreAdvice(flags string) string {
+	advice := " and run keelson snapshot restore with " + flags + ", which discards the current data"
+	switch {
+	case !s.Shared:
+		return "stop the server" + advice
+	case s.DataDir == "":
+		return "stop all servers" + advice
+	}
+	return "stop all servers" + advice + ". In a cluster with --initial-cluster, restore every node before you start any, each with its own --name " +
+		"and --data-dir, and with --initial-cluster. In other clusters, restore only the first node, and move the data directories of the others aside " +
+		"(docs/restore.md#a-cluster)"
 }
 
 // unusedRestore reports whether the timeline has only data that an earlier one has.

@@ -39,7 +39,12 @@ func (n *Node) identify(ctx context.Context) error {
 
 // errUsed: the member has been up before. Without its data it could break promises that
 // it made then.
-func (n *Node) errUsed() error {
+func (n *Node) errUsed(ctx context.Context) error {
+	if hasData, _ := n.hasData(ctx); hasData { // it only selects the advice
+		return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory has a separate store, as after a restore without --initial-cluster. "+
+			"To restore the cluster, stop all nodes, and run keelson snapshot restore on each with --force, --name and --initial-cluster (docs/restore.md#a-cluster). "+
+			"To keep the data of the running nodes instead, move this directory aside and replace the node (docs/cluster.md#replace-a-lost-node)", driver.ErrConfig, n.self.PeerURLs)
+	}
 	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, then member add --learner), start it with --initial-cluster-state=existing, and promote it", driver.ErrConfig, n.self.PeerURLs)
 }
 
@@ -60,7 +65,7 @@ func (n *Node) checkUnused(ctx context.Context) error {
 			}
 			for _, known := range members {
 				if (known.ID == n.id.Node || n.isSelf(known)) && len(known.ClientURLs) > 0 {
-					return n.errUsed()
+					return n.errUsed(ctx)
 				}
 			}
 		}
@@ -108,7 +113,7 @@ func (n *Node) askToJoin(ctx context.Context) error {
 				return fmt.Errorf("%w: %v", errNotMember, n.self.PeerURLs)
 			}
 			if !n.set.known && len(members[at].ClientURLs) > 0 {
-				return n.errUsed()
+				return n.errUsed(ctx)
 			}
 			n.id, n.joined = raftlog.Identity{Cluster: id, Node: members[at].ID}, members
 			return nil

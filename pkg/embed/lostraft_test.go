@@ -124,6 +124,12 @@ func TestEmptyFounder(t *testing.T) {
 	noError(t, os.RemoveAll(configs[2].DataDir))
 	refusedStart(t, configs[2], "remove the member and add it again")
 
+	single, _ := start(t, Config{DataDir: configs[2].DataDir, ListenClientURLs: []string{"unix://" + dir + "/single.sock"}})
+	putSome(t, clientOf(t, single), "restored")
+	noError(t, single.Close())
+	refusedStart(t, configs[2], "has a separate store")
+	noError(t, os.RemoveAll(configs[2].DataDir))
+
 	closeNodes(t, nodes[:2]...)
 	cfg := onlyListening(configs[2], dir, 3)
 	logger, _ := test.NewNullLogger()
