@@ -28,7 +28,7 @@ type s3Key struct{}
 
 // WithS3 returns a context in which the server's S3 settings come before the AWS variables.
 func (d *DataFlags) WithS3(ctx context.Context) context.Context {
-	c, opt := d.Config.Server.Backup, continuous.S3FromEnvironment()
+	c, opt := d.Config.Server.Backup, s3FromEnvironment()
 	if strings.HasPrefix(c.S3Endpoint, "http://") {
 		opt.CAFile = "" // AWS_CA_BUNDLE is for other servers
 	}
@@ -42,7 +42,17 @@ func S3Options(ctx context.Context) backup.S3Options {
 	if opt, ok := ctx.Value(s3Key{}).(backup.S3Options); ok {
 		return opt
 	}
-	return continuous.S3FromEnvironment()
+	return s3FromEnvironment()
+}
+
+// s3FromEnvironment lets AWS_CA_BUNDLE add to the system's CAs, as it does for the server. An
+// unreadable file stays in CAFile, so that it is reported.
+func s3FromEnvironment() backup.S3Options {
+	opt := continuous.S3FromEnvironment()
+	if _, err := os.ReadFile(opt.CAFile); err == nil {
+		opt.CAFile = ""
+	}
+	return opt
 }
 
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.

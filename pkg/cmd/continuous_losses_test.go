@@ -2,11 +2,14 @@ package cmd
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+	_ "time/tzdata"
 )
 
 // says runs a command, and expects each text on stderr, or not if it begins with "!".
@@ -21,16 +24,36 @@ func (p *continuousPage) says(args string, texts ...string) {
 }
 
 func TestTimeOfDayNamesYesterday(t *testing.T) {
-	p, now := &continuousPage{T: t, dir: t.TempDir()}, time.Now()
-	if now.Add(time.Hour).Day() != now.Day() {
-		t.Skip("needs a time of day that is well ahead")
-	}
+	dir, now := t.TempDir(), time.Now().UTC()
+	zone := fmt.Sprintf("Etc/GMT%+d", now.Hour()-12) // there it is noon; the sign of these names is reversed
 	want := "means yesterday: " + now.AddDate(0, 0, -1).Format(time.DateOnly) + "T23:59:00"
-	p.says("snapshot restore --at=23:59 --data-dir="+p.dir+" "+p.dir, want)
+	check := func(args string, yesterday bool) {
+		cmd := command(dir, strings.Fields(args)...)
+		cmd.Env = append(cmd.Env, "TZ="+zone)
+		out, _ := cmd.CombinedOutput() // the directory has no data
+		if strings.Contains(string(out), want) != yesterday || strings.Contains(string(out), "means yesterday") != yesterday {
+			t.Errorf("keelson %s: want %q (%t), got %s", args, want, yesterday, out)
+		}
+	}
+	check("snapshot restore --at=23:59 --data-dir="+dir+" "+dir, true)
 	for _, command := range []string{"get cm --at", "diff --to-at", "log --since"} {
-		p.says(command+"=23:59 --from="+p.dir, want)
-		p.says(command+"=00:00 --from="+p.dir, "!yesterday")
-		p.says(command+"=24h --from="+p.dir, "!yesterday")
+		check(command+"=23:59 --from="+dir, true)
+		check(command+"=00:00 --from="+dir, false)
+		check(command+"=24h --from="+dir, false)
+	}
+}
+
+func TestInterruptBlamesNoStorage(t *testing.T) {
+	p, location := stoppedBackup(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, command := range []string{"snapshot restore --data-dir=" + p.dir + "/new ", "snapshot status ", "get cm --from=", "undelete cm --from="} {
+		args := strings.Fields(command + location)
+		root := newRoot(args, nil)
+		root.SetArgs(args)
+		if err := root.ExecuteContext(ctx); err == nil || !strings.HasPrefix(err.Error(), "interrupted") {
+			t.Errorf("%s: %v", command, err)
+		}
 	}
 }
 
@@ -63,7 +86,7 @@ func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
 	dir = p.dir + "/empty"
 	writeUnshipped("x")
 	must(t, os.Rename(saved, dir+"/before-restore-2.db"))
-	p.says("snapshot restore --force --data-dir="+dir+" "+location, "may have writes that the backup lacks")
+	p.says("snapshot restore --force --data-dir="+dir+" "+location, "has other writes if it started empty")
 	p.expectBackup(dir+"/before-restore-2-2.db", "x")
 	p.expectBackup(dir+"/before-restore-2.db", "abc")
 }
@@ -87,6 +110,7 @@ func TestMistakesWithContinuousBackup(t *testing.T) {
 	restore := "snapshot restore --dry-run --data-dir=" + p.dir + "/new "
 	p.says(restore+location+" --timeline=7", "there is no timeline 7")
 	p.says("log --raw * --timeline=7 --from="+location, "there is no timeline 7")
+	p.says("undelete cm/none --from="+location, "not found", "!(--from)")
 	p.says(restore+location+" --at=2999-01-01", "is in the future", "!it is now")
 	p.says(restore+location+"/timeline-00000001", "name its directory")
 	for _, command := range []string{restore, "snapshot status "} {

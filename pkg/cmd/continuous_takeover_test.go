@@ -55,7 +55,11 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 	}
 	p.expectBackup(a.location, "a")
 
-	server, c := p.serve(p.restored(a.snapshots, bump...), "--continuous-backup="+a.location)
+	server, c := p.serve(a.data, "--continuous-backup="+a.location)
+	p.put(c, a.location, "n") // newer than the snapshots
+	kill(server)
+	server, c = p.serve(p.restored(a.snapshots, bump...), "--continuous-backup="+a.location)
+	server.says("restored from a snapshot at revision 2, but timeline 1 of the continuous backup reaches revision 3")
 	p.put(c, a.location, "c")
 	kill(server)
 	p.expectBackup(a.location, "ac")

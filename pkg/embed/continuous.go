@@ -92,6 +92,9 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 	if err == nil {
 		err = s.restore(ctx)
 	}
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // the error would blame the backup or its storage
+		return fmt.Errorf("--restore-if-empty was interrupted: %w", ctx.Err())
+	}
 	if err != nil && !errors.Is(err, datalog.ErrExists) { // else another instance was faster
 		return fmt.Errorf("--restore-if-empty: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -104,6 +105,9 @@ func (s *settings) restoreCommand(file string) string {
 	}
 	words = append(words, "keelson snapshot restore", shellquote.Word(file))
 	add("--backup-identity-file", absolute(s.Backup.IdentityFile))
+	if s.Backup.IdentityFile == "" && (strings.HasSuffix(file, agekey.Suffix) || s.Backup.EncryptTo != "" && !strings.Contains(filepath.Base(file), ".db")) {
+		words = append(words, `--backup-identity-file="${KEY_FILE:?set it to the file with the private key of the backup}"`)
+	}
 	add("--snapshot-s3-sse", s.Backup.S3SSE)
 	dir, walDir := s.place.Directory(), ""
 	switch {

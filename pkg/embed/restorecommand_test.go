@@ -30,6 +30,16 @@ func TestRestoreCommandNamesIdentity(t *testing.T) {
 	}
 }
 
+func TestRestoreCommandAsksForIdentity(t *testing.T) {
+	s := &settings{place: datadir.Place(t.TempDir())}
+	s.Backup.Continuous, s.Backup.EncryptTo = "/backup/log", "backup.pub"
+	for file, want := range map[string]bool{"/backup/log": true, "backup.db.age": true, "backup.db": false} {
+		if command := s.restoreCommand(file); strings.Contains(command, `--backup-identity-file="${KEY_FILE:?`) != want {
+			t.Error(command)
+		}
+	}
+}
+
 // TestRestoreCommandNamesDatabase: the operator's shell lacks the variables of the service.
 func TestRestoreCommandNamesDatabase(t *testing.T) {
 	t.Setenv("PGDATABASE", "staging")

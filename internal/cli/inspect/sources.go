@@ -365,6 +365,9 @@ func (o *objectReader) olderAdvice(pronoun string) string {
 	if len(o.timelines) > 0 && o.flags.since != "" {
 		return "the continuous backup may have " + pronoun + " if you omit --since"
 	}
+	if len(o.timelines) > 0 {
+		return "another backup or timeline may have " + pronoun
+	}
 	return "a backup may have " + pronoun + " (--from)"
 }
 

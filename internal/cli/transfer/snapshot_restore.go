@@ -32,6 +32,7 @@ type restoreCommand struct {
 
 	replaced   snapshot.State // the revisions of the data that --force replaces; 0 if unknown
 	name       string         // of the restored data
+	copying    bool           // the data may have been changed
 	selection  selection
 	query      continuous.Query
 	continuous *continuous.Backup         // nil for a snapshot
@@ -46,7 +47,7 @@ func newRestore(environ []string) *cobra.Command {
 		Long:    restoreHelp,
 		Example: restoreExamples,
 		Args:    oneFile,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			to, err := r.data.Location(cmd, environ)
 			if err != nil {
 				return err
@@ -59,6 +60,11 @@ func newRestore(environ []string) *cobra.Command {
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
+			defer func() {
+				if err != nil && ctx.Err() != nil && !r.copying { // the error would blame the backup or its storage
+					err = errors.New("interrupted: nothing was changed")
+				}
+			}()
 			ctx = r.data.WithS3(ctx)
 			if r.query, err = r.selection.query(cmd, r.severalNodes()); err != nil {
 				return err
@@ -148,9 +154,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
 	var seed continuous.Seed
-	if from, ok := src.(*continuous.Source); ok && to.Directory() != "" && !r.withoutAuth && !r.data.Flags.Changed("initial-cluster") {
-		target = from.Seeding(target, r.name, &seed)
-	}
+	target = r.seeding(src, to, target, &seed)
 	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
 	count, verb := newTally(sink), "restoring"
 	if r.dryRun {
@@ -175,10 +179,12 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 		defer func() { err = errors.Join(err, giveToOwner(to, walDir)) }()
 	}
 	p := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
+	r.copying = true
 	_, err = snapshot.Copy(ctx, count, kept, p.Report)
 	p.End()
 	if err != nil {
 		if errors.Is(err, snapshot.ErrInvalid) {
+			r.copying = false
 			return fmt.Errorf("%s: nothing was changed: %w", from, err)
 		}
 		return to.Explain(err)
@@ -202,6 +208,18 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	}
 	cli.Printf(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
 	return nil
+}
+
+// seeding returns the target to restore into. Afterwards, seed tells a single server where its data came from.
+func (r *restoreCommand) seeding(src snapshot.Source, to cli.Location, target datalog.Target, seed *continuous.Seed) datalog.Target {
+	switch from, ok := src.(*continuous.Source); {
+	case to.Directory() == "" || r.data.Flags.Changed("initial-cluster"):
+	case !ok:
+		*seed = continuous.SnapshotSeed(r.name, src.State().Revision)
+	case !r.withoutAuth:
+		return from.Seeding(target, r.name, seed)
+	}
+	return target
 }
 
 // warnOfForce says what is lost besides keys. revision is that of the backup.

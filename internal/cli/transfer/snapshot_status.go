@@ -42,13 +42,18 @@ func newStatus() *cobra.Command {
 		Long:    statusHelp,
 		Example: statusExamples,
 		Args:    oneFile,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			write, ok := statusFormats[format]
 			if !ok {
 				return config.Usagef("--write-out %s: use simple, fields, json or table", format)
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
+			defer func() {
+				if err != nil && ctx.Err() != nil { // the error would blame the backup or its storage
+					err = errors.New("interrupted")
+				}
+			}()
 			found, err := cli.FindBackups(ctx, cmd, args[0])
 			if found.Continuous != nil {
 				return printTimelines(ctx, cmd, found.Continuous, format)

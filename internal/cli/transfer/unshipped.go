@@ -32,7 +32,7 @@ func (r *restoreCommand) keepUnshipped(ctx context.Context, cmd *cobra.Command, 
 	}
 	found = fmt.Sprintf("%s has revisions that were never shipped to the backup: %s", to, found)
 	if count == 0 {
-		found = fmt.Sprintf("%s may have writes that the backup lacks", to)
+		found = fmt.Sprintf("%s is not ahead of the backup, but has other writes if it started empty or from an old copy", to)
 	}
 	file := replacedFile(to.Directory(), last)
 	switch {
