@@ -24,3 +24,18 @@ func TestAtUsesTheTimesOfChanges(t *testing.T) {
 		prints(t, exitOK, "get cm/a -n shop --at=2020-01-02T"+at+":00Z --from="+s.endpoint, "using revision "+revision+",")
 	}
 }
+
+func TestAtIgnoresTheClocksOfLeaseHolders(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	renew := func(name, hour, holderHour string) {
+		s.object("/registry/leases/shop/"+name, "coordination.k8s.io/v1", "Lease",
+			`"managedFields":[{"manager":"kubelet","operation":"Update","time":"2020-01-02T`+hour+`:00:00Z"}],`,
+			`,"spec":{"renewTime":"2020-01-02T`+holderHour+`:00:00.000000Z"}`)
+	}
+	renew("fast", "10", "20")
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", `"creationTimestamp":"2020-01-02T11:00:00Z",`, "") // 3
+	s.remove("/registry/configmaps/shop/a")
+	renew("slow", "12", "01")
+	prints(t, exitOK, "get cm/a -n shop --at=2020-01-02T11:30:00Z --from="+s.endpoint, "using revision 3,")
+}

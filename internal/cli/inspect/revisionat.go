@@ -79,7 +79,7 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 		}
 		at, lease := o.writtenAt(v, managers)
 		if lease {
-			if renewed[string(v.Key)].Equal(at) {
+			if !at.After(renewed[string(v.Key)]) {
 				return nil // changed, but not renewed
 			}
 			renewed[string(v.Key)] = at
@@ -116,10 +116,26 @@ func (o *objectReader) writtenAt(v *past.Version, managers managerHistory) (at t
 		}
 		return at, lease
 	}
-	from, name := "metadata", "creationTimestamp"
+	fields := o.decodeEntry(v).object.Fields
 	if lease {
-		from, name = "spec", "renewTime"
+		return renewedAt(fields), true
 	}
-	at, _ = time.Parse(time.RFC3339, nested.String(o.decodeEntry(v).object.Fields, from, name)) // zero if it is missing
-	return at, lease
+	at, _ = time.Parse(time.RFC3339, nested.String(fields, "metadata", "creationTimestamp")) // zero if it is missing
+	return at, false
+}
+
+// renewedAt dates a Lease. renewTime comes from the holder's clock, which may be wrong, so the
+// API server's less precise time in managedFields takes precedence if the two disagree.
+func renewedAt(lease map[string]any) time.Time {
+	var managed time.Time
+	for _, entry := range nested.List(lease, "metadata", "managedFields") {
+		if at, _ := time.Parse(time.RFC3339, nested.String(entry, "time")); at.After(managed) {
+			managed = at
+		}
+	}
+	renewed, _ := time.Parse(time.RFC3339, nested.String(lease, "spec", "renewTime"))
+	if managed.IsZero() || renewed.Truncate(time.Second).Equal(managed) {
+		return renewed
+	}
+	return managed
 }
