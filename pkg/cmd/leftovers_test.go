@@ -23,3 +23,17 @@ func TestCheckCustomResourceInYAML(t *testing.T) {
 	s.put("/registry/test.io/ships/shop/a", "apiVersion: test.io/v1\nkind: Ship\nmetadata: {name: a, namespace: shop}\n")
 	prints(t, exitFailed, check, "object: /registry/test.io/ships/shop/a", "stored as YAML")
 }
+
+func TestCheckDamagedAPIVersion(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	check := "check --objects --from=" + s.endpoint
+	s.object("/registry/secrets/shop/a", "vq", "Secret", "", "")
+	prints(t, exitUnchecked, check, "they are stored as another kind, which Kubernetes")
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		`,"spec":{"group":"test.io","scope":"Namespaced","names":{"plural":"ships","kind":"Ship"},"versions":[{"name":"v1"}]}`)
+	for apiVersion, kind := range map[string]string{"test.io/v2": "version", "test.yo/v1": "object", "test.io/V1": "object", "test.io.v1": "object"} {
+		s.object("/registry/test.io/ships/shop/a", apiVersion, "Ship", "", "")
+		prints(t, exitFailed, check, kind+": /registry/test.io/ships/shop/a")
+	}
+}

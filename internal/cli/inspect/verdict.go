@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -230,6 +231,9 @@ func (c *objectChecker) judgeForm(e *entry) {
 	}
 }
 
+// versionName matches the version names that a CRD may have.
+var versionName = regexp.MustCompile(`^[a-z]([-a-z0-9]*[a-z0-9])?$`)
+
 func (c *objectChecker) judgeDecoded(e *entry) {
 	o := e.object
 	if o.Name() != e.name || o.Namespace() != e.namespace {
@@ -241,7 +245,10 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	}
 	known, dropped := o.BuiltIn()
 	versions, mistyped := c.definitions[e.resource.Prefix], o.CheckTypes()
+	group, version, _ := strings.Cut(o.APIVersion(), "/")
 	switch {
+	case versions != nil && (group != e.resource.Group || !versionName.MatchString(version)): // no CRD can have listed it
+		c.found(kindObject, e, "its apiVersion %q is not a version of the group %s", o.APIVersion(), e.resource.Group)
 	case versions != nil && !slices.Contains(versions, o.APIVersion()):
 		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
 	case versions != nil && o.StoredAsYAML():
@@ -264,6 +271,6 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	case dropped != 0:
 		countKey(c.unchecked, fmt.Sprintf("they are stored as %s, which only releases before Kubernetes 1.%d can decode", stored, dropped), e.key)
 	case !known && (e.resource.Kind != "" || len(o.Unknown) > 0):
-		countKey(c.unchecked, fmt.Sprintf("Kubernetes %s has no %s", object.Kubernetes(), stored), e.key)
+		countKey(c.unchecked, fmt.Sprintf("they are stored as %s, which Kubernetes %s does not have", stored, object.Kubernetes()), e.key)
 	}
 }
