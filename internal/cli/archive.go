@@ -74,6 +74,9 @@ func unpack(ctx context.Context, file *os.File, aside snapshot.Aside) (*os.File,
 	// Other archives may be huge, so look for bbolt's magic number before copying.
 	buffered := bufio.NewReader(content)
 	if head, _ := buffered.Peek(20); !bytes.HasSuffix(head, []byte("\xed\xda\x0c\xed")) && !bytes.HasSuffix(head, []byte("\xed\x0c\xda\xed")) {
+		if head, _ = buffered.Peek(262); bytes.HasSuffix(head, []byte("ustar")) {
+			return nil, errors.New("its content is a tar archive: extract the snapshot first")
+		}
 		return nil, errors.New("its content is not a snapshot")
 	}
 	plain, err := aside.File(size)

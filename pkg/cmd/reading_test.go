@@ -118,6 +118,11 @@ func TestCompressedSnapshots(t *testing.T) {
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "c.xz"), []byte("\xfd7zXZ\x00"), 0o600))
 	prints(t, exitOK, "log -n shop --from="+dir, "configmap/a", "cut-a.gz was left out", "cut-b.zip was left out", "c.xz was left out")
+	gzipped.Reset()
+	g.Reset(&gzipped)
+	must(t, errors.Join(errOf(g.Write(append(make([]byte, 257), "ustar"...))), g.Close()))
+	must(t, os.WriteFile(filepath.Join(dir, "d.tgz"), gzipped.Bytes(), 0o600))
+	prints(t, exitFailed, "ls -n shop --from="+filepath.Join(dir, "d.tgz"), "a tar archive")
 }
 
 func TestSinceAndSummary(t *testing.T) {
