@@ -98,13 +98,16 @@ func (l *Log) appendBatch(ctx context.Context, batch *eventlog.Batch) error {
 
 // prepare encodes a batch, which must be based on the head.
 func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, error) {
-	if l.Seen().Seen.Position < batch.Base {
-		if _, err := l.queryHead(ctx); err != nil {
+	base := l.Seen().Seen
+	if base.Position < batch.Base {
+		h, err := l.queryHead(ctx)
+		if err != nil {
 			return nil, err
 		}
+		base = h.Place // even a provisional one: the append compares it, and makes it durable
 	}
 	l.mu.Lock()
-	base, guard := l.seen.Seen, l.guard
+	guard := l.guard
 	l.mu.Unlock()
 	if base.Position != batch.Base {
 		return nil, Stale(base.Position, batch.Base)

@@ -16,7 +16,7 @@ type Head struct {
 	Epoch, Guard    int64
 	Appended, Freed int64 // bytes
 
-	Provisional bool // a failover may still lose it
+	Provisional bool // a crash or a failover may still lose it
 	Unsynced    bool // the server does not sync commits; for Commits.Refused
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestTailCommitsFirst: without a binary log, a visible batch may not be on disk yet, so a
@@ -36,10 +37,7 @@ func TestTailCommitsFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	var binlog bool
-	if err := db.QueryRow("SELECT @@log_bin").Scan(&binlog); err != nil {
-		t.Fatal(err)
-	}
+	binlog := hasBinlog(t)
 	if _, err := db.Exec("CREATE TRIGGER refuse BEFORE INSERT ON keelson_reader FOR EACH ROW SIGNAL SQLSTATE '45000'"); err != nil {
 		t.Fatal(err)
 	}
@@ -53,4 +51,37 @@ func TestTailCommitsFirst(t *testing.T) {
 	if batches, err := logs[1].Tail(t.Context(), head.Position, 1); err != nil || len(batches) != 1 {
 		t.Errorf("got %d batches, %v", len(batches), err)
 	}
+}
+
+// TestUnsyncedHeadIsNoLoss: without a binary log, a crash may take back a head that was visible.
+// Nobody has been given its records, so clients need not list again.
+func TestUnsyncedHeadIsNoLoss(t *testing.T) {
+	writer, reader := suite.Opened(t, t.Name()), suite.Opened(t, t.Name())
+	var head eventlog.Head
+	for range 4 {
+		sharedtest.AppendPut(t, writer, &head, "a")
+	}
+	if _, err := reader.Tail(t.Context(), 0, 3); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := reader.Head(t.Context()); err != nil || got != 4 {
+		t.Fatalf("the head is %d, %v", got, err)
+	}
+	suite.Server.FallBack(t, t.Name(), 3)
+	_, err := reader.Head(t.Context())
+	if binlog := hasBinlog(t); errors.Is(err, mysql.ErrLost) != binlog || !binlog && err != nil {
+		t.Errorf("log_bin is %v: got %v", binlog, err)
+	}
+}
+
+func hasBinlog(t *testing.T) (on bool) {
+	db, err := sql.Open("mysql", server.DSN(database(t.Name())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if err := db.QueryRow("SELECT @@log_bin").Scan(&on); err != nil {
+		t.Fatal(err)
+	}
+	return on
 }

@@ -10,7 +10,7 @@ const (
 	// selectHead also asks whether the server accepts writes: a replica may answer with
 	// old data, and an administrator's account may write where others may not.
 	selectHead = "SELECT h.position, h.newest, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, " +
-		"NOT (" + writable + "), " + durable +
+		"NOT (" + writable + "), " + durable + ", @@GLOBAL.log_bin = 0" +
 		" FROM keelson_log h CROSS JOIN keelson_kept k WHERE h.seq = 0 AND k.id = 1"
 
 	// writable says whether the server accepts writes from everybody. Depending on the
@@ -26,13 +26,20 @@ const (
 )
 
 func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
-	var readOnly, synced bool
-	h, err := sqllog.ScanHead(c.QueryRow(ctx, selectHead), &readOnly, &synced)
+	var readOnly, synced, noBinlog bool
+	h, err := sqllog.ScanHead(c.QueryRow(ctx, selectHead), &readOnly, &synced, &noBinlog)
 	if err == nil && readOnly {
 		err = errReadOnly
 	}
-	h.Unsynced = !synced
+	h.Unsynced, h.Provisional = !synced, c.showsEarly(noBinlog)
 	return h, err
+}
+
+// showsEarly reports whether a crash or a failover may still lose a commit that c can see.
+func (c conn) showsEarly(noBinlog bool) bool {
+	_, galera, _ := serverOf(c.my) // the other nodes get a commit before this one shows it
+	// Crash recovery commits what was still waiting for a semi-synchronous replica.
+	return noBinlog && !galera || c.semiSync()
 }
 
 func (c conn) RaiseGuard(ctx context.Context) (int64, error) { return 0, c.Exec(ctx, updateGuard) }

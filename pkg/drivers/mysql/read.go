@@ -68,14 +68,12 @@ func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, p
 	if err != nil {
 		return nil, false, err
 	}
-	p, provisional, err = sqllog.ReadPage(ctx, c, selectTail, t, from)
+	p, noBinlog, err := sqllog.ReadPage(ctx, c, selectTail, t, from)
 	slices.SortFunc(p.Rows, func(a, b eventlog.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	if len(p.Rows) > 0 && p.Rows[0].Seq != from { // the first record is deleted, so the batch is not whole
 		p.Rows = nil
 	}
-	_, galera, _ := serverOf(c.my) // the other nodes get a commit before this one shows it
-	// Crash recovery commits what was still waiting for a semi-synchronous replica.
-	return p, provisional && !galera || c.semiSync(), err
+	return p, c.showsEarly(noBinlog), err
 }
 
 // first returns the seq of the first record of t's next page. If there is none, it
