@@ -32,7 +32,7 @@ func (s *webSource) Nodes(ctx context.Context) []web.Node {
 	summary.Facts = append(summary.Facts, r.Notes...)
 	texts := make(map[string][]string) // by node
 	for _, p := range r.Problems {
-		summary.Problems = append(summary.Problems, p.Text+" Next: "+p.Next)
+		summary.Problems = append(summary.Problems, p.Text+" Next: "+pageAdvice(p.Next))
 		texts[p.Node] = append(texts[p.Node], p.Text)
 	}
 	s.health.Store(&summary)
@@ -41,6 +41,14 @@ func (s *webSource) Nodes(ctx context.Context) []web.Node {
 		nodes = append(nodes, webNode(&n, texts[n.Label()]))
 	}
 	return nodes
+}
+
+// pageAdvice adapts the advice of keelson status, whose flags keelson web does not have.
+func pageAdvice(next string) string {
+	if strings.Contains(next, "--endpoints") || strings.Contains(next, "--timeout") {
+		return next + " (--endpoints and --timeout are flags of keelson status. To change the address of the server for this page, use --from.)"
+	}
+	return next
 }
 
 func webNode(n *health.Node, problems []string) web.Node {
