@@ -22,7 +22,7 @@ func TestUndeleteUnreadableDependents(t *testing.T) {
 	for _, key := range keys {
 		s.remove(key)
 	}
-	s.undeletes("/registry/test.io/ships/shop/argo", "argo", exitFailed, "1 objects cannot be read", "secret/password: encrypted", "--revision")
+	s.undeletes("/registry/test.io/ships/shop/argo", "argo", exitFailed, "1 objects cannot be read", "secret/password -n shop: encrypted", "--revision")
 	s.undeletes("/registry/test.io/ships/shop/argo --revision=3", "argo", exitOK)
 	s.undeletes("deploy/web -n shop", "web", exitOK, "1 unreadable objects, such as secret/password -n shop")
 }

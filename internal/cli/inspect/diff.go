@@ -107,6 +107,9 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 	differing, err := m.differing(ctx, what)
 	if err == nil && !m.found {
 		cli.Warnf(cmd, "nothing was compared: neither side has such objects or keys; check the names and the namespace (-n or -A)")
+	} else if err == nil && len(differing) == 0 && len(args) == 0 &&
+		!slices.ContainsFunc([]string{"namespace", "all-namespaces", "raw"}, cmd.Flags().Changed) {
+		cli.Notef(cmd, "only the namespace default was compared; for others, use -n or -A")
 	}
 	if err != nil || len(differing) == 0 {
 		return 0, err

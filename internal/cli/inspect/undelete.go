@@ -189,7 +189,7 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		e.err = nil
 		return object.Object{}
 	case e.err != nil:
-		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", escape(e.title()), e.err))
+		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", fullTitle(e), e.err))
 		return object.Object{}
 	case !u.labels.matches(e.object):
 		if slices.ContainsFunc(u.deletedBy(c), func(uid string) bool { return u.owners[uid] != nil }) {
