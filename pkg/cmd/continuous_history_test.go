@@ -257,3 +257,32 @@ func TestSnapshotsBesideContinuousBackup(t *testing.T) {
 	s.expect("get cm/b --revision=2", exitOK, "k: brief")
 	s.expect("undelete cm/b", exitOK, "k: brief", "!left out", "may be outdated", "changes after revision 2 are unknown")
 }
+
+// A snapshot has no times, and must not hide those that the continuous backup has for the same versions.
+func TestSnapshotKeepsTimesOfContinuousBackup(t *testing.T) {
+	t.Parallel()
+	s := newShippedStore(t, t.TempDir())
+	s.start(1)
+	s.set("a", "one")
+	s.set("a", "two")
+	s.set("a", "")
+	saved := filepath.Join(t.TempDir(), "keelson-0123456789abcdef-4-20260101T113000Z.db")
+	mustRun(t, "snapshot", "save", saved, "--endpoints="+s.endpoint)
+	s.expect("log --from="+saved, exitOK, "4 2026-01-01T11:00:00Z", "!until")
+	s.set("b", "later")
+	s.expect("get cm/a --at=2026-01-01T10:30:00Z --from="+saved, exitOK, "k: two", "!seems newer")
+}
+
+func TestHistoryWithoutOldKeyAdvisesSince(t *testing.T) {
+	t.Parallel()
+	old := newShippedStore(t, t.TempDir())
+	old.start(1)
+	old.set("a", "one")
+	old.stop()
+	s := newShippedStore(t, old.location)
+	s.dir = old.dir
+	s.start(3)
+	s.set("a", "")
+	s.expect("undelete cm/a", exitFailed, "no private key fits", "--since")
+	s.expect("undelete cm/a --since=2026-01-03T08:30:00Z", exitOK, "k: one")
+}

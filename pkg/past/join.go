@@ -192,8 +192,8 @@ type olderVersions struct {
 	dropped  bool // the next versions are missing in the other parts
 }
 
-// extend adds older versions from r. The newest revision of r must not be later than that of
-// c. After ErrOtherHistory, c is unchanged.
+// extend adds older versions from r, and the times that c lacks. The newest revision of r must
+// not be later than that of c. After ErrOtherHistory, c is unchanged.
 //
 // A store never changes its past. If both have the same history, they agree on every revision
 // that both must still have. Only noise may be missing: a server that keeps its history leaves
@@ -201,6 +201,7 @@ type olderVersions struct {
 func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 	newest, compacted := r.Revisions()
 	added, was := make(map[string]*olderVersions), *c.values
+	var dated []*storedVersion // these got their time from r
 	c.parts++
 	lost := maphash.String(c.seed, archive.LostValue) // it may have been any value
 	err := r.Versions(ctx, In(Prefix("")), func(v *Version) error {
@@ -212,6 +213,9 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 				o.ended = true
 			}
 			versions[at].part = c.parts
+			if versions[at].time == 0 && !v.Time.IsZero() {
+				versions[at].time, dated = v.Time.UnixNano(), append(dated, &versions[at])
+			}
 			return nil
 		case there, at > 0, (v.Revision > c.compacted || compacted >= c.compacted) && !archive.IsNoise(v.Key):
 			return fmt.Errorf("%w: revision %d wrote something else to %q", ErrOtherHistory, v.Revision, v.Key)
@@ -233,6 +237,9 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 	}
 	if err != nil {
 		c.values.rewind(was)
+		for _, s := range dated {
+			s.time = 0
+		}
 		return err
 	}
 	if compacted < c.compacted {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/waiting"
@@ -197,6 +198,9 @@ func (o *objectReader) openTimeline(ctx context.Context, cmd *cobra.Command, fro
 	}
 	q.History = !o.flags.storedOnly
 	src, err := from.timeline.backup.Read(ctx, q)
+	if errors.Is(err, agekey.ErrNoKey) && len(from.timeline.FullCopies) > 1 && q.Since == (continuous.Moment{}) && cmd.Flags().Lookup("since") != nil {
+		return nil, fmt.Errorf("%w. If you have only a newer key, use --since to skip the older history", err)
+	}
 	if err != nil {
 		return nil, err
 	}

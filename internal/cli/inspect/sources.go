@@ -329,6 +329,9 @@ func (o *objectFlags) join(ctx context.Context, cmd *cobra.Command, from []sourc
 // a server with a leader proves it wrong, since the time of a file may be that of a copy.
 func (o *objectFlags) checkOrder(ctx context.Context, cmd *cobra.Command, all *objectReader, joined []source) (*objectReader, error) {
 	newest, _ := newestOf(joined)
+	if newest.timeline != nil { // it may have been read only up to the selected state
+		newest.revision = max(newest.revision, newest.timeline.Newest.Revision)
+	}
 	i := slices.IndexFunc(joined, func(f source) bool {
 		older := !f.taken.IsZero() && (newest.taken.IsZero() || f.taken.Before(newest.taken))
 		return older && f.timeline == nil && newest.revision > 0 && f.revision > newest.revision
