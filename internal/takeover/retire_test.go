@@ -100,3 +100,32 @@ func TestHandedBackData(t *testing.T) {
 		s.keelsonHas("later")
 	}
 }
+
+// TestFailedExport: the next start must not replace keelson's data with the exported rows.
+func TestFailedExport(t *testing.T) {
+	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
+	fails := func(opt Export, want string) {
+		t.Helper()
+		if err := s.handBack(opt); err == nil || !strings.Contains(err.Error(), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+	}
+	s.write(keys{"a", "b"})
+	before := s.keelsonState()
+	s.exec("CREATE VIEW blocks_unfence AS SELECT stale FROM kine")
+	for _, opt := range []Export{{}, {Source: keys{"other"}, Force: true}} {
+		fails(opt, "keelson's data is still current")
+		if after := s.keelsonState(); after.Revision != before.Revision || after.Compacted != before.Compacted {
+			t.Fatalf("keelson has %+v, want %+v", after, before)
+		}
+		s.keelsonHas("a b")
+	}
+	if !crashes(2, func() { _ = s.handBack(Export{}) }) { // after the table is marked as current
+		t.Fatal("no crash")
+	}
+	fails(Export{}, "the export is unfinished")
+	s.exec("DROP VIEW blocks_unfence; ALTER TABLE kine ADD CHECK (id < 9) NOT VALID")
+	check(t, s.handBack(Export{}))
+	s.kineHas("a b", false)
+	fails(Export{Source: keys(strings.Split("abcdefghi", "")), Force: true}, "kine is locked out")
+}

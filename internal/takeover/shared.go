@@ -294,7 +294,7 @@ func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sa
 	case own && s.table == fenced && s.pending() && opt.DryRun:
 		return wouldUnfence, nil
 	case own && s.table == fenced && s.pending():
-		return unfencedOnly, c.release(ctx, log, s.position)
+		return unfencedOnly, c.release(ctx, log, s.position, false)
 	case own && s.position == 0:
 		return "", c.lost()
 	case own && s.table == open && !opt.Force:
@@ -339,14 +339,41 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 	if said, err = c.fill(ctx, src, revision, opt); err != nil {
 		if s.table == open && errors.Is(err, ErrRefused) {
 			err = errors.Join(err, c.unfence(ctx))
+		} else if s.table == open { // on MySQL, the engine of the table may be unable to roll back
+			err = fmt.Errorf("%w; kine is locked out until an export succeeds", err)
 		}
 		return "", err
 	}
+	undo := s.position > 0 && !s.pending() && (opt.Source == nil || s.table != open) // keelson's data is current
 	// Only after the commit: on MySQL, the engine of stateTable may be unable to roll back.
 	if _, err := c.db.ExecContext(ctx, c.setSupersedes(s.position)); step(err) != nil {
-		return "", fmt.Errorf("write the table %s: %w", stateTable, err)
+		return "", c.abandon(ctx, s.position, undo, fmt.Errorf("write the table %s: %w", stateTable, err))
 	}
-	return said, c.release(ctx, log, s.position)
+	return said, c.release(ctx, log, s.position, undo)
+}
+
+// unfinished is the advice after an export has failed with kine's table marked as current.
+const unfinished = "%w; the export is unfinished, so run it again: keelson kine would now import kine's table, which has no users or older history"
+
+// abandon adds the outcome to the cause of an export's failure. With undo, it makes keelson's log
+// at position current again, or the next start would replace it with the exported rows.
+//
+// Invariant: the export has not seen the table unfenced, so kine has not written.
+func (c *connection) abandon(ctx context.Context, position int64, undo bool, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), watchTimeout)
+	defer cancel()
+	if s, err := c.look(ctx); !undo || err != nil || s.table != fenced || s.position != position {
+		return fmt.Errorf(unfinished, cause)
+	}
+	for _, statement := range []string{
+		fmt.Sprintf("UPDATE %s SET fence = %s WHERE %s AND position = %d", c.head.quoted, sqllog.Unretired, c.headRow, position),
+		fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), position),
+	} {
+		if _, err := c.db.ExecContext(ctx, statement); step(err) != nil {
+			return fmt.Errorf(unfinished, errors.Join(cause, err))
+		}
+	}
+	return fmt.Errorf("%w; keelson's data is still current, and kine is still locked out", cause)
 }
 
 // checkKineStopped fails if kine uses the open table: it would not notice that its rows are replaced.
@@ -382,16 +409,16 @@ func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.
 
 // release retires keelson's log, which stops replicas that the export cannot see, and unfences
 // the table, which supersedes position. If a keelson has started or written meanwhile, it fences
-// the table again. One that starts later fails in Confirm.
-func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64) error {
+// the table again. One that starts later fails in Confirm. undo is for abandon.
+func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64, undo bool) error {
 	if position > 0 {
 		retire := fmt.Sprintf("UPDATE %s SET fence = fence | %d WHERE %s AND position = %d", c.head.quoted, int64(sqllog.Retired), c.headRow, position)
 		if _, err := c.db.ExecContext(ctx, retire); step(err) != nil {
-			return fmt.Errorf("mark keelson's data as stale: %w", err)
+			return c.abandon(ctx, position, undo, fmt.Errorf("mark keelson's data as stale: %w", err))
 		}
 	}
 	if err := c.unfence(ctx); err != nil {
-		return err
+		return c.abandon(ctx, position, undo, err)
 	}
 	var err error
 	if position > 0 {
@@ -411,8 +438,9 @@ func (c *connection) release(ctx context.Context, log *logrus.Entry, position in
 		if state, _ := c.table.state(ctx); state != fenced { // fence reports a failure
 			err = errors.Join(err, c.fence(ctx))
 		}
+		return fmt.Errorf(unfinished, err)
 	}
-	return err
+	return nil
 }
 
 // Close implements Endpoint.
