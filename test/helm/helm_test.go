@@ -280,7 +280,8 @@ func TestChangedValues(t *testing.T) {
 	}
 	k.run("kubectl get secret keelson-token -o yaml >token.yaml; kubectl delete secret keelson-token")
 	k.refused(upgrade, "keelson-token is missing")
-	k.run("kubectl create -f token.yaml && " + upgrade)
+	k.run("kubectl create -f token.yaml && " + upgrade + "--set cluster.tokenSecret=own")
+	k.refused(upgrade+"--set cluster.tokenSecret=", "keep cluster.tokenSecret")
 
 	const change = "helm upgrade db packaging/helm --reuse-values --set database.url="
 	k.run("helm install db" + chart + ",mode=database,database.url=postgres://u@db/old")

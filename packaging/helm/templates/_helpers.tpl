@@ -105,6 +105,9 @@ metadata:
   {{- if and .tlsSecret (not $.Values.tls.secret) (ne (toString .tlsSecret) (print $name "-tls")) }}
     {{- fail (printf "the pods use the Secret %s, and the chart's CA would lock out their clients: keep tls.secret, or first remove the key tlsSecret from the ConfigMap %s" .tlsSecret $name) }}
   {{- end }}
+  {{- if and (eq .mode "cluster") .tokenSecret (not $.Values.cluster.tokenSecret) (ne (toString .tokenSecret) (print $name "-token")) }}
+    {{- fail (printf "the pods use the Secret %s, and a pod with the chart's token could not reach the other members: keep cluster.tokenSecret, or set it to %s-token" .tokenSecret $name) }}
+  {{- end }}
   {{- $pods := int .replicas }}
   {{- if and (eq .mode "cluster") (gt $pods (int $.Values.replicas)) (ne $pods (int $.Values.cluster.shrinkFrom)) }}
     {{- fail (printf "an earlier install or upgrade, even a failed one, set replicas=%d, and dropping members would cost fault tolerance or the quorum: set replicas=%d, or remove the last members if etcdctl lists them, and then set cluster.shrinkFrom=%d" $pods $pods $pods) }}

@@ -20,6 +20,9 @@ data:
   {{- with .Values.tls.secret }}
   tlsSecret: {{ quote . }}
   {{- end }}
+  {{- with .Values.cluster.tokenSecret }}
+  tokenSecret: {{ quote . }}
+  {{- end }}
   replicas: {{ quote $replicas }}
 ---
 apiVersion: apps/v1
