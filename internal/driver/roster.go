@@ -26,6 +26,9 @@ type Roster interface {
 	// since that time, or nil. It does no I/O.
 	Retried(since time.Time) error
 
+	// ReadError returns why a recent read of values failed, or nil. It does no I/O.
+	ReadError() error
+
 	// Limit describes a database setting that fails large writes and prevents a restart, or is empty. It does no I/O.
 	Limit() string
 

@@ -313,6 +313,10 @@ func (r *Report) judgeResources(n *Node) {
 		r.add("write", n, fmt.Sprintf("The latest write of %s to the database has failed: %s.", n.Label(), n.WriteError),
 			"Fix the cause that the error names. If it names none, check the database for locks, missing privileges and synchronous replicas that are down. This clears with the next write that succeeds.")
 	}
+	if n.ReadError != "" && n.Serving {
+		r.add("read", n, fmt.Sprintf("%s has failed to read values from the database: %s.", n.Label(), n.ReadError),
+			"Fix the cause that the error names. keelson check reads all values. This clears 30 seconds after the last failed read.")
+	}
 	for _, job := range n.FailingJobs {
 		r.add("job", n, fmt.Sprintf("The background job %s keeps failing on %s.", job, n.Label()),
 			`Fix the cause that "a background job keeps failing" names in its log. The job recovers without a restart.`)

@@ -106,6 +106,7 @@ type Node struct {
 	WALDisk      *Disk                `json:"wal_disk,omitempty"`     // of --wal-dir
 	NoInodes     string               `json:"no_inodes,omitempty"`    // a directory in which it can create no file
 	WriteError   string               `json:"write_error,omitempty"`  // why its latest write to a shared database failed
+	ReadError    string               `json:"read_error,omitempty"`   // why a recent read of values from a shared database failed
 	LostWrites   *time.Time           `json:"lost_writes,omitempty"`  // when it last found that a shared database had lost writes
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Damaged      int                  `json:"damaged_values,omitempty"`

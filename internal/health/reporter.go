@@ -95,6 +95,7 @@ type Reporter struct {
 	// Only on a shared database.
 	Roster     func() driver.Roster
 	WriteError func() error      // of the latest write, if that was recent
+	ReadError  func() error      // see driver.Roster
 	LostWrites func() *time.Time // see Node.LostWrites
 	sighted    atomic.Pointer[sighting]
 }
@@ -197,6 +198,11 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	if p.WriteError != nil {
 		if err := p.WriteError(); err != nil {
 			n.WriteError = describe(err)
+		}
+	}
+	if p.ReadError != nil {
+		if err := p.ReadError(); err != nil {
+			n.ReadError = describe(err)
 		}
 	}
 	if p.LostWrites != nil {

@@ -26,3 +26,12 @@ func TestDatabaseWarnings(t *testing.T) {
 		t.Errorf("the conclusion is %q", r.Conclusion())
 	}
 }
+
+// TestFailedRead: a server can pass its health checks although it cannot read values.
+func TestFailedRead(t *testing.T) {
+	var r Report
+	r.judgeResources(&Node{Name: "a", State: Up, Complete: true, Serving: true, ReadError: "could not open file"})
+	if !slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Code == "read" }) {
+		t.Errorf("problems %+v", r.Problems)
+	}
+}

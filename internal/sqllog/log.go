@@ -75,6 +75,7 @@ type Log struct {
 
 	refused    atomic.Pointer[refusedConnection]
 	retried    atomic.Pointer[failedAttempt] // the latest one
+	failedRead atomic.Pointer[failedAttempt] // see noteRead
 	presence   presence
 	loadedName string // the name of the data; set by Load
 	tablesID   int64  // the result of SQL.TablesID; set by Load and Resume

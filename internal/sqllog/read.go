@@ -131,11 +131,7 @@ func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
 		}
 		return sharedlog.Missing(f.Missing(), floor, newest, found > 0)
 	})
-	// Clients only see Unavailable, and health checks read no values.
-	const failed = "cannot read values from the database"
-	if errors.Is(err, l.ErrUnavailable) && l.Monitor.isNew(failed, time.Now()) {
-		l.Logger.WithError(err).Warn(failed)
-	}
+	l.noteRead(ctx, err)
 	if lineage.Epoch != 0 { // 0: there were no rows
 		// If the log has lost batches, a record may belong to another key.
 		if lost := l.failIfLost(seen.Other(lineage.Batch, lineage.Epoch)); lost != nil {
@@ -143,4 +139,27 @@ func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
 		}
 	}
 	return err
+}
+
+// noteRead keeps and logs the error of a read of values. Clients only see Unavailable, and
+// health checks read no values.
+func (l *Log) noteRead(ctx context.Context, err error) {
+	if err == nil {
+		// Other errors may concern only some values, so this read does not disprove them.
+		if last := l.failedRead.Load(); last != nil && errors.Is(last.err, l.ErrUnavailable) {
+			l.failedRead.CompareAndSwap(last, nil)
+		}
+		return
+	}
+	if ctx.Err() != nil || IsFinal(err) { // the store handles these
+		return
+	}
+	const failed = "cannot read values from the database"
+	now := time.Now()
+	if l.Monitor.isNew(failed, now) {
+		l.Logger.WithError(err).Warn(failed)
+	}
+	if _, ok := l.Answers(); ok { // an outage is reported as such
+		l.failedRead.Store(&failedAttempt{err, now})
+	}
 }

@@ -83,7 +83,7 @@ func (r roster) Instances(ctx context.Context) (all []driver.Instance, err error
 
 func (r roster) Refusal() error { return r.log.Monitor.Refusal() }
 
-// failedAttempt is an error after which a call has tried again.
+// failedAttempt is an error and its time.
 type failedAttempt struct {
 	err error
 	at  time.Time
@@ -91,6 +91,16 @@ type failedAttempt struct {
 
 func (r roster) Retried(since time.Time) error {
 	if a := r.log.retried.Load(); a != nil && !a.at.Before(since) {
+		return a.err
+	}
+	return nil
+}
+
+// failedReadTerm is how long status shows a failed read.
+const failedReadTerm = 30 * time.Second
+
+func (r roster) ReadError() error {
+	if a := r.log.failedRead.Load(); a != nil && time.Since(a.at) < failedReadTerm {
 		return a.err
 	}
 	return nil

@@ -6,9 +6,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -45,6 +49,32 @@ func TestDamagedSmallTables(t *testing.T) {
 	must(t, err)
 	if len(report.Findings) != len(tables) {
 		t.Errorf("findings %+v, notes %q", report.Findings, report.Notes)
+	}
+}
+
+// TestUnreadableValues: an error that no retry can fix is logged and reported, although other calls work.
+func TestUnreadableValues(t *testing.T) {
+	at := pgtest.ForTest(t).URL("postgres")
+	logger, hook := test.NewNullLogger()
+	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: logrus.NewEntry(logger)})
+	must(t, err)
+	defer log.Close()
+	sharedtest.Load(t, log)
+	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
+	db, err := sql.Open("pgx", at)
+	must(t, err)
+	defer db.Close()
+	_, err = db.Exec("ALTER TABLE keelson.log RENAME value TO other")
+	must(t, err)
+	must(t, log.Roster().ReadError())
+	if _, err := log.Values(t.Context(), []int64{1}, nil); err == nil {
+		t.Fatal("the read succeeded")
+	}
+	if !slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool { return e.Message == "cannot read values from the database" }) {
+		t.Error("no warning about the read")
+	}
+	if err := log.Roster().ReadError(); err == nil || !strings.Contains(err.Error(), "42703") {
+		t.Errorf("ReadError: %v", err)
 	}
 }
 

@@ -45,6 +45,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	if _, ok := b.newest().data.(hasRoster); ok {
 		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }
 		p.WriteError = func() error { return b.jobs.Recent(jobs.Write) }
+		p.ReadError = func() error { return p.Roster().ReadError() }
 		p.LostWrites = b.lostAt.Load
 		p.Self.Host, _ = os.Hostname() // instances often have the same name
 	}
