@@ -3,6 +3,7 @@ package agekey
 
 import (
 	"bytes"
+	"crypto/fips140"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -29,6 +30,18 @@ var ErrNoKey = errors.New("it is encrypted, and no private key fits: set --backu
 
 var errSSH = errors.New("SSH keys are not supported: create a key with age-keygen, and use its public key (age1…)")
 
+const fipsAdvice = "GODEBUG=fips140=only forbids the algorithms of age: use fips140=on"
+
+// fipsError counts as ErrNoKey, since age's own error would pass for damage.
+type fipsError struct{}
+
+func (fipsError) Error() string { return "it is encrypted, and " + fipsAdvice }
+
+func (fipsError) Is(target error) bool { return target == ErrNoKey } //nolint:errorlint // errors.Is unwraps
+
+// maxRecipients is how many keys age accepts when it decrypts. It encrypts to any number.
+const maxRecipients = 1024
+
 // Keys are the keys of backups. The zero value encrypts nothing.
 type Keys struct {
 	recipients []age.Recipient
@@ -41,6 +54,9 @@ type Keys struct {
 // Load reads keys. encryptTo lists public keys or files of them, separated by commas. Either
 // argument may be empty. Errors never contain a key.
 func Load(encryptTo, identityFile string) (k Keys, err error) {
+	if encryptTo != "" && fips140.Enforced() { // age would call a post-quantum key malformed
+		return k, errors.New("--backup-encrypt-to: " + fipsAdvice)
+	}
 	var names []string
 	for item := range strings.FieldsFuncSeq(encryptTo, func(r rune) bool { return r == ',' }) {
 		found, err := parseRecipients(strings.TrimSpace(item))
@@ -50,6 +66,9 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 		for _, r := range found {
 			k.recipients, names = append(k.recipients, r), append(names, fmt.Sprint(r))
 		}
+	}
+	if len(k.recipients) > maxRecipients {
+		return k, fmt.Errorf("--backup-encrypt-to: age cannot decrypt files with more than %d public keys", maxRecipients)
 	}
 	if encryptTo != "" {
 		if _, err := age.Encrypt(io.Discard, k.recipients...); err != nil {
@@ -67,6 +86,9 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 	text, err := os.ReadFile(identityFile)
 	if err != nil {
 		return k, fmt.Errorf("--backup-identity-file: %w", err)
+	}
+	if fips140.Enforced() { // no key can be used, and age would never finish parsing a post-quantum one
+		return k, nil
 	}
 	if k.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
 		return k, fmt.Errorf("--backup-identity-file: %s is not a file of private keys as age-keygen writes it", identityFile)
@@ -114,6 +136,9 @@ func (k Keys) Encrypt(dst io.Writer, src io.Reader) error {
 
 // Decrypt copies src to dst, decrypted. The error is ErrNoKey if no private key fits.
 func (k Keys) Decrypt(dst io.Writer, src io.Reader) error {
+	if fips140.Enforced() {
+		return fipsError{}
+	}
 	if len(k.identities) == 0 {
 		return ErrNoKey
 	}

@@ -1,10 +1,16 @@
 package agekey
 
 import (
+	"crypto/fips140"
 	"errors"
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"filippo.io/age"
 )
 
 func TestSSHKeyIsNamed(t *testing.T) {
@@ -17,5 +23,36 @@ func TestSSHKeyIsNamed(t *testing.T) {
 		if _, err := Load(value, ""); !errors.Is(err, errSSH) {
 			t.Errorf("%s: %v", value, err)
 		}
+	}
+}
+
+func TestTooManyKeysAreRefused(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(strings.Repeat(id.Recipient().String()+",", maxRecipients+1), ""); err == nil {
+		t.Error("accepted keys whose backups cannot be decrypted")
+	}
+}
+
+func TestFIPSIsNamed(t *testing.T) {
+	if !fips140.Enforced() {
+		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFIPSIsNamed$")
+		again.Env = append(os.Environ(), "GODEBUG=fips140=only")
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	if _, err := Load("age1pq1", ""); err == nil || !strings.Contains(err.Error(), fipsAdvice) {
+		t.Error(err)
+	}
+	keys, err := Load("", os.DevNull)
+	if err == nil {
+		err = keys.Decrypt(io.Discard, strings.NewReader(Magic))
+	}
+	if !errors.Is(err, ErrNoKey) || !strings.Contains(err.Error(), "fips140") {
+		t.Error(err)
 	}
 }
