@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // The writes of an idle Kubernetes with one node, for an hour of simulated time.
@@ -74,6 +76,25 @@ func TestOnlyPeriodicWritesAreLazy(t *testing.T) {
 		s.compact()
 		if urgent, _ := s.Tap.pending(before); urgent != want {
 			t.Errorf("%s and a compaction: urgent is %t", key, urgent)
+		}
+	}
+}
+
+func TestHeartbeatsBelowAnyPrefixAreLazy(t *testing.T) {
+	const endpoints = "k8s\x00\n\x0f\n\x02v1\x12\x09Endpoints"
+	for _, c := range []struct {
+		key, value string
+		lease      int64
+		lazy       bool
+	}{
+		{"/shop/leases/kube-system/a", "k8s\x00\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease\x12", 0, true},
+		{"/a/b/events/default/a", "k8s\x00\n\x0b\n\x02v1\x12\x05Event\x12", 1, true},
+		{"/shop/masterleases/192.0.2.1", endpoints, 1, true},
+		{"/shop/services/endpoints/masterleases/a", endpoints, 0, false},
+		{"/bank/events/1", "paid", 1, false},
+	} {
+		if isLazy(&eventlog.Record{Kind: eventlog.KindPut, Key: []byte(c.key), Value: []byte(c.value), Lease: c.lease}) != c.lazy {
+			t.Errorf("%s: want lazy %t", c.key, c.lazy)
 		}
 	}
 }

@@ -48,8 +48,18 @@ func isLazy(r *eventlog.Record) bool {
 		return true
 	default:
 		return isVersion(r) &&
-			(archive.IsNoise(r.Key) || bytes.HasPrefix(r.Key, []byte("/registry/peerserverleases/")) || string(r.Key) == "compact_rev_key")
+			(archive.IsNoise(r.Key) || bytes.HasPrefix(r.Key, []byte("/registry/peerserverleases/")) || string(r.Key) == "compact_rev_key" ||
+				isHeartbeat(r))
 	}
+}
+
+// isHeartbeat recognizes a lease or an Event below any --etcd-prefix. The key alone could belong to
+// another application, or to a namespace named events, so the value must name the type.
+func isHeartbeat(r *eventlog.Record) bool {
+	typed, ok := bytes.CutPrefix(r.Value, []byte("k8s\x00"))
+	return ok && (bytes.HasPrefix(typed, []byte("\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease")) ||
+		bytes.HasPrefix(typed, []byte("\n\x0b\n\x02v1\x12\x05Event")) ||
+		r.Lease != 0 && (bytes.Contains(r.Key, []byte("/masterleases/")) || bytes.Contains(r.Key, []byte("/peerserverleases/"))))
 }
 
 func batchSize(b *eventlog.Batch) (n int) {
