@@ -44,6 +44,11 @@ func (s *Shipper) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if b.writer == 0 { // on a copy, since the check may list again
+		if err := (&Backup{bucket: s.Bucket, listing: b.listing}).checkHidden(ctx, fmt.Sprintf(timelineName, 1)); err != nil {
+			return err
+		}
+	}
 	_, vanished := b.sizes[vanishedName]
 	if b.writer == 0 && s.shippedHere() {
 		if err := mark(ctx, s.Bucket, vanishedName); err != nil {

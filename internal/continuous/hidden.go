@@ -7,8 +7,10 @@ import (
 	"io/fs"
 )
 
-// errHidden: MinIO leaves the objects that it cannot read out of a successful listing.
-var errHidden = errors.New("the storage's listing may be incomplete: check the storage server, and the owner and permissions of its files")
+// errHidden: MinIO leaves the objects that it cannot read out of a successful listing, and also
+// those below a prefix that is the name of an object.
+var errHidden = errors.New("the storage's listing may be incomplete: check the storage server, and the owner and permissions of its files, " +
+	"and that no object has the same name as the prefix")
 
 // checkHidden asks for objects by name, and fails if the listing lacks one that is not missing.
 func (b *Backup) checkHidden(ctx context.Context, names ...string) error {

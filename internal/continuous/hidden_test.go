@@ -100,3 +100,14 @@ func TestCopyOutlastsAbsentManifest(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlistedBackupHasNotVanished(t *testing.T) {
+	s, m := filled(t)
+	opt := s.Options
+	opt.Bucket = hiding{m, "", nil}
+	again := NewShipper(opt)
+	again.known = true
+	if err := again.attach(t.Context()); !errors.Is(err, errHidden) || m.objects[vanishedName] != nil {
+		t.Errorf("got %v and the objects %v", err, m.names(""))
+	}
+}

@@ -2,10 +2,14 @@ package backup
 
 import (
 	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"regexp"
+
+	"github.com/minio/minio-go/v7"
 )
 
 var (
@@ -36,4 +40,25 @@ func (c checkedListings) RoundTrip(r *http.Request) (*http.Response, error) {
 		io.Closer
 	}{body, resp.Body}
 	return resp, nil
+}
+
+// CheckPrefix returns an error if an object has the name of the prefix. MinIO then lists nothing
+// below it, so an empty listing proves nothing. A denied check passes.
+func (s *S3) CheckPrefix(ctx context.Context) error {
+	if s.prefix == "" {
+		return nil
+	}
+	err := s.call(ctx, "list", func(c *minio.Client) error {
+		for first := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix, MaxKeys: 1}) {
+			if first.Key == s.prefix {
+				return fmt.Errorf("the object %s can hide the backups below that prefix: rename it, or use another prefix", s.prefix)
+			}
+			return first.Err
+		}
+		return ctx.Err()
+	})
+	if isDenied(err) {
+		return nil
+	}
+	return err
 }

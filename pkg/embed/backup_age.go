@@ -55,10 +55,10 @@ type backupLocation struct {
 // check looks for encrypted backups of either kind. Any ID counts, since a replacement machine has
 // a new one. So does any age, or a single unencrypted upload would end the protection.
 func (l *backupLocation) check(ctx context.Context) error {
-	encrypted := false
+	encrypted, empty := false, true
 	for _, prefix := range []string{"keelson-", ".keelson-", "timeline-"} { // avoids listing a whole shared location
 		names, err := l.place.List(ctx, prefix)
-		if prefix != "timeline-" {
+		if empty = empty && len(names) == 0; prefix != "timeline-" {
 			encrypted = slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, agekey.Suffix) })
 		} else if err == nil && len(names) > 0 {
 			encrypted, err = continuous.IsEncrypted(ctx, l.bucket)
@@ -67,6 +67,11 @@ func (l *backupLocation) check(ctx context.Context) error {
 			break
 		}
 		if err != nil {
+			return err
+		}
+	}
+	if s3, ok := l.bucket.(*backup.S3); ok && empty {
+		if err := s3.CheckPrefix(ctx); err != nil {
 			return err
 		}
 	}

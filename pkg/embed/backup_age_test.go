@@ -3,9 +3,13 @@ package embed
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +111,30 @@ func TestFailedCheckForEncryption(t *testing.T) {
 		l.place = step.answer
 		if sure, err := guard.refusePlain(t.Context(), step.target); sure != step.sure || !errors.Is(err, step.want) {
 			t.Errorf("step %d: got %t, %v", i, sure, err)
+		}
+	}
+}
+
+// MinIO lists nothing below a prefix that is the name of an object.
+func TestHiddenLocationIsNotPlain(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		found := ""
+		if strings.HasPrefix("site", r.URL.Query().Get("prefix")) {
+			found = "<Contents><Key>site</Key></Contents>"
+		}
+		_, _ = io.WriteString(w, "<ListBucketResult>"+found+"</ListBucketResult>")
+	}))
+	defer server.Close()
+	for url, hidden := range map[string]bool{"s3://backups/site": true, "s3://backups/sit": false} {
+		s3, err := backup.NewS3(backup.S3Options{URL: url, Endpoint: server.URL})
+		if err != nil {
+			t.Fatal(err)
+		}
+		guard := plainGuard{snapshotDirFlag: {place: s3, bucket: s3}}
+		if _, err := guard.refusePlain(t.Context(), snapshotDirFlag); (err != nil) != hidden {
+			t.Errorf("%s: %v", url, err)
 		}
 	}
 }
