@@ -170,7 +170,7 @@ func (c *comparison) startRefusal(ctx context.Context, states []*hostState) erro
 		writable = writable || h.err == nil && h.Unwritable == nil && h.Excluded == nil
 	}
 	start := comparison{Selector: &Selector{
-		Errors: c.Errors, Counters: c.Counters, Lineage: c.Lineage, nameSQL: c.nameSQL, instancesSQL: c.instancesSQL, doubted: make(map[string]bool),
+		Errors: c.Errors, Counters: c.Counters, Lineage: c.Lineage, instancesSQL: c.instancesSQL, doubted: make(map[string]bool),
 	}}
 	if _, err := start.choose(ctx, unseen); writable && ctx.Err() == nil {
 		return err

@@ -66,7 +66,6 @@ type Selector struct {
 
 	// Set by New.
 	logger       *logrus.Entry
-	nameSQL      string
 	instancesSQL string
 	known        func() (seen sharedlog.Past, guard int64)
 	changed      func()
@@ -288,7 +287,7 @@ func (c *comparison) patience(pending map[*hostState]bool, trusted bool) time.Du
 
 // attach makes s select for l.
 func (l *Log) attach(s *Selector) {
-	s.logger, s.nameSQL, s.instancesSQL = l.Logger, l.SQL.Name, l.SQL.Instances
+	s.logger, s.instancesSQL = l.Logger, l.SQL.Instances
 	s.known = func() (sharedlog.Past, int64) {
 		l.mu.Lock()
 		defer l.mu.Unlock()

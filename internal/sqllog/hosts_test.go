@@ -31,7 +31,6 @@ type fakeHost struct {
 	Querier
 	log          string
 	epoch, guard int64 // minus 1
-	name         string
 	peers        int
 	readOnly     bool
 	delay        time.Duration
@@ -49,10 +48,6 @@ func (f scanFunc) Scan(dest ...any) error { f(dest); return nil }
 
 func (h *fakeHost) QueryRow(_ context.Context, _ string, args ...any) Row {
 	return scanFunc(func(dest []any) {
-		if name, ok := dest[0].(*string); ok {
-			*name = h.name
-			return
-		}
 		if len(args) > 0 {
 			p := batchAt(h.log, int(args[0].(int64)))
 			if p.ID[0] != '-' {
@@ -151,8 +146,9 @@ func TestSelect(t *testing.T) {
 		"other has compacted, marked":   {a: fakeHost{log: "---z", guard: 1}, b: fakeHost{log: "xy"}, seen: "xy", current: "b", want: "has compacted"},
 		"compacted, old primary gone":   {a: fakeHost{log: "---z"}, b: fakeHost{err: errRefused}, seen: "xy", current: "b", want: "a"},
 		"compacted on all nodes":        {a: fakeHost{log: "--z", peers: 2}, b: fakeHost{log: "--z", peers: 2}, seen: "xy", current: "b", want: "a"},
-		"restore":                       {a: fakeHost{log: "xyy", guard: 2}, b: fakeHost{log: "xz", epoch: 1, guard: 1, name: "new"}, seen: "xy", current: "a", want: "b"},
-		"restore, start":                {a: fakeHost{log: "xyy", guard: 2}, b: fakeHost{log: "xz", epoch: 1, guard: 1, name: "new"}, want: "b"},
+		"abandoned restore":             {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 1}, seen: "xyy", current: "a", want: "a"},
+		"abandoned restore, start":      {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 1}, want: "has diverged"},
+		"restore, old host returns":     {a: fakeHost{log: "xyy"}, b: fakeHost{log: "xz", epoch: 1, guard: 2}, want: "b"},
 		"stray jump":                    {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, seen: "xyy", current: "b", want: "b"},
 		"stray jump, compacted":         {a: fakeHost{log: "---z", epoch: 1, guard: 2}, b: fakeHost{log: "xy", guard: 1}, seen: "xy", current: "b", want: "b"},
 		"stray jump, start":             {a: fakeHost{log: "xz", epoch: 1, guard: 2}, b: fakeHost{log: "xyy", guard: 2}, want: "has diverged"},

@@ -11,6 +11,7 @@ import (
 // A revision jump raises a host's epoch, which normally supersedes the other hosts. But an
 // instance that is cut off from the real primary jumps on a stale one, and so does one of a
 // release that does not compare hosts. Following it would lose every write since the failover.
+// A restore counts as a jump: the restored host may have been stopped and abandoned long ago.
 
 // switches counts the raises of h's guard that no new epoch explains. Most are by markHost,
 // but unknown outcomes raise the guard too, so this is only an indication.
@@ -56,11 +57,6 @@ func (c *comparison) isRival(ctx context.Context, h, jumped *hostState) (bool, e
 	// A fallback to an old primary gives it the most switches, but not the most writes.
 	wasUsedLonger := c.seen.Epoch == 0 && h.switches() > 0 && h.head.Position > jumped.head.Position
 	if !inUse && !wasUsedLonger && h.switches() < jumped.switches() {
-		return false, nil
-	}
-	// A restore changes the name of the data. A name that cannot be read proves no restore.
-	var name, other string
-	if h.QueryRow(ctx, c.nameSQL).Scan(&name) == nil && jumped.QueryRow(ctx, c.nameSQL).Scan(&other) == nil && name != other {
 		return false, nil
 	}
 	if h.head.Position >= jumped.head.Position {
