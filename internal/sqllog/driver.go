@@ -27,7 +27,7 @@ type Config struct {
 	ScanStarts int // how many Scans may be in Pool.HoldCompaction at once
 	DeleteRows int // how many records one transaction deletes
 
-	ErrUnavailable, ErrLost, ErrNotDurable, ErrExists, ErrInUse error // the driver's sentinels
+	ErrUnavailable, ErrLost, ErrNotDurable, ErrNotLessor, ErrExists, ErrInUse error // the driver's sentinels
 }
 
 // SQL has the statements whose parameters and columns are the same in every database.

@@ -95,7 +95,7 @@ func (l *Log) ExpireLeases(ctx context.Context, ids []int64) (left map[int64]tim
 		left, err = c.Expire(ctx, ids)
 		return err
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, l.ErrNotLessor) {
 		// On an idle store this is the only write that shows a blocked commit. The expiry job
 		// may not show it: its failures are forgotten whenever the lessor's role is claimed again.
 		l.reportJob(ctx, jobs.Write, err)

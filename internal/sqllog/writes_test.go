@@ -1,8 +1,11 @@
 package sqllog_test
 
 import (
+	"context"
+	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -33,7 +36,16 @@ func TestRefusedExpiryIsReported(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		log, _ := openWatched(t, d, d.url(d.name))
 		monitor := jobs.NewMonitor(sharedtest.Quiet())
+		if _, err := log.(lease.Notes).ExpireLeases(monitor.Context(t.Context()), []int64{1}); err == nil {
+			t.Fatal("an instance that is not the lessor expired a lease")
+		}
+		must(t, monitor.Recent(jobs.Write)) // the database has not failed
 		d.exec(t, "ALTER TABLE "+pick(d, "NAME.renewal", "NAME.keelson_renewal")+" ADD CONSTRAINT refuse CHECK (lease < 1)")
+		ctx, cancel := context.WithCancel(t.Context())
+		var lessor sync.WaitGroup
+		defer lessor.Wait()
+		defer cancel()
+		lessor.Go(func() { _ = log.(driver.Log).Lead(ctx, func(ctx context.Context) error { <-ctx.Done(); return nil }) })
 		testaid.Eventually(t, "the write counts as failed", func() bool {
 			_, err := log.(lease.Notes).ExpireLeases(monitor.Context(t.Context()), []int64{1})
 			return err != nil && monitor.Recent(jobs.Write) != nil

@@ -108,7 +108,8 @@ func newLog(set *settings, opt Options) *Log {
 			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
-		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrExists: datalog.ErrExists, ErrInUse: datalog.ErrInUse,
+		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
+		ErrExists: datalog.ErrExists, ErrInUse: datalog.ErrInUse,
 	})
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l

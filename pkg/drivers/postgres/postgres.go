@@ -129,7 +129,8 @@ func newLog(set *settings, opt Options) *Log {
 		},
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
-		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrExists: ErrExists, ErrInUse: ErrInUse,
+		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
+		ErrExists: ErrExists, ErrInUse: ErrInUse,
 	})
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l
