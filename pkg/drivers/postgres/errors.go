@@ -172,6 +172,8 @@ func notDone(err error) bool {
 	return pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
 }
 
+const rightsAdvice = `grant this role the privileges under "Rights" in docs/postgres.md`
+
 // classify adds the sentinel that says what a server's error means for the data.
 func classify(err error) error {
 	e := serverError(err)
@@ -180,6 +182,9 @@ func classify(err error) error {
 	}
 	if e.Code == codeNoTable {
 		return sqllog.ExplainNoTable(err)
+	}
+	if e.Code == codeNoPrivilege && e.Routine == "aclcheck_error" { // not row-level security
+		return fmt.Errorf("%w; %s", err, rightsAdvice)
 	}
 	if e.Code == codeTypeMismatch { // Pgpool's own replication modes rewrite statements that use now()
 		return fmt.Errorf("%w; if a connection pooler rewrites statements, %s", err, pgpoolAdvice)

@@ -59,3 +59,10 @@ func TestPoolerLosesServer(t *testing.T) {
 		}
 	}
 }
+
+// TestMissingPrivilege: tables that an administrator has restored belong to another role.
+func TestMissingPrivilege(t *testing.T) {
+	if err := classify(&pgconn.PgError{Code: codeNoPrivilege, Routine: "aclcheck_error"}); !strings.HasSuffix(err.Error(), rightsAdvice) {
+		t.Errorf("no advice: %v", err)
+	}
+}
