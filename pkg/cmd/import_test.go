@@ -237,6 +237,8 @@ func TestMoveUsage(t *testing.T) {
 	nowhere := filepath.Join(t.TempDir(), "none.db")
 	says(t, exitUsage, "--from is missing", "import", "--to", "x")
 	says(t, exitUsage, "--to is missing", "import", "--from", k3s)
+	database := "postgres://keelson@127.0.0.1:1/keelson"
+	says(t, exitUsage, "--from and --to are both", "import", "--from", database, "--to", database, "--force")
 	says(t, exitUsage, "is not a place for keelson's data", "import", "--from", k3s, "--to", "http://127.0.0.1:1")
 	says(t, exitUsage, "export cannot write to x/", "export", "--from", k3s, "--to", "x/")
 	says(t, exitUsage, "--etcd-version 3.4: use one of 3.7, 3.6, 3.5", "export", "--from", k3s, "--to", "x.db", "--etcd-version=3.4")

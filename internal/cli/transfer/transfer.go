@@ -87,6 +87,10 @@ func (b *copyFlags) runE(environ []string, access *cli.AccessFlags, run func(ctx
 				return err
 			}
 		}
+		// Servers may write while the data is read, and the copy would then replace those writes.
+		if from.Kind == cli.KindData && to.Kind == cli.KindData && from.String() == to.String() {
+			return config.Usagef("--from and --to are both %s: specify another destination", from)
+		}
 		warnIfNodeData(cmd, from)
 		return run(ctx, from, to)
 	}
