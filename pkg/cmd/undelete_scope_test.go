@@ -60,6 +60,30 @@ func TestApplyReportsDroppedFields(t *testing.T) {
 	}
 }
 
+func TestApplyMasksQuotedSecrets(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/secrets/shop/a", "v1", "Secret", "", `,"data":{"p":"aHVudGVyMg=="}`)
+	s.remove("/registry/secrets/shop/a")
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			w.Header().Set("Warning", `299 - "short: hunter2"`)
+			w.WriteHeader(http.StatusForbidden)
+		} else if strings.HasSuffix(r.URL.Path, "/a") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = w.Write([]byte(`{"kind":"Status","message":"weak: aHVudGVyMg==, hunter2","resources":[{"name":"secrets","kind":"Secret","namespaced":true}]}`))
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	line := "undelete secret/a -n shop --apply --kubeconfig=" + file + " --from=" + s.endpoint
+	if output := prints(t, exitFailed, line, "weak: ***, ***"); strings.Contains(output, "hunter2") {
+		t.Errorf("the value is printed:\n%s", output)
+	}
+	prints(t, exitFailed, line+" --show-secrets", "weak: aHVudGVyMg==, hunter2")
+}
+
 func TestCheckKeyOfAnotherResource(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)

@@ -1,10 +1,14 @@
 package inspect
 
 import (
+	"encoding/base64"
 	"errors"
 	"reflect"
+	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -81,4 +85,22 @@ func maskedValue(value any) any {
 		return nil
 	}
 	return masked
+}
+
+// maskQuoted masks a Secret's values in a message of the API server, where an admission policy may have quoted them.
+func maskQuoted(message string, data map[string]any) string {
+	var forms []string
+	for _, value := range data {
+		encoded := nested.String(value)
+		plain, _ := base64.StdEncoding.DecodeString(encoded) // what the API server cannot decode has no plain form
+		quoted := strconv.Quote(string(plain))
+		forms = append(forms, encoded, strings.TrimSpace(string(plain)), quoted[1:len(quoted)-1])
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may contain another
+	for _, form := range forms {
+		if len(form) >= 4 { // a shorter one would match by chance
+			message = strings.ReplaceAll(message, form, masked)
+		}
+	}
+	return message
 }

@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/kube"
 	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
@@ -69,14 +72,25 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(client.Server), escape(client.Context))
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	report := func(title, outcome string) { fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", title, escape(outcome)) }
+	secrets := make(map[string]map[string]any) // their data, by title
+	for _, o := range objects {
+		if !u.flags.showSecrets && (object.Object{Fields: o.Manifest}).IsSecret() {
+			secrets[o.Title] = nested.Map(o.Manifest, "data")
+		}
+	}
+	report := func(title, outcome string) {
+		if result, cause, ok := strings.Cut(outcome, ": "); ok {
+			outcome = result + ": " + maskQuoted(cause, secrets[title])
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", title, escape(outcome))
+	}
 	for _, o := range unreadable {
 		report(o.Title, "failed: "+o.Err.Error())
 	}
 	sum, err := restore.Run(ctx, client, objects, dryRun, report)
 	for _, o := range objects {
 		for _, text := range o.Warnings {
-			cli.Warnf(cmd, "%s: the API server says: %s", o.Title, escape(text))
+			cli.Warnf(cmd, "%s: the API server says: %s", o.Title, escape(maskQuoted(text, secrets[o.Title])))
 		}
 	}
 	created := "created"
