@@ -39,3 +39,13 @@ func TestAtIgnoresTheClocksOfLeaseHolders(t *testing.T) {
 	renew("slow", "12", "01")
 	prints(t, exitOK, "get cm/a -n shop --at=2020-01-02T11:30:00Z --from="+s.endpoint, "using revision 3,")
 }
+
+func TestAtWarnsOfAWrongClock(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for _, hour := range []string{"10", "20", "11", "13"} {
+		s.object("/registry/configmaps/shop/c"+hour, "v1", "ConfigMap", `"creationTimestamp":"2020-01-02T`+hour+`:00:00Z",`, "")
+	}
+	prints(t, exitOK, "ls -n shop --at=2020-01-02T12:00:00Z --from="+s.endpoint,
+		"using revision 2,", "revision 3 is dated 2020-01-02T20:00:00Z, but the later revision 4 ")
+}

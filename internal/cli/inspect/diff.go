@@ -98,7 +98,7 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 		return 0, err
 	}
 	fromOldest := !m.twoLocations && m.revision[0] == 0 && m.at[0] == ""
-	if err := m.resolveRevisions(ctx); err != nil {
+	if err := m.resolveRevisions(ctx, cmd); err != nil {
 		return 0, err
 	}
 	if _, oldest := m.first.Revisions(); fromOldest && oldest > 1 {
@@ -186,7 +186,7 @@ func (m *comparison) firstSources(ctx context.Context, cmd *cobra.Command, flags
 }
 
 // resolveRevisions determines the revisions to compare.
-func (m *comparison) resolveRevisions(ctx context.Context) (err error) {
+func (m *comparison) resolveRevisions(ctx context.Context, cmd *cobra.Command) (err error) {
 	for i, o := range []*objectReader{m.first, m.second} {
 		if m.at[i] == "" {
 			continue
@@ -198,7 +198,7 @@ func (m *comparison) resolveRevisions(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if m.revision[i], err = o.revisionAt(ctx, until); err != nil {
+		if m.revision[i], err = o.revisionAt(ctx, cmd, until); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,9 @@ import (
 
 const timeFormats = cli.TimeFormats
 
+// clockTolerance is how far the times in objects can be out of order, because requests overtake each other.
+const clockTolerance = time.Minute
+
 var parseTime = cli.ParseTime
 
 // revisionFlags select a past state by its revision or its time.
@@ -51,7 +54,7 @@ func (m *revisionFlags) resolve(ctx context.Context, cmd *cobra.Command, all *ob
 	if err != nil {
 		return 0, err
 	}
-	revision, err := all.revisionAt(ctx, until)
+	revision, err := all.revisionAt(ctx, cmd, until)
 	if err == nil {
 		cli.Notef(cmd, "using revision %d, the newest one known to be from %s or earlier", revision, until.Format(time.RFC3339))
 	}
@@ -61,7 +64,7 @@ func (m *revisionFlags) resolve(ctx context.Context, cmd *cobra.Command, all *ob
 // revisionAt returns the newest revision that is known to be from a time or earlier. If
 // the place has no times, it uses the times in objects: of their creation, of their
 // changes as log shows them, and of the renewal of leases.
-func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, error) {
+func (o *objectReader) revisionAt(ctx context.Context, cmd *cobra.Command, until time.Time) (int64, error) {
 	dated := past.In(past.Prefix(o.prefix))
 	if r, ok := o.Reader.(*restrictedReader); ok {
 		dated = past.In(r.readable...)
@@ -71,10 +74,11 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 	_, compacted := o.Revisions()
 	dated.Before = true
 	managers := o.newManagerHistory()
-	var newest int64
-	over, renewed := false, make(map[string]time.Time)
+	var newest, over, misdated int64 // over is the first revision after until; misdated is a later one from before
+	var overAt time.Time             // zero if the place has dated that revision, so that no clock is in doubt
+	renewed := make(map[string]time.Time)
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
-		if over {
+		if over != 0 && overAt.IsZero() {
 			return nil
 		}
 		at, lease := o.writtenAt(v, managers)
@@ -86,8 +90,14 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 		}
 		switch {
 		case v.Revision <= compacted:
+		case over != 0:
+			if !at.IsZero() && !at.After(until) && overAt.Sub(at) > clockTolerance {
+				misdated = v.Revision
+			}
 		case at.After(until), v.After.After(until):
-			over = true
+			if over = v.Revision; v.Time.IsZero() && !v.After.After(until) {
+				overAt = at
+			}
 		case !at.IsZero(), !v.Until.IsZero() && !v.Until.After(until):
 			newest = v.Revision
 			if v.Unseen != 0 {
@@ -96,7 +106,11 @@ func (o *objectReader) revisionAt(ctx context.Context, until time.Time) (int64, 
 		}
 		return nil
 	})
-	if newest = max(newest, o.copiedBy(until)); err == nil && newest == 0 {
+	if newest = max(newest, o.copiedBy(until)); misdated > newest {
+		cli.Warnf(cmd, "a clock was wrong, so the selected state may be too old: revision %d is dated %s, but the later revision %d is dated %s or earlier; "+
+			"check with keelson log, and select a revision instead of a time", over, formatTime(overAt), misdated, formatTime(until))
+	}
+	if err == nil && newest == 0 {
 		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), compacted)
 	}
 	return newest, err
