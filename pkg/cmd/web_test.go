@@ -136,3 +136,21 @@ func TestWebRefuses(t *testing.T) {
 	says(t, exitUsage, "--listen", "web", "--listen=8379")
 	says(t, exitFailed, "cannot be reached", "web", "--listen=127.0.0.1:0", "--from=unix:///nowhere", "--dial-timeout=100ms")
 }
+
+func TestWebOffersNoChangeOfImmutableFields(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const claim, secret = "/registry/persistentvolumeclaims/shop/c", "/registry/secrets/shop/s"
+	for _, volume := range []string{"old", "new", "new"} { // 2 to 4
+		s.object(claim, "v1", "PersistentVolumeClaim", "", `,"spec":{"volumeName":"`+volume+`"}`)
+	}
+	for _, value := range []string{"b2xk", "bmV3", "bmV3"} { // 5 to 7
+		s.object(secret, "v1", "Secret", "", `,"immutable":true,"data":{"p":"`+value+`"}`)
+	}
+	v := visit(t, s.endpoint)
+	for version, want := range map[string]bool{"2&key=" + claim: false, "3&key=" + claim: true, "5&key=" + secret: false, "6&key=" + secret: true} {
+		if text := v.get("/object?revision=" + version); strings.Contains(text, "kubectl replace") != want {
+			t.Errorf("revision %s: want a command: %t:\n%s", version, want, text)
+		}
+	}
+}

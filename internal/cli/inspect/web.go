@@ -9,6 +9,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -398,6 +399,9 @@ func (o *objectReader) restorable(versions []*entry, replace bool) bool {
 	if _, left := new(manifest.Maker).Make(then); left != "" {
 		return false
 	}
+	if replace && changesImmutable(then, decode(versions[len(versions)-1])) {
+		return false
+	}
 	switch manifest.BuiltinKind(then) {
 	case "Job", "Pod": // their specs are immutable
 		return !replace
@@ -413,6 +417,33 @@ func (o *objectReader) restorable(versions []*entry, replace bool) bool {
 		}
 	}
 	return true
+}
+
+// immutableFields has, by kind, the fields for which people commonly delete an object and create it again.
+var immutableFields = map[string]string{
+	"PersistentVolumeClaim": "spec.volumeName spec.storageClassName spec.accessModes spec.volumeMode spec.resources",
+	"StorageClass":          "provisioner parameters reclaimPolicy volumeBindingMode",
+	"Secret":                "type",
+	"RoleBinding":           "roleRef",
+	"ClusterRoleBinding":    "roleRef",
+	"PriorityClass":         "value",
+	"Deployment":            "spec.selector",
+	"ReplicaSet":            "spec.selector",
+	"DaemonSet":             "spec.selector",
+	"StatefulSet":           "spec.selector spec.serviceName spec.podManagementPolicy spec.volumeClaimTemplates",
+}
+
+// changesImmutable reports whether replacing now with then would change a field that is known to be immutable.
+func changesImmutable(then, now object.Object) bool {
+	kind := manifest.BuiltinKind(then)
+	fields := strings.Fields(immutableFields[kind])
+	if (kind == "Secret" || kind == "ConfigMap") && nested.Get[bool](now.Fields, "immutable") {
+		fields = append(fields, "immutable", "data", "binaryData")
+	}
+	return slices.ContainsFunc(fields, func(field string) bool {
+		path := strings.Split(field, ".")
+		return !reflect.DeepEqual(nested.Get[any](then.Fields, path...), nested.Get[any](now.Fields, path...))
+	})
 }
 
 // leaderCheckInterval is how often the page checks that the server answers and has a leader, since a
