@@ -228,7 +228,8 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	}
 	var made map[string]any
 	err = retry(ctx, func(err error) bool {
-		return defined && kube.Code(err) == http.StatusNotFound || r.awaitsController(o, err)
+		unserved := kube.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
+		return defined && unserved || r.awaitsController(o, err)
 	}, func() (err error) {
 		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.Manifest)
 		return err
