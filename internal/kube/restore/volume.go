@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube"
 	"github.com/keelson-io/keelson/internal/nested"
@@ -74,7 +77,10 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 			lost = "is gone"
 		case ref != nil && !refersTo(ref, claim):
 			lost = "belongs to claim " + nested.String(ref, "namespace") + "/" + nested.String(ref, "name")
-		case nested.String(ref, "uid") == "": // free, or already reserved
+		case ref == nil:
+			r.matchFree(claim, volume)
+			return nil
+		case nested.String(ref, "uid") == "": // already reserved
 			return nil
 		case !retained(volume):
 			lost = "is not retained"
@@ -91,6 +97,59 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		r.report(claim.Title, outcome)
 		return nil
 	})
+}
+
+// matchFree prepares a claim for its free volume, which Kubernetes binds only if the two match.
+func (r *restorer) matchFree(claim *Object, volume map[string]any) {
+	class := func(fields map[string]any) string {
+		return cmp.Or(nested.String(fields, "metadata", "annotations", "volume.beta.kubernetes.io/storage-class"), nested.String(fields, "spec", "storageClassName"))
+	}
+	if class(claim.Manifest) == "" { // admission would set today's default class
+		nested.Map(claim.Manifest, "spec")["storageClassName"] = ""
+	}
+	field := mismatch(claim.Manifest, volume)
+	if class(claim.Manifest) != class(volume) {
+		field = "storageClassName"
+	}
+	if field != "" {
+		r.report(claim.Title, fmt.Sprintf("stays pending: its free volume %s does not match its %s", nested.String(volume, "metadata", "name"), field))
+	}
+}
+
+// mismatch returns what keeps Kubernetes from choosing a volume for a claim, even a reserved one; "" if nothing does.
+func mismatch(claim, volume map[string]any) string {
+	wants, has := nested.Map(claim, "spec"), nested.Map(volume, "spec")
+	if size(nested.String(wants, "resources", "requests", "storage")) > size(nested.String(has, "capacity", "storage")) {
+		return "requested size"
+	}
+	for _, mode := range nested.List(wants, "accessModes") {
+		if !slices.Contains(nested.List(has, "accessModes"), any(nested.String(mode))) {
+			return "accessModes"
+		}
+	}
+	if (wants["volumeMode"] == "Block") != (has["volumeMode"] == "Block") {
+		return "volumeMode"
+	}
+	if field := "volumeAttributesClassName"; nested.String(wants, field) != nested.String(has, field) {
+		return field
+	}
+	return ""
+}
+
+// size returns the value of a quantity, such as 10Gi; 0 if it is invalid.
+func size(quantity string) float64 {
+	unit := 1.0
+	for suffix, factor := range map[string]float64{
+		"m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "E": 1e18,
+		"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50, "Ei": 1 << 60,
+	} {
+		if number, ok := strings.CutSuffix(quantity, suffix); ok {
+			quantity, unit = number, factor
+			break
+		}
+	}
+	n, _ := strconv.ParseFloat(quantity, 64)
+	return n * unit
 }
 
 // rejoinClaim gives a volume that is about to be created the UID of the claim that has outlived it.
@@ -136,6 +195,9 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 		ref := nested.Map(volume, "spec", "claimRef")
 		switch uid := nested.String(ref, "uid"); {
 		case !refersTo(ref, claim):
+		case current == "" && uid != nested.String(claim.current, "metadata", "uid") && (uid == "" || retained(volume)) && mismatch(claim.current, volume) != "":
+			return fmt.Errorf("the pending claim cannot bind its former volume %s, which does not match its %s; "+
+				"delete that claim, and undelete the original by name with --revision (keelson log lists them)", name, mismatch(claim.current, volume))
 		case uid == "" || uid == nested.String(claim.current, "metadata", "uid"):
 			r.report(claim.Title, "is pending, and its former volume "+name+" is reserved for it")
 			return nil
