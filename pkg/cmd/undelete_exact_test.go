@@ -55,7 +55,8 @@ func TestApplyOnPruningServer(t *testing.T) {
 		raw, _ := io.ReadAll(r.Body)
 		switch path, body := r.URL.Path, string(raw); {
 		case r.Method == http.MethodPost:
-			if strings.Contains(body, `"empty"`) != strings.Contains(body, `"manager":"keelson-undelete"`) {
+			empty := strings.Contains(body, `"empty"`) || strings.Contains(body, `"raft"`) // a new object cannot have a status
+			if empty != strings.Contains(body, `"manager":"keelson-undelete"`) {
 				t.Errorf("only an empty object needs a marker: %s", body)
 			}
 			fmt.Fprint(w, strings.ReplaceAll(body, `"gated"`, `"other"`))

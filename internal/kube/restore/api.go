@@ -25,6 +25,8 @@ const (
 var (
 	errNotServed = errors.New("the API server does not serve")
 	errUnknown   = errors.New("outcome unknown")
+
+	errNamespacedOwner = errors.New("a cluster-scoped object cannot have a namespaced owner")
 )
 
 // resource is what discovery says about a kind.

@@ -19,17 +19,21 @@ func onlyNames(metadata map[string]any) bool {
 }
 
 // resetGenerations marks all of a status as not yet observed. Generations restart at 1, and
-// controllers may refuse to update a condition that seems newer than the object.
-func resetGenerations(status any) {
+// controllers may refuse to update a condition that seems newer than the object. With omit, it
+// removes the generations that are 0.
+func resetGenerations(status any, omit bool) {
 	for _, item := range nested.List(status) {
-		resetGenerations(item)
+		resetGenerations(item, omit)
 	}
 	fields := nested.Map(status)
 	for _, value := range fields {
-		resetGenerations(value)
+		resetGenerations(value, omit)
 	}
 	if nested.Get[int64](fields, "observedGeneration") != 0 {
-		fields["observedGeneration"] = 0
+		fields["observedGeneration"] = int64(0)
+	}
+	if omit && fields["observedGeneration"] == int64(0) {
+		delete(fields, "observedGeneration")
 	}
 }
 

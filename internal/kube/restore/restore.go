@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -70,7 +71,7 @@ type restorer struct {
 	restored   map[string]bool     // old UIDs of all objects of the run
 	volumes    map[string]bool     // names of the run's persistent volumes
 	namespaces map[string]bool     // those that the run has created
-	defined    map[string]bool     // group and kind of the run's definitions that exist
+	defined    map[string]bool     // each apiVersion and kind that the run's existing definitions serve
 	missing    map[string]string   // by namespace, a claim or Secret that failed
 	replicas   map[string]string   // by the old UID of its owner, a ReplicaSet that failed
 	planned    []*Object           // what a dry run would have created so far
@@ -156,7 +157,7 @@ var sameAsV1 = []string{
 func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 	apiVersion := nested.String(o.Manifest, "apiVersion")
 	group, _, _ := strings.Cut(apiVersion, "/")
-	defined := r.defined[group+" "+o.kind()]
+	defined := r.defined[apiVersion+" "+o.kind()]
 	err = retry(ctx, func(err error) bool { return defined && !r.dryRun && errors.Is(err, errNotServed) }, func() (err error) {
 		o.resource, err = r.find(ctx, apiVersion, o.kind())
 		return err
@@ -186,9 +187,22 @@ func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 		}
 	}
 	if o.is("CustomResourceDefinition") {
-		r.defined[nested.String(o.Manifest, "spec", "group")+" "+nested.String(o.Manifest, "spec", "names", "kind")] = true
+		r.define(o)
 	}
 	return r.complete(ctx, o)
+}
+
+// define records what a definition serves. One that already existed may differ from the manifest.
+func (r *restorer) define(o *Object) {
+	spec := nested.Map(o.current, "spec")
+	if o.created {
+		spec = nested.Map(o.Manifest, "spec")
+	}
+	for _, version := range nested.List(spec, "versions") {
+		if nested.Get[bool](version, "served") {
+			r.defined[nested.String(spec, "group")+"/"+nested.String(version, "name")+" "+nested.String(spec, "names", "kind")] = true
+		}
+	}
 }
 
 // create creates an object. It leaves created unset if somebody else was faster.
@@ -222,7 +236,8 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if err := r.awaitAccount(ctx, o); err != nil {
 		return err
 	}
-	if metadata := nested.Map(o.Manifest, "metadata"); len(o.Manifest) == 3 && onlyNames(metadata) {
+	empty := len(o.Manifest) == 3 || len(o.Manifest) == 4 && o.resource.status && o.Manifest["status"] != nil
+	if metadata := nested.Map(o.Manifest, "metadata"); empty && onlyNames(metadata) {
 		// The API server records no manager for an empty object, so a second run would not recognize it.
 		metadata["managedFields"] = []any{marker(o.Manifest["apiVersion"])}
 	}
@@ -337,6 +352,8 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		r.report(o.Title, "exists, but with other data, which is not replaced")
 	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies
 		r.report(o.Title, "exists, but with other labels, which are not replaced")
+	case o.is("ServiceAccount") && (o.lacks("metadata", "annotations") || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
+		r.report(o.Title, "exists, but with other settings, which are not replaced")
 	default:
 		r.report(o.Title, "exists")
 	}
@@ -379,6 +396,11 @@ func (o *Object) lacks(path ...string) bool {
 	return false
 }
 
+// differs reports whether the existing object has another value for a field that the manifest sets.
+func (o *Object) differs(field string) bool {
+	return o.Manifest[field] != nil && !reflect.DeepEqual(o.Manifest[field], o.current[field])
+}
+
 // did reports a change, which a dry run has not made.
 func (r *restorer) did(o *Object, change string) {
 	if r.dryRun {
@@ -405,21 +427,33 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 	if !o.custom() || !o.resource.status || len(status) == 0 {
 		return nil
 	}
-	resetGenerations(status)
-	changed, err := r.update(ctx, o, "/status", func() map[string]any {
+	patch := func() map[string]any {
 		if managedBy(o.current, "subresource", "status") {
 			return nil
 		}
 		return map[string]any{"status": status}
-	})
-	if err != nil {
-		return fmt.Errorf("restoring its status: %w", err)
 	}
-	if changed && slices.Contains(r.dropped, "status") {
+	resetGenerations(status, false)
+	changed, err := r.update(ctx, o, "/status", patch)
+	if kube.Code(err) == http.StatusUnprocessableEntity && strings.Contains(err.Error(), "observedGeneration") { // some schemas require at least 1
+		resetGenerations(status, true)
+		changed, err = r.update(ctx, o, "/status", patch)
+	}
+	own := func(entry any) bool {
+		return nested.String(entry, "manager") == fieldManager && nested.String(entry, "subresource") == "status"
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("restoring its status: %w", err)
+	case changed && slices.Contains(r.dropped, "status"):
 		r.dropped = nil
 		r.did(o, "left WITHOUT its status, which the schema of its definition does not have")
-	} else if changed {
+	case changed:
 		r.did(o, "given its status")
+	case o.created:
+		r.report(o.Title, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
+	case !slices.ContainsFunc(nested.List(o.current, "metadata", "managedFields"), own):
+		r.report(o.Title, "has a status from a controller, which is not replaced")
 	}
 	return nil
 }
@@ -437,7 +471,10 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 			continue
 		}
 		uid, err := r.ownerUID(ctx, o.namespace(), ref)
-		if err != nil {
+		if errors.Is(err, errNamespacedOwner) {
+			r.report(o.Title, "not linked to "+owner+": "+err.Error())
+			continue
+		} else if err != nil {
 			return fmt.Errorf("looking up its owner %s: %w", owner, err)
 		}
 		if uid == "" { // with a dangling reference, the garbage collector would delete the object
@@ -479,6 +516,9 @@ func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[strin
 		return "", nil
 	} else if err != nil {
 		return "", err
+	}
+	if res.namespaced && namespace == "" {
+		return "", errNamespacedOwner
 	}
 	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
 	uid, old := nested.String(owner, "metadata", "uid"), nested.String(ref, "uid")

@@ -1,0 +1,66 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestStatusOutcomes(t *testing.T) {
+	for _, c := range []struct {
+		created       bool
+		manager, want string
+	}{
+		{true, "", "given its status"},
+		{true, "operator", "left WITHOUT its old status"},
+		{false, "operator", "has a status from a controller"},
+		{false, fieldManager, ""},
+	} {
+		r, out := fakeRun(t, func(w http.ResponseWriter, r *http.Request) {
+			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "observedGeneration") {
+				w.WriteHeader(http.StatusUnprocessableEntity)
+			}
+			fmt.Fprint(w, `{"message":"status.observedGeneration: Invalid value: 0"}`)
+		})
+		o := &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship"}`), created: c.created, resource: resource{status: true}}
+		o.Manifest["status"] = map[string]any{"id": "a", "observedGeneration": int64(3)}
+		if c.manager != "" {
+			o.current = parse(t, `{"metadata":{"managedFields":[{"manager":"`+c.manager+`","subresource":"status"}]}}`)
+		}
+		if err := r.restoreStatus(t.Context(), o); err != nil || !strings.HasPrefix(out.String(), c.want) || c.want == "" && out.Len() > 0 {
+			t.Errorf("%+v: got %q, %v", c, out, err)
+		}
+	}
+}
+
+func TestExistingDefinitionWithoutVersion(t *testing.T) {
+	const definition = `{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition",
+		"resources":[{"name":"customresourcedefinitions","kind":"CustomResourceDefinition"}],
+		"spec":{"group":"test.io","names":{"kind":"Ship"},"versions":[{"name":%q,"served":true}]}}`
+	r, _ := fakeRun(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, definition, "v2") })
+	r.dryRun, r.defined = true, make(map[string]bool)
+	if err := r.restore(t.Context(), &Object{Manifest: parse(t, fmt.Sprintf(definition, "v1"))}); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.restore(t.Context(), &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship"}`)}); !errors.Is(err, errNotServed) {
+		t.Errorf("got %v, want %v", err, errNotServed)
+	}
+}
+
+func TestWhatIsNotRestoredIsReported(t *testing.T) {
+	r, out := fakeRun(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"resources":[{"name":"configmaps","kind":"ConfigMap","namespaced":true}]}`)
+	})
+	role := &Object{created: true, Stored: parse(t, `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"a"}]}}`)}
+	account := &Object{
+		Manifest: parse(t, `{"apiVersion":"v1","kind":"ServiceAccount","metadata":{"name":"default"},"automountServiceAccountToken":false}`),
+		current:  parse(t, `{"imagePullSecrets":[{"name":"injected"}]}`),
+	}
+	err := errors.Join(r.link(t.Context(), role), r.keep(t.Context(), account))
+	if err != nil || !strings.Contains(out.String(), "namespaced owner") || !strings.Contains(out.String(), "other settings") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
