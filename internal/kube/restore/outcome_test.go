@@ -36,6 +36,14 @@ func TestStatusOutcomes(t *testing.T) {
 	}
 }
 
+func TestExistingWithoutStatus(t *testing.T) {
+	r, out := fakeRun(t, func(http.ResponseWriter, *http.Request) {})
+	o := &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship","status":{"id":"a"}}`), current: parse(t, `{"metadata":{"uid":"new"}}`)}
+	if err := r.keep(t.Context(), o); err != nil || !strings.Contains(out.String(), "WITHOUT its old status") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
+
 func TestExistingDefinitionWithoutVersion(t *testing.T) {
 	const definition = `{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition",
 		"resources":[{"name":"customresourcedefinitions","kind":"CustomResourceDefinition"}],

@@ -354,6 +354,8 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		r.report(o.Title, "exists, but with other labels, which are not replaced")
 	case o.is("ServiceAccount") && (o.lacks("metadata", "annotations") || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
 		r.report(o.Title, "exists, but with other settings, which are not replaced")
+	case o.custom() && !o.ours() && len(nested.Map(o.Manifest, "status")) > 0 && len(nested.Map(o.current, "status")) == 0:
+		r.report(o.Title, "exists, but WITHOUT its old status, which is not restored; keelson get --revision prints it")
 	default:
 		r.report(o.Title, "exists")
 	}
