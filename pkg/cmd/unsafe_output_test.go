@@ -1,6 +1,39 @@
 package cmd
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestPastVersionOfTerminatingObject: kubectl replace would drop the finalizer, and so delete the object.
+func TestPastVersionOfTerminatingObject(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const key = "/registry/configmaps/shop/a"
+	s.object(key, "v1", "ConfigMap", "", "") // 2
+	s.object(key, "v1", "ConfigMap", `"finalizers":["test.io/a"],"deletionTimestamp":"2026-01-01T00:00:00Z",`, "")
+	prints(t, exitOK, "undelete cm/a -n shop --revision=2 --from="+s.endpoint, "can remove its finalizers")
+	if page := visit(t, s.endpoint).get("/object?key=" + key + "&revision=2"); strings.Contains(page, "kubectl replace") {
+		t.Errorf("the page offers kubectl replace:\n%s", page)
+	}
+}
+
+func TestAdviceWhenNoKeyHelps(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.put("/registry/secrets/shop/kms", "k8s:enc:kms:v2:vault:xyz")
+	s.remove("/registry/secrets/shop/kms")
+	prints(t, exitFailed, "undelete secret/kms -n shop --from="+s.endpoint, "cannot decrypt objects that a KMS encrypted")
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	for _, provider := range []string{"aescbc", "aesgcm", "secretbox"} {
+		s.put("/registry/secrets/shop/cut", "k8s:enc:"+provider+":v1:a:twenty bytes of data")
+		must(t, os.WriteFile(file, []byte("kind: EncryptionConfiguration\nresources: [{resources: [secrets], providers: [{"+
+			provider+": {keys: [{name: a, secret: "+strings.Repeat("A", 43)+"=}]}}]}]"), 0o600))
+		prints(t, exitFailed, "check --objects --encryption-provider-config="+file+" --from="+s.endpoint, "no key can", "#a-damaged-object")
+	}
+}
 
 // TestPastVolumeOfAnotherClaim: undelete prints no version with which kubectl replace would unbind a volume.
 func TestPastVolumeOfAnotherClaim(t *testing.T) {

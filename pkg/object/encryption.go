@@ -130,6 +130,12 @@ func (k *Keys) Decrypt(key string, value []byte) ([]byte, error) {
 // ErrWrongKey accompanies ErrEncrypted if a key has the right name, but does not fit.
 var ErrWrongKey = errors.New("the configured key does not decrypt it")
 
+// errCiphertextLength is an ErrWrongKey that no other key can fix.
+var errCiphertextLength = fmt.Errorf("%w, and no key can: %w", ErrWrongKey, ErrDamagedCiphertext)
+
+// ErrDamagedCiphertext accompanies ErrWrongKey if the provider never writes a value of this length.
+var ErrDamagedCiphertext = errors.New("its length shows that it is damaged")
+
 // plausible reports whether decrypted bytes look like a stored object, and not like noise.
 func plausible(plain []byte) bool {
 	return isProtobuf(plain) || bytes.HasPrefix(plain, compressedMagic) || bytes.HasPrefix(plain, cborMagic) ||
@@ -146,8 +152,8 @@ func openGCM(secret []byte) (open, error) {
 		return nil, err
 	}
 	return func(key string, data []byte) ([]byte, error) {
-		if len(data) < aead.NonceSize() {
-			return nil, ErrWrongKey
+		if len(data) < aead.NonceSize()+aead.Overhead() {
+			return nil, errCiphertextLength
 		}
 		plain, err := aead.Open(nil, data[:aead.NonceSize()], data[aead.NonceSize():], []byte(key))
 		if err != nil {
@@ -164,7 +170,7 @@ func openCBC(secret []byte) (open, error) {
 	}
 	return func(_ string, data []byte) ([]byte, error) {
 		if len(data) < 2*aes.BlockSize || len(data)%aes.BlockSize != 0 {
-			return nil, ErrWrongKey
+			return nil, errCiphertextLength
 		}
 		plain := make([]byte, len(data)-aes.BlockSize)
 		cipher.NewCBCDecrypter(block, data[:aes.BlockSize]).CryptBlocks(plain, data[aes.BlockSize:])
@@ -182,8 +188,8 @@ func openSecretbox(secret []byte) (open, error) {
 	}
 	return func(_ string, data []byte) ([]byte, error) {
 		const nonceSize = 24
-		if len(data) < nonceSize {
-			return nil, ErrWrongKey
+		if len(data) < nonceSize+secretbox.Overhead {
+			return nil, errCiphertextLength
 		}
 		plain, ok := secretbox.Open(nil, data[nonceSize:], (*[nonceSize]byte)(data), (*[32]byte)(secret))
 		if !ok {

@@ -300,6 +300,9 @@ func (u *undeleter) skip(reason string, e *entry) {
 
 // print prints the manifests, and on stderr what they lack.
 func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
+	if err := u.warnTerminating(ctx); err != nil {
+		return err
+	}
 	volumes, err := u.readVolumes(ctx)
 	if err != nil {
 		return err
@@ -522,6 +525,8 @@ func (u *undeleter) warn(cmd *cobra.Command) {
 	}
 }
 
+const decryptAdvice = "keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config"
+
 // incomplete returns an error for the objects that were requested, but have no manifest.
 func (u *undeleter) incomplete() (err error) {
 	if len(u.refused) > 0 {
@@ -531,5 +536,5 @@ func (u *undeleter) incomplete() (err error) {
 		return err
 	}
 	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them); "+
-		"for encrypted ones, use --encryption-provider-config:\n%s", len(u.unreadable), strings.Join(u.unreadable, "\n")))
+		"%s:\n%s", len(u.unreadable), decryptAdvice, strings.Join(u.unreadable, "\n")))
 }

@@ -40,6 +40,27 @@ func (u *undeleter) checkBindings(ctx context.Context) error {
 	return nil
 }
 
+// warnTerminating warns about past versions of objects that are being deleted now. With kubectl
+// replace, a version that lacks their finalizers completes the deletion.
+func (u *undeleter) warnTerminating(ctx context.Context) error {
+	if !u.pastVersion || u.location.Kind != cli.KindServer {
+		return nil
+	}
+	for _, c := range u.candidates {
+		err := u.Live(ctx, past.In(past.Key(string(c.Key))), 0, func(v *past.Version) error {
+			if u.deleting(v) {
+				u.notef("%s is being deleted, which cannot be canceled; kubectl replace can remove its finalizers and so delete it at once; "+
+					"wait until it is gone, then use --apply", fullTitle(u.peek(v)))
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // findLaterBindings marks the past versions of volumes and claims that were bound afterwards. Such
 // a volume would offer its data to the wrong claim, and such a claim would not get its data back.
 func (u *undeleter) findLaterBindings(ctx context.Context) error {

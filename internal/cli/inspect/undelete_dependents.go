@@ -170,8 +170,8 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 		}
 	}
 	if len(names) > 0 {
-		u.notef("%d unreadable objects, such as %s, may belong to the restored objects; for encrypted ones, use --encryption-provider-config; "+
-			"to restore an object without its dependents, use --revision", len(names), names[0])
+		u.notef("%d unreadable objects, such as %s, may belong to the restored objects; %s; "+
+			"to restore an object without its dependents, use --revision", len(names), names[0], decryptAdvice)
 	}
 }
 

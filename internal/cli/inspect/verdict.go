@@ -130,6 +130,8 @@ func (c *objectChecker) add(e *entry) {
 		c.learn(e)
 		c.judgeDecoded(e)
 		c.judgeForm(e)
+	case errors.Is(e.err, object.ErrDamagedCiphertext):
+		c.found(kindObject, e, "it is %s", e.err)
 	case errors.Is(e.err, object.ErrWrongKey):
 		c.found(kindEncryption, e, "it is %s", e.err)
 	case errors.Is(e.err, object.ErrEncrypted) && c.all.keys == nil:

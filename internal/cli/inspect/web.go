@@ -399,7 +399,9 @@ func (o *objectReader) restorable(versions []*entry, replace bool) bool {
 	if _, left := new(manifest.Maker).Make(then); left != "" {
 		return false
 	}
-	if replace && changesImmutable(then, decode(versions[len(versions)-1])) {
+	// Replacing an object that is being deleted can remove its finalizers, which completes the deletion.
+	now := decode(versions[len(versions)-1])
+	if replace && (changesImmutable(then, now) || nested.String(now.Fields, "metadata", "deletionTimestamp") != "") {
 		return false
 	}
 	switch manifest.BuiltinKind(then) {
