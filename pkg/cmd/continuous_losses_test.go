@@ -78,7 +78,8 @@ func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
 	p.says(restore, "never shipped to the backup: 2 (3 to 4)", "stays in "+saved)
 	p.expectBackup(saved, "abc")
 
-	p.says(restore+" --dry-run", "!never shipped") // the jump of a restore is no write
+	// The jump of a restore is no write, but cannot be told from writes that were compacted.
+	p.says(restore+" --dry-run", "!never shipped", "!not ahead", "may have writes that the backup lacks")
 	writeUnshipped("d")
 	p.says(restore, "never shipped to the backup: at least 1 (")
 

@@ -23,7 +23,7 @@ func (r *restoreCommand) keepUnshipped(ctx context.Context, cmd *cobra.Command, 
 	}
 	last := r.replaced.Revision
 	count, exact, err := r.continuous.Unshipped(ctx, last, r.replaced.Compacted)
-	if err != nil || count == 0 && to.Directory() == "" {
+	if err != nil || count == 0 && exact && to.Directory() == "" {
 		return err
 	}
 	found := fmt.Sprintf("%d (%d to %d)", count, last-count+1, last)
@@ -31,7 +31,10 @@ func (r *restoreCommand) keepUnshipped(ctx context.Context, cmd *cobra.Command, 
 		found = "at least " + found
 	}
 	found = fmt.Sprintf("%s has revisions that were never shipped to the backup: %s", to, found)
-	if count == 0 {
+	switch {
+	case count == 0 && !exact: // a compaction at the newest revision looks like the jump of a restore
+		found = fmt.Sprintf("%s is at revision %d, which is not in the backup: if it was used since it was last restored, it may have writes that the backup lacks", to, last)
+	case count == 0:
 		found = fmt.Sprintf("%s is not ahead of the backup, but has other writes if it started empty or from an old copy", to)
 	}
 	file := replacedFile(to.Directory(), last)
