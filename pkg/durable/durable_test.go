@@ -3,9 +3,11 @@ package durable_test
 import (
 	"bytes"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -78,6 +80,9 @@ func TestRoom(t *testing.T) {
 	}
 	if err := durable.CheckRoom(dir, free/2, free); !errors.Is(err, durable.ErrRoom) {
 		t.Errorf("half of it with all to stay free: %v", err)
+	}
+	if err := durable.CheckRoom(dir, 1, math.MaxInt64); err == nil || !strings.Contains(err.Error(), "about 1 MiB") {
+		t.Errorf("the need is not rounded up: %v", err)
 	}
 }
 

@@ -54,7 +54,7 @@ func CheckRoom(dir string, bytes, reserve int64) error {
 	if free-bytes >= reserve {
 		return nil
 	}
-	err = fmt.Errorf("%w: the file system of %[3]s has %[2]d MiB free, and about %[4]d MiB are needed", ErrRoom, free>>20, dir, bytes>>20)
+	err = fmt.Errorf("%w: the file system of %[3]s has %[2]d MiB free, and about %[4]d MiB are needed", ErrRoom, free>>20, dir, (bytes-1)>>20+1)
 	if reserve > 0 {
 		err = fmt.Errorf("%w, and %d MiB more must stay free", err, reserve>>20)
 	}
