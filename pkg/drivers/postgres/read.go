@@ -12,7 +12,7 @@ const (
 	// selectTail returns a page of records: at most $3 records, and no more once they
 	// have $4 bytes. It begins with seq $2, or with the first record of position $1 + 1
 	// if $2 is NULL. There is at least one row, with the state of the log and, if it
-	// still exists, the id of batch $1.
+	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
 	selectTail = `SELECT h.position, h.seq, h.epoch, k.floor,
 			(SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
 			(SELECT ` + replicated + `), r.seq, r.header, r.key, r.value, r.batch
@@ -20,7 +20,7 @@ const (
 			SELECT p.*, sum(coalesce(octet_length(p.value), 0)) OVER (ORDER BY p.seq) - coalesce(octet_length(p.value), 0) AS before
 			FROM (
 				SELECT seq, header, key, value, batch FROM keelson.log
-				WHERE seq >= coalesce($2, (SELECT seq FROM keelson.log WHERE position = $1 + 1 AND batch IS NOT NULL))
+				WHERE seq >= coalesce($2, (SELECT seq FROM keelson.log WHERE position = $1::bigint + 1 AND batch IS NOT NULL))
 				ORDER BY seq LIMIT $3
 			) p
 		) r ON r.before < $4
