@@ -117,8 +117,9 @@ var transientCodes = map[uint16]bool{
 // loginCodes say that the server rejects the user.
 var loginCodes = map[uint16]bool{
 	codeAccessDenied: true,
-	1862:             true,             // the password has expired
-	3118:             true, 4151: true, // the account is locked (MySQL, MariaDB)
+	1862:             true, 1820: true, // the password has expired (MySQL, MariaDB)
+	3118: true, 4151: true, // the account is locked (MySQL, MariaDB)
+	3955: true, 4150: true, // it is blocked after too many wrong passwords (MySQL, MariaDB)
 }
 
 // damageCodes say that stored data cannot be read.

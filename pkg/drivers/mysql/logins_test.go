@@ -65,3 +65,11 @@ func TestRefusedCertificate(t *testing.T) {
 		}
 	})
 }
+
+func TestBlockedAccountIsUnauthorized(t *testing.T) {
+	for _, code := range []uint16{1820, 3955, 4150} {
+		if !(classifier{}).Class(&mysql.MySQLError{Number: code}).Unauthorized {
+			t.Errorf("error %d does not count as a rejected login", code)
+		}
+	}
+}
