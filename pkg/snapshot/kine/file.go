@@ -47,7 +47,7 @@ func FindFile(path string) (string, error) {
 		return "", fmt.Errorf("%w: %s is neither a file nor a directory", snapshot.ErrInvalid, path)
 	}
 	for _, place := range places {
-		file := filepath.Join(path, place)
+		file := strings.TrimRight(path, "/") + "/" + place // Join would drop a link that precedes ..
 		if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 			return file, err
 		}
@@ -95,19 +95,23 @@ func openFile(ctx context.Context, path string, opt Options) (src *Source, err e
 			src, err = nil, errors.Join(fmt.Errorf("%s: %w", path, err), s.Close())
 		}
 	}()
-	before, err := look(path)
+	target, err := resolve(path)
+	if err != nil {
+		return nil, err
+	}
+	before, err := look(target)
 	if err != nil {
 		return nil, err
 	}
 	s.check = func() error {
-		if after, err := look(path); err != nil || after != before {
+		if after, err := look(target); err != nil || after != before {
 			return errors.Join(fmt.Errorf("%w: the database changed while it was read", ErrRunning), err)
 		}
 		return nil
 	}
-	file, mode := path, "mode=ro&immutable=1"
+	file, mode := target, "mode=ro&immutable=1"
 	if before.journals != [2]stamp{} {
-		work, err := opt.Aside.Database(path, "state.db")
+		work, err := opt.Aside.Database(target, "state.db")
 		if err != nil {
 			return nil, err
 		}
@@ -140,6 +144,21 @@ func openFile(ctx context.Context, path string, opt Options) (src *Source, err e
 		return nil, err
 	}
 	return s, s.check()
+}
+
+// resolve returns the absolute path without links: SQLite keeps its journals beside the target.
+func resolve(path string) (string, error) {
+	if !filepath.IsAbs(path) {
+		dir, err := os.Getwd()
+		if err != nil {
+			return "", err
+		}
+		path = dir + "/" + path // Abs would drop a link that precedes ..
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		return target, nil
+	}
+	return path, nil // opening it reports the error
 }
 
 const (

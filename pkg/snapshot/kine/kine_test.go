@@ -199,6 +199,14 @@ func TestLog(t *testing.T) {
 	if left := contents(t, temporary); len(left) != 0 {
 		t.Errorf("%d files are left behind", len(left))
 	}
+	// The log is beside the target of a link, and .. is the parent of a link's target.
+	links := t.TempDir()
+	check(t, os.Symlink(path, filepath.Join(links, "file")))
+	check(t, os.Symlink(killed, filepath.Join(links, "dir")))
+	expect(t, filepath.Join(links, "file"), want)
+	path, err = FindFile(links + "/dir/..")
+	check(t, err)
+	expect(t, path, want)
 	// Without the log, as after a clean stop, the file is read in place.
 	check(t, db.Close())
 	before = contents(t, filepath.Dir(running))
@@ -209,6 +217,9 @@ func TestLog(t *testing.T) {
 	if !equalFiles(before, contents(t, filepath.Dir(running))) {
 		t.Error("the file was changed")
 	}
+	check(t, os.Symlink(filepath.Dir(running), filepath.Join(links, "current")))
+	t.Chdir(filepath.Join(links, "current"))
+	expect(t, "../db/state.db", want)
 }
 
 func contents(t *testing.T, dir string) map[string][]byte {
