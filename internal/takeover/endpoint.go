@@ -82,7 +82,11 @@ func parseFile(text string) (Endpoint, error) {
 	if err != nil || path == "" || strings.HasSuffix(path, "/") || strings.Contains(absolute, "?") {
 		return nil, errors.Join(errors.New("name a file, without ? in its path, such as sqlite:///data/state.db"), err)
 	}
-	return &file{path: followLinks(absolute), mode: mode, foreignLocks: foreignLocks(params)}, nil // the data belongs on the file's volume
+	target := followLinks(absolute)  // the data belongs on the file's volume
+	if !exists(target + dirSuffix) { // an older keelson has ignored links before .., and may have data there
+		target = followLinks(cmp.Or(resolveParents(path), absolute))
+	}
+	return &file{path: target, mode: mode, foreignLocks: foreignLocks(params)}, nil
 }
 
 // foreignLocks returns the parameter, if any, that keeps kine from taking SQLite's usual file locks.
@@ -99,6 +103,23 @@ func foreignLocks(params string) string {
 
 var percent = regexp.MustCompile(`%([0-9A-Fa-f]{2})?`)
 
+// resolveParents returns an absolute path without "..", or "" if path has none that can be resolved.
+// filepath.Abs removes them as text, which names another file if a link precedes them.
+func resolveParents(path string) string {
+	if dir, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
+		path = dir + "/" + path
+	}
+	i := strings.LastIndex(path, "/../")
+	if i < 0 {
+		return ""
+	}
+	dir, err := filepath.EvalSymlinks(path[:i] + "/..")
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(dir, path[i+len("/../"):])
+}
+
 // followLinks resolves symbolic links. Like SQLite, it follows one whose target does not exist yet.
 func followLinks(path string) string {
 	const maxLinks = 40 // as in Linux, which then reports the loop
@@ -114,9 +135,9 @@ func followLinks(path string) string {
 			break
 		}
 		if !filepath.IsAbs(target) {
-			target = filepath.Join(filepath.Dir(path), target)
+			target = filepath.Dir(path) + "/" + target
 		}
-		path = target
+		path = cmp.Or(resolveParents(target), filepath.Clean(target))
 	}
 	return path
 }

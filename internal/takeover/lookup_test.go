@@ -39,6 +39,26 @@ func TestLinkToMissingFile(t *testing.T) {
 	subject{t, "sqlite://" + filepath.Join(volume, "state.db")}.keelsonHas("a")
 }
 
+// TestParentOfLink: as in SQLite, .. is the parent of a link's target.
+func TestParentOfLink(t *testing.T) {
+	target, links := t.TempDir(), t.TempDir()
+	check(t, os.Mkdir(target+"/app", 0o700))
+	check(t, os.Symlink(target+"/app", links+"/current"))
+	check(t, os.Symlink("current/../state.db", links+"/dangling"))
+	t.Chdir(links + "/current")
+	expect := func(path, dir string) {
+		t.Helper()
+		if got, want := describe(Parse("sqlite://"+path, Options{})), followLinks(dir+"/state.db"); got != want {
+			t.Errorf("%s: got %s, want %s", path, got, want)
+		}
+	}
+	expect("../state.db", target)
+	expect(links+"/current/../state.db", target)
+	expect(links+"/dangling", target)
+	check(t, os.Mkdir(links+"/state.db"+dirSuffix, 0o700)) // an older keelson has its data there
+	expect("../state.db", links)
+}
+
 func TestColumnsWithAlias(t *testing.T) {
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine") + "?columnsWithAlias=true"}
 	check(t, s.handBack(Export{Source: keys{"a"}}))
