@@ -28,7 +28,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
 	values := map[string]string{
-		"annotation": `{"apiVersion":"v1","kind":"Secret","metadata":{"annotations":{"any.io/copy":"LEAK"}}}`,
+		"annotation": `{"apiVersion":"v1","kind":"Secret","metadata":{"annotations":{"any.io/copy":"LEAK"}},"data":{"a\u0012LEAK":""}}`,
 		"yaml":       "apiVersion: v1\nkind: Secret\ndata:\n  a: LEAK\n",
 		"badyaml":    "apiVersion: v1\nkind: Secret\ndata: [\n  a: LEAK\n",
 		"badjson":    `x"apiVersion":"v1","kind":"Secret","data":{"a":"LEAK"}}`,

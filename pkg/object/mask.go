@@ -3,6 +3,7 @@ package object
 import (
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/keelson-io/keelson/internal/nested"
 )
@@ -59,11 +60,18 @@ func (o Object) Mask() {
 		case name == "apiVersion" && value == "v1", name == "kind" && value == "Secret":
 		case !slices.Contains(harmlessFields, name):
 			o.Fields[name] = masked
+		default:
+			o.Fields[name] = maskStray(value)
 		}
 	}
 }
 
 func maskMetadata(metadata map[string]any) {
+	// After a damaged length, an annotation's key and value can be read as name and generateName.
+	const keptOfPrefix = 58 // kube-apiserver truncates a longer generateName
+	if prefix := nested.String(metadata, "generateName"); !strings.HasPrefix(nested.String(metadata, "name"), prefix[:min(len(prefix), keptOfPrefix)]) {
+		metadata["generateName"] = masked
+	}
 	for name, value := range metadata {
 		list, isList := value.([]any)
 		switch {
@@ -75,8 +83,44 @@ func maskMetadata(metadata map[string]any) {
 			}
 		case !slices.Contains(harmlessMetadata, name):
 			metadata[name] = masked
+		default:
+			metadata[name] = maskStray(value)
 		}
 	}
+}
+
+// stray reports whether text cannot be a name, key, UID, label or finalizer. It then comes from other
+// fields of a damaged value: protobuf has control characters, and a copy of the Secret has quotes.
+func stray(text string) bool {
+	return strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) || r == '"' })
+}
+
+func maskStrayKeys(fields map[string]any) {
+	for name := range fields {
+		if stray(name) {
+			delete(fields, name)
+			fields[masked] = masked
+		}
+	}
+}
+
+func maskStray(value any) any {
+	switch value := value.(type) {
+	case string:
+		if stray(value) {
+			return masked
+		}
+	case []any:
+		for i, item := range value {
+			value[i] = maskStray(item)
+		}
+	case map[string]any:
+		maskStrayKeys(value)
+		for name, item := range value {
+			value[name] = maskStray(item)
+		}
+	}
+	return value
 }
 
 // maskExcept masks the values of a map, or all of any other value.
@@ -85,6 +129,7 @@ func maskExcept(value any, harmless []string) any {
 	if !ok && value != nil {
 		return masked
 	}
+	maskStrayKeys(fields)
 	for name := range fields {
 		if !slices.Contains(harmless, name) {
 			fields[name] = masked

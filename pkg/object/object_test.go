@@ -180,6 +180,28 @@ func TestMaskSecrets(t *testing.T) {
 	}
 }
 
+// TestMaskDamagedSecret changes each byte before an annotation's key to every other value.
+func TestMaskDamagedSecret(t *testing.T) {
+	const key = "copy"
+	metadata := message(1, "db-x", 2, "db-", 3, "shop", 5, "uid", 11, message(1, "app", 2, "web"), 12, message(1, key, 2, `{"password":"hidden"}`))
+	sound := stored("v1", "Secret", message(1, metadata))
+	for i := bytes.Index(sound, metadata); i < bytes.Index(sound, []byte(key)); i++ {
+		for b := range 256 {
+			value := bytes.Clone(sound)
+			value[i] = byte(b)
+			o, err := Decode(value, 1)
+			if err != nil {
+				continue
+			}
+			o.Mask()
+			got, _ := o.JSON()
+			if bytes.Contains(got, []byte("hidden")) || value[i] == sound[i] && bytes.Count(got, []byte(masked)) != 1 {
+				t.Errorf("byte %d is %#x: %s", i, b, got)
+			}
+		}
+	}
+}
+
 // TestYAMLBetterThanKubectl: kubectl fails with the first of these characters,
 // and loses the second.
 func TestYAMLBetterThanKubectl(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -302,6 +303,8 @@ func (o *objectReader) changeOf(e *entry) (c change.Change) {
 			c.Fields[i].Before, c.Fields[i].After = maskedValue(f.Before), maskedValue(f.After)
 			if at := slices.IndexFunc(harmless, func(h change.Field) bool { return h.Path == f.Path }); at >= 0 {
 				c.Fields[i] = harmless[at]
+			} else if end := strings.IndexFunc(f.Path, unicode.IsControl); end >= 0 { // a damaged key can include its value
+				c.Fields[i].Path = f.Path[:end] + masked
 			}
 		}
 	}
