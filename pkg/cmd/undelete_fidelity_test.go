@@ -113,7 +113,7 @@ func TestUndeleteTerminatingObjects(t *testing.T) {
 	s.deleted("persistentvolumes/disk", "v1", "PersistentVolume", "", "")
 	s.object("/registry/persistentvolumes/disk", "v1", "PersistentVolume", terminating, "")
 	s.undeletes("pv/disk", "", exitFailed, "is still being deleted", "reclaim policy to Retain")
-	s.undeletes("pv", "", exitOK, "1 PersistentVolume (created again, and still being deleted")
+	s.undeletes("pv", "", exitOK, "1 PersistentVolume (still being deleted;")
 	s.remove("/registry/persistentvolumes/disk")
 	s.undeletes("pv/disk", "disk", exitOK)
 }

@@ -56,6 +56,11 @@ func TestUndeleteAdvice(t *testing.T) {
 	}
 	s.undeletes("ships/argo secret/db -n shop", "db", exitOK)
 	s.undeletes("ships/argo -n shop", "", exitFailed, "exist again")
+
+	s.object(keys[4], "test.io/v1", "Ship", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "")
+	s.undeletes("ns/shop", "db", exitOK, "1 Namespace (exist again)", "1 Ship (still being deleted; wait")
+	s.object(keys[2], "v1", "Secret", "", "")
+	s.undeletes("ns/shop", "", exitFailed, "some objects are still being deleted")
 }
 
 func TestUndeleteMatchesGroups(t *testing.T) {

@@ -61,7 +61,7 @@ const (
 	claimedLater   = "may hold the data of a later claim"
 	jobsOwnPods    = "would run in addition to the pods of their Job; to restore one, undelete it without the Job"
 	existsAgain    = "exist again"
-	deletedAgain   = "created again, and still being deleted; wait until they are gone, and run the command again"
+	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
 	uncollected    = "their owners were deleted, but Kubernetes has not begun to delete them; if they stay, remove their ownerReferences with kubectl edit to keep them"
 )
@@ -243,7 +243,7 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	case c.doomed && !u.applying:
 		u.skip(uncollected, e)
 	case c.terminating && !u.applying:
-		u.skip(deletedAgain, e)
+		u.skip(notGoneYet, e)
 	case c.exists && !u.applying:
 		u.skip(existsAgain, e)
 	default:
@@ -356,6 +356,9 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 	u.warnPrinted(cmd, sum)
 	u.warn(cmd)
 	if sum.objects == 0 && u.skipped[existsAgain] != nil {
+		if u.skipped[notGoneYet] != nil {
+			return errors.Join(errors.New("some objects are still being deleted; run the command again when they are gone"), u.incomplete())
+		}
 		return errors.Join(errors.New("the deleted objects exist again; for a past version use --revision or --at (keelson log lists them)"), u.incomplete())
 	}
 	return u.incomplete()

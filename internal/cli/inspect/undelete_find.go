@@ -275,7 +275,7 @@ func (u *undeleter) markRecreated(ctx context.Context, within past.Selection, re
 	}
 	return u.Live(ctx, within, 0, func(v *past.Version) error {
 		if c := u.byKey[string(v.Key)]; c != nil {
-			c.exists = true
+			c.exists, c.terminating = true, u.deleting(v)
 		}
 		return nil
 	})
