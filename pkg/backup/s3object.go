@@ -179,7 +179,7 @@ func parseSSE(text string) (encrypt.ServerSide, error) {
 		return encrypt.NewSSE(), nil
 	case text == "aws:kms":
 		return encrypt.NewSSEKMS("", nil)
-	case withKey && key != "":
+	case withKey && key != "" && key != "dsse": // aws:kms:dsse is another kind, which minio lacks
 		return encrypt.NewSSEKMS(key, nil)
 	}
 	return nil, fmt.Errorf("%w: server-side encryption %q is unknown: use AES256, aws:kms or aws:kms:KEY-ID", ErrUsage, text)

@@ -158,6 +158,7 @@ func TestContinuousBackupConfig(t *testing.T) {
 		"use a directory or s3://":     {Continuous: "gs://bucket"},
 		"use at least 1h":              {Continuous: "dir", ContinuousRetention: time.Second},
 		"use AES256":                   {Continuous: "s3://bucket", S3Endpoint: "http://127.0.0.1:1", S3SSE: "yes"},
+		`"aws:kms:dsse" is unknown`:    {Continuous: "s3://bucket", S3Endpoint: "http://127.0.0.1:1", S3SSE: "aws:kms:dsse"},
 	} {
 		if err := (Config{DataDir: t.TempDir(), Backup: b}).Validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
