@@ -157,7 +157,10 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	switch {
 	case continues && newest.Problem == "" && !s.gap:
 		return newest, "", nil
-	case s.fenced && !continues && (!s.Shared || !sameData || !compacted):
+	case s.fenced && !continues && (!s.Shared || !sameData || !compacted || s.lost):
+		if !compacted {
+			s.rememberLoss()
+		}
 		claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)) // only for the message
 		return newest, "", fmt.Errorf("%w: another server (%s) has taken over the backup with other data: give each datastore its own --continuous-backup", errConflict, claim.Server)
 	case restored:
@@ -166,7 +169,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		return newest, reasonDamaged, nil
 	case newest.Empty(): // there is nothing to protect
 		return newest, reasonFirst, nil
-	case continues, sameData && compacted:
+	case continues, sameData && compacted && !s.hasLost():
 		return newest, reasonGap, nil
 	case sameData && revision > 1:
 		return newest, reasonDiverged, nil

@@ -29,6 +29,7 @@ type keeper struct {
 	disproved  fullCopy   // its proof has failed, and is not repeated
 	unfinished fullCopy   // this process has begun it, and has not seen its manifest stored
 	reported   []fullCopy // their absent manifests are logged
+	searched   string     // the claim and timeline for which findCopy has run
 
 	intact map[string]int64 // the sizes that merged objects had when they were last read
 }
@@ -64,6 +65,7 @@ func (k *keeper) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	k.findCopy(ctx, b, t, p)
 	// A bucket that refuses deletions must still get full copies.
 	cleanErr := k.removeLeftovers(ctx, b, p)
 	broken, mergeErr := k.merge(ctx, b, t, p)
@@ -81,6 +83,20 @@ func (k *keeper) round(ctx context.Context) error {
 		err = k.expireAndProve(ctx, b, p)
 	}
 	return errors.Join(cleanErr, mergeErr, err)
+}
+
+// findCopy reports an existing full copy once after an attach, since the first merge can take minutes.
+func (k *keeper) findCopy(ctx context.Context, b *Backup, t *objects, p *progress) {
+	if k.searched == p.claim+p.id {
+		return
+	}
+	if k.searched = p.claim + p.id; len(t.fulls) == 0 {
+		return
+	}
+	if _, _, err := b.checkCopy(ctx, t.fulls[len(t.fulls)-1]); err == nil && k.progress.Load().id == p.id { // fullCopyDue reports errors
+		k.copied.Store(p.timeline)
+		k.Metrics.restorable.Set(1)
+	}
 }
 
 func (k *keeper) setRestorable(p *progress) {
@@ -129,6 +145,7 @@ func (k *keeper) fullCopyDue(ctx context.Context, b *Backup, t *objects, broken 
 	if err != nil || int64(broken) > last.position {
 		k.Metrics.failures.Inc()
 		k.Metrics.restorable.Set(0)
+		k.copied.Store(0)
 		if unreadable := b.unreadable.Load(); err == nil && unreadable != nil {
 			err = unreadable
 		}

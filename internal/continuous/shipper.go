@@ -74,6 +74,7 @@ type Shipper struct {
 	progress   atomic.Pointer[progress] // timeline 0 before the first attach
 	wanted     atomic.Int64             // a position that the keeper waits for
 	restorable atomic.Int64             // the newest timeline known to have a full copy
+	copied     atomic.Int64             // the same, but set before the log is checked, and 0 after damage
 	reattach   atomic.Bool              // the keeper has found that the bucket changed
 	keep       chan struct{}            // wakes the keeper; 1 buffered
 
@@ -89,6 +90,7 @@ type Shipper struct {
 	used      bool  // the bucket has usedName
 	writer    int64 // this server's claim; 0 if it has none
 	fenced    bool  // a later claim exists, so only a timeline with this data may be continued
+	lost      bool  // another server has shipped batches that this data lacks, which a compaction hides
 	gap       bool  // the batches after tip are compacted
 	hasParent bool  // the timeline can be restored before its first full copy
 	claim     string
@@ -127,6 +129,7 @@ func (s *Shipper) publish(p *progress) {
 	if close(old.next); old.timeline != p.timeline || old.claim != p.claim || old.id != p.id {
 		s.Metrics.restorable.Set(0)
 		s.restorable.Store(0)
+		s.copied.Store(0)
 		signal(s.keep)
 	}
 	s.Metrics.timeline.Set(float64(p.timeline))
@@ -174,7 +177,8 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 			} else if !logged.IsZero() {
 				s.Log.Warn("this server no longer writes the continuous backup, which may still fail: check keelson status")
 			}
-			failures, logged, complete = 0, time.Time{}, final && s.hasParent // the full copy still gets its time
+			hasBase := s.hasParent || s.copied.Load() == s.progress.Load().timeline
+			failures, logged, complete = 0, time.Time{}, final && hasBase // the keeper still gets its time
 		default:
 			s.Metrics.failures.Inc()
 			complete = false
@@ -253,7 +257,7 @@ func (s *Shipper) resign(ctx context.Context) {
 		_ = s.ship(ctx, true, true) // otherwise the next leader ships it
 	}
 	if s.detached = 0; s.writer != 0 {
-		s.attached, s.writer, s.fenced, s.gap = false, 0, false, false
+		s.attached, s.writer, s.fenced, s.lost, s.gap = false, 0, false, false, false
 		s.publish(&progress{})
 	}
 	s.setVanished(false)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -16,6 +17,9 @@ import (
 
 // locationFile, in the data directory, has the location that the data was last shipped to.
 const locationFile = "last-backup-location"
+
+// lostSuffix ends locationFile while another server's data has taken over that location.
+const lostSuffix = "\ntaken over"
 
 // home is where a server keeps its data. It is zero for a remote database.
 type home struct {
@@ -135,18 +139,40 @@ func (s *Shipper) shippedHere() bool {
 	if s.known || s.DataDir == "" {
 		return s.known
 	}
-	location, _ := os.ReadFile(filepath.Join(s.DataDir, locationFile)) // rememberLocation reports a failure
-	return string(location) == s.Bucket.String()
+	return strings.TrimSuffix(s.lastLocation(), lostSuffix) == s.Bucket.String()
 }
 
-func (s *Shipper) rememberLocation() {
-	if !s.shippedHere() && s.DataDir != "" {
-		if err := os.WriteFile(filepath.Join(s.DataDir, locationFile), []byte(s.Bucket.String()), 0o600); err != nil {
+func (s *Shipper) lastLocation() string {
+	if s.DataDir == "" {
+		return ""
+	}
+	location, _ := os.ReadFile(filepath.Join(s.DataDir, locationFile)) // writeLocation reports a failure
+	return string(location)
+}
+
+func (s *Shipper) writeLocation(text string) {
+	if s.DataDir != "" && s.lastLocation() != text {
+		if err := os.WriteFile(filepath.Join(s.DataDir, locationFile), []byte(text), 0o600); err != nil {
 			s.Log.WithError(err).Warn("cannot record the location of the continuous backup, so the next start cannot tell whether it has vanished")
 		}
 	}
-	s.known = true
 }
+
+func (s *Shipper) rememberLocation() {
+	s.writeLocation(s.Bucket.String())
+	s.known, s.lost = true, false
+}
+
+// rememberLoss records that the backup has batches that this data lacks. After a compaction, they
+// cannot be told from its own. Shared data gets no record on disk, since another server could outdate it.
+func (s *Shipper) rememberLoss() {
+	if s.lost = true; !s.Shared {
+		s.writeLocation(s.Bucket.String() + lostSuffix)
+	}
+}
+
+// hasLost reports whether rememberLoss was called since the last attach, even before a restart.
+func (s *Shipper) hasLost() bool { return s.lost || s.lastLocation() == s.Bucket.String()+lostSuffix }
 
 // setVanished raises or clears the alarm. Its state is an object, so that it survives a restart and
 // a change of leader, and clears when a mount hides it.
