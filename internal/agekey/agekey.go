@@ -37,7 +37,7 @@ type fipsError struct{}
 
 func (fipsError) Error() string { return "it is encrypted, and " + fipsAdvice }
 
-func (fipsError) Is(target error) bool { return target == ErrNoKey } //nolint:errorlint // errors.Is unwraps
+func (fipsError) Is(target error) bool { return target == ErrNoKey }
 
 // maxRecipients is how many keys age accepts when it decrypts. It encrypts to any number.
 const maxRecipients = 1024

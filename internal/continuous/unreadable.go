@@ -28,7 +28,7 @@ func (e *unreadableError) Error() string {
 	return fmt.Sprintf("%s cannot be read, although other objects can, so it may be damaged: check the storage's disks and permissions (%v)", e.name, e.cause)
 }
 
-func (e *unreadableError) Is(target error) bool { return target == errDamaged } //nolint:errorlint // errors.Is unwraps
+func (e *unreadableError) Is(target error) bool { return target == errDamaged }
 
 func isUnreadable(err error) bool {
 	var unreadable *unreadableError

@@ -121,7 +121,7 @@ func TestHiddenLocationIsNotPlain(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found := ""
-		if strings.HasPrefix("site", r.URL.Query().Get("prefix")) {
+		if object := "site"; strings.HasPrefix(object, r.URL.Query().Get("prefix")) {
 			found = "<Contents><Key>site</Key></Contents>"
 		}
 		_, _ = io.WriteString(w, "<ListBucketResult>"+found+"</ListBucketResult>")
