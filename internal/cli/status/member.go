@@ -202,6 +202,8 @@ func (m *removal) run(ctx context.Context) error {
 	return m.explain(last)
 }
 
+var errNoCluster = errors.New("this server is not a cluster node, so it has no members to remove; to retire a server, stop it")
+
 // explain adds what has become of the member to an error.
 func (m *removal) explain(err error) error {
 	switch {
@@ -209,7 +211,7 @@ func (m *removal) explain(err error) error {
 		return err
 	case m.unsure:
 		return fmt.Errorf("%w\nit is unknown whether %s was removed: run keelson member list on another node", err, printable.Line(m.target.Label()))
-	case m.leave && m.target == nil && !errors.Is(err, probe.ErrLogin):
+	case m.leave && m.target == nil && !errors.Is(err, probe.ErrLogin) && !errors.Is(err, errNoCluster):
 		return fmt.Errorf("%w\nnothing was changed; a node that has left no longer runs: run keelson member list on another node", err)
 	}
 	return fmt.Errorf("%w\nnothing was changed", err)
@@ -235,7 +237,7 @@ func (m *removal) try(ctx context.Context) error {
 	case m.defaulted && !via.Complete && !probe.IsKeelson(ctx, m.prober.Config, via.Endpoint):
 		return config.Usagef("the server at %s is not keelson: name the server with --endpoints", via.Endpoint)
 	case r.Datastore != health.Cluster:
-		return errors.New("this server is not a cluster node, so it has no members to remove; to retire a server, stop it")
+		return errNoCluster
 	case via.Role == health.Learner:
 		return fmt.Errorf("%s is a learner, which cannot change the members: run keelson member remove on a voting node", printable.Line(via.Label()))
 	case !via.Serving: // its member list may be stale

@@ -65,3 +65,10 @@ func TestLeaveRefusesOtherNode(t *testing.T) {
 		}
 	}
 }
+
+// A server outside a cluster has no other node to ask.
+func TestLeaveOutsideCluster(t *testing.T) {
+	if err := (&removal{leave: true}).explain(errNoCluster); !strings.HasSuffix(err.Error(), "nothing was changed") {
+		t.Error(err)
+	}
+}
