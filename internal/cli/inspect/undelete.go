@@ -395,7 +395,7 @@ func (u *undeleter) count(sum *printed, made object.Object) {
 			u.Warn("had scaled its workload to zero; if kubectl creates it, the workload stays at zero until you scale it up, so use --apply instead")
 		}
 	case "":
-		if len(nested.Map(stored, "status")) > 0 && made.Fields["status"] == nil {
+		if restore.HasStatus(stored) && made.Fields["status"] == nil {
 			sum.statusless++
 		}
 	case "Secret":

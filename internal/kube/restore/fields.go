@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"strings"
@@ -16,6 +17,25 @@ func onlyNames(metadata map[string]any) bool {
 		}
 	}
 	return true
+}
+
+// HasStatus reports whether an object has a status. A definition may give it any type.
+func HasStatus(fields map[string]any) bool {
+	status, isMap := fields["status"].(map[string]any)
+	return len(status) > 0 || !isMap && fields["status"] != nil
+}
+
+// body returns the request that creates the object. The API server stores a ControllerRevision's
+// data as sent, and controllers compare its bytes with their own JSON, which escapes <, > and &.
+func (o *Object) body() map[string]any {
+	if !o.is("ControllerRevision") {
+		return o.Manifest
+	}
+	body := maps.Clone(o.Manifest)
+	if data, err := json.Marshal(body["data"]); err == nil { // otherwise sending it fails as well
+		body["data"] = json.RawMessage(data)
+	}
+	return body
 }
 
 // resetGenerations marks all of a status as not yet observed. Generations restart at 1, and

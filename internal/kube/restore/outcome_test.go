@@ -36,6 +36,36 @@ func TestStatusOutcomes(t *testing.T) {
 	}
 }
 
+func TestStatusOfAnyType(t *testing.T) {
+	for status, restored := range map[string]bool{`"ready"`: true, `["a"]`: true, `false`: true, `{}`: false, `null`: false} {
+		r, out := fakeRun(t, func(w http.ResponseWriter, r *http.Request) {
+			if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), `"value":`+status) {
+				t.Errorf("%s: sent %s", status, body)
+			}
+			fmt.Fprint(w, `{}`)
+		})
+		o := &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship","status":`+status+`}`), created: true, resource: resource{status: true}}
+		if err := r.restoreStatus(t.Context(), o); err != nil || strings.HasPrefix(out.String(), "given its status") != restored {
+			t.Errorf("%s: got %q, %v", status, out, err)
+		}
+	}
+}
+
+func TestControllerRevisionKeepsItsBytes(t *testing.T) {
+	const data = `"data":{"command":"a \u0026\u0026 b \u003e c"}`
+	r, _ := fakeRun(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if !strings.Contains(string(body), data) {
+			t.Errorf("sent %s, want %s", body, data)
+		}
+		fmt.Fprint(w, `{}`)
+	})
+	o := &Object{Manifest: parse(t, `{"apiVersion":"apps/v1","kind":"ControllerRevision","metadata":{"name":"a"},`+data+`}`)}
+	if err := r.create(t.Context(), o, false); err != nil || !o.created {
+		t.Errorf("created %t, %v", o.created, err)
+	}
+}
+
 func TestExistingWithoutStatus(t *testing.T) {
 	r, out := fakeRun(t, func(http.ResponseWriter, *http.Request) {})
 	o := &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship","status":{"id":"a"}}`), current: parse(t, `{"metadata":{"uid":"new"}}`)}

@@ -246,7 +246,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		unserved := kube.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
 		return defined && unserved || r.awaitsController(o, err)
 	}, func() (err error) {
-		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.Manifest)
+		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
 		return err
 	})
 	if kube.Code(err) == http.StatusConflict {
@@ -354,7 +354,7 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		r.report(o.Title, "exists, but with other labels, which are not replaced")
 	case o.is("ServiceAccount") && (o.lacks("metadata", "annotations") || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
 		r.report(o.Title, "exists, but with other settings, which are not replaced")
-	case o.custom() && !o.ours() && len(nested.Map(o.Manifest, "status")) > 0 && len(nested.Map(o.current, "status")) == 0:
+	case o.custom() && !o.ours() && HasStatus(o.Manifest) && !HasStatus(o.current):
 		r.report(o.Title, "exists, but WITHOUT its old status, which is not restored; keelson get --revision prints it")
 	default:
 		r.report(o.Title, "exists")
@@ -425,8 +425,8 @@ func (r *restorer) did(o *Object, change string) {
 // restoreStatus writes the status of a custom resource, unless a controller already has.
 // Without a status subresource, the status was created with the object.
 func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
-	status := nested.Map(o.Manifest, "status")
-	if !o.custom() || !o.resource.status || len(status) == 0 {
+	status := o.Manifest["status"]
+	if !o.custom() || !o.resource.status || !HasStatus(o.Manifest) {
 		return nil
 	}
 	patch := func() map[string]any {
