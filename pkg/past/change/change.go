@@ -203,6 +203,10 @@ func compare(path []step, before, after any, differ func(Field)) {
 		differ(Field{formatPath(path), before, after, path})
 		return
 	}
+	// The order matters for init containers, variables and rules.
+	if items && !slices.Equal(sharedNames(before, b), sharedNames(after, a)) {
+		differ(Field{formatPath(path), before, after, path})
+	}
 	all := maps.Clone(a)
 	maps.Copy(all, b)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -226,25 +230,40 @@ func formatPath(path []step) string {
 	return b.String()
 }
 
-// byName indexes a list by the names of its items or, as for conditions, by their types. It
-// returns nil if neither is unique.
-func byName(value any) map[string]any {
-	list, ok := value.([]any)
-	if !ok || len(list) == 0 {
-		return nil
-	}
+// itemNames returns the names of a list's items or, as for conditions, their types. It returns nil
+// if neither is unique.
+func itemNames(value any) []string {
+	list := nested.List(value)
 	for _, field := range []string{"name", "type"} {
-		all := make(map[string]any)
+		var names []string
 		for _, item := range list {
 			if name := nested.String(item, field); name != "" {
-				all[name] = item
+				names = append(names, name)
 			}
 		}
-		if len(all) == len(list) {
-			return all
+		if len(unique(slices.Clone(names))) == len(list) {
+			return names
 		}
 	}
 	return nil
+}
+
+// byName indexes a list by its itemNames; nil if it has none.
+func byName(value any) map[string]any {
+	names := itemNames(value)
+	if names == nil {
+		return nil
+	}
+	all := make(map[string]any)
+	for i, item := range nested.List(value) {
+		all[names[i]] = item
+	}
+	return all
+}
+
+// sharedNames returns, in order, the names of a list's items that other has as well.
+func sharedNames(list any, other map[string]any) []string {
+	return slices.DeleteFunc(itemNames(list), func(name string) bool { return other[name] == nil })
 }
 
 func timeOf(value any) time.Time {

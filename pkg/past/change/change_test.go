@@ -43,6 +43,10 @@ func TestBetween(t *testing.T) {
 		{"one more field in the same second", parse(t, `{"a":1}`, "x 01 a", "y 01 b"), parse(t, `{"a":1,"c":1}`, "x 01 a c", "y 01 b"), "[x]", 1, "spec.c"},
 		{"nobody has the field", parse(t, `{"a":1}`, "x 01 a"), parse(t, `{"a":1,"c":1}`, "x 01 a"), "[]", 0, "spec.c"},
 		{"nobody has all of them", parse(t, `{"a":1}`, "x 01 a"), parse(t, `{"a":2,"status":2}`, "x 01 a"), "[]", 0, "spec.a spec.status"},
+		{
+			"items change places", parse(t, `{"a":[{"name":"p"},{"name":"q"}]}`, "x 01 a"),
+			parse(t, `{"a":[{"name":"q","v":1},{"name":"p"}]}`, "x 02 a"), "[x]", 2, "spec.a spec.a[q].v",
+		},
 		{"only the encoding changes", parse(t, `{"a":1}`, "x 01 a"), parse(t, `{"a":1}`, "x 01 a"), "[]", 0, ""},
 		{"two may have done it", parse(t, `{"a":1}`, "x 01 a", "y 01 a"), parse(t, `{"a":2}`, "x 01 a", "y 01 a"), "[]", 0, "spec.a"},
 		{"a field moves within a second", parse(t, `{"a":1}`, "x 01 a", "y 01 b"), parse(t, `{"a":2}`, "x 01", "y 01 b a"), "[y]", 1, "spec.a"},
