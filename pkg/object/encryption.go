@@ -42,6 +42,9 @@ type Keys struct {
 // open decrypts what follows the prefix.
 type open func(key string, data []byte) ([]byte, error)
 
+// quotedValue matches a value in an error of the YAML parser. It may be part of a key.
+var quotedValue = regexp.MustCompile(" `[^`]*`")
+
 // ReadKeys reads the file that kube-apiserver has as
 // --encryption-provider-config. What a KMS has encrypted stays so: only the KMS
 // has the key.
@@ -61,7 +64,7 @@ func ReadKeys(config []byte) (*Keys, error) {
 		}
 	}
 	if err := yaml.Unmarshal(config, &file); err != nil {
-		return nil, fmt.Errorf("encryption configuration: %w", err)
+		return nil, fmt.Errorf("encryption configuration: %s", quotedValue.ReplaceAllString(err.Error(), ""))
 	}
 	if file.Kind != "EncryptionConfiguration" && file.Kind != "EncryptionConfig" { // the older name, which Talos writes
 		return nil, fmt.Errorf("encryption configuration: kind is %q, not EncryptionConfiguration", file.Kind)

@@ -68,6 +68,7 @@ func TestDecrypt(t *testing.T) {
 func TestReadKeysRefuses(t *testing.T) {
 	for config, want := range map[string]string{
 		"a: [":                       "yaml",
+		"resources: [c2VjcmV0]":      "!!str into",
 		"kind: Config":               `kind is "Config"`,
 		string(configuration("abc")): `key "one"`,
 		strings.Replace(string(configuration("0123456789abcdef")), "MDEy", "M-Ey", 1): "not base64",

@@ -111,7 +111,7 @@ func (o *objectReader) revisionAt(ctx context.Context, cmd *cobra.Command, until
 			"check with keelson log, and select a revision instead of a time", over, formatTime(overAt), misdated, formatTime(until))
 	}
 	if err == nil && newest == 0 {
-		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), compacted)
+		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), max(compacted, 1))
 	}
 	return newest, err
 }

@@ -208,7 +208,12 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 		pinned := slices.ContainsFunc(nested.List(applied, "ports"), func(p any) bool {
 			return nested.Get[float64](p, "nodePort") == float64(nested.Get[int64](port, "nodePort"))
 		})
-		if !pinned && !chosen[nested.Get[int64](port, "nodePort")] {
+		switch number := nested.Get[int64](port, "nodePort"); {
+		case pinned || chosen[number]:
+		case number != 0 && spec["allocateLoadBalancerNodePorts"] == false:
+			delete(port, "nodePort")
+			m.warn("had nodePort %d, and gets no new one, because allocateLoadBalancerNodePorts is false", number)
+		default:
 			release(port, "nodePort")
 		}
 	}

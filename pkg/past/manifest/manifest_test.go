@@ -158,6 +158,10 @@ func TestAppliedValuesStay(t *testing.T) {
 	if string(spec) != `{"clusterIP":"10.0.0.1","ports":[{"nodePort":30001,"port":1},{"port":2}]}` || !strings.HasPrefix(warning, "had nodePort 30002;") {
 		t.Errorf("got %s and the warning %q", spec, warning)
 	}
+	m.Make(stored(t, "Service", "", `,"spec":{"allocateLoadBalancerNodePorts":false,"ports":[{"port":1,"nodePort":30001}]}`))
+	if !strings.HasPrefix(warning, "had nodePort 30001, and gets no new one") {
+		t.Errorf("without allocation, the warning is %q", warning)
+	}
 }
 
 func TestBytesThatAreNotUTF8(t *testing.T) {
