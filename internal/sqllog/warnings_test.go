@@ -105,6 +105,10 @@ func TestDivergedStandby(t *testing.T) {
 	if got := d.sourceWarnings(t, old.URL("postgres", schema)); !strings.Contains(got, "may lack the newest writes") {
 		t.Errorf("on the standby: %q", got)
 	}
+	alone := old.URL("postgres", schema, "host="+t.TempDir()+","+old.Dir(), "port=1,"+old.Port())
+	if got := d.sourceWarnings(t, alone); !strings.Contains(got, "is not the primary") {
+		t.Errorf("without the primary: %q", got)
+	}
 	const diverged = "each has writes that the other lacks"
 	both := old.URL("postgres", schema, "host="+d.pg.Dir()+","+old.Dir(), "port="+d.pg.Port()+","+old.Port())
 	if got := d.sourceWarnings(t, both); !strings.Contains(got, diverged) {

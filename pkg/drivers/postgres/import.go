@@ -107,7 +107,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 			if err := set.monitor.Refusal(); err != nil {
 				return err
 			}
-			l := newLog(set, Options{})
+			l := newLog(set, Options{Logger: opt.Logger})
 			if err := l.checkKine(ctx, c, true); err != nil {
 				return err
 			}

@@ -74,7 +74,7 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if set, err := parseURL(string(p)); err == nil { // else Inspect says why
 		sqllog.LogWarnings(logger, set.warnings)
 	}
-	in, err := Inspect(ctx, string(p))
+	in, err := inspect(ctx, string(p), logger)
 	if errors.Is(err, ErrNoSchema) {
 		return nil, fmt.Errorf("%s has no keelson data: check the names of the database and the schema", p)
 	}
