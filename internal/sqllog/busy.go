@@ -19,10 +19,15 @@ type refusedConnection struct {
 // noteRefusal logs err and keeps it for busyWarning, if the database has refused a connection.
 // A login that has never worked is not noted, because it fails the start.
 func (l *Log) noteRefusal(err error) {
-	if class := l.Errors.Class(err); !class.Busy && (!class.Unauthorized || l.Seen().Epoch == 0) {
+	class := l.Errors.Class(err)
+	if !class.Busy && (!class.Unauthorized || l.Seen().Epoch == 0) {
 		return
 	}
-	warning := "the database refuses new connections: " + strings.Join(strings.Fields(err.Error()), " ") // pgx uses a line for each attempt
+	warning := "the database refuses new connections: "
+	if class.Throttled {
+		warning = "the database account has reached an hourly limit: "
+	}
+	warning += strings.Join(strings.Fields(err.Error()), " ") // pgx uses a line for each attempt
 	l.refused.Store(&refusedConnection{warning, time.Now(), l.Monitor.connections.Load()})
 	l.Monitor.Warn(l.Logger, warning)
 }

@@ -122,6 +122,7 @@ type Class struct {
 	Damage       bool // the database cannot read its stored data
 	NoTables     bool // keelson's tables do not exist
 	Busy         bool // the server or its pooler is full, starting or stopping
+	Throttled    bool // with Busy: the account has used up its statements, not its connections
 	NotDone      bool // the statement has no effect and never will
 }
 

@@ -149,6 +149,8 @@ func (classifier) Class(err error) sqllog.Class {
 		Altered:  isCode(err, codeNoColumn) || isCode(err, codeNoIndex),
 		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoneSelected),
 		Busy:     isCode(err, codeTooMany) || isCode(err, codeTooManyOfUser) || isCode(err, codeUserLimit) || isCode(err, codeShutdown),
+
+		Throttled: e != nil && e.Number == codeUserLimit && (strings.Contains(e.Message, "'max_updates") || strings.Contains(e.Message, "'max_que")), // queries, or questions
 	}
 }
 

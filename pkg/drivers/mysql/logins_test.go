@@ -73,3 +73,15 @@ func TestBlockedAccountIsUnauthorized(t *testing.T) {
 		}
 	}
 }
+
+func TestStatementLimitIsThrottled(t *testing.T) {
+	for resource, want := range map[string]bool{
+		"max_updates": true, "max_questions": true, "max_updates_per_hour": true, "max_queries_per_hour": true,
+		"max_user_connections": false, "max_connections_per_hour": false,
+	} {
+		err := &mysql.MySQLError{Number: codeUserLimit, Message: "User 'connections' has exceeded the '" + resource + "' resource (current value: 3)"}
+		if got := (classifier{}).Class(err).Throttled; got != want {
+			t.Errorf("%s: throttled is %t", resource, got)
+		}
+	}
+}
