@@ -99,6 +99,9 @@ func datastoreLocation(text string) (Location, error) {
 	if err != nil {
 		return Location{}, config.Usagef("%s", err)
 	}
+	if kine.IsFile(data.Directory()) { // kine's endpoint has this form
+		return Location{}, config.Usagef("%s is a file, but sqlite:// takes a directory: name the file without sqlite://", data.Directory())
+	}
 	return DataLocation(data), nil
 }
 

@@ -44,6 +44,10 @@ func TestParsePlace(t *testing.T) {
 		}
 	}
 
+	if got, err := ParseLocation("sqlite://" + state); err == nil || !strings.Contains(err.Error(), "without sqlite://") {
+		t.Errorf("with kine's endpoint: %v, %v", got, err)
+	}
+
 	// With both, k3s uses its embedded etcd, so state.db is stale.
 	embedded := filepath.Join(k3s, "server", "db", "etcd")
 	must(t, os.Rename(etcd, embedded))

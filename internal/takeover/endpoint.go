@@ -5,14 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 )
 
 // Options are kine's flags for the connection to a database server.
@@ -56,19 +56,10 @@ func parseFile(text string) (Endpoint, error) {
 	path, params, _ := strings.Cut(cmp.Or(text, "db/state.db"), "?")
 	var mode string
 	if strings.HasPrefix(path, "file:") {
-		u, err := url.Parse(percent.ReplaceAllStringFunc(path, func(escape string) string {
-			if escape == "%" { // SQLite takes it literally
-				return "%25"
-			}
-			return escape
-		}))
-		if err == nil {
-			path, err = url.PathUnescape(u.Opaque)
+		var err error
+		if path, err = sqlitefile.PathOf(path); err != nil {
+			return nil, err
 		}
-		if err != nil || u.Host != "" && u.Host != "localhost" {
-			return nil, errors.New("write sqlite://file:/path/to/state.db")
-		}
-		path = cmp.Or(path, u.Path)
 		for param := range strings.SplitSeq(params, "&") {
 			if value, ok := strings.CutPrefix(param, "mode="); ok {
 				mode = value
@@ -100,8 +91,6 @@ func foreignLocks(params string) string {
 	}
 	return ""
 }
-
-var percent = regexp.MustCompile(`%([0-9A-Fa-f]{2})?`)
 
 // resolveParents returns an absolute path without "..", or "" if path has none that can be resolved.
 // filepath.Abs removes them as text, which names another file if a link precedes them.

@@ -378,9 +378,11 @@ func TestURLs(t *testing.T) {
 		}
 	}
 	path := newFile(t, createTable, compactRow)
-	src, err := OpenURL(t.Context(), "sqlite://"+path+"?_journal_mode=WAL", Options{})
-	check(t, err)
-	check(t, src.Close())
+	for _, name := range []string{path, "file:" + path, "file://" + strings.ReplaceAll(path, ".", "%2E")} {
+		src, err := OpenURL(t.Context(), "sqlite://"+name+"?_journal_mode=WAL", Options{})
+		check(t, err)
+		check(t, src.Close())
+	}
 }
 
 // TestTruncatedResult: a result that ends early without an error, as behind a proxy, is an error.

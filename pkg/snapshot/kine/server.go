@@ -18,6 +18,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/keelson-io/keelson/internal/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -69,7 +70,11 @@ func OpenURL(ctx context.Context, endpoint string, opt Options) (src *Source, er
 	}()
 	switch scheme {
 	case "sqlite":
-		path, _, _ := strings.Cut(rest, "?")
+		name, _, _ := strings.Cut(rest, "?")
+		path, err := sqlitefile.PathOf(name)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrURL, err)
+		}
 		return openFile(ctx, path, opt)
 	case "postgres", "postgresql":
 		err = s.openPostgres(ctx, endpoint, opt)
