@@ -39,6 +39,9 @@ func TestAuthTurnedOff(t *testing.T) {
 		_, err := c.AuthEnable(t.Context())
 		must(t, err)
 	})
+	backups := shortDir(t)
+	must(t, os.Link(dir+"/open.db", backups+"/keelson-00000000000000aa-1-20260102T060000Z.db"))
+	prints(t, exitOK, "snapshot restore --at=2026-01-03T00:00:00Z "+backups+" --data-dir="+dir+"/new", authOff)
 	for _, step := range []struct {
 		line  string
 		warns bool
@@ -86,4 +89,16 @@ func TestDamagedHistory(t *testing.T) {
 	prints(t, exitOK, "check"+data, "all is well")
 	prints(t, exitOK, "get --raw /k --from="+dir+"/data", "later")
 	prints(t, exitOK, "repair --bump-revision=10"+data, "restarts at the new revision")
+}
+
+// TestQuotedBackupPath: the text that names a backup in a server's flags also names it as an argument.
+func TestQuotedBackupPath(t *testing.T) {
+	t.Parallel()
+	home := t.TempDir()
+	file := "~/" + filepath.Base(newKubeStore(t).save(home, 1, 6))
+	for _, args := range [][]string{{"snapshot", "status", file}, {"snapshot", "restore", file, "--data-dir=~/data"}} {
+		if _, stderr, code := keelson(t, []string{"HOME=" + home}, args...); code != exitOK {
+			t.Errorf("keelson %s: %s", args, stderr)
+		}
+	}
 }

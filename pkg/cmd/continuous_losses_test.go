@@ -139,7 +139,7 @@ func TestBackupHasWhatRepairLost(t *testing.T) {
 	for _, command := range []string{restore, "snapshot status " + location} {
 		p.says(command, "timeline 2 began with repaired data", "up to revision 3", "--timeline=1")
 	}
-	p.says(restore+" --timeline=1", "!repair")
+	p.says(restore+" --timeline=1", "!repaired", "!a repair")
 
 	// The loss of a value begins no timeline.
 	file := p.dir + "/short/keelson.db"
@@ -151,7 +151,7 @@ func TestBackupHasWhatRepairLost(t *testing.T) {
 	p.put(c, location, "e")
 	kill(server)
 	p.says(restore, "a repair deleted damaged keys", "--timeline=2 --revision=1000000004")
-	p.says(restore+" --timeline=2 --revision=1000000004", "!repair")
+	p.says(restore+" --timeline=2 --revision=1000000004", "!repaired", "!a repair")
 
 	server, c = p.serve(p.restored(location), ship)
 	p.put(c, location, "f")

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/userpath"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -29,7 +30,7 @@ func newSnapshot(environ []string) *cobra.Command {
 			return config.Usagef("name a command: keelson snapshot save, status or restore; keelson snapshot --help explains them")
 		},
 	}
-	cmd.AddCommand(newSave(environ), newStatus(), newRestore(environ))
+	cmd.AddCommand(newSave(environ), newStatus(environ), newRestore(environ))
 	return cmd
 }
 
@@ -42,4 +43,14 @@ func oneFile(cmd *cobra.Command, args []string) error {
 		return config.Usagef("name a file, not a URL; write ./ before a name with : and @: %s", cmd.UseLine())
 	}
 	return nil
+}
+
+// expandFile returns a PreRunE that expands ~ and $NAME in the file argument, as in the flags that name a backup.
+func expandFile(environ []string) func(*cobra.Command, []string) error {
+	return func(_ *cobra.Command, args []string) (err error) {
+		if args[0], _, err = userpath.Expand(args[0], environ); err != nil { // a warning only says that the name is unchanged
+			return config.Usagef("%s", err)
+		}
+		return nil
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,6 +48,7 @@ func newRestore(environ []string) *cobra.Command {
 		Long:    restoreHelp,
 		Example: restoreExamples,
 		Args:    oneFile,
+		PreRunE: expandFile(environ),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			to, err := r.data.Location(cmd, environ)
 			if err != nil {
@@ -189,7 +191,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 		}
 		return to.Explain(err)
 	}
-	warnIfAuthOff(cmd, r.force, kept)
+	warnIfAuthOff(cmd, r.force || slices.ContainsFunc([]string{"at", "revision", "timeline"}, cmd.Flags().Changed), kept)
 	current, compacted := sink.Revision()
 	if r.dryRun {
 		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)
@@ -254,10 +256,10 @@ func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to 
 	return cli.Verified(ctx, cmd, from.Address, src, err, r.skipHashCheck)
 }
 
-// warnIfAuthOff warns if src may replace protected data with open data. It does not rely on the
-// replaced data, since that is often damaged.
-func warnIfAuthOff(cmd *cobra.Command, force bool, src snapshot.Source) {
-	if state := src.State(); force && !state.Auth.Enabled() {
+// warnIfAuthOff warns if src is open data that replaces other data or a later state, which may
+// have been protected. It does not rely on the replaced data, since that is often damaged.
+func warnIfAuthOff(cmd *cobra.Command, replaces bool, src snapshot.Source) {
+	if state := src.State(); replaces && !state.Auth.Enabled() {
 		cli.Warnf(cmd, "%s", repair.AuthOff)
 	}
 }

@@ -34,7 +34,7 @@ type fileStatus struct {
 	Checksum  bool  `json:"checksum"` // the file has a correct one
 }
 
-func newStatus() *cobra.Command {
+func newStatus(environ []string) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:     "status FILE",
@@ -42,6 +42,7 @@ func newStatus() *cobra.Command {
 		Long:    statusHelp,
 		Example: statusExamples,
 		Args:    oneFile,
+		PreRunE: expandFile(environ),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			write, ok := statusFormats[format]
 			if !ok {
