@@ -25,6 +25,9 @@ var onlyNewest = continuous.Query{Since: continuous.Moment{Revision: math.MaxInt
 
 // moment returns the state that a time or else a revision selects. It is zero without either.
 func moment(revision int64, at string) (m continuous.Moment, err error) {
+	if at == "" && revision < 0 {
+		return m, config.Usagef("%d is not a revision, which cannot be negative; keelson log lists the revisions", revision)
+	}
 	if at == "" {
 		return continuous.Moment{Revision: revision}, nil
 	}

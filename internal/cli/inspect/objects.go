@@ -142,11 +142,20 @@ func (o *objectFlags) open(ctx context.Context, cmd *cobra.Command, environ []st
 	case !since.IsZero() && o.window == continuous.Query{}:
 		o.window.Since.Time = since.Add(-time.Second) // a full copy from that second may hide changes
 	}
+	// A shell turns --from *.db into one source and further arguments. A key may also be a file's name, so this only warns.
+	if i := slices.IndexFunc(cmd.Flags().Args(), isFile); i >= 0 && len(o.from) > 0 {
+		cli.Warnf(cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory", escape(cmd.Flags().Arg(i)))
+	}
 	from, err := o.sources(ctx, cmd, environ)
 	if err != nil {
 		return nil, err
 	}
 	return o.openSources(ctx, cmd, from, history)
+}
+
+func isFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
 }
 
 // openLocation opens one source.

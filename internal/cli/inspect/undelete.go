@@ -158,6 +158,7 @@ type undeleter struct {
 	refused    []string // named objects that are left out
 	notes      []string
 	replaces   bool // a note advises a different restore of an object that this run may create
+	adopts     bool // such an object may adopt pods or claims
 	lost       int  // number of deleted objects whose versions are compacted
 	undated    int  // number of deletions that --since cannot judge
 }
@@ -247,7 +248,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	case c.exists && !u.applying:
 		u.skip(existsAgain, e)
 	default:
-		u.replaces = u.replaces || !c.exists && (len(c.former) > 0 || len(c.missingClaims) > 0 || c.later.revision != 0)
+		if !c.exists && (len(c.former) > 0 || len(c.missingClaims) > 0 || c.later.revision != 0) {
+			u.replaces, u.adopts = true, u.adopts || mayAdopt(e.resource)
+		}
 		return made
 	}
 	u.notes = u.notes[:notes] // they are about a manifest that is not used

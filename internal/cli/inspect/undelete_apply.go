@@ -93,17 +93,19 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 			cli.Warnf(cmd, "%s: the API server says: %s", o.Title, escape(maskQuoted(text, secrets[o.Title])))
 		}
 	}
-	created := "created"
+	created, updated := "created", "updated"
 	if dryRun {
-		created = "would be created"
+		created, updated = "would be created", "would be updated"
 	}
 	total := len(objects) + len(unreadable)
 	sum.Failed += len(unreadable)
-	cli.Notef(cmd, "%d objects: %d %s, %d exist, %d failed", total, sum.Created, created, sum.Existing, sum.Failed)
+	line := fmt.Sprintf("%d objects: %d %s, %d exist, %d failed", total, sum.Created, created, sum.Existing, sum.Failed)
+	if sum.Updated > 0 {
+		line += fmt.Sprintf(", %d %s", sum.Updated, updated)
+	}
+	cli.Notef(cmd, "%s", line)
 	if u.replaces && sum.Created > 0 && !dryRun {
-		cli.Notef(cmd, "--apply replaces nothing, so to restore another version or missing claims as advised above, first delete the object that this run has created. "+
-			"Use kubectl delete --cascade=orphan, or Kubernetes also deletes the pods and claims that the object has adopted. "+
-			"A new claim that a StatefulSet has created in place of a missing one stays, and undelete does not replace it")
+		cli.Notef(cmd, "%s", u.replaceAdvice())
 	}
 	if (u.pastVersion || !u.live) && sum.Existing > 0 {
 		cli.Notef(cmd, "--apply does not roll back objects that exist")
@@ -115,8 +117,26 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 		err = fmt.Errorf("%s; fix this and run the command again to continue", escape(err.Error()))
 	case sum.Failed > 0:
 		err = fmt.Errorf("%d of %d objects failed; fix the causes and run the command again", sum.Failed, total)
+	case total == 0 && u.lost > 0:
+		err = errors.New("nothing was restored, because the deleted objects are compacted")
 	}
 	return errors.Join(err, u.incomplete())
+}
+
+// replaceAdvice says how to follow a warning that advises another restore of a created object.
+func (u *undeleter) replaceAdvice() string {
+	const advice = "--apply replaces nothing, so to restore %s as advised above, first delete the object that this run has created"
+	if !u.adopts {
+		return fmt.Sprintf(advice, "another version")
+	}
+	return fmt.Sprintf(advice, "another version or missing claims") +
+		". Use kubectl delete --cascade=orphan, or Kubernetes also deletes the pods and claims that the object has adopted. " +
+		"A new claim that a StatefulSet has created in place of a missing one stays, and undelete does not replace it"
+}
+
+// mayAdopt reports whether r is a workload, or a custom resource, whose controller is unknown.
+func mayAdopt(r object.Resource) bool {
+	return r.Group == "apps" || r.Group == "batch" || r.Kind == "ReplicationController" || r.Kind == ""
 }
 
 // objectsToRestore also returns the unreadable objects that are not among them.

@@ -61,6 +61,17 @@ func (u *undeleter) warnTerminating(ctx context.Context) error {
 	return nil
 }
 
+// warnNotGone warns if a namespace or definition is printed while its deletion is in progress.
+func (u *undeleter) warnNotGone(ctx context.Context, t target) error {
+	if !u.live || u.applying {
+		return nil
+	}
+	return u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error {
+		u.notef("%s is still being deleted, which cannot be canceled; wait until it is gone before you create these objects", t.label)
+		return nil
+	})
+}
+
 // findLaterBindings marks the past versions of volumes and claims that were bound afterwards. Such
 // a volume would offer its data to the wrong claim, and such a claim would not get its data back.
 func (u *undeleter) findLaterBindings(ctx context.Context) error {

@@ -254,7 +254,7 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	}
 	u.collectEarlier(ctx, t, within, revision, began)
 	if !began.exists {
-		return ctx.Err()
+		return cmp.Or(u.warnNotGone(ctx, t), ctx.Err())
 	}
 	u.notef("%s exists again; using revision %d, from before its last deletion", t.label, revision)
 	return u.markRecreated(ctx, within, revision)

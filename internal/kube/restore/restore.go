@@ -44,6 +44,7 @@ type Object struct {
 	resource resource
 	current  map[string]any // in the cluster; nil if it does not exist
 	created  bool           // by this run
+	updated  bool           // with created: Kubernetes had created it, and this run has patched it
 }
 
 func (o *Object) kind() string      { return nested.String(o.Manifest, "kind") }
@@ -59,7 +60,7 @@ func (o *Object) is(kind string) bool {
 func (o *Object) custom() bool { return o.is("") }
 
 // Summary counts the objects of a run. One that was created but not completed counts as failed.
-type Summary struct{ Created, Existing, Failed int }
+type Summary struct{ Created, Updated, Existing, Failed int }
 
 // restorer is one run.
 type restorer struct {
@@ -114,6 +115,8 @@ func Run(ctx context.Context, client *kube.Client, objects []*Object, dryRun boo
 		switch {
 		case failed[o]:
 			sum.Failed++
+		case o.updated:
+			sum.Updated++
 		case o.created:
 			sum.Created++
 		case o.current != nil:
@@ -342,7 +345,7 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		// Kubernetes creates this account in every new namespace.
 		updated, err := r.write(ctx, http.MethodPatch, o.path(), o.Manifest)
 		if err == nil {
-			o.current, o.created = updated, true
+			o.current, o.created, o.updated = updated, true, true
 			r.did(o, "updated")
 		}
 		return err

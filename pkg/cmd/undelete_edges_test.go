@@ -1,0 +1,67 @@
+package cmd
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestMistakenSelections(t *testing.T) {
+	t.Parallel()
+	s, dir := newKubeStore(t), t.TempDir()
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
+	from := " -n shop --from=" + s.endpoint
+	for _, command := range []string{"get", "diff", "undelete"} {
+		prints(t, exitUsage, command+" cm/app --revision=-1"+from, "cannot be negative")
+	}
+	prints(t, exitFailed, "log --from "+s.save(dir, 3, 6)+" "+s.save(dir, 3, 7), "repeat --from")
+}
+
+func TestUndeleteTerminatingNamespace(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const namespace, warning = "/registry/namespaces/shop", "is still being deleted"
+	s.object(namespace, "v1", "Namespace", "", "")
+	s.object(namespace, "v1", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "")
+	s.undeletes("ns/shop", "shop", exitOK, warning)
+	s.remove(namespace)
+	if out := prints(t, exitOK, "undelete ns/shop --from="+s.endpoint); strings.Contains(out, warning) {
+		t.Error(out)
+	}
+}
+
+func TestApplyWithEverythingCompacted(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
+	_, err := s.Compact(t.Context(), 3)
+	must(t, err)
+	prints(t, exitFailed, "undelete all"+applyFlagsFor(t, s), "nothing was restored")
+}
+
+func TestReplaceAdviceFitsKind(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", `"uid":"first",`, "")
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", `"uid":"second",`, "")
+	if out := prints(t, exitOK, "undelete cm/app"+applyFlagsFor(t, s), "replaces nothing"); strings.Contains(out, "pods") || strings.Contains(out, "claim") {
+		t.Error(out)
+	}
+}
+
+func TestApplyCountsUpdatedAccount(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("serviceaccounts/shop/default", "v1", "ServiceAccount", "", `,"imagePullSecrets":[{"name":"registry"}]`)
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"resources":[{"name":"serviceaccounts","kind":"ServiceAccount","namespaced":true}]}`)
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	prints(t, exitOK, "undelete sa/default -n shop --apply --kubeconfig="+file+" --from="+s.endpoint, "0 created, 0 exist, 0 failed, 1 updated")
+}
