@@ -223,8 +223,7 @@ func (r *Report) judgeDown(n *Node) {
 	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
 	switch {
 	case n.Role == Instance:
-		next = "Start it, or check its connection to the database. If it is gone for good, or came from a restored dump, it leaves this list after an hour. " +
-			"To remove it now, delete the row with instance = '" + n.ID + "' from keelson's table reader (keelson_reader on MySQL)."
+		next = "Start it, or check its connection to the database. If it is gone for good, or came from a restored dump, it leaves this list after an hour."
 	case n.Error == WaitingToJoin:
 		next = "If it should have data, stop it, and check its --data-dir and that its disk is mounted. Otherwise its log says what it is waiting for."
 	case n.Error == errSwapped.Error():

@@ -44,7 +44,6 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
 		{func(a, _ *Node) { a.State, a.Error = Down, "TLS handshake failed: x" }, Unhealthy, "Correct the tokens"},
 		{func(a, _ *Node) { a.State, a.Error = Down, "handshake failed: context deadline exceeded" }, Unhealthy, "large packets"},
-		{func(a, _ *Node) { a.State, a.Role = Down, Instance }, Unhealthy, "delete the row with instance = 'a'"},
 		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "at its own address"},
 		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "belongs to a separate cluster"},
