@@ -104,8 +104,11 @@ func TestLacksAfterFailover(t *testing.T) {
 	before := Timeline{Number: 1, Oldest: Moment{Revision: 1}, Newest: Moment{Revision: 4}}
 	raised := Moment{Revision: 1_000_004}
 	after := Timeline{Number: 2, Reason: reasonDiverged, Oldest: raised, Newest: raised, start: header{Revision: raised.Revision}}
-	if warning := after.Lacks(before); !strings.Contains(warning, "--timeline=1") {
-		t.Fatalf("got the warning %q", warning)
+	level := Timeline{Number: 2, Reason: reasonDiverged, Oldest: before.Newest, Newest: before.Newest, start: header{Revision: 4}}
+	for _, later := range []Timeline{after, level} {
+		if warning := later.Lacks(before); !strings.Contains(warning, "--timeline=1") {
+			t.Fatalf("from revision %d: got the warning %q", later.start.Revision, warning)
+		}
 	}
 }
 

@@ -183,7 +183,7 @@ func (t Timeline) Lacks(previous Timeline) string {
 		return fmt.Sprintf("timeline %d began with repaired data, which may lack writes that timeline %d has, up to revision %d, from %s: "+
 			"to restore that state, without the changes since the repair, use keelson snapshot restore with --timeline=%[2]d",
 			t.Number, previous.Number, previous.Newest.Revision, previous.Newest.Time.Format(time.RFC3339))
-	case t.Reason == reasonDiverged && t.start.Revision != previous.Newest.Revision: // a failover raises the revision, and an old copy catches up
+	case t.Reason == reasonDiverged: // at any revision: a failover raises it, and an old copy catches up
 		return fmt.Sprintf("timeline %d began with data that may lack writes that timeline %d has, up to revision %d: "+
 			"to restore that state, without the later changes, use keelson snapshot restore with --timeline=%[2]d", t.Number, previous.Number, previous.Newest.Revision)
 	}
