@@ -80,7 +80,7 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 	if identityFile == "" {
 		return k, nil
 	}
-	if isPrivate(identityFile) {
+	if IsPrivate(identityFile) {
 		return k, errors.New("--backup-identity-file takes the path of a file, not the key itself")
 	}
 	text, err := os.ReadFile(identityFile)
@@ -96,7 +96,8 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 	return k, nil
 }
 
-func isPrivate(text string) bool { return strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") }
+// IsPrivate reports whether text contains a private key, which no message may repeat.
+func IsPrivate(text string) bool { return strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") }
 
 func isSSH(text string) bool {
 	return strings.Contains("\n"+text, "\nssh-ed25519 ") || strings.Contains("\n"+text, "\nssh-rsa ")
@@ -104,13 +105,13 @@ func isSSH(text string) bool {
 
 func parseRecipients(item string) ([]age.Recipient, error) {
 	text := []byte(item)
-	if !isPrivate(item) && !isSSH(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
+	if !IsPrivate(item) && !isSSH(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
 		var err error
 		if text, err = os.ReadFile(item); err != nil {
 			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)
 		}
 	}
-	if isPrivate(string(text)) {
+	if IsPrivate(string(text)) {
 		return nil, errors.New("this is a private key: use its public key (age1…), which age-keygen -y prints")
 	}
 	if isSSH(string(text)) {

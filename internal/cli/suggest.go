@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -18,6 +19,9 @@ var synonyms = map[string]string{
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
+	}
+	if agekey.IsPrivate(args[0]) {
+		return config.Usagef("unexpected argument, which is a private key: put it in a file, and name that with --backup-identity-file")
 	}
 	hint := "keelson --help lists flags and commands"
 	switch args[0] {

@@ -214,6 +214,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"-proxy=on"}, "keelson: --proxy is not supported: "},
 		{[]string{"--data-directory=x"}, "keelson: unknown flag --data-directory; did you mean --data-dir?"},
 		{[]string{"please"}, `keelson: unexpected argument "please": keelson --help`},
+		{[]string{"AGE-SECRET-KEY-1X"}, "keelson: unexpected argument, which is a private key: put it in a file"},
 		{[]string{"serve"}, `keelson: unexpected argument "serve": keelson serves when it is started without a command`},
 		{[]string{"put", "a", "b"}, `keelson: unexpected argument "put": use etcdctl for this`},
 		{[]string{"--client-cert-auth", "true"}, "--client-cert-auth=true"},
