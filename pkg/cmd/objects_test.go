@@ -156,6 +156,7 @@ func TestGet(t *testing.T) {
 			{"get ships.test.io/argo -n shop -o name", "ship.test.io/argo\n"},
 			{"ls -n shop -o name", "configmap/a\npod/bad\nsecret/s\nsecret/x\nship.test.io/argo\n"},
 			{"ls -n shop -l app=web -o name", "configmap/a\nkeelson: warning: -l left out 2 objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted\n"},
+			{"get secrets", "keelson: no objects found at revision 11 of PLACE; to search namespaces other than default, use -n or -A\n"},
 			{"ls -n empty", "keelson: no objects found at revision 11 of PLACE\n"},
 			{"ls /config/", "NAME              CREATED   REVISION   SIZE\n/config/app       unknown   9          11 B\n/config/b\\u001b   unknown   10         1 B\n"},
 			{"get /config/app", "plain\x1b[31m\n"},
@@ -266,6 +267,7 @@ func TestLog(t *testing.T) {
 11         unknown   unknown   secret/e -n other   created; encrypted by aescbc with the key "key1"
 `+compacted, "log", "secret/e", "-n", "other")
 		finds(t, from, "REVISION   TIME   BY   OBJECT   CHANGE\nkeelson: no versions found in revisions 3 to 11 of PLACE\nexit code 1\n", "log", "cm/b", "-n", "shop")
+		finds(t, from, "REVISION   TIME   BY   OBJECT   CHANGE\nkeelson: no versions found in revisions 3 to 11 of PLACE; to search namespaces other than default, use -n or -A\nexit code 1\n", "log", "cm/b")
 	}
 	check(s.endpoint)
 	s.stop()

@@ -150,9 +150,17 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.location))
 		}
 		if n == 0 && err == nil {
-			cli.Notef(cmd, "no objects found at revision %d of %s", cmp.Or(revision, newest), all.location)
+			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.location, namespaceHint(cmd, args))
 		}
 		return err
 	})
 	return cmd
+}
+
+// namespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
+func namespaceHint(cmd *cobra.Command, args []string) string {
+	if slices.ContainsFunc([]string{"namespace", "all-namespaces", "raw"}, cmd.Flags().Changed) || len(args) > 0 && args[0] != "" && args[0][0] == '/' {
+		return ""
+	}
+	return "; to search namespaces other than default, use -n or -A"
 }
