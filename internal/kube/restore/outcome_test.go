@@ -36,6 +36,16 @@ func TestStatusOutcomes(t *testing.T) {
 	}
 }
 
+func TestDryRunWithUnknownStatus(t *testing.T) {
+	r, out := fakeRun(t, func(http.ResponseWriter, *http.Request) { t.Error("the object does not exist yet") })
+	r.dryRun = true
+	o := &Object{Manifest: parse(t, `{"apiVersion":"test.io/v1","kind":"Ship","status":{"id":"a"}}`), resource: resource{status: true}}
+	o.created, o.statusUnknown = true, true
+	if err := r.restoreStatus(t.Context(), o); err != nil || !strings.HasPrefix(out.String(), "would be left WITHOUT its status") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
+
 func TestStatusOfAnyType(t *testing.T) {
 	for status, restored := range map[string]bool{`"ready"`: true, `["a"]`: true, `false`: true, `{}`: false, `null`: false} {
 		r, out := fakeRun(t, func(w http.ResponseWriter, r *http.Request) {

@@ -45,6 +45,8 @@ type Object struct {
 	current  map[string]any // in the cluster; nil if it does not exist
 	created  bool           // by this run
 	updated  bool           // with created: Kubernetes had created it, and this run has patched it
+
+	statusUnknown bool // the API server dropped the status as an unknown field when it created the object
 }
 
 func (o *Object) kind() string      { return nested.String(o.Manifest, "kind") }
@@ -278,6 +280,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if made["kind"] == o.Manifest["kind"] {
 		r.dropped = append(r.dropped, lostFields(o.Manifest, made)...)
 	}
+	o.statusUnknown = slices.Contains(r.dropped, "status")
 	r.did(o, "created")
 	return nil
 }
@@ -450,7 +453,7 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("restoring its status: %w", err)
-	case changed && slices.Contains(r.dropped, "status"):
+	case changed && (slices.Contains(r.dropped, "status") || r.dryRun && o.statusUnknown):
 		r.dropped = nil
 		r.did(o, "left WITHOUT its status, which the schema of its definition does not have")
 	case changed:
