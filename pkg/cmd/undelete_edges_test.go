@@ -53,6 +53,34 @@ func TestReplaceAdviceFitsKind(t *testing.T) {
 	}
 }
 
+func TestReplaceAdviceKeepsData(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	twice := func(key, apiVersion, kind string) {
+		s.deleted(key, apiVersion, kind, `"uid":"first",`, "")
+		s.deleted(key, apiVersion, kind, `"uid":"second",`, "")
+	}
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
+	twice("namespaces/shop", "v1", "Namespace")
+	apply := applyFlagsFor(t, s) // this API server serves no namespaces or claims
+	if out := prints(t, exitFailed, "undelete all"+apply, "deleted more than once", "1 created"); strings.Contains(out, "first delete") {
+		t.Error(out)
+	}
+	twice("persistentvolumeclaims/shop/data", "v1", "PersistentVolumeClaim")
+	twice("test.io/ships/shop/argo", "test.io/v1", "Ship")
+	prints(t, exitFailed, "undelete all"+apply, "policy to Retain", "Do not delete a namespace", "may still destroy")
+}
+
+func TestTerminatingNamespaceWithClaims(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/namespaces/shop", "v1", "Namespace", "", "")
+	s.object("/registry/persistentvolumeclaims/shop/data", "v1", "PersistentVolumeClaim", "", "")
+	s.object("/registry/namespaces/shop", "v1", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "")
+	prints(t, exitOK, "undelete ns/shop --from="+s.endpoint, "to Retain now")
+	prints(t, exitFailed, "undelete ns/shop"+applyFlagsFor(t, s), "to Retain now")
+}
+
 func TestApplyCountsUpdatedAccount(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)

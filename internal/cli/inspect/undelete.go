@@ -157,10 +157,9 @@ type undeleter struct {
 	unreadable []string
 	refused    []string // named objects that are left out
 	notes      []string
-	replaces   bool // a note advises a different restore of an object that this run may create
-	adopts     bool // such an object may adopt pods or claims
-	lost       int  // number of deleted objects whose versions are compacted
-	undated    int  // number of deletions that --since cannot judge
+	replaces   []object.Resource // of the objects that this run may create, and for which a note advises a different restore
+	lost       int               // number of deleted objects whose versions are compacted
+	undated    int               // number of deletions that --since cannot judge
 }
 
 func (u *undeleter) notef(format string, args ...any) {
@@ -248,8 +247,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	case c.exists && !u.applying:
 		u.skip(existsAgain, e)
 	default:
-		if !c.exists && (len(c.former) > 0 || len(c.missingClaims) > 0 || c.later.revision != 0) {
-			u.replaces, u.adopts = true, u.adopts || mayAdopt(e.resource)
+		// Other contents can be restored into a namespace or definition that exists.
+		if !c.exists && !hasContents(e.resource) && (len(c.former) > 0 || len(c.missingClaims) > 0 || c.later.revision != 0) {
+			u.replaces = append(u.replaces, e.resource)
 		}
 		return made
 	}

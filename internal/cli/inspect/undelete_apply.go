@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -104,7 +105,7 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 		line += fmt.Sprintf(", %d %s", sum.Updated, updated)
 	}
 	cli.Notef(cmd, "%s", line)
-	if u.replaces && sum.Created > 0 && !dryRun {
+	if len(u.replaces) > 0 && sum.Created > 0 && !dryRun {
 		cli.Notef(cmd, "%s", u.replaceAdvice())
 	}
 	if (u.pastVersion || !u.live) && sum.Existing > 0 {
@@ -125,13 +126,26 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 
 // replaceAdvice says how to follow a warning that advises another restore of a created object.
 func (u *undeleter) replaceAdvice() string {
-	const advice = "--apply replaces nothing, so to restore %s as advised above, first delete the object that this run has created"
-	if !u.adopts {
-		return fmt.Sprintf(advice, "another version")
+	what, cautions := "another version", ""
+	if slices.ContainsFunc(u.replaces, mayAdopt) {
+		what += " or missing claims"
+		cautions += ". Use kubectl delete --cascade=orphan, or Kubernetes also deletes the pods and claims that the object has adopted. " +
+			"A new claim that a StatefulSet has created in place of a missing one stays, and undelete does not replace it"
 	}
-	return fmt.Sprintf(advice, "another version or missing claims") +
-		". Use kubectl delete --cascade=orphan, or Kubernetes also deletes the pods and claims that the object has adopted. " +
-		"A new claim that a StatefulSet has created in place of a missing one stays, and undelete does not replace it"
+	if slices.ContainsFunc(u.replaces, func(r object.Resource) bool { return r.Kind == "" }) {
+		cautions += ". If you delete a custom resource, its controller may still destroy what the resource manages"
+	}
+	if slices.ContainsFunc(u.replaces, isStorage) {
+		cautions += ". Before you delete a claim or volume, set the volume's reclaim policy to Retain, or you lose its data"
+	}
+	if slices.ContainsFunc(u.candidates, func(c *candidate) bool { return hasContents(c.resource) }) {
+		cautions += ". Do not delete a namespace or definition: that deletes everything in it"
+	}
+	return "--apply replaces nothing, so to restore " + what + " as advised above, first delete the object that this run has created" + cautions
+}
+
+func isStorage(r object.Resource) bool {
+	return r.Kind == "PersistentVolumeClaim" || r.Kind == "PersistentVolume"
 }
 
 // mayAdopt reports whether r is a workload, or a custom resource, whose controller is unknown.

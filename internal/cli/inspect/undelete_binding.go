@@ -61,13 +61,18 @@ func (u *undeleter) warnTerminating(ctx context.Context) error {
 	return nil
 }
 
-// warnNotGone warns if a namespace or definition is printed while its deletion is in progress.
+// warnNotGone warns if a namespace or definition is restored while its deletion is in progress.
 func (u *undeleter) warnNotGone(ctx context.Context, t target) error {
-	if !u.live || u.applying {
+	if !u.live {
 		return nil
 	}
 	return u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error {
-		u.notef("%s is still being deleted, which cannot be canceled; wait until it is gone before you create these objects", t.label)
+		if !u.applying {
+			u.notef("%s is still being deleted, which cannot be canceled; wait until it is gone before you create these objects", t.label)
+		}
+		if slices.ContainsFunc(u.candidates, func(c *candidate) bool { return isStorage(c.resource) }) {
+			u.notef("the deletion of %s also deletes its claims; to keep their data, set the reclaim policy of their volumes to Retain now", t.label)
+		}
 		return nil
 	})
 }
@@ -76,7 +81,7 @@ func (u *undeleter) warnNotGone(ctx context.Context, t target) error {
 // a volume would offer its data to the wrong claim, and such a claim would not get its data back.
 func (u *undeleter) findLaterBindings(ctx context.Context) error {
 	binds := func(c *candidate) bool {
-		return c != nil && (c.resource.Kind == "PersistentVolume" || c.resource.Kind == "PersistentVolumeClaim")
+		return c != nil && isStorage(c.resource)
 	}
 	partner := func(v *past.Version) string {
 		spec := nested.Map(u.peek(v).object.Fields, "spec")
