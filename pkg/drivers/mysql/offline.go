@@ -71,7 +71,7 @@ func (p Place) check(ctx context.Context, progress check.Progress, logger *logru
 }
 
 // judge connects as a server would, and returns its warnings and the error for a setting that it would refuse.
-// An unavailable or read-only database counts only for a writer: Check also works on a replica.
+// An unavailable or read-only database is an error only for a writer: Check also works on a replica.
 func (p Place) judge(ctx context.Context, writer bool) (warnings []string, refusal error) {
 	set, err := parseURL(string(p))
 	if err != nil {
@@ -91,16 +91,20 @@ func (p Place) judge(ctx context.Context, writer bool) (warnings []string, refus
 	if warnings = l.connector.monitor.Warnings(); len(warnings) == 0 { // perhaps no connection was admitted
 		warnings = set.warnings()
 	}
+	if errors.Is(err, ErrUnsuited) {
+		refusal = err
+	} else {
+		refusal = l.connector.monitor.Refusal()
+	}
 	if errors.Is(err, errReadOnly) {
 		warnings = append(warnings, sqllog.ReadOnlyWarning)
-	}
-	if errors.Is(err, ErrUnsuited) {
-		return warnings, err
+	} else if err != nil && refusal == nil {
+		warnings = append(warnings, "the database's settings were not checked, because connecting as a server failed: "+err.Error())
 	}
 	if writer && err != nil && isTransient(err) {
 		return warnings, classifier{}.Unavailable(err)
 	}
-	return warnings, l.connector.monitor.Refusal()
+	return warnings, refusal
 }
 
 // target writes the data of a database.

@@ -38,6 +38,22 @@ func TestForcedRecovery(t *testing.T) {
 	}
 }
 
+// TestCheckWithoutSettings: a check that cannot read the settings says so.
+func TestCheckWithoutSettings(t *testing.T) {
+	t.Parallel()
+	suite.Opened(t, t.Name())
+	execSQL(t, "CREATE USER single IDENTIFIED BY '"+mytest.Password+"' WITH MAX_USER_CONNECTIONS 1")
+	t.Cleanup(func() { execSQL(t, "DROP USER single") })
+	execSQL(t, "GRANT SELECT ON "+database(t.Name())+".* TO single")
+	report, err := mysql.Place(strings.Replace(url(t, t.Name()), mytest.User+":", "single:", 1)).Check(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "max_user_connections") {
+		t.Errorf("warnings: %q", report.Warnings)
+	}
+}
+
 // TestHiddenTroubleIsLogged: health checks show neither a lost replica nor a failing read of values.
 func TestHiddenTroubleIsLogged(t *testing.T) {
 	t.Parallel()
