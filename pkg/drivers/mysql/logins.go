@@ -1,9 +1,11 @@
 package mysql
 
 import (
+	"bytes"
 	"crypto/tls"
 	"database/sql/driver"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +20,7 @@ const (
 
 // logins spaces out attempts with a refused password, since max_password_errors and
 // FAILED_LOGIN_ATTEMPTS lock the account. It does the same for handshakes that keelson aborts,
-// since max_connect_errors blocks the whole machine. A new password or CA is tried at once.
+// since max_connect_errors blocks the whole machine. New credentials or CAs are tried at once.
 type logins struct {
 	mu      sync.Mutex
 	refused map[string]*refusal // mu; by host
@@ -31,9 +33,14 @@ type refusal struct {
 	tried time.Time
 }
 
-// applies reports whether cfg has the password and the CAs that failed.
+// applies reports whether cfg has the password, the client certificate and the CAs that failed.
 func (r *refusal) applies(cfg *mysql.Config) bool {
-	return r != nil && r.cfg.Passwd == cfg.Passwd && (r.cfg.TLS == nil || cfg.TLS == nil || r.cfg.TLS.RootCAs.Equal(cfg.TLS.RootCAs))
+	return r != nil && r.cfg.Passwd == cfg.Passwd && (r.cfg.TLS == nil || cfg.TLS == nil ||
+		r.cfg.TLS.RootCAs.Equal(cfg.TLS.RootCAs) && slices.EqualFunc(r.cfg.TLS.Certificates, cfg.TLS.Certificates, sameChain))
+}
+
+func sameChain(a, b tls.Certificate) bool {
+	return slices.EqualFunc(a.Certificate, b.Certificate, bytes.Equal)
 }
 
 func isRefusal(err error) bool {

@@ -66,6 +66,16 @@ func TestRefusedCertificate(t *testing.T) {
 	})
 }
 
+func TestNewClientCertificateIsTriedAtOnce(t *testing.T) {
+	config := func(certificate string) *mysql.Config {
+		return &mysql.Config{TLS: &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{[]byte(certificate)}}}}}
+	}
+	r := &refusal{cfg: config("old")}
+	if !r.applies(config("old")) || r.applies(config("new")) {
+		t.Error("a refusal must apply only to the certificate that failed")
+	}
+}
+
 func TestBlockedAccountIsUnauthorized(t *testing.T) {
 	for _, code := range []uint16{1820, 3955, 4150} {
 		if !(classifier{}).Class(&mysql.MySQLError{Number: code}).Unauthorized {
