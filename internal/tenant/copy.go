@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/rolemark"
+	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -157,7 +158,7 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		return Changes{}, err
 	}
 	if t.mark(restoring) != noMove && t.mark(arriving) != noMove {
-		if err := errors.Join(t.allow(), s.checkEmpty(ctx, t, opt.Force)); err != nil {
+		if err := errors.Join(t.allow(), l.keepEmpty(ctx, t, opt.Force)); err != nil {
 			return Changes{}, err
 		}
 	}
@@ -261,7 +262,11 @@ func (l *locked) receive(ctx context.Context, from *Tenant, users []string, forc
 	t, err := l.get(ctx, from.Name)
 	switch {
 	case errors.Is(err, ErrNotFound), errors.Is(err, ErrNoPrefix):
-		return l.claim(ctx, from.Name, from.Prefix, users, force)
+		if t, err = l.claim(ctx, from.Name, from.Prefix, users, force); errors.Is(err, ErrHasKeys) {
+			err = fmt.Errorf("%w; these keys belong to no tenant, so keelson tenant backup and delete work only after you give them to it "+
+				"with keelson tenant create %s --prefix=%s --force", err, from.Name, shellquote.Word(from.Prefix))
+		}
+		return t, err
 	case err != nil:
 		return nil, err
 	case t.Prefix != from.Prefix:
@@ -419,7 +424,7 @@ func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot
 	id := t.mark(leaving)
 	if err == nil && (id == "" || there.mark(arriving) != id) {
 		id = rand.Text()
-		if err = dst.checkEmpty(ctx, there, false); err == nil && there.allow() != nil {
+		if err = dst.keepEmpty(ctx, there, false); err == nil && there.allow() != nil {
 			err = fmt.Errorf("tenant %s is in the state %q at %s: %w", t.Name, there.State(), dst, ErrHasKeys)
 		}
 	}

@@ -133,6 +133,24 @@ func (s Server) checkEmpty(ctx context.Context, t *Tenant, force bool) error {
 	return err
 }
 
+// keepEmpty is checkEmpty for a command that would erase the keys. An active tenant loses its
+// access until activate, or it could write between the check and the erasure.
+func (l *locked) keepEmpty(ctx context.Context, t *Tenant, force bool) error {
+	if err := l.checkEmpty(ctx, t, force); err != nil || force || t.State() != "active" {
+		return err
+	}
+	if err := l.setDue(ctx, t, readWrite); err != nil {
+		return err
+	}
+	if err := l.setAccess(ctx, t, noAccess); err != nil {
+		return err
+	}
+	if err := l.checkEmpty(ctx, t, false); err != nil {
+		return errors.Join(err, l.activate(ctx, t))
+	}
+	return nil
+}
+
 // checkUsers fails if one of the users exists and belongs to somebody else.
 func (s Server) checkUsers(ctx context.Context, role string, users []string) error {
 	for _, user := range users {
@@ -201,7 +219,7 @@ func (s Server) Remove(ctx context.Context, name string, force bool) (int64, err
 	if err := s.checkStoppable(ctx, t); err != nil {
 		return 0, err
 	}
-	if err := s.checkEmpty(ctx, t, force || t.State() == deleting); err != nil {
+	if err := l.keepEmpty(ctx, t, force || t.State() == deleting); err != nil {
 		return 0, err
 	}
 	return l.remove(ctx, t)
