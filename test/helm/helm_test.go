@@ -174,6 +174,8 @@ func TestValues(t *testing.T) {
 		"image=":                          "image is missing",
 		"replica=3":                       "replica",
 		"replicas=0":                      "minimum",
+		"replicas=null":                   "replicas is empty",
+		"mode=null":                       "mode is empty",
 		"mode=raft":                       "must be one of",
 		"mode=bucket":                     "needs bucket.url",
 		"database.url=postgres://db/x":    "set mode=database",
@@ -202,7 +204,7 @@ func TestValues(t *testing.T) {
 		}
 	}
 	k.run(render + "--set 'mode=database,database.url=postgres://db:5432/x?user=u@server'")
-	k.run(render + "--set mode=bucket,bucket.url=s3://b/team@site")
+	k.run(render + "--set mode=bucket,bucket.url=s3://b/team@site,replicas=null,podLabels=null")
 	k.refused("helm template a.b keelson-*.tgz --set image=$IMAGE", "without dots")
 	k.write("own.yaml", "enabled: true\ntls: {secret: own}\ncluster: {tokenSecret: own}\nsettings: {quota-backend-bytes: 100000000000}\n")
 	if out := k.run(render + "--values own.yaml"); strings.Contains(out, "kind: Secret") || !strings.Contains(out, "bytes=100000000000") {

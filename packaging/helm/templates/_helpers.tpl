@@ -50,6 +50,12 @@ metadata:
 {{- if not .Values.image }}
   {{- fail "image is missing: set it to the image that make image builds, in your registry" }}
 {{- end }}
+{{- /* Helm drops a key without a value, along with its default, and the schema then does not see it. */}}
+{{- if not .Values.mode }}
+  {{- fail "mode is empty: set it to cluster, database or bucket" }}
+{{- else if and (not .Values.replicas) (ne .Values.mode "bucket") }}
+  {{- fail "replicas is empty: set it to the number of pods" }}
+{{- end }}
 {{- range $mode := list "database" "bucket" }}
   {{- $url := (get $.Values $mode).url }}
   {{- if and (eq $.Values.mode $mode) (not $url) }}

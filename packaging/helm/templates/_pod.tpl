@@ -5,7 +5,7 @@
 {{- $mode := .Values.mode -}}
 metadata:
   labels:
-    {{- merge (include "keelson.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 4 }}
+    {{- merge (include "keelson.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
   annotations: {{ toJson .Values.podAnnotations }}
 spec:
   automountServiceAccountToken: false
