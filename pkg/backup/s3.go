@@ -265,9 +265,22 @@ func (s *S3) providers() []credentials.Provider {
 	container := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")+os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != ""
 	machine := s.aws && !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 	if container || machine {
-		all = append(all, &credentials.IAM{Client: &http.Client{Timeout: 10 * time.Second}})
+		all = append(all, s.role())
 	}
 	return all
+}
+
+// role returns the provider of an IAM role. minio ignores AWS_ENDPOINT_URL_STS, and would send the
+// token for a private STS to Amazon.
+func (s *S3) role() *credentials.IAM {
+	role := &credentials.IAM{Client: &http.Client{Timeout: 10 * time.Second}}
+	if os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" { // otherwise Endpoint names a metadata service
+		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
+	}
+	if u, err := url.Parse(role.Endpoint); err == nil && u.Host == s.host { // as in MinIO and Ceph, so it needs the same CA
+		role.Client.Transport = s.transport
+	}
+	return role
 }
 
 // explainProvider adds the source of the credentials to an error.
@@ -482,6 +495,8 @@ func (s *S3) explain(what string, err error) error {
 			advice = ": check the bucket's name and the endpoint; for a new backup, create the bucket first"
 		case "InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied", "InvalidTokenId", "ExpiredToken":
 			advice = ": check the credentials and their permissions"
+		case "InvalidObjectState":
+			advice = ": the object is archived: retrieve it with the storage's tools, and exclude the backups from archiving"
 		case "RequestTimeTooSkewed":
 			advice = ": correct the clock of this machine or of the server"
 		}

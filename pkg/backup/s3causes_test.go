@@ -18,6 +18,13 @@ func TestS3NamesCauses(t *testing.T) {
 	if err := place.Create(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), "If-None-Match") {
 		t.Error(err)
 	}
+	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+		refuse(w, "InvalidObjectState")
+		return true
+	})
+	if _, err := place.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "is archived") {
+		t.Error(err)
+	}
 	config := filepath.Join(t.TempDir(), "config")
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": config, "AWS_SHARED_CREDENTIALS_FILE": config + ".none"} {
 		t.Setenv(name, value)

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"encoding/pem"
 	"errors"
 	"io"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -102,5 +104,37 @@ func TestS3NeverQuotesCredentials(t *testing.T) {
 		if _, err := place.Get(t.Context(), "a"); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", line, err)
 		}
+	}
+}
+
+func TestS3PrivateSTS(t *testing.T) {
+	tokens := make(chan string, 1)
+	sts := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case tokens <- r.FormValue("WebIdentityToken"):
+		default:
+		}
+		refuse(w, "AccessDenied")
+	}))
+	defer sts.Close()
+	token, ca := filepath.Join(t.TempDir(), "token"), filepath.Join(t.TempDir(), "ca")
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: sts.Certificate().Raw})
+	if err := errors.Join(os.WriteFile(token, []byte("private"), 0o600), os.WriteFile(ca, cert, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", token)
+	t.Setenv("AWS_ENDPOINT_URL_STS", sts.URL)
+	place, err := NewS3(S3Options{URL: "s3://" + bucket, Endpoint: sts.URL, CAFile: ca})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := place.role().Endpoint; got != sts.URL { // before a request can leave the machine
+		t.Fatalf("the endpoint is %q", got)
+	}
+	if _, err := place.providers()[2].RetrieveWithCredContext(nil); len(tokens) == 0 || <-tokens != "private" {
+		t.Errorf("the token did not arrive: %v", err)
+	}
+	if t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", ""); place.role().Endpoint != "" {
+		t.Error("the STS replaces the metadata service")
 	}
 }
