@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -138,11 +139,19 @@ func (d Directory) create(name string, data []byte) error {
 	}
 	_, err = file.Write(data)
 	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
-		err = os.Link(file.Name(), filepath.Join(string(d), name))
+		err = explainLink(os.Link(file.Name(), filepath.Join(string(d), name)))
 	}
 	_ = os.Remove(file.Name()) // otherwise the keeper removes it
 	if syncErr := durable.Sync(string(d)); syncErr != nil {
 		return syncErr
+	}
+	return err
+}
+
+// explainLink adds advice to the errors of file systems without hard links, such as exFAT.
+func explainLink(err error) error {
+	if errors.Is(err, syscall.EPERM) || errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("%w: check that the file system supports hard links", err)
 	}
 	return err
 }
