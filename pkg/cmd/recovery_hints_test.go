@@ -101,13 +101,44 @@ func TestUndeleteNamesRetainedVolume(t *testing.T) {
 	file := t.TempDir() + "/config"
 	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
 	for _, flags := range []string{"", " --apply --kubeconfig=" + file} {
-		if out := prints(t, exitOK, "undelete pvc -n shop --from="+s.endpoint+flags, "name pv/kept in the same command"); strings.Contains(out, "pv/erased") {
+		if out := prints(t, exitOK, "undelete pvc -n shop --from="+s.endpoint+flags, "name pv/kept in the same command", "the claim with --revision="); strings.Contains(out, "pv/erased") {
 			t.Errorf("advice to restore a volume without data:\n%s", out)
 		}
 	}
 	if out := s.undeletes("pvc/kept pv/kept -n shop", "kept kept", exitOK); !strings.Contains(out, "volumeName: kept") {
 		t.Errorf("the claim does not get its volume:\n%s", out)
 	}
+	s.undeletes("pv/erased", "erased", exitOK, "its storage may have been deleted")
+}
+
+func TestApplyWaitsForTerminatingVolume(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("persistentvolumeclaims/shop/data", "v1", "PersistentVolumeClaim", "", `,"spec":{"volumeName":"disk"}`)
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // one answer for discovery and volume
+		if strings.Contains(r.URL.Path, "/persistentvolumeclaims") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		fmt.Fprint(w, `{"resources":[{"name":"persistentvolumeclaims","kind":"PersistentVolumeClaim","namespaced":true}],
+			"metadata":{"deletionTimestamp":"2026-01-02T03:04:05Z"},
+			"spec":{"persistentVolumeReclaimPolicy":"Retain","claimRef":{"namespace":"shop","name":"data"}}}`)
+	}))
+	defer api.Close()
+	file := t.TempDir() + "/config"
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	prints(t, exitFailed, "undelete pvc/data -n shop --apply --kubeconfig="+file+" --from="+s.endpoint, "the data is retained", "add pv/disk")
+}
+
+func TestUndeleteOwnerWithCompactedDependents(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const owner = "/registry/configmaps/shop/owner"
+	s.object(owner, "v1", "ConfigMap", "", "")
+	s.object(owner, "v1", "ConfigMap", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, "") // 3
+	_, err := s.Compact(t.Context(), 3)
+	must(t, err)
+	s.remove(owner)
+	s.undeletes("cm/owner -n shop", "owner", exitOK, "may have owned objects that are missing")
 }
 
 func TestCheckObjectsWithUnreadableBackup(t *testing.T) {

@@ -264,6 +264,13 @@ func (u *undeleter) warnOfVersion(c *candidate, e *entry) {
 	}
 	if !hasContents(e.resource) && !c.exists && !c.doomed && nested.String(e.object.Fields, "metadata", "deletionTimestamp") != "" {
 		u.Warn("was already being deleted in the version that is restored; if that deletion was intended, delete it again")
+		if _, compacted := u.Revisions(); c.Revision <= compacted {
+			u.Warn("may have owned objects that are missing, because the start of its deletion is compacted; " + u.olderAdvice("them"))
+		}
+	}
+	if e.resource.Kind == "PersistentVolume" && !c.exists && !u.pastVersion &&
+		nested.String(e.object.Fields, "spec", "persistentVolumeReclaimPolicy") == "Delete" {
+		u.Warn("has the reclaim policy Delete, so its storage may have been deleted with it")
 	}
 }
 

@@ -138,7 +138,8 @@ func (u *undeleter) findMissingVolumes(ctx context.Context) error {
 			claim, ref := u.parseKey(&c.Version), nested.Map(spec, "claimRef")
 			c.volumeAdvice = ""
 			if spec["persistentVolumeReclaimPolicy"] == "Retain" && (ref == nil || ref["namespace"] == claim.namespace && ref["name"] == claim.name) {
-				c.volumeAdvice = "; the volume was retained, so its data may still exist: to restore it, name pv/" + e.name + " in the same command"
+				c.volumeAdvice = fmt.Sprintf("; the volume was retained, so its data may still exist: to restore it, name pv/%s in the same command; "+
+					"once the claim is created, you must instead delete it, undelete the volume, and undelete the claim with --revision=%d", e.name, c.Revision)
 			}
 		}
 		return nil

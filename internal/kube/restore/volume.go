@@ -73,8 +73,13 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 			return err
 		case volume == nil && r.volumes[name]:
 			return r.volumeMissing(name)
-		case volume == nil || deleting(volume):
+		case volume == nil:
 			lost = "is gone"
+		case deleting(volume) && retained(volume) && refersTo(ref, claim):
+			return fmt.Errorf("its volume %s is being deleted, but the data is retained; "+
+				"wait until the volume is gone, then add pv/%s to the command", name, name)
+		case deleting(volume):
+			lost = "is being deleted"
 		case ref != nil && !refersTo(ref, claim):
 			lost = "belongs to claim " + nested.String(ref, "namespace") + "/" + nested.String(ref, "name")
 		case ref == nil:
