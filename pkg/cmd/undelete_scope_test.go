@@ -144,3 +144,23 @@ func TestApplyFromBackupOfRecreatedNamespace(t *testing.T) {
 	prints(t, exitOK, command+" --revision=3", "2 objects: 1 created, 1 exist")
 	prints(t, exitOK, command+" --revision=7", "0 created, 1 exist")
 }
+
+func TestRollbackKeepsAllocatedNodePort(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const key = "/registry/services/specs/shop/web"
+	s.object(key, "v1", "Service", "", `,"spec":{"ports":[{"port":80,"nodePort":30001}]}`)
+	s.object(key, "v1", "Service", "", `,"spec":{"ports":[{"port":80,"nodePort":30002}]}`)
+	command := "undelete svc/web -n shop --revision=2 --from=" + s.endpoint
+	prints(t, exitOK, command, "nodePort: 30001")
+	s.remove(key)
+	prints(t, exitOK, command, "had nodePort 30001;")
+}
+
+func TestUndeleteUnreadableNamespace(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.put("/registry/namespaces/shop", "k8s:enc:aesgcm:v1:k:x")
+	s.remove("/registry/namespaces/shop")
+	prints(t, exitFailed, "undelete ns/shop --from="+s.endpoint, "it is unknown when its deletion began")
+}

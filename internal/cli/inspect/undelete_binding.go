@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -41,14 +42,17 @@ func (u *undeleter) checkBindings(ctx context.Context) error {
 }
 
 // warnTerminating warns about past versions of objects that are being deleted now. With kubectl
-// replace, a version that lacks their finalizers completes the deletion.
+// replace, a version that lacks their finalizers completes the deletion. It also tells the Maker
+// which other objects exist.
 func (u *undeleter) warnTerminating(ctx context.Context) error {
 	if !u.pastVersion || u.location.Kind != cli.KindServer {
 		return nil
 	}
+	exists := make(map[string]bool)
+	u.Exists = func(object.Object) bool { return exists[u.current.key] }
 	for _, c := range u.candidates {
 		err := u.Live(ctx, past.In(past.Key(string(c.Key))), 0, func(v *past.Version) error {
-			if u.deleting(v) {
+			if exists[string(v.Key)] = !u.deleting(v); !exists[string(v.Key)] {
 				u.notef("%s is being deleted, which cannot be canceled; kubectl replace can remove its finalizers and so delete it at once; "+
 					"wait until it is gone, then use --apply", fullTitle(u.peek(v)))
 			}

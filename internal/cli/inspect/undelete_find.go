@@ -244,6 +244,9 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	if err := u.Live(ctx, within, revision, add); err != nil {
 		return err
 	}
+	if c := u.byKey[t.From]; c != nil && u.peek(&c.Version).err != nil {
+		u.notef("%s cannot be read, so it is unknown when its deletion began; objects that were deleted with it may be listed as deleted before it", t.label)
+	}
 	if began.inGap {
 		u.notef("the deletion of %s began in a gap of the history, after revision %d; objects created or changed since then may be missing or outdated", t.label, revision)
 	}

@@ -107,7 +107,8 @@ func Applied(stored map[string]any) bool {
 // formerManagers returns the entries of managedFields that describe what undelete creates.
 func formerManagers(stored map[string]any) []any {
 	return slices.DeleteFunc(slices.Clone(nested.List(stored, "metadata", "managedFields")), func(entry any) bool {
-		return nested.String(entry, "subresource") != "" || nested.String(entry, "manager") == fieldManager
+		// Apart from its marker, an earlier restore's entry is the only record of what the author had set.
+		return nested.String(entry, "subresource") != "" || nested.String(entry, "manager") == fieldManager && nested.String(entry, "operation") == "Apply"
 	})
 }
 

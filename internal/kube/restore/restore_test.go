@@ -72,3 +72,11 @@ func TestOwnerWithLowerCaseKind(t *testing.T) {
 		t.Errorf("got the UID %q, %v; want u", uid, err)
 	}
 }
+
+func TestFormerManagersKeepAnEarlierRestore(t *testing.T) {
+	earlier := map[string]any{"manager": fieldManager, "operation": "Update"}
+	stored := map[string]any{"metadata": map[string]any{"managedFields": []any{marker("v1"), earlier}}}
+	if got := formerManagers(stored); len(got) != 1 || Applied(stored) {
+		t.Errorf("the former managers are %v, want only %v", got, earlier)
+	}
+}

@@ -47,6 +47,9 @@ type Maker struct {
 	// Bound reports whether the claim with this UID still exists, so its volume must stay bound.
 	Bound func(namespace, name, uid string) bool
 
+	// Exists reports whether the object exists now, so that its manifest is for kubectl replace.
+	Exists func(o object.Object) bool
+
 	// Holds reports whether the owner with this UID is being restored and is Held.
 	Holds func(uid string) bool
 
@@ -113,6 +116,9 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		m.cleanService(o, spec)
 	case "Pod":
 		cleanPod(o, spec)
+		if node := nested.String(o.Fields, "spec", "nodeName"); node != "" && spec["nodeName"] == nil && untracked(o) {
+			m.warn("is scheduled again; it has no managedFields to show whether its author chose the node %s", node)
+		}
 		filter(metadata, "finalizers", func(item any) bool { return item != "batch.kubernetes.io/job-tracking" })
 	case "Job":
 		cleanJob(spec, metadata)
@@ -190,15 +196,14 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 		release(spec, "clusterIP")
 		delete(spec, "clusterIPs")
 	}
-	for _, name := range []string{"ipFamilies", "ipFamilyPolicy"} {
-		if !authored(name) {
-			delete(spec, name)
-		}
+	if !authored("ipFamilies") && !untracked(o) { // ipFamilyPolicy stays: its default suits every cluster
+		delete(spec, "ipFamilies")
 	}
 	if !authored("healthCheckNodePort") {
 		release(spec, "healthCheckNodePort")
 	}
-	chosen := make(map[int64]bool) // TCP and UDP can share a node port that only one of them requests
+	replaces := m.Exists != nil && m.Exists(o) // kubectl replace would keep the current node ports
+	chosen := make(map[int64]bool)             // TCP and UDP can share a node port that only one of them requests
 	for _, port := range nested.List(spec, "ports") {
 		number := nested.Get[int64](port, "nodePort")
 		chosen[number] = chosen[number] || isManaged(o, "f:spec", "f:ports", portKey(nested.Map(port)), "f:nodePort")
@@ -209,7 +214,7 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 			return nested.Get[float64](p, "nodePort") == float64(nested.Get[int64](port, "nodePort"))
 		})
 		switch number := nested.Get[int64](port, "nodePort"); {
-		case pinned || chosen[number]:
+		case pinned || chosen[number] || replaces:
 		case number != 0 && spec["allocateLoadBalancerNodePorts"] == false:
 			delete(port, "nodePort")
 			m.warn("had nodePort %d, and gets no new one, because allocateLoadBalancerNodePorts is false", number)
@@ -218,7 +223,7 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 		}
 	}
 	if len(lost) > 0 {
-		m.warn("had %s; creating it allocates new values", strings.Join(lost, ", "))
+		m.warn("had %s; creating it allocates new values, and replacing it keeps the current ones", strings.Join(lost, ", "))
 	}
 }
 
@@ -245,6 +250,12 @@ func isManaged(o object.Object, path ...string) bool {
 	return slices.ContainsFunc(nested.List(o.Fields, "metadata", "managedFields"), func(entry any) bool {
 		return nested.Map(nested.Map(entry, "fieldsV1"), path...) != nil
 	})
+}
+
+// untracked reports whether an object lacks managedFields. Updates never add them to an object
+// from before Kubernetes 1.18, or to one whose entries were cleared.
+func untracked(o object.Object) bool {
+	return len(nested.List(o.Fields, "metadata", "managedFields")) == 0
 }
 
 // cleanPod removes what the scheduler and admission have added. They add it again, and

@@ -49,6 +49,8 @@ func TestMake(t *testing.T) {
 			`|,"spec":{"ports":[{"port":1,"protocol":"TCP"},{"port":2,"protocol":"TCP","nodePort":30002}],"selector":{"a":"b"}}`},
 		{"its endpoints", "Endpoints", "", "", Controlled},
 		{"a service with an address of its own", "Service", `,"managedFields":[{"fieldsV1":{"f:spec":{"f:clusterIP":{}}}}]`, `,"spec":{"clusterIP":"10.0.0.1"}`, `|,"spec":{"clusterIP":"10.0.0.1"}`},
+		{"default IP families", "Service", `,"managedFields":[{}]`, `,"spec":{"ipFamilies":["IPv4"],"ipFamilyPolicy":"SingleStack"}`, `|,"spec":{"ipFamilyPolicy":"SingleStack"}`},
+		{"IP families without managedFields", "Service", "", `,"spec":{"ipFamilies":["IPv6"]}`, `|,"spec":{"ipFamilies":["IPv6"]}`},
 		{"a headless service", "Service", "", `,"spec":{"clusterIP":"None","clusterIPs":["None"]}`, `|,"spec":{"clusterIP":"None","clusterIPs":["None"]}`},
 		{"a slice of a controller", "EndpointSlice", `,"labels":{"endpointslice.kubernetes.io/managed-by":"endpointslice-controller.k8s.io"}`, "", Controlled},
 		{"a pod", "Pod", "", `,"spec":{"nodeName":"n","volumes":[{"name":"kube-api-access-x"},{"name":"v"}],"containers":[{"name":"c","volumeMounts":[{"name":"kube-api-access-x"}]}]}`,
@@ -70,6 +72,8 @@ func TestMake(t *testing.T) {
 		{"another immutable Secret", "Secret", "", `,"immutable":true`, `|,"immutable":true`},
 		{"a workload of a job", "Workload", controlledBy("batch/v1", "Job"), `,"apiVersion":"scheduling.k8s.io/v1beta1"`, Controlled},
 		{"a pod group of a job", "PodGroup", controlledBy("batch/v1", "Job"), `,"apiVersion":"scheduling.k8s.io/v1beta1"`, Controlled},
+		{"a workload of a deployment", "Workload", controlledBy("apps/v1", "Deployment"), `,"apiVersion":"scheduling.k8s.io/v1beta1"`, Controlled},
+		{"a pod group of a replica set", "PodGroup", controlledBy("apps/v1", "ReplicaSet"), `,"apiVersion":"scheduling.k8s.io/v1beta1"`, Controlled},
 		{"a default account", "ServiceAccount", `,"name":"default"`, "", Controlled},
 		{"the certificate of the cluster", "ConfigMap", `,"name":"kube-root-ca.crt"`, "", Controlled},
 		{"a certificate request", "CertificateSigningRequest", "", `,"apiVersion":"certificates.k8s.io/v1"`, Requested},
@@ -161,6 +165,16 @@ func TestAppliedValuesStay(t *testing.T) {
 	m.Make(stored(t, "Service", "", `,"spec":{"allocateLoadBalancerNodePorts":false,"ports":[{"port":1,"nodePort":30001}]}`))
 	if !strings.HasPrefix(warning, "had nodePort 30001, and gets no new one") {
 		t.Errorf("without allocation, the warning is %q", warning)
+	}
+}
+
+func TestNodeOfUntrackedPod(t *testing.T) {
+	for metadata, want := range map[string]bool{"": true, `,"managedFields":[{}]`: false} {
+		warned := false
+		m := Maker{Warn: func(text string) { warned = strings.HasSuffix(text, "the node n1") }}
+		if m.Make(stored(t, "Pod", metadata, `,"spec":{"nodeName":"n1"}`)); warned != want {
+			t.Errorf("with the metadata %q, warned is %t", metadata, warned)
+		}
 	}
 }
 

@@ -41,8 +41,8 @@ var recreatedBy = map[string][]string{
 	"Job":                   {"batch/CronJob"},
 	"PersistentVolumeClaim": {"/Pod"},
 	"ResourceClaim":         {"/Pod"},
-	"Workload":              {"batch/Job"},
-	"PodGroup":              {"batch/Job"},
+	"Workload":              {"batch/Job", "apps/Deployment"},
+	"PodGroup":              {"batch/Job", "apps/ReplicaSet"},
 }
 
 // managedByLabel lists the kinds whose controllers mark them with a label, and its values.
