@@ -1,7 +1,9 @@
 package cmd
 
 import (
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"testing"
 )
 
@@ -40,4 +42,17 @@ func TestCheckOwnRecords(t *testing.T) {
 	s.put("/registry/masterleases/10.0.0.1", `{"apiVersion":"v1","kind":"Pod","metadata":{}}`)
 	prints(t, exitFailed, check, "record: /registry/ranges/servicenodeports: it cannot be decoded", "secondaryserviceips: it cannot be decoded",
 		"10.0.0.1: it is not stored as v1 Endpoints")
+}
+
+func TestCheckNodesFirstAndKindsWithGroups(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/minions/n", "v1", "Node", "", `,"status":{"nodeInfo":{"kubeletVersion":"v1.38.0"}}`)
+	const header, plain = "\x00k8s\x00", `{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","metadata":{"name":"ships.a.io"}}`
+	framed := binary.LittleEndian.AppendUint32([]byte(header), crc32.Checksum([]byte(header+plain), crc32.MakeTable(crc32.Castagnoli)))
+	s.put("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.a.io", string(framed)+plain)
+	check := "check --objects --from=" + s.endpoint
+	prints(t, exitOK, check, "all is well")
+	s.object("/registry/evictions/shop/a", "policy/v1", "Eviction", "", "")
+	prints(t, exitFailed, check, "its key is that of the group lifecycle.k8s.io")
 }

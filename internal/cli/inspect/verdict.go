@@ -77,8 +77,8 @@ func checkObjects(ctx context.Context, all *objectReader) (*check.Report, error)
 	}
 	c.Advice = func(kind check.Kind) string { return objectAdvice[kind] }
 	c.Revision, c.Compacted = all.Revisions()
-	// Definitions and nodes come first, because other verdicts depend on them.
-	ranges := []past.Range{past.Prefix(all.prefix + "apiextensions.k8s.io/"), past.Prefix(all.prefix + "minions/")}
+	// Nodes and definitions come first, because other verdicts depend on them.
+	ranges := []past.Range{past.Prefix(all.prefix + "minions/"), past.Prefix(all.prefix + "apiextensions.k8s.io/")}
 	ranges = append(slices.DeleteFunc(ranges, func(r past.Range) bool { return !all.mayRead(r.From) }), past.Prefix(all.prefix))
 	for _, t := range all.openShift("") {
 		ranges = append(ranges, t.Range)
@@ -264,6 +264,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	case versions != nil:
 	case e.resource.Kind != "" && o.Kind() != e.resource.Kind:
 		c.found(kindObject, e, "it is stored as %s, but its key is that of a %s", stored, e.resource.Kind)
+	case e.resource.Kind == "Eviction" && group == "policy": // the one built-in kind that an unrelated group has as well
+		c.found(kindObject, e, "it is stored as %s, but its key is that of the group %s", stored, e.resource.Group)
 	case dropped != 0 && o.Removed() != 0 && o.Removed() <= cmp.Or(c.minor, assumedMinor):
 		countKey(c.unusual, "are of a kind that Kubernetes has removed; nothing reads them", e.key)
 	case mistyped != nil:
