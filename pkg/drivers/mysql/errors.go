@@ -77,6 +77,7 @@ const (
 	codeTooMany        = 1040
 	codeShutdown       = 1053
 	codePacket         = 1153
+	codeRebuilt        = 1412 // the table is newer than the transaction's snapshot
 	codeStatementMode  = 1665 // binlog_format=STATEMENT
 	codeTableCorrupt   = 1877
 	codeFunctionInit   = 1123 // a plugin's function refuses to run
@@ -108,7 +109,7 @@ var transientCodes = map[uint16]bool{
 	4031:              true, // the client was silent for wait_timeout
 	codeTooManyOfUser: true, codeUserLimit: true,
 	1317: true, 1927: true, 1969: true, 3024: true, // interrupted by an administrator or a limit
-	1412: true, 1615: true, // the table was rebuilt
+	codeRebuilt: true, 1615: true, // the table was rebuilt
 	3032: true, codeHookFailed: true, 3168: true, // offline, or not in its group yet
 	3101: true, 3796: true, 3797: true, 3798: true, // Group Replication: a conflict, or no majority
 	8005: true, 9001: true, 9002: true, 9005: true, 9007: true, // TiDB
@@ -229,6 +230,8 @@ func classify(err error) error {
 		return fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
 	case e.Number == codeNoTable:
 		return sqllog.ExplainNoTable(err)
+	case e.Number == codeRebuilt:
+		return fmt.Errorf("%w; a defragmentation or an ALTER TABLE has rebuilt the table: try again", err)
 	case e.Number == codeStatementMode:
 		return fmt.Errorf("%w (on Galera, also set wsrep_forced_binlog_format to NONE): %w", errStatements, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/go-sql-driver/mysql"
 )
 
 func TestSemiSyncWithoutWait(t *testing.T) {
@@ -26,5 +28,26 @@ func TestFlushMethod(t *testing.T) {
 		if got := risks(map[string]string{"innodb_flush_method": method}); len(got) != want {
 			t.Errorf("%s: got %q", method, got)
 		}
+	}
+}
+
+func TestTruncatingOption(t *testing.T) {
+	for version, want := range map[string]bool{
+		"10.5.27": false, "10.6.18": true, "10.6.19": false, "10.11.8": true, "10.11.9": false, "11.4.2": true, "11.4.3": false, "12.0.2": false,
+	} {
+		has := map[string]string{"version": version + "-MariaDB-log", semiSyncReplica: "ON"}
+		if got := truncatingOption("AUTH_MASTER", has); (got != "") != want {
+			t.Errorf("%s: got %q", version, got)
+		}
+		has[semiSyncReplica] = "OFF"
+		if got := truncatingOption("AUTH_MASTER", has); got != "" {
+			t.Errorf("%s without the option: got %q", version, got)
+		}
+	}
+}
+
+func TestRebuiltTableIsExplained(t *testing.T) {
+	if err := classify(&mysql.MySQLError{Number: codeRebuilt}); !strings.Contains(err.Error(), "defragmentation") || !isTransient(err) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -18,6 +19,44 @@ const semiSyncStopped = "the database has stopped waiting for a semi-synchronous
 
 const semiSyncBypassed = "commits do not reach the semi-synchronous replicas, so a failover may lose acknowledged writes: " +
 	"check that the binary log is on and unfiltered; if the database's error log says \"Turning logging off\", correct the cause, restart the database and rebuild the replicas"
+
+const semiSyncReplica = "rpl_semi_sync_slave_enabled"
+
+// checkRecovery warns if MariaDB would recover from a crash as a replica: it then rolls back the commits
+// that only its binary log has synced. That is no refusal, because a promoted replica has the same options.
+func (p *preparedConn) checkRecovery(ctx context.Context, has map[string]string) error {
+	if !p.mariaDB {
+		return nil
+	}
+	var status string
+	if err := (session{p}).query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_status'", func(row []driver.Value) error {
+		status = text(row[1])
+		return nil
+	}); err != nil && serverError(err) == nil { // a proxy may refuse it
+		return err
+	}
+	if option := truncatingOption(status, has); option != "" {
+		p.warnings = append(p.warnings, "the database runs with "+option+", so its crash recovery may discard acknowledged writes: "+
+			"after a crash, promote a semi-synchronous replica, or remove that option before the server starts again")
+	}
+	return nil
+}
+
+// truncatingOption returns the option that makes MariaDB truncate its binary log after a crash, if any.
+// No variable shows init_rpl_role. Before MDEV-33465, being a semi-synchronous replica was enough.
+func truncatingOption(rplStatus string, has map[string]string) string {
+	v := make([]int, 3)
+	_, _ = fmt.Sscanf(has["version"], "%d.%d.%d", &v[0], &v[1], &v[2]) // an unknown format matches no range
+	between := func(first, fixed []int) bool { return slices.Compare(v, first) >= 0 && slices.Compare(v, fixed) < 0 }
+	old := between([]int{10, 6, 2}, []int{10, 6, 19}) || between([]int{10, 7}, []int{10, 11, 9}) || between([]int{11}, []int{11, 4, 3})
+	switch {
+	case old && isOn(has[semiSyncReplica]):
+		return semiSyncReplica + "=ON"
+	case strings.HasSuffix(rplStatus, "_SLAVE"):
+		return "init_rpl_role=SLAVE"
+	}
+	return ""
+}
 
 // warnOfFallback is for MariaDB. The commit counts whatever the answer is, so it asks seldom.
 func (p *preparedConn) warnOfFallback(ctx context.Context) {

@@ -111,7 +111,7 @@ func (v variable) assignment() string {
 
 // showVariables reads every variable that prepare needs.
 var showVariables = func() string {
-	names := slices.Concat(watched, []string{"version", "log_bin", "read_only", "innodb_read_only", "init_connect", "lower_case_table_names", "innodb_force_recovery"})
+	names := slices.Concat(watched, []string{"version", "log_bin", "read_only", "innodb_read_only", "init_connect", "lower_case_table_names", "innodb_force_recovery", semiSyncReplica})
 	for _, v := range slices.Concat(variables, silenceLimits()) {
 		names = append(names, v.name)
 	}

@@ -87,6 +87,9 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 		if err := p.checkFilters(ctx, has["lower_case_table_names"] == "1"); err != nil {
 			return err
 		}
+		if err := p.checkRecovery(ctx, has); err != nil {
+			return err
+		}
 	}
 	p.watched = slices.DeleteFunc(slices.Clone(watched), func(name string) bool {
 		_, ok := has[name]

@@ -17,10 +17,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// TestForcedRecovery: a check does not vouch for a database that may have skipped its recovery.
+// TestForcedRecovery: a check does not vouch for a database that may have skipped its recovery,
+// or whose next recovery would discard commits.
 func TestForcedRecovery(t *testing.T) {
 	t.Parallel()
-	s := mytest.ForTest(t, "innodb-force-recovery=1")
+	s := mytest.ForTest(t, "innodb-force-recovery=1", "log-bin=b", "sync-binlog=1", "server-id=1", "loose-init-rpl-role=SLAVE")
 	if !s.IsMariaDB() {
 		t.Skip("only MariaDB can create tables with this setting")
 	}
@@ -33,7 +34,7 @@ func TestForcedRecovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "innodb_force_recovery=1") {
+	if len(report.Warnings) != 2 || !strings.Contains(report.Warnings[0], "innodb_force_recovery=1") || !strings.Contains(report.Warnings[1], "init_rpl_role=SLAVE") {
 		t.Errorf("warnings: %q", report.Warnings)
 	}
 }
