@@ -84,3 +84,31 @@ func TestSeveralBackups(t *testing.T) {
 		t.Errorf("log of restored data: exit code %d\n%s%s", code, stdout, stderr)
 	}
 }
+
+// TestRecreatedBetweenBackups: undelete does not invent the revision of a deletion that no backup
+// has, and the command that it advises warns about the gap.
+func TestRecreatedBetweenBackups(t *testing.T) {
+	t.Parallel()
+	s, dir := newKubeStore(t), t.TempDir()
+	const namespace, a = "/registry/namespaces/shop", "/registry/configmaps/shop/a"
+	s.object(namespace, "v1", "Namespace", "", "")
+	s.object(a, "v1", "ConfigMap", "", `,"data":{"k":"1"}`)
+	s.save(dir, 3, 6)
+	s.object(a, "v1", "ConfigMap", "", `,"data":{"k":"2"}`)
+	s.remove(a)
+	s.remove(namespace)
+	s.object(namespace, "v1", "Namespace", "", "")
+	s.object("/registry/configmaps/other/b", "v1", "ConfigMap", "", "") // 8
+	_, err := s.Compact(t.Context(), 8)
+	must(t, err)
+	s.save(dir, 8, 12)
+
+	for flag, want := range map[string]string{
+		"--show-secrets": "was deleted in a gap of the history, after revision 3, and created again",
+		"--revision=3":   "after revision 3; objects created or changed since then may be missing or outdated",
+	} {
+		if code, _, stderr := outcome(t, t.TempDir(), "undelete", "ns/shop", "--from="+dir, flag); code != exitOK || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d\n%s", flag, code, stderr)
+		}
+	}
+}

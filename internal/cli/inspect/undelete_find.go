@@ -192,12 +192,21 @@ type deletion struct {
 	time     time.Time
 	created  int64 // the revision at which the deleted object was created
 	exists   bool  // the key was created again
-	previous int64 // where the deletion before this one began
+
+	previous *deletion // the deletion before this one; set by deletionBegan
 
 	former []int64 // a revision of each earlier object with that key, the oldest first
 
 	inGap       bool // it began in a gap between two sources, at revision or later
 	outlivesGap bool // it was still in progress at the end of that gap
+}
+
+// when says where a deletion began, as exactly as that is known.
+func (d deletion) when() string {
+	if d.inGap {
+		return fmt.Sprintf("in a gap of the history, after revision %d,", d.revision-1)
+	}
+	return fmt.Sprintf("at revision %d", d.revision)
 }
 
 // collectWithContents finds a namespace or a definition with everything in it.
@@ -227,10 +236,10 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		return u.notFound(t)
 	case began.exists && !u.live && u.applying && began.revision > max(compacted, 1):
 		// An earlier run may have created it and failed, so its newest contents may be incomplete.
-		return fmt.Errorf("%s was deleted at revision %d and created again; to restore what it contained before that, or to continue such a restore, "+
-			"add --revision=%d; for its newest contents, add --revision=%d", t.label, began.revision, began.revision-1, newest)
+		return fmt.Errorf("%s was deleted %s and created again; to restore what it contained before that, or to continue such a restore, "+
+			"add --revision=%d; for its newest contents, add --revision=%d", t.label, began.when(), began.revision-1, newest)
 	case began.exists && !u.live:
-		u.noteDeletion(t, began.revision)
+		u.noteDeletion(t, &began)
 		return u.Live(ctx, within, newest, add)
 	case began.revision == 0 && compacted > 1:
 		return fmt.Errorf("%w; a deletion before revision %d is compacted, and %s", u.notDeleted(t), compacted, u.olderAdvice("the objects"))
@@ -247,9 +256,7 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	if c := u.byKey[t.From]; c != nil && u.peek(&c.Version).err != nil {
 		u.notef("%s cannot be read, so it is unknown when its deletion began; objects that were deleted with it may be listed as deleted before it", t.label)
 	}
-	if began.inGap {
-		u.notef("the deletion of %s began in a gap of the history, after revision %d; objects created or changed since then may be missing or outdated", t.label, revision)
-	}
+	u.noteGap(t, began)
 	if began.outlivesGap {
 		if err := u.collectSurvivors(ctx, within, revision); err != nil {
 			return err
@@ -305,9 +312,16 @@ func (u *undeleter) collectSurvivors(ctx context.Context, within past.Selection,
 
 // noteDeletion points to the contents of a namespace or definition before a deletion that
 // undelete does not reverse.
-func (u *undeleter) noteDeletion(t target, revision int64) {
-	if _, compacted := u.Revisions(); revision > max(compacted, 1) {
-		u.notef("%s was deleted at revision %d and created again; to restore what it contained before that, add --revision=%d", t.label, revision, revision-1)
+func (u *undeleter) noteDeletion(t target, d *deletion) {
+	if _, compacted := u.Revisions(); d != nil && d.revision > max(compacted, 1) {
+		u.notef("%s was deleted %s and created again; to restore what it contained before that, add --revision=%d", t.label, d.when(), d.revision-1)
+	}
+}
+
+// noteGap warns if the last known contents of a namespace or definition are older than its deletion.
+func (u *undeleter) noteGap(t target, began deletion) {
+	if began.inGap {
+		u.notef("the deletion of %s began in a gap of the history, after revision %d; objects created or changed since then may be missing or outdated", t.label, began.revision-1)
 	}
 }
 
@@ -331,6 +345,7 @@ func (u *undeleter) collectEarlier(ctx context.Context, t target, within past.Se
 func (u *undeleter) collectEarlierAt(ctx context.Context, t target, within past.Selection, revision int64) {
 	began, _, err := u.deletionBegan(ctx, t, revision)
 	if err == nil && began.revision == revision+1 {
+		u.noteGap(t, began)
 		u.collectEarlier(ctx, t, within, revision, began)
 	} else if u.Include(deletedEarlier) {
 		u.notef("objects that were deleted before revision %d are not included, because no deletion of %s is known to begin right after it; "+
@@ -349,15 +364,16 @@ func (u *undeleter) deletionBegan(ctx context.Context, t target, until int64) (b
 		if !v.Deleted {
 			stored, created = true, v.Created
 		}
+		previous := began
 		switch {
 		case !v.Deleted && !u.deleting(v):
 			began.exists = true
 		case began.revision != 0 && !began.exists:
 			began.outlivesGap = began.outlivesGap || began.inGap && !v.Deleted && v.Unseen == began.revision-1
 		case v.Unseen != 0: // it began there or later; the objects in between are unknown
-			began = deletion{revision: v.Unseen + 1, created: created, previous: began.revision, inGap: true, outlivesGap: !v.Deleted}
+			began = deletion{revision: v.Unseen + 1, created: created, previous: &previous, inGap: true, outlivesGap: !v.Deleted}
 		default:
-			began = deletion{revision: v.Revision, time: v.Time, created: created, previous: began.revision}
+			began = deletion{revision: v.Revision, time: v.Time, created: created, previous: &previous}
 		}
 		return nil
 	})
