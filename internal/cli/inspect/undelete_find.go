@@ -201,14 +201,6 @@ type deletion struct {
 	outlivesGap bool // it was still in progress at the end of that gap
 }
 
-// when says where a deletion began, as exactly as that is known.
-func (d deletion) when() string {
-	if d.inGap {
-		return fmt.Sprintf("in a gap of the history, after revision %d,", d.revision-1)
-	}
-	return fmt.Sprintf("at revision %d", d.revision)
-}
-
 // collectWithContents finds a namespace or a definition with everything in it.
 func (u *undeleter) collectWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
 	chosen, found := revision != 0, false
@@ -315,13 +307,6 @@ func (u *undeleter) collectSurvivors(ctx context.Context, within past.Selection,
 func (u *undeleter) noteDeletion(t target, d *deletion) {
 	if _, compacted := u.Revisions(); d != nil && d.revision > max(compacted, 1) {
 		u.notef("%s was deleted %s and created again; to restore what it contained before that, add --revision=%d", t.label, d.when(), d.revision-1)
-	}
-}
-
-// noteGap warns if the last known contents of a namespace or definition are older than its deletion.
-func (u *undeleter) noteGap(t target, began deletion) {
-	if began.inGap {
-		u.notef("the deletion of %s began in a gap of the history, after revision %d; objects created or changed since then may be missing or outdated", t.label, began.revision-1)
 	}
 }
 
