@@ -35,6 +35,19 @@ func wantLeader(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 }
 
+// TestLedStreamsKnowCaller: kube-apiserver requires a leader when it lists for a watch.
+func TestLedStreamsKnowCaller(t *testing.T) {
+	must := succeeds(t)
+	m, _ := startLed(t)
+	caller, _ := roleRevoked("r").prepare(t, m, m, "root")
+	keys, err := m.kv.RangeStream(wantLeader(caller), &pb.RangeRequest{Key: []byte("a")})
+	must(nil, err)
+	must(nil, readAll(keys))
+	versions, err := versionsOfA(wantLeader(caller), m)
+	must(nil, err)
+	must(nil, readAll(versions))
+}
+
 // TestUnaryNeedsLeader: without a leader, requests that require one are refused at
 // once, and others are answered.
 func TestUnaryNeedsLeader(t *testing.T) {

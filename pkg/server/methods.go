@@ -78,16 +78,15 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	r := s.rpcs.method(info.FullMethod)
 	r.started.Add(1)
 	err := s.reject(stream.Context(), r.row, nil)
-	var checked *checkedStream
-	if r.row.perms.needs != nil {
-		checked = &checkedStream{ServerStream: stream, server: s, row: r.row}
-		stream = checked
-	}
 	if err == nil {
-		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error { return handler(srv, countingStream{led, r}) })
-	}
-	if checked != nil {
-		err = checked.explain(err)
+		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error {
+			if r.row.perms.needs == nil {
+				return handler(srv, countingStream{led, r})
+			}
+			// It must wrap led, whose context is fixed before a request names the caller.
+			checked := &checkedStream{ServerStream: led, server: s, row: r.row}
+			return checked.explain(handler(srv, countingStream{checked, r}))
+		})
 	}
 	r.done(err, time.Since(start))
 	return err
