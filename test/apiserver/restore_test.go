@@ -31,7 +31,7 @@ import (
 // result may differ from the original only in the fields that docs/undelete.md lists.
 func TestUndeleteApply(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, harness.Keelson, "--event-ttl=1h")
+	c := startCluster(t, harness.Keelson, "--event-ttl=1h", "--feature-gates=HPAScaleToZero=true") // off by default before 1.37
 	controllers := c.startControllers(t)
 	c.populate(t)
 	before := c.settled(t)
