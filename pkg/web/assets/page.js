@@ -39,6 +39,10 @@ function prepare() {
   if (copy) {
     copy.hidden = false;
     copy.addEventListener("click", copyCommand);
+    // Browsers break lines after hyphens, which makes "--from" read as "-- from".
+    const command = document.getElementById("command");
+    const span = (textContent) => Object.assign(document.createElement("span"), { textContent });
+    command.replaceChildren(...command.textContent.split(/( )/).map((part) => (part.trim() ? span(part) : part)));
   }
   const filter = main().querySelector("select");
   if (filter) {
