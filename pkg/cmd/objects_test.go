@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -438,6 +439,28 @@ func TestCheckObjects(t *testing.T) {
 		t.Errorf("--data-dir: exit code %d, %s", code, stdout)
 	}
 	says(t, exitUsage, "--from works only with --objects", "check", "--from="+s.dir)
+}
+
+func TestCheckObjectsListsAllFindings(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for i := range 22 {
+		s.put(fmt.Sprintf("/registry/pods/shop/p%02d", i), "k8s\x00\xff")
+	}
+	line := "check --objects --from=" + s.endpoint
+	prints(t, exitFailed, line, "object: 2 more like these\nnote: to list all findings, add -w json\n")
+	var r struct {
+		Findings, Omitted []struct{ Kind, Where, Problem, Advice string }
+		More              map[string]int
+	}
+	must(t, json.Unmarshal([]byte(prints(t, exitFailed, line+" -w json")), &r))
+	if len(r.Findings) != 20 || r.More["object"] != 2 || len(r.Omitted) != 2 {
+		t.Fatalf("%d findings, more %v, %d omitted; want 20, 2 and 2", len(r.Findings), r.More, len(r.Omitted))
+	}
+	want := r.Findings[0]
+	if want.Where = "/registry/pods/shop/p21"; r.Omitted[1] != want {
+		t.Errorf("the last finding is %v, want %v", r.Omitted[1], want)
+	}
 }
 
 // TestNewerKubernetes: fields that only a newer Kubernetes knows are shown, but left out

@@ -10,6 +10,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/check"
 )
 
+// CheckReport is the result of keelson check.
+type CheckReport struct {
+	*check.Report
+	// Omitted has the findings that More counts. Only --objects keeps them, since each needs its own repair.
+	Omitted []check.Finding `json:"omitted,omitempty"`
+}
+
 // ObjectCheck is the part of keelson check that --objects selects.
 type ObjectCheck struct{ flags *objectFlags }
 
@@ -21,7 +28,7 @@ func (c ObjectCheck) HasSource() bool { return len(c.flags.from) > 0 }
 
 // Run checks the data that the server's flags select, or else the source that get would
 // read, and passes the result to report.
-func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFlags, report func(cli.Location, *check.Report) error) error {
+func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFlags, report func(cli.Location, CheckReport) error) error {
 	return readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		all, err := c.open(ctx, cmd, environ, data)
 		if err != nil {

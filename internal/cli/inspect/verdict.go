@@ -47,7 +47,8 @@ const assumedMinor = 36
 // finding, or unchecked.
 type objectChecker struct {
 	*check.Checker
-	all *objectReader
+	all     *objectReader
+	omitted []check.Finding
 
 	definitions map[string][]string // the apiVersions of each custom resource, by its prefix
 	minor       int                 // the newest kubelet's release; kube-apiserver is not older
@@ -70,7 +71,7 @@ func countKey(counts map[string]*keyCount, text, key string) {
 
 // checkObjects reads all objects at a place, and finds those that kube-apiserver cannot read: a
 // single one makes every list of its resource fail.
-func checkObjects(ctx context.Context, all *objectReader) (*check.Report, error) {
+func checkObjects(ctx context.Context, all *objectReader) (CheckReport, error) {
 	c := &objectChecker{
 		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string),
 		unchecked: make(map[string]*keyCount), unusual: make(map[string]*keyCount),
@@ -97,7 +98,7 @@ func checkObjects(ctx context.Context, all *objectReader) (*check.Report, error)
 	if c.Keys == 0 {
 		c.Note("there are no objects under %s; set --etcd-prefix to the value that kube-apiserver uses", escape(all.prefix))
 	}
-	return &c.Report, err
+	return CheckReport{Report: &c.Report, Omitted: c.omitted}, err
 }
 
 func (c *objectChecker) add(e *entry) {
@@ -183,7 +184,11 @@ func (c *objectChecker) untyped(e *entry) bool {
 }
 
 func (c *objectChecker) found(kind check.Kind, e *entry, format string, args ...any) {
-	c.Found(kind, escape(e.key), "%s", escape(fmt.Sprintf(format, args...)))
+	f := check.Finding{Kind: kind, Where: escape(e.key), Problem: escape(fmt.Sprintf(format, args...)), Advice: objectAdvice[kind]}
+	c.Found(kind, f.Where, "%s", f.Problem)
+	if c.More[kind] > 0 {
+		c.omitted = append(c.omitted, f)
+	}
 }
 
 // listedWith returns the resource whose lists include a key of an unusual shape.

@@ -62,7 +62,7 @@ func newCheck(environ []string) *cobra.Command {
 		if !ok {
 			return config.Usagef("--write-out %s: use simple or json", format)
 		}
-		report := func(at cli.Location, r *check.Report) error {
+		report := func(at cli.Location, r inspect.CheckReport) error {
 			if err := write(cmd.OutOrStdout(), at, r); err != nil {
 				return err
 			}
@@ -89,7 +89,7 @@ func newCheck(environ []string) *cobra.Command {
 			}
 			return err
 		}
-		return report(at, r)
+		return report(at, inspect.CheckReport{Report: r})
 	}
 	return cmd
 }
@@ -139,27 +139,30 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	}
 }
 
-var checkFormats = map[string]func(io.Writer, cli.Location, *check.Report) error{
+var checkFormats = map[string]func(io.Writer, cli.Location, inspect.CheckReport) error{
 	"simple": printCheck,
-	"json": func(w io.Writer, _ cli.Location, r *check.Report) error {
+	"json": func(w io.Writer, _ cli.Location, r inspect.CheckReport) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(r)
 	},
 }
 
-func printCheck(w io.Writer, at cli.Location, r *check.Report) error {
-	if err := printFindings(w, r); err != nil {
+func printCheck(w io.Writer, at cli.Location, r inspect.CheckReport) error {
+	if err := printFindings(w, r.Report); err != nil {
 		return err
 	}
 	var out []byte
+	if len(r.Omitted) > 0 {
+		out = append(out, "note: to list all findings, add -w json\n"...)
+	}
 	for _, note := range r.Notes {
 		out = fmt.Appendf(out, "note: %s\n", note)
 	}
 	for _, warning := range r.Warnings {
 		out = fmt.Appendf(out, "warning: %s\n", warning)
 	}
-	out = append(out, summary(at, r)...)
+	out = append(out, summary(at, r.Report)...)
 	_, err := w.Write(out)
 	return err
 }
