@@ -156,6 +156,9 @@ func mayAdopt(r object.Resource) bool {
 	return r.Group == "apps" || r.Group == "batch" || r.Kind == "ReplicationController" || r.Kind == ""
 }
 
+// awaited has the API versions of the kinds that others must wait for, even if they are unreadable.
+var awaited = map[string]string{"Secret": "v1", "PersistentVolumeClaim": "v1", "NetworkPolicy": "networking.k8s.io/v1"}
+
 // objectsToRestore also returns the unreadable objects that are not among them.
 func (u *undeleter) objectsToRestore() (objects, unreadable []*restore.Object) {
 	u.Retained = func(string) bool { return true } // the API server is asked later
@@ -164,9 +167,9 @@ func (u *undeleter) objectsToRestore() (objects, unreadable []*restore.Object) {
 		o := &restore.Object{Title: fullTitle(e), Manifest: made.Fields, UID: c.uid, Doomed: c.doomed, LinkedUID: c.linkedUID, Stored: e.object.Fields}
 		o.VolumeAdvice = c.volumeAdvice
 		switch {
-		case e.err != nil && (e.resource.Kind == "Secret" || e.resource.Kind == "PersistentVolumeClaim"): // others must wait for these
+		case e.err != nil && awaited[e.resource.Kind] != "":
 			o.Err, o.Manifest = e.err, map[string]any{
-				"apiVersion": "v1", "kind": e.resource.Kind, "metadata": map[string]any{"namespace": e.namespace, "name": e.name},
+				"apiVersion": awaited[e.resource.Kind], "kind": e.resource.Kind, "metadata": map[string]any{"namespace": e.namespace, "name": e.name},
 			}
 		case e.err != nil:
 			o.Err, unreadable = e.err, append(unreadable, o)

@@ -77,6 +77,7 @@ type restorer struct {
 	defined    map[string]bool     // each apiVersion and kind that the run's existing definitions serve
 	staying    map[string]bool     // paths of namespaces and definitions that are not being deleted
 	missing    map[string]string   // by namespace, a claim or Secret that failed
+	policies   map[string]string   // by namespace, a NetworkPolicy that failed
 	replicas   map[string]string   // by the old UID of its owner, a ReplicaSet that failed
 	planned    []*Object           // what a dry run would have created so far
 	dropped    []string            // the fields that the last write lost, until they are reported
@@ -90,7 +91,7 @@ func Run(ctx context.Context, client *kube.Client, objects []*Object, dryRun boo
 	r := &restorer{
 		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool), missing: make(map[string]string),
-		replicas: make(map[string]string), staying: make(map[string]bool),
+		replicas: make(map[string]string), staying: make(map[string]bool), policies: make(map[string]string),
 	}
 	var sum Summary
 	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
@@ -136,13 +137,8 @@ func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
 	} else {
 		r.report(o.Title, "failed: "+err.Error())
 	}
-	if o.current == nil && (o.is("PersistentVolumeClaim") || o.is("Secret")) {
-		r.missing[o.namespace()] = o.Title
-	}
-	if o.current == nil && o.is("ReplicaSet") {
-		for _, owner := range nested.List(o.Stored, "metadata", "ownerReferences") {
-			r.replicas[nested.String(owner, "uid")] = o.Title
-		}
+	if o.current == nil {
+		r.noteMissing(o)
 	}
 	if ctx.Err() != nil || errors.Is(err, kube.ErrNoAnswer) || kube.Code(err) == http.StatusUnauthorized {
 		return err
@@ -220,13 +216,8 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if o.Err != nil {
 		return o.Err
 	}
-	if missing := r.missing[o.namespace()]; missing != "" && (o.custom() || o.is("StatefulSet")) {
-		return fmt.Errorf("not attempted, because its controller could replace the missing %s with a new one", missing)
-	}
-	// Once the owner exists, a second run leaves its ReplicaSets to a controller that never recreates them.
-	if missing := r.replicas[o.UID]; missing != "" && manifest.Held(object.Object{Fields: o.Stored}) {
-		return fmt.Errorf("not attempted, because its controller might not recreate the missing %s; "+
-			"to restore it regardless, omit --apply and pipe the output to kubectl create -f -", missing)
+	if err := r.holdBack(o); err != nil {
+		return err
 	}
 	if o.is("PersistentVolumeClaim") {
 		if err := r.chooseVolume(ctx, o); err != nil {

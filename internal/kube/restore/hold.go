@@ -1,0 +1,43 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// workloads lists the built-in kinds that run pods.
+var workloads = []string{"Pod", "ReplicationController", "ReplicaSet", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"}
+
+// noteMissing records an object that could not be created, if others must wait for it.
+func (r *restorer) noteMissing(o *Object) {
+	switch {
+	case o.is("PersistentVolumeClaim"), o.is("Secret"):
+		r.missing[o.namespace()] = o.Title
+	case o.is("NetworkPolicy"):
+		r.policies[o.namespace()] = o.Title
+	case o.is("ReplicaSet"):
+		for _, owner := range nested.List(o.Stored, "metadata", "ownerReferences") {
+			r.replicas[nested.String(owner, "uid")] = o.Title
+		}
+	}
+}
+
+// holdBack returns an error if o must wait for an object that could not be created.
+func (r *restorer) holdBack(o *Object) error {
+	const regardless = "to restore it regardless, omit --apply and pipe the output to kubectl create -f -"
+	if missing := r.missing[o.namespace()]; missing != "" && (o.custom() || o.is("StatefulSet")) {
+		return fmt.Errorf("not attempted, because its controller could replace the missing %s with a new one", missing)
+	}
+	if missing := r.policies[o.namespace()]; missing != "" && (o.custom() || slices.ContainsFunc(workloads, o.is)) {
+		return fmt.Errorf("not attempted, because pods could run without the missing %s; %s", missing, regardless)
+	}
+	// Once the owner exists, a second run leaves its ReplicaSets to a controller that never recreates them.
+	if missing := r.replicas[o.UID]; missing != "" && manifest.Held(object.Object{Fields: o.Stored}) {
+		return fmt.Errorf("not attempted, because its controller might not recreate the missing %s; %s", missing, regardless)
+	}
+	return nil
+}
