@@ -33,3 +33,35 @@ func TestWebOffersOnlyWorkingCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestWebCommandsForDamagedVersions(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const db, app, again, sealed = "/registry/secrets/shop/db", "/registry/configmaps/shop/app", "/registry/configmaps/shop/again", "/registry/secrets/shop/sealed"
+	s.object(db, "v1", "Secret", "", `,"data":{"a":"not base64!"}`) // 2
+	s.object(db, "v1", "ConfigMap", "", "")
+	s.put(db, `{"apiVersion":"v1","kind":"Secret","metadata":{"name":"other","namespace":"shop"}}`)
+	s.object(db, "v1", "Secret", "", "")
+	s.object(app, "v1", "ConfigMap", "", `,"data":{"a":"older"}`)
+	s.object(app, "v1", "ConfigMap", "", `,"data":{"a":"intact"}`) // 7
+	s.object(app, "v1", "ConfigMap", "", `,"data":7`)
+	s.put(app, "damaged")
+	s.remove(app)
+	s.deleted("configmaps/shop/again", "v1", "ConfigMap", "", "")
+	s.put(again, "damaged") // the intact version belongs to another object
+	s.remove(again)
+	s.object(sealed, "v1", "Secret", "", "")
+	s.put(sealed, "k8s:enc:aescbc:v1:key1:\x01\x02") // it may be intact, and newer
+	s.remove(sealed)
+
+	v := visit(t, s.endpoint)
+	for _, query := range []string{db + "&revision=2", db + "&revision=3", db + "&revision=4", again, sealed} {
+		v.matches("/object?key="+query, "!keelson undelete")
+	}
+	page := v.get("/object?key=" + app)
+	found := regexp.MustCompile(`keelson (undelete .* --revision=7 .*) --apply(?s:.*)The command restores revision 7`).FindStringSubmatch(page)
+	if found == nil {
+		t.Fatalf("the page does not offer revision 7:\n%s", page)
+	}
+	prints(t, exitOK, found[1], "a: intact")
+}

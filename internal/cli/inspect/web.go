@@ -264,7 +264,8 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 		if shown < 0 {
 			return fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
 		}
-		o = &web.Object{More: omitted, Command: s.undeleteCommand(all, versions, shown)}
+		restored := all.versionToRestore(versions, shown)
+		o = &web.Object{More: omitted, Command: s.undeleteCommand(all, versions, restored)}
 		for i, e := range versions {
 			c := all.webChange(e)
 			if i == shown {
@@ -290,6 +291,9 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 		}
 		if against == 0 {
 			o.Text, err = all.webText(versions[text])
+			if restored != shown && o.Command != "" {
+				o.Text = fmt.Sprintf("# This value is damaged. The command restores revision %d, the last intact version.\n%s", versions[restored].Revision, o.Text)
+			}
 			return err
 		}
 		other := versionAt(versions, against)
@@ -402,7 +406,7 @@ func (o *objectReader) restorable(versions []*entry, replace bool) bool {
 		return decoded
 	}
 	then := decode(versions[0])
-	if then.Fields == nil {
+	if then.Fields == nil || o.damaged(versions[0]) {
 		return false
 	}
 	if _, left := new(manifest.Maker).Make(then); left != "" {
