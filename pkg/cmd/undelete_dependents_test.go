@@ -84,3 +84,31 @@ func TestUndeleteVolumeOfBackup(t *testing.T) {
 	s.stop()
 	prints(t, exitOK, "undelete pvc/c -n shop --from="+s.dir, "may have changed since", "use --apply")
 }
+
+func TestUnreadableObjectsGetFittingAdvice(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("namespaces/lab", "v1", "Namespace", `"uid":"lab",`, "")
+	s.deleted("persistentvolumes/disk", "v1", "PersistentVolume", `"uid":"disk",`, "")
+	s.deleted("deployments/shop/web", "apps/v1", "Deployment", `"uid":"web",`, "")
+	s.deleted("test.io/fleets/navy", "test.io/v1", "Fleet", `"uid":"navy",`, "")
+	const warning, role = "1 unreadable objects, such as role.rbac.authorization.k8s.io/bad -n shop", "/registry/roles/shop/bad"
+	s.put(role, "damaged")
+	s.remove(role)
+	lacks := func(unwanted string, code int, args string, texts ...string) {
+		t.Helper()
+		if out := prints(t, code, "undelete "+args+" --from="+s.endpoint, texts...); strings.Contains(out, unwanted) {
+			t.Errorf("undelete %s prints %q:\n%s", args, unwanted, out)
+		}
+	}
+	for _, args := range []string{"ns/lab", "ns/lab --no-contents", "pv/disk"} {
+		lacks("unreadable", exitOK, args)
+	}
+	lacks("crypt", exitOK, "deploy/web -n shop", warning)
+	lacks("crypt", exitOK, "/registry/test.io/fleets/navy", warning) // an operator may create objects anywhere
+	lacks("crypt", exitFailed, "role/bad -n shop", "try an earlier --revision")
+
+	s.put(role, "k8s:enc:aescbc:v1:key:0123456789abcdef0123456789abcdef")
+	s.remove(role)
+	s.undeletes("deploy/web -n shop", "web", exitOK, warning, "--encryption-provider-config")
+}

@@ -155,6 +155,7 @@ type undeleter struct {
 
 	skipped    map[string]map[string][]string // names, by reason and kind
 	unreadable []string
+	keyAdvice  string   // the decryptAdvice for any of them
 	refused    []string // named objects that are left out
 	notes      []string
 	replaces   []object.Resource // of the objects that this run may create, and for which a note advises a different restore
@@ -190,6 +191,7 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		return object.Object{}
 	case e.err != nil:
 		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", fullTitle(e), e.err))
+		u.keyAdvice = cmp.Or(u.keyAdvice, decryptAdvice(e.err))
 		return object.Object{}
 	case !u.labels.matches(e.object):
 		if slices.ContainsFunc(u.deletedBy(c), func(uid string) bool { return u.owners[uid] != nil }) {
@@ -543,7 +545,13 @@ func (u *undeleter) warn(cmd *cobra.Command) {
 	}
 }
 
-const decryptAdvice = "keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
+// decryptAdvice returns a clause to append to a message if a key may fix err.
+func decryptAdvice(err error) string {
+	if !errors.Is(err, object.ErrEncrypted) || errors.Is(err, object.ErrDamagedCiphertext) {
+		return ""
+	}
+	return "; keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
+}
 
 // incomplete returns an error for the objects that were requested, but have no manifest.
 func (u *undeleter) incomplete() (err error) {
@@ -553,6 +561,6 @@ func (u *undeleter) incomplete() (err error) {
 	if len(u.unreadable) == 0 {
 		return err
 	}
-	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them); "+
-		"%s:\n%s", len(u.unreadable), decryptAdvice, strings.Join(u.unreadable, "\n")))
+	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
+		"%s:\n%s", len(u.unreadable), u.keyAdvice, strings.Join(u.unreadable, "\n")))
 }

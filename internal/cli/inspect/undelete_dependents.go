@@ -143,7 +143,8 @@ func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([
 
 // collectUnreadable handles objects whose owners are unknown, such as encrypted Secrets. If a
 // custom resource may have owned one, it is added, so that it fails and holds the resource back.
-// Built-in kinds rarely own one and never replace it, so they only get a warning.
+// Built-in kinds rarely own one and never replace it, so they only get a warning, and only about
+// objects in their own namespace or, if they have none, about cluster-scoped ones.
 func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidate]int64, roots map[string]*candidate, since map[string]int64) {
 	type scope struct {
 		namespace string
@@ -155,6 +156,7 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
 	}
 	var names []string
+	var advice string
 	for _, c := range others {
 		if c.uid != "" {
 			continue
@@ -162,16 +164,16 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 		e := u.peek(&c.Version)
 		follows := func(s scope) bool { return e.err != nil && first[s] != 0 && deleted[c] >= first[s] }
 		custom := follows(scope{"", true}) || follows(scope{e.namespace, true})
-		if custom || follows(scope{"", false}) || follows(scope{e.namespace, false}) {
-			names = append(names, fullTitle(e))
+		if custom || follows(scope{e.namespace, false}) {
+			names, advice = append(names, fullTitle(e)), cmp.Or(advice, decryptAdvice(e.err))
 		}
 		if custom && slices.Contains(workloadData, c.resource.Kind) {
 			u.byKey[e.key], u.candidates = c, append(u.candidates, c)
 		}
 	}
 	if len(names) > 0 {
-		u.notef("%d unreadable objects, such as %s, may belong to the restored objects; %s; "+
-			"to restore an object without its dependents, use --revision", len(names), names[0], decryptAdvice)
+		u.notef("%d unreadable objects, such as %s, may belong to the restored objects%s; "+
+			"to restore an object without its dependents, use --revision", len(names), names[0], advice)
 	}
 }
 
