@@ -198,7 +198,7 @@ func (r *Report) judgeState(n *Node) {
 	}
 	if n.State == Up && !n.Complete {
 		r.add("older", n, name+" is an older keelson or another program, and does not report everything.",
-			"Upgrade it to this release of keelson: see docs/upgrading.md.").Unknown = true
+			"If it is etcd or kine, no action is needed. If it is keelson, upgrade it to this release: see docs/upgrading.md.").Unknown = true
 	}
 }
 

@@ -36,7 +36,7 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-2 * day)) }, OK, "All is well"},
 		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},
 		{func(a, _ *Node) { a.Serving = false }, Unhealthy, "cannot lose another node"},
-		{func(a, _ *Node) { a.Complete = false }, Unknown, "Upgrade it"},
+		{func(a, _ *Node) { a.Complete = false }, Unknown, "If it is etcd or kine, no action is needed. If it is keelson, upgrade it"},
 		{func(a, _ *Node) { *a = Node{ID: "a", Role: Voter, State: Unknown} }, Unknown, "Failures: unknown"},
 		{func(a, _ *Node) { a.Role = "" }, Unhealthy, "not in its own member list"},
 		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
