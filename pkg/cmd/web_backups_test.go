@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,4 +50,16 @@ func TestWebAfterCompaction(t *testing.T) {
 	testaid.Eventually(t, "the page marks the compacted deletion", func() bool { return strings.Contains(v.get("/"), "deleted · compacted") })
 	v.matches("/", "namespace/shop.*\ncreated · compacted", "configmap/kept.*\ncreated\n", "!list its contents")
 	v.matches("/objects?q=shop", "deleted · compacted")
+}
+
+func TestWebNamesBackupsLeftOut(t *testing.T) {
+	t.Parallel()
+	s, dir := newKubeStore(t), t.TempDir()
+	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", "", "")
+	s.save(dir, 2, 6)
+	must(t, os.WriteFile(filepath.Join(dir, "cut.db"), []byte("not a backup"), 0o600))
+	v := visit(t, dir)
+	for _, path := range []string{"/", "/object?key=/registry/configmaps/shop/app"} {
+		v.matches(path, `sources left out: 1, such as \S*/cut\.db; `)
+	}
 }

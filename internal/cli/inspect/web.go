@@ -226,7 +226,11 @@ func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int6
 		})
 		if err == nil {
 			s.stale.Store(all.stale)
-			s.notice.Store(new(strings.Join(all.notices, "; ")))
+			notices := slices.Clone(all.notices)
+			if n := len(all.leftOut); n > 0 {
+				notices = append(notices, fmt.Sprintf("sources left out: %d, such as %s; the output of keelson web says why", n, all.leftOut[0]))
+			}
+			s.notice.Store(new(strings.Join(notices, "; ")))
 		}
 		return err
 	})
