@@ -34,13 +34,16 @@ func TestUndeleteTerminatingNamespace(t *testing.T) {
 	}
 }
 
-func TestApplyWithEverythingCompacted(t *testing.T) {
+func TestUndeleteWithEverythingCompacted(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
 	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
 	_, err := s.Compact(t.Context(), 3)
 	must(t, err)
-	prints(t, exitFailed, "undelete all"+applyFlagsFor(t, s), "nothing was restored")
+	prints(t, exitFailed, "undelete all"+applyFlagsFor(t, s), "nothing to restore")
+	s.undeletes("cm -n shop", "", exitFailed, "nothing to restore", "a backup may have them")
+	s.deleted("configmaps/shop/later", "v1", "ConfigMap", "", "")
+	s.undeletes("cm -n shop", "later", exitOK, "1 more objects were deleted")
 }
 
 func TestReplaceAdviceFitsKind(t *testing.T) {

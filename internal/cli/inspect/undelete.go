@@ -72,6 +72,8 @@ var includeNames = map[string]string{
 	manifest.Controlled: "controlled", interruptedRun: "controlled", manifest.Momentary: "short-lived",
 }
 
+var errAllCompacted = errors.New("nothing to restore, because the deleted objects are compacted")
+
 const includeChoices = "earlier, finished, history, controlled, short-lived or all"
 
 func newUndelete(environ []string) *cobra.Command {
@@ -373,6 +375,9 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 			return errors.Join(errors.New("some objects are still being deleted; run the command again when they are gone"), u.incomplete())
 		}
 		return errors.Join(errors.New("the deleted objects exist again; for a past version use --revision or --at (keelson log lists them)"), u.incomplete())
+	}
+	if sum.objects == 0 && u.lost > 0 {
+		return errors.Join(errAllCompacted, u.incomplete())
 	}
 	return u.incomplete()
 }

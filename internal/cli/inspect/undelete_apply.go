@@ -119,7 +119,7 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	case sum.Failed > 0:
 		err = fmt.Errorf("%d of %d objects failed; fix the causes and run the command again", sum.Failed, total)
 	case total == 0 && u.lost > 0:
-		err = errors.New("nothing was restored, because the deleted objects are compacted")
+		err = errAllCompacted
 	}
 	return errors.Join(err, u.incomplete())
 }
