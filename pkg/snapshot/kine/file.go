@@ -141,9 +141,18 @@ func openFile(ctx context.Context, path string, opt Options) (src *Source, err e
 		return nil, fmt.Errorf("%w: the database is damaged: %s", snapshot.ErrInvalid, strings.Join(strings.Fields(found), " "))
 	}
 	if err := s.load(ctx); err != nil {
+		if before.journals[0] == (stamp{}) && (errors.Is(err, errNeverRun) || s.hasNoTables(ctx)) {
+			err = fmt.Errorf("%w: the database is empty, and was probably copied without its write-ahead log, %s: "+
+				"stop kine and copy both files; if the original has no such file, kine has never run on it", snapshot.ErrInvalid, filepath.Base(target)+walSuffix)
+		}
 		return nil, err
 	}
 	return s, s.check()
+}
+
+func (s *Source) hasNoTables(ctx context.Context) bool {
+	var n int
+	return s.tx.QueryRowContext(ctx, "SELECT COUNT(*) FROM sqlite_master").Scan(&n) == nil && n == 0
 }
 
 // resolve returns the absolute path without links: SQLite keeps its journals beside the target.

@@ -75,6 +75,8 @@ const takenOverName = "name_taken_over_by_keelson"
 
 var errTakenOver = fmt.Errorf("%w: keelson has taken over from kine here, so kine's data is stale: name keelson's data or its running server instead", snapshot.ErrInvalid)
 
+var errNeverRun = fmt.Errorf("%w: kine has never run on its table kine: the row compact_rev_key is missing", snapshot.ErrInvalid)
+
 // sql returns a statement with the table's name for the column name.
 func (s *Source) sql(statement string) string {
 	if s.takenOver {
@@ -132,7 +134,7 @@ func (s *Source) load(ctx context.Context) error {
 	case !kine && s.state.Records > 0: // a kine that finds several such rows at its start may delete them all
 		return fmt.Errorf("%w: the table kine lacks the row compact_rev_key: restart kine once, so that it adds the row", snapshot.ErrInvalid)
 	case !kine:
-		return fmt.Errorf("%w: kine has never run on its table kine: the row compact_rev_key is missing", snapshot.ErrInvalid)
+		return errNeverRun
 	}
 	s.state.Records += int64(len(s.newest))
 	for _, id := range slices.Compact(slices.Sorted(maps.Values(leases))) {

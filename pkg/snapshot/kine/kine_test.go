@@ -360,6 +360,33 @@ func TestRefuses(t *testing.T) {
 	}
 }
 
+// TestCopyWithoutWAL: until the first checkpoint, the rows, or even the table, are only in the log.
+func TestCopyWithoutWAL(t *testing.T) {
+	for name, statements := range map[string][]string{
+		"no table": {createTable, compactRow},
+		"no rows":  {createTable, "PRAGMA wal_checkpoint(TRUNCATE)", compactRow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			original, copied := filepath.Join(t.TempDir(), "state.db"), filepath.Join(t.TempDir(), "copy.db")
+			run(t, openWriter(t, original), statements...)
+			copyFile := func(suffix string) {
+				data, err := os.ReadFile(original + suffix)
+				check(t, err)
+				check(t, os.WriteFile(copied+suffix, data, 0o600))
+			}
+			copyFile("")
+			_, err := OpenFile(t.Context(), copied, snapshot.Aside{})
+			if !errors.Is(err, snapshot.ErrInvalid) || !strings.Contains(err.Error(), "probably copied without its write-ahead log, copy.db-wal") {
+				t.Errorf("got %v, want ErrInvalid that names the log", err)
+			}
+			copyFile("-wal")
+			src, err := OpenFile(t.Context(), copied, snapshot.Aside{})
+			check(t, err)
+			check(t, src.Close())
+		})
+	}
+}
+
 // TestURLs: errors about a URL do not repeat it.
 func TestURLs(t *testing.T) {
 	for _, raw := range []string{
