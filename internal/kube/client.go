@@ -64,6 +64,7 @@ type Options struct {
 // Client talks to one API server. It is used by one goroutine.
 type Client struct {
 	Server, Context string
+	Namespace       string // of the context
 
 	// Dropped has the fields of the last request that the API server did not know and ignored.
 	Dropped []string
@@ -85,10 +86,11 @@ func Open(o Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{Context: cmp.Or(o.Context, config.Current), options: o}
-	server, login, err := config.resolve(c.Context)
+	context, server, login, err := config.resolve(c.Context)
 	if err != nil {
 		return nil, err
 	}
+	c.Namespace = cmp.Or(context.Context.Namespace, "default")
 	c.cluster, c.login, c.Server = server.Cluster, login, strings.TrimSuffix(server.Cluster.Server, "/")
 	u, err := url.Parse(c.Server)
 	if err != nil || u.Host == "" || u.User != nil || u.Scheme != "https" && u.Scheme != "http" {

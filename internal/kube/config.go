@@ -26,7 +26,7 @@ type entry struct {
 	Name    string
 	Cluster cluster
 	User    user
-	Context struct{ Cluster, User string }
+	Context struct{ Cluster, User, Namespace string }
 
 	file string // relative paths start at its directory
 }
@@ -105,24 +105,23 @@ func load(o Options) (*kubeconfig, error) {
 	return &merged, nil
 }
 
-// resolve returns the cluster and the user of a context.
-func (k *kubeconfig) resolve(name string) (server, login entry, err error) {
+// resolve returns a context, its cluster and its user.
+func (k *kubeconfig) resolve(name string) (context, server, login entry, err error) {
 	if name == "" {
-		return server, login, errors.New("the kubeconfig has no current context; use --context")
+		return context, server, login, errors.New("the kubeconfig has no current context; use --context")
 	}
-	context, err := find(k.Contexts, "context", name)
-	if err != nil {
-		return server, login, err
+	if context, err = find(k.Contexts, "context", name); err != nil {
+		return context, server, login, err
 	}
 	if server, err = find(k.Clusters, "cluster", context.Context.Cluster); err != nil {
-		return server, login, err
+		return context, server, login, err
 	}
 	if context.Context.User != "" {
 		if login, err = find(k.Users, "user", context.Context.User); err != nil {
-			return server, login, err
+			return context, server, login, err
 		}
 	}
-	return server, login, cmp.Or(server.refuse("cluster", server.Cluster.Other), login.refuse("user", login.User.Other))
+	return context, server, login, cmp.Or(server.refuse("cluster", server.Cluster.Other), login.refuse("user", login.User.Other))
 }
 
 func find(entries []entry, what, name string) (entry, error) {

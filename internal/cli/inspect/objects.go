@@ -369,6 +369,8 @@ type target struct {
 	past.Range
 	match func(key []byte) bool // selects keys in the range; nil: all
 	label string                // what an error names if nothing is found; empty: no error
+
+	namespaced bool // it depends on --namespace
 }
 
 func (t target) matches(key []byte) bool { return t.Has(key) && (t.match == nil || t.match(key)) }
@@ -403,6 +405,11 @@ func (t targets) without(keys map[string]bool) targets {
 func (t target) single() bool { return t.label != "" && t.match == nil }
 
 func (t targets) single() bool { return len(t) == 1 && t[0].single() }
+
+// namespaced reports whether any target depends on --namespace.
+func (t targets) namespaced() bool {
+	return slices.ContainsFunc(t, func(one target) bool { return one.namespaced })
+}
 
 // allKinds is the argument for all kinds.
 const allKinds = "all"
@@ -472,7 +479,7 @@ func (o *objectReader) kindTargets(ctx context.Context, kinds, name string) (fou
 // allTarget returns the target for all objects of the namespace, or with
 // --all-namespaces for all objects.
 func (o *objectReader) allTarget() target {
-	t := target{Range: past.Prefix(o.prefix)}
+	t := target{Range: past.Prefix(o.prefix), namespaced: !o.flags.allNamespaces}
 	if !o.flags.allNamespaces {
 		t.match = func(key []byte) bool {
 			_, namespace, _, ok := object.ParseKey(strings.TrimPrefix(string(key), o.prefix))
@@ -491,7 +498,7 @@ func (o *objectReader) resourceTarget(r object.Resource, name string) target {
 	case name == "" && (o.flags.allNamespaces || !r.Namespaced):
 		return target{Range: past.Prefix(within)}
 	case name == "":
-		return target{Range: past.Prefix(within + o.flags.namespace + "/")}
+		return target{Range: past.Prefix(within + o.flags.namespace + "/"), namespaced: true}
 	case !r.Namespaced:
 		return target{Range: past.Key(within + name), label: fmt.Sprintf("%s %q", called, name)}
 	case o.flags.allNamespaces:
@@ -501,7 +508,7 @@ func (o *objectReader) resourceTarget(r object.Resource, name string) target {
 		}
 	}
 	return target{
-		Range: past.Key(within + o.flags.namespace + "/" + name),
+		Range: past.Key(within + o.flags.namespace + "/" + name), namespaced: true,
 		label: fmt.Sprintf("%s %q in the namespace %s", called, name, o.flags.namespace),
 	}
 }

@@ -126,7 +126,11 @@ func newUndelete(environ []string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := u.collect(ctx, args, revision); err != nil || client != nil {
+			what, err := u.find(ctx, args)
+			if err = cmp.Or(err, checkContextNamespace(cmd, client, what)); err != nil {
+				return err
+			}
+			if err := u.collect(ctx, args, what, revision); err != nil || client != nil {
 				return err
 			}
 			return u.print(ctx, cmd)

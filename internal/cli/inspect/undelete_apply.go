@@ -57,6 +57,16 @@ func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*kube.Client, e
 	return client, nil
 }
 
+// checkContextNamespace refuses to guess a namespace. kubectl would use that of the context, but
+// the same command without --apply reads no kubeconfig, and shows the objects of default.
+func checkContextNamespace(cmd *cobra.Command, client *kube.Client, what targets) error {
+	if client == nil || client.Namespace == "default" || !what.namespaced() || cmd.Flags().Changed("namespace") {
+		return nil
+	}
+	return config.Usagef("the context %s sets the namespace %s, but keelson does not use that setting; add -n %[2]s or -n default",
+		client.Context, client.Namespace)
+}
+
 // apply creates the candidates through the API server, and reports each on stdout.
 func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) error {
 	defer client.Close()

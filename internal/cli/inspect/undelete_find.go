@@ -58,13 +58,9 @@ type candidate struct {
 	final *past.Version // see readFinalVersions
 }
 
-// collect finds the versions that the arguments select, in the order in which they apply.
-func (u *undeleter) collect(ctx context.Context, args []string, revision int64) error {
+// collect finds the versions of the arguments' targets, in the order in which they apply.
+func (u *undeleter) collect(ctx context.Context, args []string, what targets, revision int64) error {
 	u.revision, u.pastVersion = revision, revision != 0
-	what, err := u.find(ctx, args)
-	if err != nil {
-		return err
-	}
 	all := len(args) == 1 && slices.Contains(strings.Split(args[0], ","), allKinds)
 	if all {
 		what = append(what, u.besidesAll(revision)...)

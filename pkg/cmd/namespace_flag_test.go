@@ -1,0 +1,37 @@
+package cmd
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestApplyWithNamespaceInContext: kubectl and undelete without --apply would select different objects.
+func TestApplyWithNamespaceInContext(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
+	s.deleted("configmaps/default/app", "v1", "ConfigMap", "", "")
+	apply := strings.TrimPrefix(applyFlagsFor(t, s), " -n shop")
+	file := strings.TrimPrefix(strings.Fields(apply)[1], "--kubeconfig=")
+	kubeconfig, err := os.ReadFile(file)
+	must(t, err)
+	use := func(namespace string) {
+		must(t, os.WriteFile(file, []byte(strings.Replace(string(kubeconfig), "{cluster: c}", "{cluster: c, namespace: "+namespace+"}", 1)), 0o600))
+	}
+	for _, namespace := range []string{"default", `""`} {
+		use(namespace)
+		prints(t, exitOK, "undelete cm/app"+apply, "configmap/app -n default: created")
+	}
+	use("shop")
+	for _, args := range []string{"cm/app", "cm", "all", "ns/shop cm/app"} {
+		prints(t, exitUsage, "undelete "+args+apply, "add -n shop or -n default")
+	}
+	for args, want := range map[string]string{
+		"cm/app -n shop": "-n shop: created", "cm/app -n default": "-n default: created", "cm -A": "2 created", "all -A": "2 created",
+		"/registry/configmaps/shop/app": "-n shop: created",
+	} {
+		prints(t, exitOK, "undelete "+args+apply, want)
+	}
+	prints(t, exitFailed, "undelete ns/none"+apply, "not found")
+}
