@@ -19,6 +19,18 @@ func onlyNames(metadata map[string]any) bool {
 	return true
 }
 
+// blank reports whether creating the object sets nothing but metadata. A ClusterRole without
+// rules, for example, has "rules: null".
+func (o *Object) blank() bool {
+	for field, value := range o.Manifest {
+		ignored := field == "apiVersion" || field == "kind" || field == "metadata" || field == "status" && o.resource.status
+		if !ignored && !isEmpty(value) {
+			return false
+		}
+	}
+	return true
+}
+
 // HasStatus reports whether an object has a status. A definition may give it any type.
 func HasStatus(fields map[string]any) bool {
 	status, isMap := fields["status"].(map[string]any)

@@ -237,8 +237,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if err := r.awaitAccount(ctx, o); err != nil {
 		return err
 	}
-	empty := len(o.Manifest) == 3 || len(o.Manifest) == 4 && o.resource.status && o.Manifest["status"] != nil
-	if metadata := nested.Map(o.Manifest, "metadata"); empty && onlyNames(metadata) {
+	if metadata := nested.Map(o.Manifest, "metadata"); o.blank() && onlyNames(metadata) {
 		// The API server records no manager for an empty object, so a second run would not recognize it.
 		metadata["managedFields"] = []any{marker(o.Manifest["apiVersion"])}
 	}
@@ -489,14 +488,24 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 	return nil
 }
 
-// link gives an object its owner references, with the UIDs that the owners have now.
+// link gives an object its owner references, with the UIDs that the owners have now. If somebody
+// else has created the object again, it only reports those that are missing.
 func (r *restorer) link(ctx context.Context, o *Object) error {
-	if !o.ours() {
+	if !o.ours() && (o.current == nil || nested.String(o.current, "metadata", "uid") == o.UID) {
 		return nil
 	}
 	for _, item := range nested.List(o.Stored, "metadata", "ownerReferences") {
 		ref := maps.Clone(nested.Map(item))
 		owner := strings.ToLower(nested.String(ref, "kind")) + "/" + nested.String(ref, "name")
+		linked := slices.ContainsFunc(nested.List(o.current, "metadata", "ownerReferences"), func(has any) bool {
+			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
+		})
+		if !o.ours() {
+			if !linked {
+				r.report(o.Title, "not linked to "+owner+", because --apply did not create it")
+			}
+			continue
+		}
 		if r.dryRun && o.created && r.restored[nested.String(ref, "uid")] {
 			r.did(o, "linked to "+owner)
 			continue
@@ -509,9 +518,7 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 			return fmt.Errorf("looking up its owner %s: %w", owner, err)
 		}
 		if uid == "" { // with a dangling reference, the garbage collector would delete the object
-			if !slices.ContainsFunc(nested.List(o.current, "metadata", "ownerReferences"), func(has any) bool {
-				return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
-			}) {
+			if !linked {
 				r.report(o.Title, "not linked to "+owner+", which is gone, being deleted or replaced by another object")
 			}
 			continue
