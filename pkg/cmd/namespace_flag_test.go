@@ -35,3 +35,19 @@ func TestApplyWithNamespaceInContext(t *testing.T) {
 	}
 	prints(t, exitFailed, "undelete ns/none"+apply, "not found")
 }
+
+func TestNamespaceHintOnlyWhereItHelps(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
+	for command, code := range map[string]int{"get": exitOK, "diff": exitOK, "log": exitFailed, "undelete": exitFailed} {
+		for args, want := range map[string]bool{"ns": false, "pv": false, "/none/": false, "pods -A": false, "pods": true, "ns,pods": true} {
+			if out := prints(t, code, command+" "+args+" --from="+s.endpoint); strings.Contains(out, "-n or -A") != want {
+				t.Errorf("%s %s: want a hint: %t, got:\n%s", command, args, want, out)
+			}
+		}
+	}
+	if out := prints(t, exitFailed, "log ns/none --from="+s.endpoint); strings.Contains(out, "-n or -A") {
+		t.Error(out)
+	}
+}

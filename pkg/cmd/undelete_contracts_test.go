@@ -44,7 +44,7 @@ func TestUndeleteSaysWhereElseToLook(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
 	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
-	s.undeletes("cm", "", exitFailed, "for namespaces other than default, use -n or -A")
+	s.undeletes("cm", "", exitFailed, "to search namespaces other than default, use -n or -A")
 	s.undeletes("cm -A", "app", exitOK)
 	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", "", "")
 	_, err := s.Compact(t.Context(), 4)

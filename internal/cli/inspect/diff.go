@@ -106,9 +106,12 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 	}
 	differing, err := m.differing(ctx, what)
 	if err == nil && !m.found {
-		cli.Warnf(cmd, "nothing was compared: neither side has such objects or keys; check the names and the namespace (-n or -A)")
-	} else if err == nil && len(differing) == 0 && len(args) == 0 &&
-		!slices.ContainsFunc([]string{"namespace", "all-namespaces", "raw"}, cmd.Flags().Changed) {
+		advice := "check the names"
+		if what.namespaced() {
+			advice += " and the namespace (-n or -A)"
+		}
+		cli.Warnf(cmd, "nothing was compared: neither side has such objects or keys; %s", advice)
+	} else if err == nil && len(differing) == 0 && len(args) == 0 && namespaceHint(cmd, what) != "" {
 		cli.Notef(cmd, "only the namespace default was compared; for others, use -n or -A")
 	}
 	if err != nil || len(differing) == 0 {

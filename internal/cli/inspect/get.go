@@ -152,7 +152,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.location))
 		}
 		if n == 0 && err == nil {
-			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.location, namespaceHint(cmd, args))
+			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.location, namespaceHint(cmd, what))
 		}
 		return err
 	})
@@ -160,8 +160,8 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 }
 
 // namespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
-func namespaceHint(cmd *cobra.Command, args []string) string {
-	if slices.ContainsFunc([]string{"namespace", "all-namespaces", "raw"}, cmd.Flags().Changed) || len(args) > 0 && args[0] != "" && args[0][0] == '/' {
+func namespaceHint(cmd *cobra.Command, what targets) string {
+	if !what.namespaced() || cmd.Flags().Changed("namespace") {
 		return ""
 	}
 	return "; to search namespaces other than default, use -n or -A"

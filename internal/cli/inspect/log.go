@@ -104,7 +104,7 @@ func newLog(environ []string) *cobra.Command {
 		all.warnUnmatched(cmd)
 		newest, compacted := all.Revisions()
 		if stored == 0 {
-			return fmt.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.location, namespaceHint(cmd, args))
+			return fmt.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.location, namespaceHint(cmd, what))
 		}
 		if compacted > 0 && (len(all.timelines) == 0 || flags.since == "" && !cmd.Flags().Changed("timeline") && compacted > 1) {
 			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)

@@ -130,6 +130,7 @@ func newUndelete(environ []string) *cobra.Command {
 			if err = cmp.Or(err, checkContextNamespace(cmd, client, what)); err != nil {
 				return err
 			}
+			u.hint = namespaceHint(cmd, what)
 			if err := u.collect(ctx, args, what, revision); err != nil || client != nil {
 				return err
 			}
@@ -158,6 +159,7 @@ type undeleter struct {
 	pastVersion bool  // --revision or --at is set
 	revision    int64 // the one that they select
 	since       time.Time
+	hint        string // see namespaceHint
 
 	skipped    map[string]map[string][]string // names, by reason and kind
 	unreadable []string
@@ -515,11 +517,7 @@ func (u *undeleter) checkFound(objects int) error {
 		return u.absentThen("no objects found")
 	}
 	newest, compacted := u.Revisions()
-	advice := u.olderAdvice("them")
-	if !u.flags.allNamespaces && u.flags.namespace == "default" {
-		advice += "; for namespaces other than default, use -n or -A"
-	}
-	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s", compacted, newest, u.location, advice)
+	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, u.location, u.olderAdvice("them"), u.hint)
 }
 
 // listSkipped names the objects that are left out.
