@@ -61,6 +61,8 @@ func TestSeveralBackups(t *testing.T) {
 		"keelson: warning: 1 more objects of these types were deleted before the end of PLACE; to print them, name each (keelson log lists them)\n",
 		"undelete", "cm", "-n", "shop")
 	finds(t, dir, "apiVersion: v1\ndata:\n  k: \"1\"\nkind: ConfigMap\nmetadata:\n  name: a\n  namespace: shop\n"+
+		"keelson: warning: the history has a gap after revision 3, so the selected state may be much older than 2026-01-02T08:00:00Z; "+
+		"keelson log shows the known changes\n"+
 		"keelson: using revision 3, the newest one known to be from 2026-01-02T08:00:00Z or earlier\nkeelson: objects printed: 1\n",
 		"undelete", "cm/a", "-n", "shop", "--at=2026-01-02T08:00:00Z")
 	finds(t, dir, "keelson: revision 5: it was compacted: no backup has it; the nearest ones that are known are 3 and 6\nexit code 1\n", "get", "cm/a", "-n", "shop", "--revision=5")

@@ -1,6 +1,9 @@
 package cmd
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestGetAt(t *testing.T) {
 	t.Parallel()
@@ -48,4 +51,25 @@ func TestAtWarnsOfAWrongClock(t *testing.T) {
 	}
 	prints(t, exitOK, "ls -n shop --at=2020-01-02T12:00:00Z --from="+s.endpoint,
 		"using revision 2,", "revision 3 is dated 2020-01-02T20:00:00Z, but the later revision 4 ")
+}
+
+func TestAtWarnsOfAGap(t *testing.T) {
+	t.Parallel()
+	s, dir := newKubeStore(t), t.TempDir()
+	create := func(hour string) {
+		s.object("/registry/configmaps/shop/c"+hour, "v1", "ConfigMap", `"creationTimestamp":"2026-01-02T`+hour+`:00:00Z",`, "")
+	}
+	create("05")
+	s.save(dir, 2, 6)
+	for _, hour := range []string{"07", "09", "11", "13", "15"} {
+		create(hour)
+	}
+	_, err := s.Compact(t.Context(), 5)
+	must(t, err)
+	for at, want := range map[string]bool{"05:30": false, "06:30": true, "10:00": true, "14:00": false} {
+		code, _, stderr := outcome(t, t.TempDir(), "diff", "-n", "shop", "--summary", "--at=2026-01-02T"+at+":00Z", "--from="+dir, "--from="+s.endpoint)
+		if code != 1 || strings.Contains(stderr, "the history has a gap after revision 2,") != want {
+			t.Errorf("--at=%s: exit code %d, want a warning: %t\n%s", at, code, want, stderr)
+		}
+	}
 }

@@ -76,10 +76,14 @@ func (o *objectReader) revisionAt(ctx context.Context, cmd *cobra.Command, until
 	managers := o.newManagerHistory()
 	var newest, over, misdated int64 // over is the first revision after until; misdated is a later one from before
 	var overAt time.Time             // zero if the place has dated that revision, so that no clock is in doubt
+	var gap int64                    // the last gap that began by until follows this revision
 	renewed := make(map[string]time.Time)
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
 		if over != 0 && overAt.IsZero() {
 			return nil
+		}
+		if over == 0 && v.Unseen != 0 && !v.After.After(until) {
+			gap = v.Unseen
 		}
 		at, lease := o.writtenAt(v, managers)
 		if lease {
@@ -109,6 +113,10 @@ func (o *objectReader) revisionAt(ctx context.Context, cmd *cobra.Command, until
 	if newest = max(newest, o.copiedBy(until)); misdated > newest {
 		cli.Warnf(cmd, "a clock was wrong, so the selected state may be too old: revision %d is dated %s, but the later revision %d is dated %s or earlier; "+
 			"check with keelson log, and select a revision instead of a time", over, formatTime(overAt), misdated, formatTime(until))
+	}
+	if newest != 0 && newest <= gap {
+		cli.Warnf(cmd, "the history has a gap after revision %d, so the selected state may be much older than %s; keelson log shows the known changes",
+			gap, formatTime(until))
 	}
 	if err == nil && newest == 0 {
 		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.location, formatTime(until), max(compacted, 1))
