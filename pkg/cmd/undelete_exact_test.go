@@ -127,4 +127,8 @@ func TestCheckNamesResourceWithItems(t *testing.T) {
 		`,"spec":{"group":"test.io","names":{"plural":"carts"},"versions":[{"name":"v1"}]}`)
 	s.object("/registry/test.io/carts/a", "test.io/v1", "Cart", "", `,"items":["a"]`)
 	prints(t, exitUnchecked, "check --objects --from="+s.endpoint, "/registry/test.io/carts/a: they have a top-level list named items")
+	for _, items := range []string{`5`, `{"a":1}`} {
+		s.object("/registry/test.io/carts/a", "test.io/v1", "Cart", "", `,"items":`+items)
+		prints(t, exitUnchecked, "check --objects --from="+s.endpoint, "/registry/test.io/carts/a: they have a top-level field named items")
+	}
 }

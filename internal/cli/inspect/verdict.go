@@ -266,6 +266,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		c.found(kindObject, e, "it has no metadata.name")
 	case versions != nil && nested.List(o.Fields, "items") != nil: // Kubernetes takes the object for a list
 		countKey(c.unchecked, "they have a top-level list named items, which can make kubectl get fail", e.key)
+	case versions != nil && o.Fields["items"] != nil: // it then fails to decode that list
+		countKey(c.unchecked, "they have a top-level field named items, which can make kubectl get fail", e.key)
 	case versions != nil:
 	case e.resource.Kind != "" && o.Kind() != e.resource.Kind:
 		c.found(kindObject, e, "it is stored as %s, but its key is that of a %s", stored, e.resource.Kind)
