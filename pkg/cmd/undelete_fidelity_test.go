@@ -71,6 +71,11 @@ func TestUndeleteNamesWhatItCannotRestore(t *testing.T) {
 
 	s.deleted("configmaps/shop/applied", "v1", "ConfigMap", `"managedFields":[{"manager":"flux","operation":"Apply"}],`, "")
 	s.undeletes("cm/applied -n shop", "applied", exitOK, "server-side apply", "\n  configmap/applied -n shop")
+
+	s.deleted("configmaps/shop/file", "v1", "ConfigMap", `"annotations":{"kubectl.kubernetes.io/last-applied-configuration":"{}"},`, "")
+	if out := s.undeletes("cm/file -n shop", "file", exitOK, "1 objects are printed without the record of their last kubectl apply"); strings.Contains(out, "annotations") {
+		t.Errorf("kubectl would overwrite the annotation:\n%s", out)
+	}
 }
 
 func TestApplySendsMarkupUnescaped(t *testing.T) {

@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/test/harness"
@@ -46,4 +47,31 @@ func (c *cluster) restoreBehavior(t *testing.T) {
 	if pods := kubectl("", "get", "pods", "-o", "name"); pods != "" {
 		t.Errorf("a quota of no pods has admitted:\n%s", pods)
 	}
+}
+
+// TestUndeleteThenKubectlApply: after any kind of restore, applying the original file keeps an entry
+// that another program had added, and a later apply still removes the file's own entry.
+func TestUndeleteThenKubectlApply(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, harness.Keelson)
+	for name, tt := range map[string]struct{ restore, mode string }{
+		"create":      {"kubectl delete secret/$n && keelson undelete secret/$n --show-secrets | kubectl create -f -", "--server-side=false"},
+		"replace":     {"keelson undelete secret/$n --show-secrets --revision=$r | kubectl replace -f -", "--server-side=false"},
+		"client-side": {"kubectl delete secret/$n && keelson undelete secret/$n --apply", "--server-side=false"},
+		"server-side": {"kubectl delete secret/$n && keelson undelete secret/$n --apply", "--server-side"},
+	} {
+		apply := func(mode, data string) string {
+			return c.kubectl(t, `{"apiVersion":"v1","kind":"Secret","metadata":{"name":"`+name+`"},"data":{`+data+`}}`,
+				"apply", mode, "-f", "-", "-o", "jsonpath={.data}")
+		}
+		apply("--server-side=false", `"a":"YQ==","b":"Yg=="`)
+		revision := c.kubectl(t, "", "patch", "secret/"+name, "-p", `{"data":{"key":"aw=="}}`, "-o", "jsonpath={.metadata.resourceVersion}")
+		c.mustShell(t, "n="+name+" r="+revision+"; "+tt.restore)
+		apply(tt.mode, `"a":"YQ==","b":"Yg=="`)
+		if got, want := apply(tt.mode, `"a":"YQ=="`), `{"a":"YQ==","key":"aw=="}`; !strings.HasSuffix(got, want) {
+			t.Errorf("%s: the data is %s, want %s", name, got, want)
+		}
+	}
+	check(t, c.api.Stop())
+	check(t, c.backend.Stop())
 }

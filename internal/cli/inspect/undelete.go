@@ -355,6 +355,9 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 		if manifest.BuiltinKind(made) == "PersistentVolume" {
 			volumes.restoring(u.current)
 		}
+		if dropLastApplied(made) {
+			sum.unrecorded++
+		}
 		if made.IsSecret() && !u.flags.showSecrets {
 			blockMasked(made)
 		}
@@ -399,7 +402,7 @@ func blockMasked(secret object.Object) {
 
 // printed counts the manifests, and those that kubectl cannot restore completely.
 type printed struct {
-	objects, secrets, definitions, ownerless, statusless, immutable int
+	objects, secrets, definitions, ownerless, statusless, immutable, unrecorded int
 
 	applied []string // the objects that server-side apply manages
 }
@@ -440,6 +443,10 @@ func (u *undeleter) count(sum *printed, made object.Object) {
 func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
 	if sum.secrets > 0 && !u.flags.showSecrets {
 		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", sum.secrets)
+	}
+	if sum.unrecorded > 0 {
+		cli.Warnf(cmd, "%d objects are printed without the record of their last kubectl apply, so the next apply removes no fields from them; "+
+			"see docs/undelete.md#restore-with-kubectl", sum.unrecorded)
 	}
 	if len(sum.applied) > 0 {
 		cli.Warnf(cmd, "if kubectl creates these objects, server-side apply can no longer remove their fields; to restore their field managers, use --apply instead:\n  %s",

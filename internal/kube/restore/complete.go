@@ -99,6 +99,9 @@ func (r *restorer) restoreScaledToZero(ctx context.Context, o *Object) error {
 	return nil
 }
 
+// LastApplied is the annotation in which client-side kubectl apply records the fields that it may remove.
+const LastApplied = "kubectl.kubernetes.io/last-applied-configuration"
+
 // Applied reports whether a program manages a stored object with server-side apply.
 func Applied(stored map[string]any) bool {
 	return slices.ContainsFunc(formerManagers(stored), func(entry any) bool { return nested.String(entry, "operation") == "Apply" })
@@ -122,9 +125,10 @@ func marker(apiVersion any) map[string]any {
 }
 
 // restoreManagers hands the fields back to their former managers, and leaves a marker. Server-side
-// apply cannot remove a field that undelete owns.
+// apply cannot remove a field that undelete owns. If undelete also owned LastApplied, kubectl apply
+// --server-side would take over all of them, and remove those that other programs had set.
 func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
-	if !Applied(o.Stored) {
+	if !Applied(o.Stored) && nested.String(o.Stored, "metadata", "annotations", LastApplied) == "" {
 		return nil
 	}
 	id := func(entry any) [3]string {

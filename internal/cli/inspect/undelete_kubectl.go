@@ -1,0 +1,20 @@
+package inspect
+
+import (
+	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+// dropLastApplied removes the record of the last kubectl apply, and reports whether there was one.
+// kubectl create and replace would overwrite it with the whole manifest, and the next apply would
+// then remove every field that its file lacks, such as a generated password.
+func dropLastApplied(made object.Object) bool {
+	metadata := nested.Map(made.Fields, "metadata")
+	annotations := nested.Map(metadata, "annotations")
+	_, had := annotations[restore.LastApplied]
+	if delete(annotations, restore.LastApplied); len(annotations) == 0 {
+		delete(metadata, "annotations")
+	}
+	return had
+}
