@@ -1,10 +1,13 @@
 package apiserver
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -89,6 +92,11 @@ func (c *cluster) followDamageAdvice(t *testing.T) {
 	check(t, err)
 	commands := commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
 
+	dir := t.TempDir()
+	c.kubectl(t, "", "-n", "shop", "delete", "resourcequota", "few") // it limits the number of ConfigMaps
+	for _, copies := range intactCopyCases {
+		copies.prepare(t, c, dir, commands[0])
+	}
 	c.kubectl(t, "", "-n", "shop", "create", "configmap", "app", "--from-literal=a=b")
 	show := []string{"-n", "shop", "get", "cm", "app", "-o", "jsonpath={.metadata.uid} {.data}"}
 	before := c.kubectl(t, "", show...)
@@ -128,6 +136,88 @@ func (c *cluster) followDamageAdvice(t *testing.T) {
 	if after := c.kubectl(t, "", show...); after != before {
 		t.Errorf("the object from the cache is %s, and was %s", after, before)
 	}
+	for _, copies := range intactCopyCases {
+		copies.repair(t, c, dir, repair[len(repair)-1])
+	}
+}
+
+// intactCopies describes a ConfigMap that had the value "old", then "new", and was then damaged.
+type intactCopies struct {
+	name      string
+	cached    string // the value in cached.json
+	backup    bool   // a backup has the old value
+	compacted bool
+	want      string // the file to store
+}
+
+var intactCopyCases = []intactCopies{
+	{name: "stale-cache", cached: "old", want: "sound.json"},
+	{name: "older-backup", cached: "new", backup: true, compacted: true, want: "cached.json"},
+	{name: "only-cache", cached: "new", compacted: true, want: "cached.json"},
+}
+
+// shell runs a command of the manual for this object, in a subdirectory of dir.
+func (i intactCopies) shell(t *testing.T, c *cluster, dir, line string) {
+	t.Helper()
+	c.mustShell(t, fmt.Sprintf("mkdir -p %[1]q && cd %[1]q && %s", filepath.Join(dir, i.name), strings.ReplaceAll(line, "/app", "/"+i.name)))
+}
+
+// prepare writes both values and saves the copies. It runs before any damage, which stops the
+// cache of all ConfigMaps at an unknown time.
+func (i intactCopies) prepare(t *testing.T, c *cluster, dir, save string) {
+	t.Helper()
+	for _, value := range []string{"old", "new"} {
+		manifest := fmt.Sprintf(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":%q},"data":{"a":%q}}`, i.name, value)
+		revision := c.kubectl(t, manifest, "-n", "shop", "apply", "-f", "-", "-o", "jsonpath={.metadata.resourceVersion}")
+		if value == i.cached {
+			i.shell(t, c, dir, "kubectl get --raw '/api/v1/namespaces/shop/configmaps/app?resourceVersion="+revision+"' && "+save)
+		}
+		if value == "old" && i.backup {
+			i.shell(t, c, dir, "keelson snapshot save backup.db")
+		}
+	}
+}
+
+// repair damages the object, and stores the copy that the manual's rule chooses.
+func (i intactCopies) repair(t *testing.T, c *cluster, dir, command string) {
+	t.Helper()
+	i.shell(t, c, dir, "etcdctl put /registry/configmaps/shop/app damaged")
+	if i.compacted {
+		c.compact(t)
+	}
+	from := ""
+	if i.backup {
+		from = " --from=backup.db"
+	}
+	get, put, _ := strings.Cut(command, "&&")
+	i.shell(t, c, dir, "for r in $(keelson log cm/app -n shop"+from+" | grep -oE '^[0-9]+' | sort -rn); do "+
+		strings.Replace(get, "48230", "$r"+from, 1)+" && break; rm sound.json; done")
+	chosen, sound := "sound.json", resourceVersionIn(t, filepath.Join(dir, i.name, "sound.json"))
+	if resourceVersionIn(t, filepath.Join(dir, i.name, "cached.json")) > sound {
+		chosen = "cached.json"
+	}
+	if chosen != i.want || (sound > 0) != (i.backup || !i.compacted) {
+		t.Errorf("%s: the rule chooses %s, want %s; the last intact revision is %d", i.name, chosen, i.want, sound)
+	}
+	i.shell(t, c, dir, strings.Replace(put, "sound.json", chosen, 1)+" && keelson check --objects")
+	if got := c.kubectl(t, "", "-n", "shop", "get", "cm", i.name, "-o", "jsonpath={.data.a}"); got != "new" {
+		t.Errorf("%s: the repaired object has the value %q, want the newest", i.name, got)
+	}
+}
+
+// resourceVersionIn returns the resourceVersion of the object in a file, or 0 if there is no file.
+func resourceVersionIn(t *testing.T, file string) int64 {
+	t.Helper()
+	data, err := os.ReadFile(file)
+	if errors.Is(err, os.ErrNotExist) {
+		return 0
+	}
+	check(t, err)
+	var o metav1.PartialObjectMetadata
+	check(t, json.Unmarshal(data, &o))
+	version, err := strconv.ParseInt(o.ResourceVersion, 10, 64)
+	check(t, err)
+	return version
 }
 
 // configMapReads returns the metrics that count kube-apiserver's reads of ConfigMaps from the store.
