@@ -176,13 +176,3 @@ func TestTopLeavesOutRetainedHistory(t *testing.T) {
 	}
 	prints(t, exitOK, "top --from="+data, want)
 }
-
-func TestListingKeysTellsNamespacesApart(t *testing.T) {
-	t.Parallel()
-	s := newKubeStore(t)
-	s.object("/registry/secrets/blog/db", "v1", "Secret", "", "")
-	s.object("/registry/secrets/shop/db", "v1", "Secret", "", "")
-	for _, args := range []string{"--raw /registry/secrets/*", "--raw", "/registry/", "/"} {
-		prints(t, exitOK, "ls "+args+" --from="+s.endpoint, "\nsecret/db ", " /registry/secrets/blog/db\n", " /registry/secrets/shop/db\n")
-	}
-}

@@ -114,9 +114,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		if format == "" && what.single() && !listing {
 			format = "one"
 		}
-		out := objectFormats[format](&outputOptions{
-			w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.allNamespaces, byKey: slices.ContainsFunc(args, flags.isKey),
-		})
+		out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.allNamespaces})
 		missing := make(map[string]string)
 		for _, t := range what {
 			if t.label != "" {

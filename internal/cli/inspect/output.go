@@ -28,7 +28,6 @@ type outputOptions struct {
 	one        bool // one entry, not a list
 	managed    bool // print managedFields, too
 	namespaces bool // a table has a column for namespaces
-	byKey      bool // the entries were selected by key, so they may be in any namespace
 }
 
 // objectFormats has the values of --output.
@@ -174,46 +173,38 @@ func (n *namePrinter) end() error { return n.out.Flush() }
 // tablePrinter prints a line for each entry.
 type tablePrinter struct {
 	*outputOptions
+	out  *tabwriter.Writer
 	wide bool
-	rows []tableRow
+	n    int
 }
 
-type tableRow struct{ cells, key string }
-
 func newTablePrinter(o *outputOptions, wide bool) *tablePrinter {
-	return &tablePrinter{outputOptions: o, wide: wide}
+	return &tablePrinter{outputOptions: o, out: newColumns(o.w), wide: wide}
 }
 
 // newColumns aligns cells that end with a tab, like kubectl.
 func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
 
 func (t *tablePrinter) add(e *entry) error {
-	row := fmt.Sprintf("%s\t%s\t%d\t%s", escape(e.title()), e.created(), e.Revision, printable.Bytes(int64(len(e.Value))))
+	namespace, title, key := "", "", ""
 	if t.namespaces {
-		row = escape(e.namespace) + "\t" + row
-	} else if t.byKey && e.namespace != "" { // only the key shows the namespace
-		t.wide = true
+		namespace, title = escape(e.namespace)+"\t", "NAMESPACE\t"
 	}
-	t.rows = append(t.rows, tableRow{row, escape(e.key)})
-	return nil
+	if t.n++; t.n == 1 {
+		title += "NAME\tCREATED\tREVISION\tSIZE"
+		if t.wide {
+			title += "\tKEY"
+		}
+		fmt.Fprintln(t.out, title)
+	}
+	if t.wide {
+		key = "\t" + escape(e.key)
+	}
+	_, err := fmt.Fprintf(t.out, "%s%s\t%s\t%d\t%s%s\n", namespace, escape(e.title()), e.created(), e.Revision, printable.Bytes(int64(len(e.Value))), key)
+	return err
 }
 
-func (t *tablePrinter) end() error {
-	if len(t.rows) == 0 {
-		return nil
-	}
-	out, title := newColumns(t.w), tableRow{"NAME\tCREATED\tREVISION\tSIZE", "KEY"}
-	if t.namespaces {
-		title.cells = "NAMESPACE\t" + title.cells
-	}
-	for _, row := range slices.Insert(t.rows, 0, title) {
-		if t.wide {
-			row.cells += "\t" + row.key
-		}
-		fmt.Fprintln(out, row.cells)
-	}
-	return out.Flush()
-}
+func (t *tablePrinter) end() error { return t.out.Flush() }
 
 // created returns the creation time in the object's metadata, or why it is not known.
 func (e *entry) created() string {
