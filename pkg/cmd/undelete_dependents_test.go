@@ -101,9 +101,10 @@ func TestUnreadableObjectsGetFittingAdvice(t *testing.T) {
 			t.Errorf("undelete %s prints %q:\n%s", args, unwanted, out)
 		}
 	}
-	for _, args := range []string{"ns/lab", "ns/lab --no-contents", "pv/disk"} {
+	for _, args := range []string{"ns/lab", "ns/lab --no-contents"} {
 		lacks("unreadable", exitOK, args)
 	}
+	lacks("crypt", exitOK, "pv/disk", warning)
 	lacks("crypt", exitOK, "deploy/web -n shop", warning)
 	lacks("crypt", exitOK, "/registry/test.io/fleets/navy", warning) // an operator may create objects anywhere
 	lacks("crypt", exitFailed, "role/bad -n shop", "try an earlier --revision")

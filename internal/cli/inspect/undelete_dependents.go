@@ -143,17 +143,18 @@ func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([
 
 // collectUnreadable handles objects whose owners are unknown, such as encrypted Secrets. If a
 // custom resource may have owned one, it is added, so that it fails and holds the resource back.
-// Built-in kinds rarely own one and never replace it, so they only get a warning, and only about
-// objects in their own namespace or, if they have none, about cluster-scoped ones.
+// Built-in kinds rarely own one and never replace it, so they only get a warning.
 func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidate]int64, roots map[string]*candidate, since map[string]int64) {
 	type scope struct {
 		namespace string
 		custom    bool
 	}
 	first := make(map[scope]int64) // where the earliest deletion of a root began
+	anywhere := false              // a root may own objects in any namespace, as a k3s Node owns its password
 	for _, root := range roots {
 		s := scope{u.parseKey(&root.Version).namespace, root.custom()}
 		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
+		anywhere = anywhere || s.namespace == "" && root.resource.Kind != "Namespace"
 	}
 	var names []string
 	var advice string
@@ -164,7 +165,7 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 		e := u.peek(&c.Version)
 		follows := func(s scope) bool { return e.err != nil && first[s] != 0 && deleted[c] >= first[s] }
 		custom := follows(scope{"", true}) || follows(scope{e.namespace, true})
-		if custom || follows(scope{e.namespace, false}) {
+		if custom || follows(scope{e.namespace, false}) || anywhere && follows(scope{"", false}) {
 			names, advice = append(names, fullTitle(e)), cmp.Or(advice, decryptAdvice(e.err))
 		}
 		if custom && slices.Contains(workloadData, c.resource.Kind) {
