@@ -74,3 +74,15 @@ func TestCheckObjectWithoutKind(t *testing.T) {
 		t.Errorf("want two unchecked objects, got exit code %d:\n%s", code, out)
 	}
 }
+
+func TestKeysWithoutKindAreCounted(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const crd, junk = "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "/registry/test.io/ships/shop/a/junk"
+	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", definition)
+	s.put(junk, "junk")
+	s.remove(junk)
+	s.object(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition", `"deletionTimestamp":"2026-01-02T03:04:05Z",`, definition)
+	s.remove(crd)
+	prints(t, exitOK, "undelete crd/ships.test.io --from="+s.endpoint, "left out: 1 of unknown kind (", junk)
+}

@@ -314,7 +314,7 @@ func (u *undeleter) skip(reason string, e *entry) {
 	if u.skipped[reason] == nil {
 		u.skipped[reason] = make(map[string][]string)
 	}
-	kind := cmp.Or(e.object.Kind(), e.resource.Kind, e.resource.Name)
+	kind := cmp.Or(e.object.Kind(), e.resource.Kind, e.resource.Name, "of unknown kind")
 	u.skipped[reason][kind] = append(u.skipped[reason][kind], fullTitle(e))
 }
 
