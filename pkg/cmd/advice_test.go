@@ -72,6 +72,19 @@ func TestDefinitionAdvice(t *testing.T) {
 	prints(t, exitOK, line, "name: argo", "objects printed: 1")
 }
 
+// TestCheckWithTooShortAPrefix: the keys then name no resource, so most damage goes unnoticed.
+func TestCheckWithTooShortAPrefix(t *testing.T) {
+	t.Parallel()
+	for prefix, short := range map[string]string{"/t1/registry": "t1", "/registry": "/", "/kubernetes.io": "/"} {
+		s := newKubeStore(t)
+		s.put(prefix+"/configmaps/shop/a", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","namespace":"shop"}}`)
+		s.put(prefix+"/configmaps/shop/bad", "junk")
+		line := "check --objects --from=" + s.endpoint + " --etcd-prefix="
+		prints(t, exitUnchecked, line+short, "use --etcd-prefix="+prefix+"\n")
+		prints(t, exitFailed, line+prefix, "object: "+prefix+"/configmaps/shop/bad")
+	}
+}
+
 // TestSoundObjectsAreNoFindings: what keelson cannot decode may be fine for kube-apiserver.
 func TestSoundObjectsAreNoFindings(t *testing.T) {
 	t.Parallel()

@@ -241,7 +241,21 @@ func (c *objectChecker) judgeForm(e *entry) {
 // versionName matches the version names that a CRD may have.
 var versionName = regexp.MustCompile(`^[a-z]([-a-z0-9]*[a-z0-9])?$`)
 
+// foreignPrefix returns the prefix of a built-in object whose key fits only a longer prefix than the selected one.
+func (c *objectChecker) foreignPrefix(e *entry) (string, bool) {
+	if known, _ := e.object.BuiltIn(); !known || e.resource.Kind != "" || !strings.HasPrefix(e.key, c.all.prefix) {
+		return "", false
+	}
+	prefix, ok := prefixOf(e.key)
+	r, namespace, name, _ := object.ParseKey(strings.TrimPrefix(e.key, prefix+"/"))
+	return prefix, ok && r.Kind == e.object.Kind() && namespace == e.object.Namespace() && name == e.object.Name()
+}
+
 func (c *objectChecker) judgeDecoded(e *entry) {
+	if prefix, ok := c.foreignPrefix(e); ok {
+		countKey(c.unchecked, "their keys have another prefix; use --etcd-prefix="+shellquote.Word(prefix), e.key)
+		return
+	}
 	o := e.object
 	if o.Name() != e.name || o.Namespace() != e.namespace {
 		countKey(c.unusual, "have a name that differs from their key; this is normal for other key layouts, such as kcp's", e.key)
