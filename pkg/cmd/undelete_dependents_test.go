@@ -113,3 +113,15 @@ func TestUnreadableObjectsGetFittingAdvice(t *testing.T) {
 	s.remove(role)
 	s.undeletes("deploy/web -n shop", "web", exitOK, warning, "--encryption-provider-config")
 }
+
+// TestBackupCannotVouchForVolume: another claim may have used the volume since the backup.
+func TestBackupCannotVouchForVolume(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.deleted("persistentvolumeclaims/shop/c", "v1", "PersistentVolumeClaim", `"uid":"u",`, `,"spec":{"volumeName":"v"}`)
+	s.object("/registry/persistentvolumes/v", "v1", "PersistentVolume", "",
+		`,"spec":{"persistentVolumeReclaimPolicy":"Retain","claimRef":{"namespace":"shop","name":"c","uid":"u"}}`)
+	prints(t, exitOK, "undelete pvc/c -n shop --from="+s.endpoint, "still has the data of claim shop/c; to let")
+	s.stop()
+	prints(t, exitOK, "undelete pvc/c -n shop --from="+s.dir, "still has the data of claim shop/c in this source, but may have changed since")
+}

@@ -109,6 +109,10 @@ func (v *volumes) keepsVolume(name string, claim *entry, ifGone string) (keeps b
 	case !one.retained:
 		return lost("is gone")
 	}
+	owner := escape(claim.namespace + "/" + claim.name)
+	if v.stale {
+		owner += unsure
+	}
 	return true, fmt.Sprintf("volume %s still has the data of claim %s; to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
-		escape(name), escape(claim.namespace+"/"+claim.name), shellquote.Word(name), shellquote.Word(one.reservation))
+		escape(name), owner, shellquote.Word(name), shellquote.Word(one.reservation))
 }
