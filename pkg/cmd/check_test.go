@@ -106,3 +106,22 @@ func TestCheckNotFinished(t *testing.T) {
 		t.Errorf("%d, %s%s", code, out, stderr)
 	}
 }
+
+func TestCheckObjectsWarnsOfIgnoredVariables(t *testing.T) {
+	t.Parallel()
+	s, other := newKubeStore(t), newKubeStore(t)
+	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", "", "")
+	other.put("/registry/configmaps/shop/app", "damaged")
+	other.stop()
+	for _, name := range []string{"KEELSON_DATA_DIR", "KEELSON_DATASTORE", "KEELSON_CONFIG_FILE"} {
+		environ := []string{"ETCDCTL_ENDPOINTS=" + s.endpoint, name + "=" + other.dir}
+		if _, stderr, code := keelson(t, environ, "check", "--objects"); code != exitOK || !strings.Contains(stderr, name+" is ignored") {
+			t.Errorf("%s: exit code %d, %s", name, code, stderr)
+		}
+		_, flag, flagCode := keelson(t, environ, "check", "--objects", "--from="+other.dir)
+		_, variable, variableCode := keelson(t, append(environ, "KEELSON_FROM="+other.dir), "check", "--objects")
+		if flagCode != exitFailed || variableCode != exitFailed || strings.Contains(flag+variable, "ignored") {
+			t.Errorf("%s, after the advice: exit codes %d and %d, %s%s", name, flagCode, variableCode, flag, variable)
+		}
+	}
+}

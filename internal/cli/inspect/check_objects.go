@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/pkg/config"
 )
 
 // CheckReport is the result of keelson check.
@@ -59,8 +60,18 @@ func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFla
 	})(cmd, nil)
 }
 
+// dataVariables select the data of a check without --objects.
+var dataVariables = []string{"KEELSON_DATA_DIR", "KEELSON_DATASTORE", "KEELSON_CONFIG_FILE", "ETCD_DATA_DIR", "ETCD_CONFIG_FILE"}
+
 func (c ObjectCheck) open(ctx context.Context, cmd *cobra.Command, environ []string, data *cli.DataFlags) (*objectReader, error) {
 	if !data.Changed() {
+		if !c.HasSource() && cli.LookupEnviron(environ, config.EnvPrefix+"FROM") == "" {
+			for _, name := range dataVariables {
+				if cli.LookupEnviron(environ, name) != "" {
+					cli.Warnf(cmd, "%s is ignored with --objects, which checks the running server; to check other data, use --from or KEELSON_FROM", name)
+				}
+			}
+		}
 		return c.flags.open(ctx, cmd, environ, false)
 	}
 	if c.HasSource() {

@@ -30,7 +30,8 @@ check reads a consistent view of their data.
 
 With --objects, check looks only for Kubernetes objects that cannot be decoded. A single
 one makes kubectl get and controllers fail for its whole resource. This check reads a
-running server, or any source that keelson get accepts (--from).
+running server, or any source that keelson get accepts (--from). It ignores the server's
+variables.
 
 The exit code is 0 if there is no damage, 1 if check found some or could not read the
 data, and 2 if the command line is wrong. With --objects it is 4 if no damage was found,
