@@ -286,3 +286,22 @@ func TestHistoryWithoutOldKeyAdvisesSince(t *testing.T) {
 	s.expect("undelete cm/a", exitFailed, "no private key fits", "--since")
 	s.expect("undelete cm/a --since=2026-01-03T08:30:00Z", exitOK, "k: one")
 }
+
+// Until its first write, a restored server does not contradict the changes that the restore undid.
+func TestContinuousBackupAheadOfServer(t *testing.T) {
+	t.Parallel()
+	s := newShippedStore(t, t.TempDir())
+	s.start(1)
+	s.set("a", "one")
+	s.set("a", "")
+	saved := filepath.Join(t.TempDir(), "saved.db")
+	mustRun(t, "snapshot", "save", saved, "--endpoints="+s.endpoint)
+	s.set("a", "undone")
+	s.set("b", "undone")
+	restored := newShippedStore(t, t.TempDir())
+	mustRun(t, "snapshot", "restore", saved, "--bump-revision=0", "--data-dir="+restored.dir)
+	restored.start(2)
+	s.expect("undelete cm/a --from="+restored.endpoint, exitOK, "k: one", "was left out: it has a higher revision", "!exist again")
+	s.expect("undelete cm/b --from="+restored.endpoint, exitFailed, "use it alone with --from", "!was not deleted")
+	s.expect("undelete cm/b", exitOK, "k: undone")
+}

@@ -339,7 +339,10 @@ func (o *objectFlags) checkOrder(ctx context.Context, cmd *cobra.Command, all *o
 	}
 	i := slices.IndexFunc(joined, func(f source) bool {
 		older := !f.taken.IsZero() && (newest.taken.IsZero() || f.taken.Before(newest.taken))
-		return older && f.timeline == nil && newest.revision > 0 && f.revision > newest.revision
+		if f.timeline != nil { // it was listed before the current data was read, but may have grown since
+			older, f.revision = newest.taken.IsZero(), min(f.revision, f.timeline.Newest.Revision)
+		}
+		return older && newest.revision > 0 && f.revision > newest.revision
 	})
 	if i < 0 {
 		return all, nil
