@@ -200,7 +200,7 @@ func TestUserWithPrefix(t *testing.T) {
 	prints(t, exitFailed, "diff /app/k"+password, "+mine")
 	prints(t, exitOK, "undelete pvc/c -n shop --etcd-prefix=/app"+password, "kind: PersistentVolumeClaim")
 	prints(t, exitOK, "check --objects --etcd-prefix=/app"+password, "all is well")
-	prints(t, exitOK, "get cm -n shop"+password, "using --etcd-prefix=/app,", "configmap/c")
+	prints(t, exitOK, "get cm -n shop"+password, "using --etcd-prefix=/app, the only prefix with Kubernetes objects that this user may read", "configmap/c")
 	prints(t, exitOK, "top"+password, "/shared/", leftOut)
 	prints(t, exitOK, "ls /"+password, "/app/k", "/shared/k", leftOut)
 	prints(t, exitFailed, "get /app/k /other/k"+password, "/other/k: etcdserver: permission denied: this user may read only")

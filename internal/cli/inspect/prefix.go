@@ -29,16 +29,20 @@ func (o *objectReader) detectPrefix(ctx context.Context, cmd *cobra.Command) err
 	if cmd.Flags().Changed("etcd-prefix") || o.flags.raw || len(args) > 0 && len(o.flags.namedKeys()) == len(args) {
 		return nil
 	}
+	objects := "objects"
+	if o.readable != nil {
+		objects += " that this user may read"
+	}
 	found, err := o.otherPrefixes(ctx)
 	switch {
 	case err != nil:
 		return errors.Join(err, o.Close())
 	case len(found) == 1:
 		o.flags.prefix, o.prefix = found[0], found[0]+"/"
-		cli.Notef(cmd, "using --etcd-prefix=%s, the only prefix with Kubernetes objects", escape(cmp.Or(found[0], "/")))
+		cli.Notef(cmd, "using --etcd-prefix=%s, the only prefix with Kubernetes %s", escape(cmp.Or(found[0], "/")), objects)
 	case len(found) > 1:
-		cli.Warnf(cmd, "there are no objects under %s; select one of %d other prefixes with --etcd-prefix, such as %s",
-			o.prefix, len(found), escape(strings.Join(found[:min(len(found), 5)], ", ")))
+		cli.Warnf(cmd, "there are no %s under %s; select one of %d other prefixes with --etcd-prefix, such as %s",
+			objects, o.prefix, len(found), escape(strings.Join(found[:min(len(found), 5)], ", ")))
 	}
 	return nil
 }
