@@ -174,7 +174,8 @@ func (e entry) has(path []step) bool {
 		fields = next
 	}
 	for key := range fields {
-		if strings.HasPrefix(key, "v:") { // had the manager changed this set, its entry would differ
+		// Had the manager changed the members of this set or list, its entry would differ. Nobody owns their order.
+		if strings.HasPrefix(key, "v:") || strings.HasPrefix(key, "k:") {
 			return false
 		}
 	}

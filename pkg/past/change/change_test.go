@@ -75,6 +75,7 @@ func TestBetweenWithUnrecordedItems(t *testing.T) {
 		{"an item is added", owned, ready, ready + `,{"type":"DisruptionTarget"}`, "[]"},
 		{"another item is removed", owned, ready + `,{"type":"Other"}`, ready, "[]"},
 		{"another field of its item changes", owned, ready, `{"type":"Ready","status":"True","reason":"r"}`, "[]"},
+		{"its item is moved", owned, ready + `,{"type":"Other"}`, `{"type":"Other"},` + ready, "[]"},
 		{"its atomic list grows", `{}`, ready, ready + `,{"type":"Other"}`, "[x]"},
 		{"another value leaves a set", `{".":{},"v:\"a\"":{}}`, `"a","b"`, `"a"`, "[]"},
 	} {
