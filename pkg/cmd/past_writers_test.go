@@ -47,3 +47,15 @@ func TestLogOfDirectWrite(t *testing.T) {
 	}
 	prints(t, exitOK, "log cm/c -n shop --since=1h --from="+p.endpoint(0), "unknown", `data.a: "1" → "2"`)
 }
+
+// TestLogOfAnotherObjectUnderTheKey: its managedFields describe writes to the key that it was copied from.
+func TestLogOfAnotherObjectUnderTheKey(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const metadata = `"uid":%q,"managedFields":[{"manager":%[1]q,"operation":"Update","time":"%d-01-02T03:00:00Z","fieldsV1":{"f:data":{}}}],`
+	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", fmt.Sprintf(metadata, "alice", 2020), "")
+	s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", fmt.Sprintf(metadata, "bob", 2021), "")
+	if out := prints(t, exitOK, "log cm/app -n shop -o json --from="+s.endpoint, `"by":["alice"]`); strings.Contains(out, `"by":["bob"]`) || strings.Contains(out, "2021-") {
+		t.Errorf("the copy has its old writer or time:\n%s", out)
+	}
+}

@@ -314,8 +314,12 @@ func (o *objectReader) changeOf(e *entry) (c change.Change) {
 
 // bypassed reports whether a change only seems to be from the second of an earlier write, because
 // it left managedFields as they were, as etcdctl put does. The store's own time disproves that.
+// A change of the UID is such a write as well, since an API server refuses it.
 func bypassed(e *entry, c change.Change, earlier time.Time) bool {
 	const clockSkew = 5 * time.Second
+	if slices.ContainsFunc(c.Fields, func(f change.Field) bool { return f.Path == "metadata.uid" && f.Before != nil }) {
+		return true
+	}
 	if c.At.IsZero() || c.At.After(earlier) || slices.ContainsFunc(c.Fields, beginsDeletion) {
 		return false
 	}
