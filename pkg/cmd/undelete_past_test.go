@@ -75,3 +75,15 @@ func TestUndeleteFormerNamespace(t *testing.T) {
 	}
 	s.undeletes("ns/shop --revision=3", "shop app", exitOK)
 }
+
+func TestRollbackWarnsOfLaterFinalizers(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	for _, finalizers := range []string{`"test.io/old"`, `"test.io/old","test.io/new"`} { // revisions 2 and 3
+		s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", `"finalizers":[`+finalizers+`],`, "")
+	}
+	s.undeletes("cm/app -n shop --revision=2", "app", exitOK, "configmap/app -n shop has finalizers that this version lacks, and kubectl replace removes them: test.io/new\n")
+	if out := prints(t, exitOK, "undelete cm/app -n shop --revision=3 --from="+s.endpoint); strings.Contains(out, "lacks") {
+		t.Errorf("a warning although the finalizers are the same:\n%s", out)
+	}
+}

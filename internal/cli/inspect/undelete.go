@@ -355,6 +355,7 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 		if manifest.BuiltinKind(made) == "PersistentVolume" {
 			volumes.restoring(u.current)
 		}
+		u.warnFinalizers(c, made)
 		if dropLastApplied(made) {
 			sum.unrecorded++
 		}

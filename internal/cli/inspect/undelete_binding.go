@@ -64,17 +64,18 @@ func (u *undeleter) stillBound(ctx context.Context, uid string) (bound bool) {
 }
 
 // warnTerminating warns about past versions of objects that are being deleted now. With kubectl
-// replace, a version that lacks their finalizers completes the deletion. It also tells the Maker
-// which other objects exist.
+// replace, a version that lacks their finalizers completes the deletion. It also records which
+// other objects exist, and their finalizers.
 func (u *undeleter) warnTerminating(ctx context.Context) error {
 	if !u.pastVersion || u.location.Kind != cli.KindServer {
 		return nil
 	}
-	exists := make(map[string]bool)
-	u.Exists = func(object.Object) bool { return exists[u.current.key] }
+	u.Exists = func(object.Object) bool { return u.byKey[u.current.key].replaceable }
 	for _, c := range u.candidates {
 		err := u.Live(ctx, past.In(past.Key(string(c.Key))), 0, func(v *past.Version) error {
-			if exists[string(v.Key)] = !u.deleting(v); !exists[string(v.Key)] {
+			if c.replaceable = !u.deleting(v); c.replaceable {
+				c.finalizers = nested.List(u.peek(v).object.Fields, "metadata", "finalizers")
+			} else {
 				u.notef("%s is being deleted, which cannot be canceled; kubectl replace can remove its finalizers and so delete it at once; "+
 					"wait until it is gone, then use --apply", fullTitle(u.peek(v)))
 			}

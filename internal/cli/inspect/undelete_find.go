@@ -55,6 +55,9 @@ type candidate struct {
 	linkedUID string // of a successor that has had as many owners
 	completed bool   // a successor of this Job has completed
 
+	replaceable bool  // see warnTerminating
+	finalizers  []any // of the object that kubectl replace would overwrite
+
 	final *past.Version // see readFinalVersions
 }
 

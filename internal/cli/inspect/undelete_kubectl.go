@@ -1,6 +1,9 @@
 package inspect
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -17,4 +20,17 @@ func dropLastApplied(made object.Object) bool {
 		delete(metadata, "annotations")
 	}
 	return had
+}
+
+// warnFinalizers names the finalizers that a rollback to made would remove.
+func (u *undeleter) warnFinalizers(c *candidate, made object.Object) {
+	var lost []string
+	for _, finalizer := range c.finalizers {
+		if name := nested.String(finalizer); !slices.Contains(nested.List(made.Fields, "metadata", "finalizers"), any(name)) {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost) > 0 {
+		u.Warn("has finalizers that this version lacks, and kubectl replace removes them: " + strings.Join(lost, ", "))
+	}
 }
