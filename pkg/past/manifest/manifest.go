@@ -7,6 +7,7 @@
 package manifest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -241,6 +242,23 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 	}
 	if len(lost) > 0 {
 		m.warn("had %s; creating it allocates new values, and replacing it keeps the current ones", strings.Join(lost, ", "))
+	}
+	if !replaces {
+		m.warnLoadBalancer(o)
+	}
+}
+
+// warnLoadBalancer names the addresses that a provider chose, since DNS records may point to them.
+func (m *Maker) warnLoadBalancer(service object.Object) {
+	var addresses []string
+	for _, ingress := range nested.List(service.Fields, "status", "loadBalancer", "ingress") {
+		address := cmp.Or(nested.String(ingress, "ip"), nested.String(ingress, "hostname"))
+		if address != "" && address != nested.String(service.Fields, "spec", "loadBalancerIP") {
+			addresses = append(addresses, address)
+		}
+	}
+	if len(addresses) > 0 {
+		m.warn("had the load balancer address %s, and may get another one", strings.Join(addresses, ", "))
 	}
 }
 

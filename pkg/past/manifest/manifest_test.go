@@ -241,3 +241,23 @@ func TestBytesThatAreNotUTF8(t *testing.T) {
 		t.Errorf("the warnings are %q", warnings)
 	}
 }
+
+func TestLoadBalancerAddress(t *testing.T) {
+	for _, tt := range []struct {
+		requested string
+		exists    bool
+		want      string
+	}{
+		{"", false, "had the load balancer address 192.0.2.1, lb.example.com, and may get another one"},
+		{"192.0.2.1", false, "had the load balancer address lb.example.com, and may get another one"},
+		{"", true, ""},
+	} {
+		var got string
+		m := Maker{Warn: func(text string) { got += text }, Exists: func(object.Object) bool { return tt.exists }}
+		m.Make(stored(t, "Service", "", `,"spec":{"type":"LoadBalancer","loadBalancerIP":"`+tt.requested+`"},`+
+			`"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"},{"hostname":"lb.example.com"}]}}`))
+		if got != tt.want {
+			t.Errorf("%+v: the warning is %q", tt, got)
+		}
+	}
+}
