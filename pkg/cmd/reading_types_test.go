@@ -77,3 +77,11 @@ func TestCheckNodesFirstAndKindsWithGroups(t *testing.T) {
 	s.object("/registry/evictions/shop/a", "policy/v1", "Eviction", "", "")
 	prints(t, exitFailed, check, "its key is that of the group lifecycle.k8s.io")
 }
+
+// kube-apiserver reads null as it reads {}.
+func TestCheckObjectsWithNull(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.put("/registry/configmaps/shop/app", "null")
+	prints(t, exitUnchecked, "check --objects --from="+s.endpoint, "they lack a kind or apiVersion")
+}

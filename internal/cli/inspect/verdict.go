@@ -176,11 +176,11 @@ func (c *objectChecker) damagedRecord(e *entry) bool {
 	return true
 }
 
-// untyped reports whether a value that is no object is empty or a JSON object.
+// untyped reports whether a value that is no object is empty, null or a JSON object.
 func (c *objectChecker) untyped(e *entry) bool {
 	plain, err := c.all.keys.Decrypt(e.key, e.Value)
 	var fields map[string]any
-	return err == nil && (len(plain) == 0 || json.Unmarshal(plain, &fields) == nil && fields != nil)
+	return err == nil && (len(plain) == 0 || json.Unmarshal(plain, &fields) == nil)
 }
 
 func (c *objectChecker) found(kind check.Kind, e *entry, format string, args ...any) {
