@@ -27,7 +27,7 @@ func TestWebContainerCommands(t *testing.T) {
 		key               string
 		revision, objects int
 		ending            string
-	}{{ns, 4, 1, "| kubectl replace"}, {crd, 5, 1, "| kubectl replace"}, {ns, 9, 2, "--apply"}, {ns, 10, 2, "--apply"}} {
+	}{{ns, 4, 1, "| kubectl replace"}, {crd, 5, 1, "| kubectl replace"}, {ns, 9, 2, "--apply"}, {ns, 10, 1, "--apply"}} {
 		text := page.get(fmt.Sprintf("/object?key=%s&revision=%d", tt.key, tt.revision))
 		found := regexp.MustCompile(`keelson (undelete .*) ` + regexp.QuoteMeta(tt.ending)).FindStringSubmatch(text)
 		if found == nil {

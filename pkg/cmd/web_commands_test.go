@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -64,4 +65,29 @@ func TestWebCommandsForDamagedVersions(t *testing.T) {
 		t.Fatalf("the page does not offer revision 7:\n%s", page)
 	}
 	prints(t, exitOK, found[1], "a: intact")
+}
+
+func TestWebCommandForRecreatedNamespace(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const namespace, role = "/registry/namespaces/shop", "/registry/clusterroles/reader"
+	s.object(namespace, "v1", "Namespace", `"uid":"first",`, "")
+	s.object(role, "rbac.authorization.k8s.io/v1", "ClusterRole",
+		`"uid":"reader","ownerReferences":[{"apiVersion":"v1","kind":"Namespace","name":"shop","uid":"first"}],`, "")
+	s.remove(namespace) // 4
+	s.remove(role)
+	s.object(namespace, "v1", "Namespace", `"uid":"second",`, "")
+	command := func() string {
+		page := visit(t, s.endpoint).get("/object?key=" + namespace + "&revision=4")
+		found := regexp.MustCompile(`keelson (undelete .*) --apply`).FindStringSubmatch(page)
+		if found == nil {
+			t.Fatalf("the page has no command:\n%s", page)
+		}
+		return found[1]
+	}
+	prints(t, exitOK, command(), "name: reader")
+	s.remove(namespace) // without a revision, undelete would reverse this deletion
+	if got := command(); !strings.Contains(got, "--revision=3") {
+		t.Errorf("after a second deletion, the command is %s", got)
+	}
 }

@@ -360,8 +360,11 @@ func (s *webSource) undeleteCommand(all *objectReader, versions []*entry, shown 
 	if content < 0 || !all.restorable(versions[content:], !applies) {
 		return ""
 	}
+	deletes := func(later *entry) bool { return later.Deleted || s.reader.classify(later).Terminating }
 	switch {
 	case shown == last:
+	case container && e.Deleted && all.live && !slices.ContainsFunc(versions[shown+1:], deletes):
+		// Undelete selects the last deletion, and --revision would omit the cluster-scoped dependents.
 	case emptied: // its last versions are from a time when the contents were already gone
 		for shown > 0 && s.reader.classify(versions[shown-1]).Terminating {
 			shown--
