@@ -3,6 +3,7 @@ package web
 import (
 	"crypto/rand"
 	"crypto/subtle"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -17,9 +18,15 @@ type guard struct {
 	used   atomic.Bool
 	cookie string // its value
 	host   string // accepted besides localhost and IP addresses
+
+	// dir is the secret path of the pages and the cookie. Browsers send a cookie to every port
+	// of its host, so with a known path, any other server there could get it.
+	dir string
 }
 
-func newGuard(host string) *guard { return &guard{token: rand.Text(), cookie: rand.Text(), host: host} }
+func newGuard(host string) *guard {
+	return &guard{token: rand.Text(), cookie: rand.Text(), host: host, dir: "/" + rand.Text() + "/"}
+}
 
 // contentSecurityPolicy allows only resources from this server, and no inline code or style.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
@@ -28,7 +35,7 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 // Query returns the query string of the one-time login URL.
 func (p *Page) Query() string { return url.Values{"token": {p.guard.token}}.Encode() }
 
-// cookieName includes the port, because browsers share cookies among a host's ports.
+// cookieName includes the port, to tell the cookies of several pages apart.
 func cookieName(r *http.Request) string {
 	_, port, _ := net.SplitHostPort(r.Host)
 	return "keelson-" + port
@@ -95,13 +102,11 @@ func (g *guard) hasCookie(r *http.Request) bool {
 // redeemToken exchanges the token for a cookie. It uses a meta refresh, because an HTTP
 // redirect would lack the cookie if the link was on another site.
 func (g *guard) redeemToken(w http.ResponseWriter, r *http.Request) {
-	if !g.hasCookie(r) {
-		if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
-			http.Error(w, "This single-use address has already been used. Restart keelson web to get a new one.", http.StatusForbidden)
-			return
-		}
-		http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
+		http.Error(w, "This single-use address has already been used. Restart keelson web to get a new one.", http.StatusForbidden)
+		return
 	}
+	http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: g.dir, HttpOnly: true, SameSite: http.SameSiteStrictMode})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = w.Write([]byte(`<!doctype html><meta http-equiv="refresh" content="0;url=/"><title>keelson</title><a href="/">Go on</a>`))
+	_, _ = fmt.Fprintf(w, `<!doctype html><meta http-equiv="refresh" content="0;url=%s"><title>keelson</title><a href="%[1]s">Go on</a>`, g.dir)
 }

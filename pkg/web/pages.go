@@ -38,6 +38,7 @@ func (p *Page) Handler() http.Handler {
 	inside.HandleFunc("/changes", p.changes)
 	inside.HandleFunc("/object", p.object)
 	inside.HandleFunc("/revision", p.revision)
+	inside.Handle(p.guard.dir, http.StripPrefix(strings.TrimSuffix(p.guard.dir, "/"), inside))
 	return p.guard.protect(inside, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := files.Handler(r); pattern != "" {
 			files.ServeHTTP(w, r)

@@ -201,9 +201,9 @@ func linksOf(t *testing.T, name, page string) (links []string) {
 			case strings.HasPrefix(a.Key, "on"), a.Key == "style":
 				t.Errorf("%s: <%s> has %s=%q", name, token.Data, a.Key, a.Val)
 			case a.Key == "href", a.Key == "src", a.Key == "action", a.Key == "data-url":
-				links = append(links, a.Val)
-				script = script || a.Val == "/page.js"
-				if !strings.HasPrefix(a.Val, "/") || strings.HasPrefix(a.Val, "//") {
+				links = append(links, "/"+strings.TrimPrefix(a.Val, "./"))
+				script = script || a.Val == "page.js"
+				if u, err := url.Parse(a.Val); err != nil || u.Scheme != "" || strings.HasPrefix(a.Val, "/") { // it would leave the cookie's path
 					t.Errorf("%s: <%s> leads to %q", name, token.Data, a.Val)
 				}
 			}

@@ -7,6 +7,8 @@ const help = document.getElementById("help");
 const state = document.getElementById("state");
 const main = () => document.getElementById("main");
 const lines = () => [...main().querySelectorAll(".list tbody tr, .changes li, .versions li")].filter((l) => l.querySelector("a"));
+// The pages are in a directory with a random name, so all addresses are relative.
+const pageName = () => location.pathname.split("/").pop();
 let selected = -1;
 
 function select(n) {
@@ -73,14 +75,14 @@ search.addEventListener("input", () => {
   clearTimeout(typing);
   typing = setTimeout(() => {
     const namespace = new URLSearchParams(location.search).get("namespace") || "";
-    const url = "/objects?" + new URLSearchParams({ q: search.value, namespace });
-    if (location.pathname === "/objects") history.replaceState(null, "", url);
+    const url = "objects?" + new URLSearchParams({ q: search.value, namespace });
+    if (pageName() === "objects") history.replaceState(null, "", url);
     else history.pushState(null, "", url);
     show(url).catch(lost);
   }, 120);
 });
 search.form.addEventListener("submit", (event) => {
-  if (location.pathname !== "/objects") return;
+  if (pageName() !== "objects") return;
   event.preventDefault(); // it is there already
   search.blur();
   select(0);
@@ -101,9 +103,9 @@ const keys = {
   n: () => go("a[rel=next]"),
   p: () => go("a[rel=prev]"),
   u: () => history.back(),
-  o: () => location.assign("/"),
-  l: () => location.assign("/objects"),
-  c: () => location.assign("/changes"),
+  o: () => location.assign("./"),
+  l: () => location.assign("objects"),
+  c: () => location.assign("changes"),
   d: () => go("#diff"),
   y: () => copyCommand(),
   "?": () => help.showModal(),
@@ -149,4 +151,4 @@ async function follow() {
 setInterval(() => follow().catch(lost), 2000);
 
 prepare();
-if (location.pathname === "/") search.focus();
+if (pageName() === "") search.focus();
