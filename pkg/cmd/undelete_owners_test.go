@@ -58,3 +58,31 @@ func TestApplyReportsReplacedOwner(t *testing.T) {
 		}
 	}
 }
+
+// TestApplyRestoresStrippedOwner: while a second owner exists, the garbage collector only removes
+// the reference to the deleted one.
+func TestApplyRestoresStrippedOwner(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	put := func(name string, owners ...string) {
+		for i, owner := range owners {
+			owners[i] = fmt.Sprintf(`{"apiVersion":"v1","kind":"ConfigMap","name":%q,"uid":%[1]q}`, owner)
+		}
+		s.object("/registry/configmaps/shop/"+name, "v1", "ConfigMap", fmt.Sprintf(`"uid":%q,"ownerReferences":[%s],`, name, strings.Join(owners, ",")), "")
+	}
+	put("root")
+	put("mid", "root")
+	put("leaf", "root", "mid")
+	put("released", "root", "mid")
+	put("released", "mid")
+	s.remove("/registry/configmaps/shop/root")
+	put("leaf", "mid")
+	for _, name := range []string{"mid", "leaf", "released"} {
+		s.remove("/registry/configmaps/shop/" + name)
+	}
+	out := prints(t, exitOK, "undelete cm/root --dry-run"+applyFlagsFor(t, s),
+		"leaf -n shop: would be linked to configmap/mid", "leaf -n shop: would be linked to configmap/root")
+	if strings.Contains(out, "released -n shop: would be linked to configmap/root") {
+		t.Errorf("a reference that was removed before the deletion is restored:\n%s", out)
+	}
+}

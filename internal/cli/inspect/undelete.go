@@ -224,6 +224,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	if c.unseen != 0 {
 		u.Warn(fmt.Sprintf("may be outdated: its deletion began in a gap of the history, so changes after revision %d are unknown", c.unseen))
 	}
+	if metadata := nested.Map(e.object.Fields, "metadata"); len(c.stripped) > 0 {
+		metadata["ownerReferences"] = append(nested.List(metadata, "ownerReferences"), c.stripped...)
+	}
 	u.mergeFinal(c, e)
 	u.warnOfVersion(c, e)
 	made, left := u.Make(e.object)

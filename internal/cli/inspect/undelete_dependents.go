@@ -101,7 +101,33 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 		}
 	}
 	u.collectUnreadable(others, deleted, roots, since)
-	return err
+	return cmp.Or(err, u.readStrippedOwners(ctx, since))
+}
+
+// readStrippedOwners finds the references that objects lost after the deletion of that owner began.
+// While an object has a second owner, the garbage collector removes only the reference.
+func (u *undeleter) readStrippedOwners(ctx context.Context, since map[string]int64) error {
+	affected := func(c *candidate) bool { return c != nil && len(c.owners) > 0 && u.owners[c.uid] == c }
+	if !slices.ContainsFunc(u.candidates, affected) {
+		return nil
+	}
+	s := past.In(past.Prefix(u.prefix))
+	s.Match = func(key []byte) bool { return affected(u.byKey[string(key)]) }
+	previous := make(map[*candidate][]any)
+	return u.Versions(ctx, s, func(v *past.Version) error {
+		c := u.byKey[string(v.Key)]
+		if v.Deleted || v.Created != c.Created || v.Revision > c.Revision {
+			return nil
+		}
+		for _, ref := range previous[c] {
+			uid := nested.String(ref, "uid")
+			if began, restored := since[uid]; restored && v.Revision >= began && !slices.Contains(c.owners, uid) {
+				c.owners, c.stripped = append(c.owners, uid), append(c.stripped, ref)
+			}
+		}
+		previous[c] = nested.List(u.peek(v).object.Fields, "metadata", "ownerReferences")
+		return nil
+	})
 }
 
 // hasOtherOwner reports whether c has an existing owner that is not among the deleted UIDs. The

@@ -50,6 +50,7 @@ type candidate struct {
 
 	uid, owner string   // owner is the UID of the owner that it is restored with, or else of its first
 	owners     []string // all their UIDs
+	stripped   []any    // see readStrippedOwners
 	account    string   // see tokenAccount
 
 	linkedUID string // of a successor that has had as many owners
