@@ -42,14 +42,7 @@ func visit(t *testing.T, from string, args ...string) *visitor {
 	jar, err := cookiejar.New(nil)
 	must(t, err)
 	v := &visitor{Client: &http.Client{Jar: jar, Timeout: time.Minute}, t: t, page: "http://" + address.Host}
-	login, err := v.Get(address.String())
-	must(t, err)
-	must(t, login.Body.Close())
-	v.page += strings.TrimSuffix(login.Cookies()[0].Path, "/")
-	// Browsers send a cookie to every port of its host.
-	if leaked := jar.Cookies(&url.URL{Scheme: "http", Host: "127.0.0.1:1", Path: "/"}); len(leaked) > 0 {
-		t.Errorf("another server on this host gets the cookie %s", leaked[0].Name)
-	}
+	v.get("/?" + address.RawQuery)
 	return v
 }
 

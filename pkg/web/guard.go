@@ -19,7 +19,7 @@ type guard struct {
 	cookie string // its value
 	host   string // accepted besides localhost and IP addresses
 
-	// dir is the secret path of the pages and the cookie. Browsers send a cookie to every port
+	// dir is the secret path of a browser's pages and cookie. Browsers send a cookie to every port
 	// of its host, so with a known path, any other server there could get it.
 	dir string
 }
@@ -99,14 +99,34 @@ func (g *guard) hasCookie(r *http.Request) bool {
 	return err == nil && secureEqual(cookie.Value, g.cookie)
 }
 
+// isBrowser tells a browser's navigation from a request by a program such as curl.
+func isBrowser(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
+
 // redeemToken exchanges the token for a cookie. It uses a meta refresh, because an HTTP
 // redirect would lack the cookie if the link was on another site.
 func (g *guard) redeemToken(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
-		http.Error(w, "This single-use address has already been used. Restart keelson web to get a new one.", http.StatusForbidden)
+	dir := "/"
+	if !g.hasCookie(r) {
+		if r.Method != http.MethodGet || !secureEqual(r.URL.Query().Get("token"), g.token) || !g.used.CompareAndSwap(false, true) {
+			refuse(w, r, "This single-use address has already been used. Restart keelson web to get a new one.")
+			return
+		}
+		if isBrowser(r) {
+			dir = g.dir
+		}
+		http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: dir, HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	_, _ = fmt.Fprintf(w, `<!doctype html><meta http-equiv="refresh" content="0;url=%s"><title>keelson</title><a href="%[1]s">Go on</a>`, dir)
+}
+
+// refuse answers a request without the cookie. A browser may have one for the secret path.
+func refuse(w http.ResponseWriter, r *http.Request, message string) {
+	if !isBrowser(r) {
+		http.Error(w, message, http.StatusForbidden)
 		return
 	}
-	http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: g.dir, HttpOnly: true, SameSite: http.SameSiteStrictMode})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = fmt.Fprintf(w, `<!doctype html><meta http-equiv="refresh" content="0;url=%s"><title>keelson</title><a href="%[1]s">Go on</a>`, g.dir)
+	w.WriteHeader(http.StatusForbidden)
+	_, _ = fmt.Fprintf(w, `<!doctype html><title>keelson</title><script src="/resume.js"></script><p>%s</p>`, message)
 }

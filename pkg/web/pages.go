@@ -28,7 +28,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 // Handler serves the page.
 func (p *Page) Handler() http.Handler {
 	files := http.NewServeMux()
-	for _, name := range []string{"style.css", "page.js", "icon.svg"} {
+	for _, name := range []string{"style.css", "page.js", "resume.js", "icon.svg"} {
 		files.HandleFunc("/"+name, func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, assets, "assets/"+name) })
 	}
 	inside := http.NewServeMux()
@@ -44,7 +44,7 @@ func (p *Page) Handler() http.Handler {
 			files.ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "Use the address that keelson web has printed. If it has already been used, restart keelson web.", http.StatusForbidden)
+		refuse(w, r, "Use the address that keelson web has printed. If it has already been used, restart keelson web.")
 	}))
 }
 

@@ -152,3 +152,4 @@ setInterval(() => follow().catch(lost), 2000);
 
 prepare();
 if (pageName() === "") search.focus();
+localStorage.setItem("dir", new URL("./", location).pathname); // for resume.js
