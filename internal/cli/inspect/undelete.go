@@ -540,7 +540,11 @@ func (u *undeleter) listSkipped(cmd *cobra.Command) {
 			counts = append(counts, fmt.Sprintf("%d %s", len(u.skipped[reason][kind]), escape(kind)))
 			names = append(names, u.skipped[reason][kind]...)
 		}
-		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), reason, strings.Join(names, "\n  "))
+		why := reason
+		if kinds := u.skipped[reason]; (reason == notGoneYet || reason == stillDeleting) && len(kinds["PersistentVolumeClaim"])+len(kinds["PersistentVolume"]) > 0 {
+			why += restore.RetainAdvice
+		}
+		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), why, strings.Join(names, "\n  "))
 		if name := includeNames[reason]; name != "" && !slices.Contains(overrides, name) {
 			overrides = append(overrides, name)
 		}

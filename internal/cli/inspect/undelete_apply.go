@@ -161,6 +161,17 @@ func isStorage(r object.Resource) bool {
 	return r.Kind == "PersistentVolumeClaim" || r.Kind == "PersistentVolume"
 }
 
+// retainAdvice continues the advice to wait for the deletion of an object, if that can erase a volume.
+func retainAdvice(r object.Resource) string {
+	switch {
+	case isStorage(r):
+		return restore.RetainAdvice
+	case hasContents(r) || r.Kind == "StatefulSet" || r.Kind == "":
+		return restore.RetainOwnedAdvice
+	}
+	return ""
+}
+
 // mayAdopt reports whether r is a workload, or a custom resource, whose controller is unknown.
 func mayAdopt(r object.Resource) bool {
 	return r.Group == "apps" || r.Group == "batch" || r.Kind == "ReplicationController" || r.Kind == ""

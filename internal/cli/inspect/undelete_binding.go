@@ -77,7 +77,7 @@ func (u *undeleter) warnTerminating(ctx context.Context) error {
 				c.finalizers = nested.List(u.peek(v).object.Fields, "metadata", "finalizers")
 			} else {
 				u.notef("%s is being deleted, which cannot be canceled; kubectl replace can remove its finalizers and so delete it at once; "+
-					"wait until it is gone, then use --apply", fullTitle(u.peek(v)))
+					"wait until it is gone, then use --apply%s", fullTitle(u.peek(v)), retainAdvice(c.resource))
 			}
 			return nil
 		})

@@ -319,11 +319,12 @@ func (u *undeleter) collectEarlier(ctx context.Context, t target, within past.Se
 	if _, compacted := u.Revisions(); revision <= compacted {
 		return
 	}
-	_, err := u.collectDeleted(ctx, within, revision, func(d deletion) bool {
-		recent := d.time.IsZero() || container.time.IsZero() || container.time.Sub(d.time) < earlierWindow
-		return !d.exists && d.revision > container.created && recent
-	}, func(c *candidate, _ deletion) { c.earlier = true })
-	if err != nil {
+	recent := func(d deletion) bool {
+		return d.revision > container.created && (d.time.IsZero() || container.time.IsZero() || container.time.Sub(d.time) < earlierWindow)
+	}
+	_, err := u.collectDeleted(ctx, within, revision, func(d deletion) bool { return !d.exists && recent(d) },
+		func(c *candidate, _ deletion) { c.earlier = true })
+	if err = cmp.Or(err, u.noteRecreated(ctx, t, within, revision, recent)); err != nil {
 		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
 	}
 }
@@ -461,11 +462,7 @@ func (u *undeleter) notDeleted(t target) error {
 
 // notGone explains an object that finalizers or a grace period still hold.
 func notGone(t target, r object.Resource) error {
-	err := fmt.Errorf("%s is still being deleted, which cannot be canceled; run the command again when it is gone", t.label)
-	if r.Kind == "PersistentVolumeClaim" || r.Kind == "PersistentVolume" {
-		return fmt.Errorf("%w; to keep the data, set the volume's reclaim policy to Retain now, before its pods stop", err)
-	}
-	return err
+	return fmt.Errorf("%s is still being deleted, which cannot be canceled; run the command again when it is gone%s", t.label, retainAdvice(r))
 }
 
 // collectOthers finds objects other than namespaces and definitions.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -39,13 +40,15 @@ func (u *undeleter) readSuccessors(ctx context.Context) error {
 }
 
 // markTerminating marks the selected candidates that exist again, but are being deleted.
+// It also warns about other selected claims and volumes that are being deleted.
 func (u *undeleter) markTerminating(ctx context.Context, s past.Selection) error {
-	if !slices.ContainsFunc(u.candidates, func(c *candidate) bool { return c.exists }) {
-		return nil
-	}
 	return u.Live(ctx, s, 0, func(v *past.Version) error {
 		if c := u.byKey[string(v.Key)]; c != nil && c.exists {
 			c.terminating = u.deleting(v)
+		} else if e := u.parseKey(v); c == nil && u.live && isStorage(e.resource) && u.deleting(v) {
+			note := fullTitle(e) + " is still being deleted" + restore.RetainAdvice
+			u.notef("%s", note)
+			u.hint += "\n" + note // notes are not printed if nothing is found
 		}
 		return nil
 	})

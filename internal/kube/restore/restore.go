@@ -344,7 +344,7 @@ func (r *restorer) checkContainers(ctx context.Context, o *Object, group string)
 			return err
 		}
 		if deleting(container) {
-			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s", what)
+			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s%s", what, o.retainAdvice())
 		}
 		r.staying[path] = true
 		return nil
@@ -397,7 +397,7 @@ func (o *Object) leaving() error {
 		"if it stays, the controller manager may be down, or its owner reference may name an API version that is not served"
 	switch {
 	case deleting(o.current):
-		return errors.New("it is still being deleted")
+		return errors.New("it is still being deleted" + o.retainAdvice())
 	case !o.Doomed || nested.String(o.current, "metadata", "uid") != o.UID:
 		return nil
 	case len(nested.List(o.current, "metadata", "ownerReferences")) > 1: // another owner may keep it
@@ -405,6 +405,17 @@ func (o *Object) leaving() error {
 		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
 	}
 	return fmt.Errorf("%s; to keep it, first remove that reference with kubectl edit %s", cause, o.Title)
+}
+
+// retainAdvice continues the advice to wait until o is gone, if that can erase a volume.
+func (o *Object) retainAdvice() string {
+	switch {
+	case o.is("PersistentVolumeClaim"), o.is("PersistentVolume"):
+		return RetainAdvice
+	case o.is("Namespace"), o.is("StatefulSet"), o.custom():
+		return RetainOwnedAdvice
+	}
+	return ""
 }
 
 // otherData reports whether an existing Secret or ConfigMap lacks or has changed an entry of the manifest.

@@ -45,7 +45,7 @@ func TestUncollectedDependent(t *testing.T) {
 			t.Errorf("%s with two owners: %v", kind, err)
 		}
 		metadata["deletionTimestamp"] = "2026-01-02T03:04:05Z"
-		if err := refusal(); err == nil || err.Error() != "it is still being deleted" {
+		if err := refusal(); err == nil || !strings.HasPrefix(err.Error(), "it is still being deleted") {
 			t.Errorf("%s that is being deleted: %v", kind, err)
 		}
 	}

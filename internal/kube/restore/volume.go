@@ -52,6 +52,13 @@ func Fallback(claim map[string]any, why string) (keeps bool, outcome string) {
 	return false, outcome + "; if a free volume matches, the claim binds that one instead, with any data on it"
 }
 
+// RetainAdvice and RetainOwnedAdvice continue the advice to wait for a deletion that can erase a
+// volume: that of a claim or volume, and that of an object that may own or contain claims.
+const (
+	RetainAdvice      = "; to keep the data, set the volume's reclaim policy to Retain now, before its pods stop"
+	RetainOwnedAdvice = "; if claims are deleted with it, set the reclaim policy of their volumes to Retain now to keep their data"
+)
+
 // RescueAdvice continues the outcome of Fallback if the volume is not retained, but still exists.
 const RescueAdvice = "; the old volume still exists: to save any data that is left on it, set its reclaim policy to Retain at once"
 
