@@ -73,12 +73,13 @@ func (s *Shipper) attach(ctx context.Context) error {
 		if err := create(ctx, s.Bucket, name, claim.encode()); err != nil {
 			return err
 		}
-		s.writer, s.claim, s.fenced = b.writer+1, claim.ID, false
-		// The previous writer may have added objects until now.
+		s.writer, s.claim = b.writer+1, claim.ID
+		// The previous writer may have added objects until now, or begun a timeline with other data.
 		if newest, reason, err = s.survey(ctx, b); err != nil {
 			return err
 		}
 	}
+	s.fenced = b.writer > s.writer
 	if previous := newest; reason != "" {
 		if newest, err = s.fork(ctx, b, newest.Number+1, reason); err != nil {
 			return err

@@ -264,6 +264,45 @@ func TestSupersededWriter(t *testing.T) {
 	clone.expectReasons(reasonFirst, reasonDiverged)
 }
 
+// interleaved is a Bucket that calls before just before it creates the object with this name.
+type interleaved struct {
+	Bucket
+	name   string
+	before func(data []byte)
+}
+
+func (b interleaved) Create(ctx context.Context, name string, data []byte) error {
+	if name == b.name {
+		b.before(data)
+	}
+	return b.Bucket.Create(ctx, name, data)
+}
+
+// The later writer also wins if the earlier one reclaims the bucket just as the new timeline begins.
+func TestSupersededWriterReclaimsDuringFork(t *testing.T) {
+	m := newMemBucket()
+	old, clone := newServer(t, m, "same"), newServer(t, m, "same")
+	old.put("a", "old")
+	old.sync()
+	timeline := fmt.Sprintf(timelineName, 2)
+	clone.Bucket = interleaved{m, timeline, func(start []byte) {
+		old.Bucket = interleaved{m, fmt.Sprintf(writerName, 3), func([]byte) { must(t, m.Create(t.Context(), timeline, start)) }}
+		old.reattach.Store(true) // as when it has seen the claim
+		expectError(t, old.flush(), "has taken over")
+	}}
+	clone.put("a", "clone")
+	must(t, clone.flush())
+	clone.put("a", "meets the fence")
+	if err := clone.flush(); !errors.Is(err, errSuperseded) {
+		t.Fatal(err)
+	}
+	expectError(t, old.flush(), "has taken over")
+	clone.sync()
+	expectError(t, old.flush(), "has taken over")
+	clone.expect(Query{}, clone.live())
+	clone.expectReasons(reasonFirst, reasonDiverged)
+}
+
 func TestStaleLeader(t *testing.T) {
 	m := newMemBucket()
 	s := newServer(t, m, "a")
