@@ -74,8 +74,10 @@ func TestTakeoverByTestRestore(t *testing.T) {
 	p.expectBackup(location, "a") // without the flag, a test restore is harmless
 	p.put(c, location, "b")
 
+	production.signal(syscall.SIGSTOP) // it keeps the backup if it renews its claim before the other has checked its own
 	test, testClient := p.serve(p.restored(location), "--continuous-backup="+location)
 	p.put(testClient, location, "t")
+	production.signal(syscall.SIGCONT)
 	_, err := c.Put(t.Context(), "c", "")
 	must(t, err)
 	production.says("has taken over the backup")
