@@ -178,8 +178,9 @@ func TestMistypedSelectionAndSource(t *testing.T) {
 	if out := prints(t, exitOK, "diff -n shop --revision=2 --from="+s.endpoint); out != "" {
 		t.Errorf("equal sides:\n%s", out)
 	}
-	s.object("/registry/configmaps/default/app", "v1", "ConfigMap", "", "")
+	s.object("/registry/configmaps/default/app", "v1", "ConfigMap", managed("one", "01"), "")
 	prints(t, exitOK, "diff --revision=3 --from="+s.endpoint, "only the namespace default was compared")
+	prints(t, exitOK, "log --since=2200-01-01T00:00:00Z --from="+s.endpoint, "no changes found", "use -n or -A")
 	prints(t, exitFailed, "get cm --from=127.0.0.1:1", "begins with http://")
 	prints(t, exitUsage, "diff --to=localhost:1 --from="+s.endpoint, "begins with http://")
 }

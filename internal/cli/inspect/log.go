@@ -106,6 +106,9 @@ func newLog(environ []string) *cobra.Command {
 		if stored == 0 {
 			return fmt.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.location, namespaceHint(cmd, what))
 		}
+		if hint := namespaceHint(cmd, what); len(lines) == 0 && hint != "" {
+			cli.Notef(cmd, "no changes found since that time%s", hint)
+		}
 		if compacted > 0 && (len(all.timelines) == 0 || flags.since == "" && !cmd.Flags().Changed("timeline") && compacted > 1) {
 			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
 		}
