@@ -109,7 +109,7 @@ func TestCheckFormsOfOtherServers(t *testing.T) {
 	const head, plain = "\x00k8s\x00", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","namespace":"shop"}}`
 	sum := crc32.Checksum([]byte(head+plain), crc32.MakeTable(crc32.Castagnoli))
 	s.put("/registry/configmaps/shop/a", string(binary.LittleEndian.AppendUint32([]byte(head), sum))+plain)
-	s.put("/registry/configmaps/shop/b", "\xd9\xd9\xf7\xa2\x44kind\x49ConfigMap\x4aapiVersion\x42v1")
+	s.put("/registry/configmaps/shop/b", "\xd9\xd9\xf7\xa3\x44kind\x49ConfigMap\x4aapiVersion\x42v1\x48metadata\xa2\x44name\x41b\x49namespace\x44shop")
 	line := "check --objects --from=" + s.endpoint
 	prints(t, exitOK, line, "1.38 and later", "stored as CBOR")
 	for version, code := range map[string]int{"v1.37.0": exitUnchecked, "v1.38.0": exitOK} {

@@ -74,7 +74,7 @@ func (v verdicts) compareValues(t *testing.T) {
 		configMap = `{"apiVersion":"v1","kind":"ConfigMap",` + metadata
 		secret    = `{"apiVersion":"v1","kind":"Secret",` + metadata + `}`
 		right     = "0123456789abcdef"
-		named     = "\x0a\x03\x0a\x01x"
+		named     = "\x0a\x0c\x0a\x01x\x1a\x07default"
 	)
 	lists := map[string]string{
 		"configmaps": "/api/v1/configmaps", "secrets": "/api/v1/secrets", "cronjobs": "/apis/batch/v1/cronjobs",
@@ -88,9 +88,9 @@ func (v verdicts) compareValues(t *testing.T) {
 		{"JSON", "configmaps/default/x", configMap + "}", true},
 		{"YAML", "configmaps/default/x", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app, namespace: default}\n", true},
 		{"another key layout", "configmaps/root/default/x", configMap + "}", true},
-		{"stored by 1.24", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", "\x0a\x05\x0a\x01x\x7a\x00"), true},
-		{"a version that is not served", "cronjobs/default/x", protobufValue(t, "batch/v1beta1", "CronJob", "\x0a\x03\x0a\x01x"), true},
-		{"a dropped version", "cronjobs/default/x", protobufValue(t, "batch/v2alpha1", "CronJob", "\x0a\x03\x0a\x01x"), false},
+		{"stored by 1.24", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", "\x0a\x0e\x0a\x01x\x1a\x07default\x7a\x00"), true},
+		{"a version that is not served", "cronjobs/default/x", protobufValue(t, "batch/v1beta1", "CronJob", named), true},
+		{"a dropped version", "cronjobs/default/x", protobufValue(t, "batch/v2alpha1", "CronJob", named), false},
 		{"text", "configmaps/default/x", "damaged", false},
 		{"text in another layout", "configmaps/root/default/x", "damaged", false},
 		{"truncated", "configmaps/default/x", configMap, false},

@@ -191,6 +191,10 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	if name := e.object.Name(); e.err == nil && e.resource.Name != "" && name != "" && !strings.HasSuffix(e.key, "/"+path.Join(e.object.Namespace(), name)) {
 		e.err = errors.New("its key holds an object with another name or namespace")
 	}
+	namespaced := e.resource.Kind != "" && e.resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.resource)].Fields, "spec", "scope") == "Namespaced"
+	if e.err == nil && namespaced && e.namespace != "" && e.object.Namespace() == "" { // kubectl would create it in the namespace of its context
+		e.err = errNoNamespace
+	}
 	earlier := c.earlier && !u.Include(deletedEarlier)
 	switch {
 	case e.err != nil && earlier:

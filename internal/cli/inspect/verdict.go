@@ -51,6 +51,7 @@ type objectChecker struct {
 	omitted []check.Finding
 
 	definitions map[string][]string // the apiVersions of each custom resource, by its prefix
+	namespaced  map[string]bool     // the scope of each custom resource, by its prefix
 	minor       int                 // the newest kubelet's release; kube-apiserver is not older
 
 	unchecked, unusual map[string]*keyCount // by the text of their notes
@@ -73,7 +74,7 @@ func countKey(counts map[string]*keyCount, text, key string) {
 // single one makes every list of its resource fail.
 func checkObjects(ctx context.Context, all *objectReader) (CheckReport, error) {
 	c := &objectChecker{
-		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string),
+		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string), namespaced: make(map[string]bool),
 		unchecked: make(map[string]*keyCount), unusual: make(map[string]*keyCount),
 	}
 	c.Advice = func(kind check.Kind) string { return objectAdvice[kind] }
@@ -219,6 +220,7 @@ func (c *objectChecker) learn(e *entry) {
 		if !ok || e.name != e.object.Name() { // in kcp, it applies to one logical cluster only
 			return
 		}
+		c.namespaced[r.Prefix] = r.Namespaced
 		for _, version := range nested.List(e.object.Fields, "spec", "versions") {
 			c.definitions[r.Prefix] = append(c.definitions[r.Prefix], r.Group+"/"+nested.String(version, "name"))
 		}
@@ -257,7 +259,13 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		return
 	}
 	o := e.object
-	if o.Name() != e.name || o.Namespace() != e.namespace {
+	var unnamed error
+	if namespaced, custom := c.namespaced[e.resource.Prefix]; custom {
+		unnamed = checkIdentity(o, namespaced)
+	} else if e.resource.Kind != "" && e.resource.Kind != "Event" { // events have no watch cache
+		unnamed = checkIdentity(o, e.resource.Namespaced)
+	}
+	if unnamed == nil && (o.Name() != e.name || o.Namespace() != e.namespace) {
 		countKey(c.unusual, "have a name that differs from their key; this is normal for other key layouts, such as kcp's", e.key)
 	}
 	stored := o.StoredAs()
@@ -276,8 +284,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		c.found(kindObject, e, "it is stored as YAML, which kube-apiserver cannot read for a custom resource")
 	case versions != nil && o.StoredAsProtobuf():
 		c.found(kindObject, e, "it is stored as protobuf, which kube-apiserver cannot read for a custom resource")
-	case versions != nil && o.Name() == "": // without metadata, kube-apiserver panics
-		c.found(kindObject, e, "it has no metadata.name")
+	case versions != nil && unnamed != nil:
+		c.found(kindObject, e, "%s", unnamed)
 	case versions != nil && nested.List(o.Fields, "items") != nil: // Kubernetes takes the object for a list
 		countKey(c.unchecked, "they have a top-level list named items, which can make kubectl get fail", e.key)
 	case versions != nil && o.Fields["items"] != nil: // it then fails to decode that list
@@ -297,5 +305,23 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 		countKey(c.unchecked, fmt.Sprintf("they are stored as %s, which only releases before Kubernetes 1.%d can decode", stored, dropped), e.key)
 	case !known && (e.resource.Kind != "" || len(o.Unknown) > 0):
 		countKey(c.unchecked, fmt.Sprintf("they are stored as %s, which Kubernetes %s does not have", stored, object.Kubernetes()), e.key)
+	case unnamed != nil:
+		c.found(kindObject, e, "%s", unnamed)
 	}
+}
+
+var errNoNamespace = errors.New("it has no metadata.namespace")
+
+// checkIdentity returns an error if kube-apiserver cannot derive a key from an object. Its watch
+// cache then fails to start, which blocks watches and unpaged lists of the whole resource.
+func checkIdentity(o object.Object, namespaced bool) error {
+	switch name := o.Name(); {
+	case name == "":
+		return errors.New("it has no metadata.name")
+	case name == "." || name == ".." || strings.ContainsAny(name, "/%"):
+		return errors.New("its metadata.name is invalid")
+	case namespaced && o.Namespace() == "":
+		return errNoNamespace
+	}
+	return nil
 }

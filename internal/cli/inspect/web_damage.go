@@ -18,7 +18,7 @@ func (o *objectReader) damaged(e *entry) bool {
 	case err != nil:
 		return true
 	}
-	return decoded.CheckTypes() != nil || e.resource.Kind != "" && decoded.Kind() != e.resource.Kind ||
+	return decoded.CheckTypes() != nil || e.resource.Kind != "" && (decoded.Kind() != e.resource.Kind || decoded.Namespace() != e.namespace) ||
 		!strings.HasSuffix(e.key, "/"+path.Join(decoded.Namespace(), decoded.Name()))
 }
 
