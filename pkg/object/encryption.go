@@ -49,6 +49,7 @@ func encryptedError(value []byte) error {
 type Keys struct {
 	byPrefix map[string][]open // several resources may have a key of the same name
 	rules    []rule
+	firstFit bool // like kube-apiserver, stop at the first aescbc key that yields valid padding
 }
 
 // open decrypts what follows the prefix.
@@ -131,11 +132,16 @@ func (k *Keys) Decrypt(key string, value []byte) ([]byte, error) {
 		if !ok {
 			continue
 		}
+		misread := false
 		for _, open := range opens {
 			plain, openErr := open(key, data)
+			if openErr == nil && misread {
+				return nil, fmt.Errorf("%w: %w: kube-apiserver misreads it with an earlier key of the same name", encryptedError(value), ErrWrongKey)
+			}
 			if openErr == nil {
 				return plain, nil
 			}
+			misread = misread || k.firstFit && errors.Is(openErr, errNoise)
 			if errors.Is(openErr, ErrDamagedCiphertext) && namePart.Match(data) {
 				openErr = ErrWrongKey // the length may include the rest of another key's longer name
 			}
@@ -147,6 +153,9 @@ func (k *Keys) Decrypt(key string, value []byte) ([]byte, error) {
 
 // ErrWrongKey accompanies ErrEncrypted if a key has the right name, but does not fit.
 var ErrWrongKey = errors.New("the configured key does not decrypt it")
+
+// errNoise is an ErrWrongKey of aescbc whose padding is valid by chance, for about one value in 256.
+var errNoise = fmt.Errorf("%w", ErrWrongKey)
 
 // errCiphertextLength is an ErrWrongKey that no other key can fix.
 var errCiphertextLength = fmt.Errorf("%w, and no key can: %w", ErrWrongKey, ErrDamagedCiphertext)
@@ -194,8 +203,11 @@ func openCBC(secret []byte) (open, error) {
 		cipher.NewCBCDecrypter(block, data[:aes.BlockSize]).CryptBlocks(plain, data[aes.BlockSize:])
 		padding := int(plain[len(plain)-1])
 		padded := padding > 0 && padding <= aes.BlockSize && bytes.HasSuffix(plain, bytes.Repeat(plain[len(plain)-1:], padding))
-		if !padded || !plausible(plain[:len(plain)-padding]) { // CBC has no authentication
+		if !padded {
 			return nil, ErrWrongKey
+		}
+		if !plausible(plain[:len(plain)-padding]) { // CBC has no authentication
+			return nil, errNoise
 		}
 		return plain[:len(plain)-padding], nil
 	}, nil

@@ -37,12 +37,12 @@ func (k *Keys) Accepts(r Resource, value []byte) error {
 	return fmt.Errorf("%w, which the encryption configuration does not list for its resource", encryptedError(value))
 }
 
-// For returns only the keys that kube-apiserver uses for a resource.
+// For returns only the keys that kube-apiserver uses for a resource. They decrypt only what it can.
 func (k *Keys) For(r Resource) *Keys {
 	if k == nil {
 		return nil
 	}
-	own := &Keys{byPrefix: make(map[string][]open), rules: k.rulesFor(r)}
+	own := &Keys{byPrefix: make(map[string][]open), rules: k.rulesFor(r), firstFit: true}
 	for _, rule := range own.rules {
 		for prefix, opens := range rule.byPrefix {
 			own.byPrefix[prefix] = append(own.byPrefix[prefix], opens...)

@@ -109,7 +109,8 @@ type objectReader struct {
 	flags       *objectFlags
 	prefix      string // prefix of the keys, with a slash at its end
 	keys        *object.Keys
-	skipManaged bool // managedFields are not needed
+	keysInvalid error // why kube-apiserver would refuse the file with the keys
+	skipManaged bool  // managedFields are not needed
 	labels      selector
 
 	leaderWait time.Duration // how long to wait for a server's leader
@@ -189,6 +190,7 @@ func (o *objectFlags) prepare(at cli.Location) (*objectReader, error) {
 		if all.keys, err = object.ReadKeys(file); err != nil {
 			return nil, config.Usagef("%s: %s", o.encryption, err)
 		}
+		all.keysInvalid = validateEncryption(file)
 	}
 	return all, nil
 }

@@ -24,6 +24,8 @@ const (
 	kindEncryption check.Kind = "encryption"
 	kindVersion    check.Kind = "version"
 	kindRecord     check.Kind = "record"
+
+	kindConfiguration check.Kind = "configuration"
 )
 
 // objectAdvice never says to delete: only kube-apiserver knows what it can read.
@@ -32,6 +34,8 @@ var objectAdvice = map[check.Kind]string{
 	kindEncryption: "the value is probably intact: restore its key or provider in the encryption configuration; see docs/objects.md#a-missing-key",
 	kindVersion:    "the value is intact; see docs/objects.md#a-dropped-version",
 	kindRecord:     "kube-apiserver keeps this record for itself, and may not start without reading it; see docs/objects.md#a-damaged-record",
+
+	kindConfiguration: "correct the file before you restart kube-apiserver",
 }
 
 // recordKinds has the kinds of kube-apiserver's own records, by the beginning of their keys.
@@ -79,6 +83,9 @@ func checkObjects(ctx context.Context, all *objectReader) (CheckReport, error) {
 	}
 	c.Advice = func(kind check.Kind) string { return objectAdvice[kind] }
 	c.Revision, c.Compacted = all.Revisions()
+	if all.keysInvalid != nil {
+		c.Found(kindConfiguration, escape(all.flags.encryption), "kube-apiserver does not start with this file: %s", escape(all.keysInvalid.Error()))
+	}
 	// Nodes and definitions come first, because other verdicts depend on them.
 	ranges := []past.Range{past.Prefix(all.prefix + "minions/"), past.Prefix(all.prefix + "apiextensions.k8s.io/")}
 	ranges = append(slices.DeleteFunc(ranges, func(r past.Range) bool { return !all.mayRead(r.From) }), past.Prefix(all.prefix))
