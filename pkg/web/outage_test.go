@@ -24,6 +24,9 @@ func TestHealthDuringOutage(t *testing.T) {
 		if _, page := b.get("/", nil); strings.Contains(page, tt.report.Verdict) != tt.shown {
 			t.Errorf("outage %t: want %q shown: %t, got\n%s", tt.lost != nil, tt.report.Verdict, tt.shown, page)
 		}
+		if _, page := b.get("/", nil); strings.Contains(page, ">live<") != (tt.lost == nil) {
+			t.Errorf("outage %t: the footer is wrong:\n%s", tt.lost != nil, page)
+		}
 	}
 }
 
