@@ -69,8 +69,8 @@ func (o Object) CheckTypes() error {
 	} else if known, _ := o.BuiltIn(); known {
 		path = o.mistypedExtension()
 	}
-	if known, _ := o.BuiltIn(); known && o.badVersion {
-		path = "metadata.resourceVersion"
+	if known, _ := o.BuiltIn(); known && o.badField != "" {
+		path = o.badField
 	}
 	if path != "" {
 		return fmt.Errorf("the field %s has the wrong type or an invalid value", strings.TrimPrefix(path, "."))

@@ -52,3 +52,34 @@ func TestCheckMicroTime(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckConvertedFields covers the fields that keelson replaces or converts before it checks them.
+func TestCheckConvertedFields(t *testing.T) {
+	const (
+		claim    = `{"apiVersion":"v1","kind":"PersistentVolumeClaim","status":`
+		set      = `{"apiVersion":"apps/v1","kind":"StatefulSet","spec":{"volumeClaimTemplates":`
+		crd      = `{"apiVersion":"apiextensions.k8s.io/v1beta1","kind":"CustomResourceDefinition","spec":`
+		external = `{"apiVersion":"apiregistration.k8s.io/v1","kind":"APIService","spec":`
+	)
+	for _, c := range [][2]string{
+		{claim + `{"phase":1}}`, "status.phase"},
+		{claim + `{"phase":null}}`, ""},
+		{set + `[{"apiVersion":1},{}]}}`, "spec.volumeClaimTemplates.apiVersion"},
+		{set + `[{"kind":[]}]}}`, "spec.volumeClaimTemplates.kind"},
+		{set + `[{"status":{"phase":{}}}]}}`, "status.phase"},
+		{set + `[{"kind":"Other","status":{}}]}}`, ""},
+		{crd + `{"version":1,"versions":[{"name":"v1"}]}}`, "spec.version"},
+		{crd + `{"version":"v1","versions":{"name":"v1"}}}`, "spec.versions"},
+		{crd + `{"version":"v1","validation":{"openAPIV3Schema":{"maxLength":1.0}}}}`, "maxLength"},
+		{crd + `{"version":"v1","validation":{"openAPIV3Schema":{"maximum":1.0,"minimum":-1e300,"enum":[1.0]}}}}`, ""},
+		{external + `{"versionPriority":1.0}}`, "versionPriority"},
+	} {
+		o, err := Decode([]byte(c[0]), 1)
+		if err != nil {
+			t.Fatalf("%s: %v", c[0], err)
+		}
+		if err := o.CheckTypes(); (err == nil) != (c[1] == "") || err != nil && !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c[1])) {
+			t.Errorf("%s: got %v, want an error for the field %q", c[0], err, c[1])
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/nested"
@@ -103,7 +104,7 @@ func (o Object) mistypedExtension() string {
 	if path := o.mistyped(0, nested.Map(o.Fields, "metadata")); path != "" {
 		return "metadata" + path
 	}
-	text, err := json.Marshal(o.Fields)
+	text, err := json.Marshal(withExponents(o.Fields))
 	if err == nil {
 		err = json.Unmarshal(text, new(extension))
 	}
@@ -115,4 +116,26 @@ func (o Object) mistypedExtension() string {
 		return "caBundle or lastTransitionTime"
 	}
 	return ""
+}
+
+// withExponents returns a copy in which floats stay floats in JSON. json.Marshal would turn 1.0,
+// which kube-apiserver refuses for an integer, into 1.
+func withExponents(value any) any {
+	switch value := value.(type) {
+	case float64:
+		return json.Number(strconv.FormatFloat(value, 'e', -1, 64))
+	case []any:
+		items := make([]any, len(value))
+		for i, item := range value {
+			items[i] = withExponents(item)
+		}
+		return items
+	case map[string]any:
+		fields := make(map[string]any, len(value))
+		for name, field := range value {
+			fields[name] = withExponents(field)
+		}
+		return fields
+	}
+	return value
 }

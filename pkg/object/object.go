@@ -45,7 +45,7 @@ type Object struct {
 	yaml       bool
 	cbor       bool
 	compressed bool
-	badVersion bool // the stored resourceVersion, which Fields does not keep, was not text
+	badField   string // a stored field that had the wrong type, and that Fields does not keep
 }
 
 // DropUnknown removes the Unknown fields, which no API server would take, and
@@ -111,7 +111,7 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 		return Object{}, err
 	}
 	o.compressed = compressed
-	asServed(o.Fields)
+	o.badField = asServed(o.Fields)
 	metadata, ok := o.Fields["metadata"].(map[string]any)
 	if !ok && o.Fields["metadata"] != nil {
 		return Object{}, errors.New("the field metadata has the wrong type")
@@ -120,7 +120,9 @@ func decode(value []byte, revision int64, short bool) (Object, error) {
 		metadata = make(map[string]any)
 		o.Fields["metadata"] = metadata
 	}
-	o.badVersion = !hasType(metadata["resourceVersion"], schema.String)
+	if !hasType(metadata["resourceVersion"], schema.String) {
+		o.badField = "metadata.resourceVersion"
+	}
 	metadata["resourceVersion"] = strconv.FormatInt(revision, 10)
 	return o, nil
 }

@@ -1,20 +1,27 @@
 package object
 
 import (
-	"cmp"
-
 	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 
 // asServed changes an object as kube-apiserver does between reading and
-// answering, where that shows in what it has written itself.
-func asServed(fields map[string]any) {
+// answering, where that shows in what it has written itself. It returns the path
+// of a field that it has replaced although its type was wrong, or "".
+func asServed(fields map[string]any) (mistyped string) {
+	wantText := func(path string, value any) {
+		if !hasType(value, schema.String) {
+			mistyped = path
+		}
+	}
 	switch nested.String(fields, "apiVersion") + " " + nested.String(fields, "kind") {
 	case "v1 PersistentVolumeClaim":
 		pending(fields)
 	case "apps/v1 StatefulSet":
 		for _, template := range nested.List(fields, "spec", "volumeClaimTemplates") {
 			if claim, ok := template.(map[string]any); ok {
+				wantText("spec.volumeClaimTemplates.apiVersion", claim["apiVersion"])
+				wantText("spec.volumeClaimTemplates.kind", claim["kind"])
 				claim["apiVersion"], claim["kind"] = "v1", "PersistentVolumeClaim"
 				pending(claim)
 			}
@@ -23,14 +30,19 @@ func asServed(fields map[string]any) {
 		// It is stored so to this day, but no longer served.
 		fields["apiVersion"] = "apiextensions.k8s.io/v1"
 		if spec, ok := fields["spec"].(map[string]any); ok {
+			wantText("spec.version", spec["version"])
+			if _, isList := spec["versions"].([]any); !isList && spec["versions"] != nil {
+				mistyped = "spec.versions"
+			}
 			definitionSpec(spec)
 		}
 	}
+	return mistyped
 }
 
 func pending(claim map[string]any) {
-	if status, ok := claim["status"].(map[string]any); ok {
-		status["phase"] = cmp.Or(nested.String(status, "phase"), "Pending")
+	if status, ok := claim["status"].(map[string]any); ok && (status["phase"] == nil || status["phase"] == "") {
+		status["phase"] = "Pending"
 	}
 }
 
