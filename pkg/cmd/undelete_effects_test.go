@@ -76,7 +76,7 @@ func TestUndeleteWarnsOfEffects(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
 	for _, o := range [][5]string{
-		{"secrets/shop/x", "v1", "Secret", `,"type":"kubernetes.io/service-account-token"`, "a revoked token becomes valid again"},
+		{"secrets/shop/x", "v1", "Secret", `,"type":"kubernetes.io/service-account-token"`, "a revoked token becomes valid again; otherwise its clients need the new token"},
 		{"jobs/shop/x", "batch/v1", "Job", `,"status":{"succeeded":2}`, "repeats the work of 2 succeeded pods"},
 		{"minions/x", "v1", "Node", `,"spec":{"podCIDR":"10.244.1.0/24"}`, "keeps the pod CIDR 10.244.1.0/24"},
 	} {

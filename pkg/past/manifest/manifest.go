@@ -157,8 +157,9 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		delete(ref, "resourceVersion")
 	case "Secret":
 		if fields["type"] == "kubernetes.io/service-account-token" { // of an account that may get another identity
-			// These tokens have no time or nonce, so the same account and name give the same token.
-			m.warn("gets its old token back unless its ServiceAccount was deleted too, so a revoked token becomes valid again")
+			// These tokens have no time or nonce, so the same account, name and RSA key give the same token. ECDSA signatures are random.
+			m.warn("is issued a token again: with the same ServiceAccount UID and the same RSA signing key it is the old one, " +
+				"so a revoked token becomes valid again; otherwise its clients need the new token")
 			if remove(nested.Map(fields, "data"), "token", "ca.crt", "namespace"); len(nested.Map(fields, "data")) == 0 {
 				delete(fields, "data")
 			}
