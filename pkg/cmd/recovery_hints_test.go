@@ -101,9 +101,14 @@ func TestUndeleteNamesRetainedVolume(t *testing.T) {
 	file := t.TempDir() + "/config"
 	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
 	for _, flags := range []string{"", " --apply --kubeconfig=" + file} {
-		if out := prints(t, exitOK, "undelete pvc -n shop --from="+s.endpoint+flags, "name pv/kept in the same command", "the claim with --revision="); strings.Contains(out, "pv/erased") {
+		if out := prints(t, exitOK, "undelete pvc -n shop --from="+s.endpoint+flags, "name pv/kept in the same command",
+			"first undelete the volume; only if the claim has bound another one, then delete", "the claim with --revision="); strings.Contains(out, "pv/erased") {
 			t.Errorf("advice to restore a volume without data:\n%s", out)
 		}
+	}
+	// A StatefulSet recreates a deleted claim at once, so the volume must already be waiting for it.
+	if out := s.undeletes("pv/kept", "kept", exitOK); !strings.Contains(out, "claimRef:\n    name: kept\n    namespace: shop\n") {
+		t.Errorf("the volume alone is not reserved for its claim:\n%s", out)
 	}
 	if out := s.undeletes("pvc/kept pv/kept -n shop", "kept kept", exitOK); !strings.Contains(out, "volumeName: kept") {
 		t.Errorf("the claim does not get its volume:\n%s", out)

@@ -165,8 +165,10 @@ func (u *undeleter) findMissingVolumes(ctx context.Context) error {
 			claim, ref := u.parseKey(&c.Version), nested.Map(spec, "claimRef")
 			c.volumeAdvice = ""
 			if spec["persistentVolumeReclaimPolicy"] == "Retain" && (ref == nil || ref["namespace"] == claim.namespace && ref["name"] == claim.name) {
+				// The volume comes first: a StatefulSet recreates a deleted claim at once, which would get an empty volume again.
 				c.volumeAdvice = fmt.Sprintf("; the volume was retained, so its data may still exist: to restore it, name pv/%s in the same command; "+
-					"once the claim is created, you must instead delete it, undelete the volume, and undelete the claim with --revision=%d", e.name, c.Revision)
+					"once the claim is created, first undelete the volume; only if the claim has bound another one, then delete the claim and its pods "+
+					"(save any new data first), and undelete the claim with --revision=%d", e.name, c.Revision)
 			}
 		}
 		return nil
