@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v2"
@@ -77,6 +78,10 @@ func ReadKeys(config []byte) (*Keys, error) {
 		}
 	}
 	if err := yaml.Unmarshal(config, &file); err != nil {
+		if mistyped := (*yaml.TypeError)(nil); errors.As(err, &mistyped) { // its text describes Go types
+			line, _, _ := strings.Cut(mistyped.Errors[0], ":")
+			return nil, fmt.Errorf("encryption configuration: %s does not have the structure of an EncryptionConfiguration", line)
+		}
 		return nil, fmt.Errorf("encryption configuration: %s", quotedValue.ReplaceAllString(err.Error(), ""))
 	}
 	if file.Kind != "EncryptionConfiguration" && file.Kind != "EncryptionConfig" { // the older name, which Talos writes

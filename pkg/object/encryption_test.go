@@ -68,7 +68,7 @@ func TestDecrypt(t *testing.T) {
 func TestReadKeysRefuses(t *testing.T) {
 	for config, want := range map[string]string{
 		"a: [":                       "yaml",
-		"resources: [c2VjcmV0]":      "!!str into",
+		"resources: [c2VjcmV0]":      "configuration: line 1 does not have the structure of an EncryptionConfiguration",
 		"kind: Config":               `kind is "Config"`,
 		string(configuration("abc")): `key "one"`,
 		strings.Replace(string(configuration("0123456789abcdef")), "MDEy", "M-Ey", 1): "not base64",
