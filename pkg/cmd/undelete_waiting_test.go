@@ -68,4 +68,5 @@ func TestUndeleteRecreatedBeforeNamespace(t *testing.T) {
 	s.undeletes("ns/shop --no-contents", "shop", exitOK)
 	prints(t, exitOK, "undelete serviceaccount/default -n shop --revision=3"+from, "automountServiceAccountToken: false")
 	prints(t, exitOK, "undelete configmap/app -n shop --revision=5"+from, "v: original")
+	prints(t, exitFailed, "undelete ns/shop"+applyFlagsFor(t, s), "first delete the object that this run has created") // the mock serves no namespaces
 }

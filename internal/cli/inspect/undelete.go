@@ -265,7 +265,7 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		u.skip(existsAgain, e)
 	default:
 		// Other contents can be restored into a namespace or definition that exists.
-		if !c.exists && !hasContents(e.resource) && (len(c.former) > 0 || len(c.missingClaims) > 0 || c.later.revision != 0) {
+		if !c.exists && !hasContents(e.resource) && (len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.later.revision != 0) {
 			u.replaces = append(u.replaces, e.resource)
 		}
 		return made

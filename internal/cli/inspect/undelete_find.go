@@ -56,6 +56,7 @@ type candidate struct {
 	linkedUID string // of a successor that has had as many owners
 	completed bool   // a successor of this Job has completed
 
+	replacement bool  // see noteRecreated
 	replaceable bool  // see warnTerminating
 	finalizers  []any // of the object that kubectl replace would overwrite
 

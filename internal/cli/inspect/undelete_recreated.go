@@ -27,6 +27,7 @@ func (u *undeleter) noteRecreated(ctx context.Context, t target, within past.Sel
 		switch {
 		case v.Deleted:
 			if wanted && recent(deletion{revision: v.Revision, time: v.Time}) {
+				u.byKey[key].replacement = true
 				originals[key] = append(originals[key], fmt.Sprintf("%s --revision=%d", fullTitle(u.peek(&u.byKey[key].Version)), at.revision))
 			}
 			delete(seen, key)
