@@ -132,6 +132,8 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		m.keepBytes(fields)
 	case "Service":
 		m.cleanService(o, spec)
+	case "Ingress":
+		m.warnLoadBalancer(o)
 	case "Pod":
 		cleanPod(o, spec)
 		if node := nested.String(o.Fields, "spec", "nodeName"); node != "" && spec["nodeName"] == nil && untracked(o) {
@@ -185,11 +187,11 @@ func Customized(o object.Object) bool {
 
 // cleanMetadata removes what the API server sets.
 func (m *Maker) cleanMetadata(metadata map[string]any) {
+	if metadata["deletionTimestamp"] != nil { // a deletion adds these; before that, they are the author's deletion policy
+		filter(metadata, "finalizers", func(item any) bool { return item != "foregroundDeletion" && item != "orphan" })
+	}
 	remove(metadata, "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "managedFields",
 		"deletionTimestamp", "deletionGracePeriodSeconds")
-	filter(metadata, "finalizers", func(item any) bool { // these are how it was deleted
-		return item != "foregroundDeletion" && item != "orphan"
-	})
 	filter(metadata, "ownerReferences", func(item any) bool {
 		text := func(name string) string { return nested.String(item, name) }
 		return m.Lives != nil && m.Lives(Owner{text("apiVersion"), text("kind"), text("name"), text("uid")})
@@ -244,17 +246,18 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 	if len(lost) > 0 {
 		m.warn("had %s; creating it allocates new values, and replacing it keeps the current ones", strings.Join(lost, ", "))
 	}
-	if !replaces {
-		m.warnLoadBalancer(o)
-	}
+	m.warnLoadBalancer(o)
 }
 
 // warnLoadBalancer names the addresses that a provider chose, since DNS records may point to them.
-func (m *Maker) warnLoadBalancer(service object.Object) {
+func (m *Maker) warnLoadBalancer(o object.Object) {
+	if m.Exists != nil && m.Exists(o) { // kubectl replace keeps the address
+		return
+	}
 	var addresses []string
-	for _, ingress := range nested.List(service.Fields, "status", "loadBalancer", "ingress") {
+	for _, ingress := range nested.List(o.Fields, "status", "loadBalancer", "ingress") {
 		address := cmp.Or(nested.String(ingress, "ip"), nested.String(ingress, "hostname"))
-		if address != "" && address != nested.String(service.Fields, "spec", "loadBalancerIP") {
+		if address != "" && address != nested.String(o.Fields, "spec", "loadBalancerIP") {
 			addresses = append(addresses, address)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -239,6 +240,27 @@ func TestBytesThatAreNotUTF8(t *testing.T) {
 	}
 	if len(warnings) != 2 || !strings.Contains(warnings[0], "in latin") || !strings.HasSuffix(warnings[1], ": metadata.annotations.note") {
 		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
+// TestDeletionPolicyStays: on an object that is not being deleted, these finalizers are its author's.
+func TestDeletionPolicyStays(t *testing.T) {
+	for _, finalizer := range []string{"orphan", "foregroundDeletion"} {
+		o := stored(t, "ConfigMap", `,"finalizers":["`+finalizer+`"]`, "")
+		delete(nested.Map(o.Fields, "metadata"), "deletionTimestamp")
+		made, _ := new(Maker).Make(o)
+		if got := nested.List(made.Fields, "metadata", "finalizers"); !slices.Equal(got, []any{finalizer}) {
+			t.Errorf("the finalizers are %v, want %s", got, finalizer)
+		}
+	}
+}
+
+func TestIngressAddress(t *testing.T) {
+	var got string
+	m := Maker{Warn: func(text string) { got += text }}
+	m.Make(stored(t, "Ingress", "", `,"apiVersion":"networking.k8s.io/v1","status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"}]}}`))
+	if !strings.Contains(got, "had the load balancer address 192.0.2.1") {
+		t.Errorf("the warning is %q", got)
 	}
 }
 
