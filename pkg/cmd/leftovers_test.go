@@ -42,6 +42,19 @@ func TestCheckDamagedAPIVersion(t *testing.T) {
 	}
 }
 
+// TestCheckDamagedCustomKind: kube-apiserver lists such an object but refuses to update it, and kubectl get -o json fails.
+func TestCheckDamagedCustomKind(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	check := "check --objects --from=" + s.endpoint
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		`,"spec":{"group":"test.io","scope":"Namespaced","names":{"plural":"ships","kind":"Ship"},"versions":[{"name":"v1"}]}`)
+	s.object("/registry/test.io/ships/shop/a", "test.io/v1", "Shap", "", "")
+	prints(t, exitFailed, check, "object: /registry/test.io/ships/shop/a", `its kind is "Shap", but its CustomResourceDefinition defines "Ship"`)
+	s.object("/registry/test.io/ships/shop/a", "test.io/v1", "Ship", "", "")
+	prints(t, exitOK, check, "all is well")
+}
+
 // TestObjectWithoutIdentity: kube-apiserver's watch cache cannot start without each object's name and namespace.
 func TestObjectWithoutIdentity(t *testing.T) {
 	t.Parallel()

@@ -54,9 +54,9 @@ type objectChecker struct {
 	all     *objectReader
 	omitted []check.Finding
 
-	definitions map[string][]string // the apiVersions of each custom resource, by its prefix
-	namespaced  map[string]bool     // the scope of each custom resource, by its prefix
-	minor       int                 // the newest kubelet's release; kube-apiserver is not older
+	definitions map[string][]string        // the apiVersions of each custom resource, by its prefix
+	defined     map[string]object.Resource // the kind and scope of each custom resource, by its prefix
+	minor       int                        // the newest kubelet's release; kube-apiserver is not older
 
 	unchecked, unusual map[string]*keyCount // by the text of their notes
 }
@@ -78,7 +78,7 @@ func countKey(counts map[string]*keyCount, text, key string) {
 // single one makes every list of its resource fail.
 func checkObjects(ctx context.Context, all *objectReader) (CheckReport, error) {
 	c := &objectChecker{
-		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string), namespaced: make(map[string]bool),
+		Checker: check.New("objects", nil), all: all, definitions: make(map[string][]string), defined: make(map[string]object.Resource),
 		unchecked: make(map[string]*keyCount), unusual: make(map[string]*keyCount),
 	}
 	c.Advice = func(kind check.Kind) string { return objectAdvice[kind] }
@@ -227,7 +227,7 @@ func (c *objectChecker) learn(e *entry) {
 		if !ok || e.name != e.object.Name() { // in kcp, it applies to one logical cluster only
 			return
 		}
-		c.namespaced[r.Prefix] = r.Namespaced
+		c.defined[r.Prefix] = r
 		for _, version := range nested.List(e.object.Fields, "spec", "versions") {
 			c.definitions[r.Prefix] = append(c.definitions[r.Prefix], r.Group+"/"+nested.String(version, "name"))
 		}
@@ -267,8 +267,9 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	}
 	o := e.object
 	var unnamed error
-	if namespaced, custom := c.namespaced[e.resource.Prefix]; custom {
-		unnamed = checkIdentity(o, namespaced)
+	defined, custom := c.defined[e.resource.Prefix]
+	if custom {
+		unnamed = checkIdentity(o, defined.Namespaced)
 	} else if e.resource.Kind != "" && e.resource.Kind != "Event" { // events have no watch cache
 		unnamed = checkIdentity(o, e.resource.Namespaced)
 	}
@@ -285,6 +286,8 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	switch {
 	case versions != nil && (group != e.resource.Group || !versionName.MatchString(version)): // no CRD can have listed it
 		c.found(kindObject, e, "its apiVersion %q is not a version of the group %s", o.APIVersion(), e.resource.Group)
+	case defined.Kind != "" && o.Kind() != defined.Kind:
+		c.found(kindObject, e, "its kind is %q, but its CustomResourceDefinition defines %q", o.Kind(), defined.Kind)
 	case versions != nil && !slices.Contains(versions, o.APIVersion()):
 		c.found(kindVersion, e, "it is stored as %s, which its CustomResourceDefinition does not list", o.APIVersion())
 	case versions != nil && o.StoredAsYAML():
