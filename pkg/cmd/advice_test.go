@@ -85,6 +85,31 @@ func TestCheckWithTooShortAPrefix(t *testing.T) {
 	}
 }
 
+// TestCheckFindsAnObjectUnderAnotherKey: kube-apiserver caches it under its own name, where it
+// hides the real owner of that name, and refuses to update it.
+func TestCheckFindsAnObjectUnderAnotherKey(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	line := "check --objects --from=" + s.endpoint
+	s.put("/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io", `{"apiVersion":"apiextensions.k8s.io/v1",
+		"kind":"CustomResourceDefinition","metadata":{"name":"ships.test.io"},
+		"spec":{"group":"test.io","scope":"Namespaced","names":{"plural":"ships","kind":"Ship"},"versions":[{"name":"v1"}]}}`)
+	// kube-apiserver ignores the namespace of a cluster-scoped object.
+	s.put("/registry/persistentvolumes/a", `{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"a","namespace":"shop"}}`)
+	prints(t, exitOK, line, "no damage found")
+	const configMap = `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","namespace":"shop"}}`
+	for key, value := range map[string]string{
+		"/registry/configmaps/shop/b":    configMap,
+		"/registry/configmaps/myshop/a":  configMap,
+		"/registry/configmaps/a":         configMap,
+		"/registry/persistentvolumes/b":  `{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"a"}}`,
+		"/registry/test.io/ships/shop/b": `{"apiVersion":"test.io/v1","kind":"Ship","metadata":{"name":"a","namespace":"shop"}}`,
+	} {
+		s.put(key, value)
+		prints(t, exitFailed, line, "object: "+key+": its metadata.name or metadata.namespace does not match its key")
+	}
+}
+
 // TestSoundObjectsAreNoFindings: what keelson cannot decode may be fine for kube-apiserver.
 func TestSoundObjectsAreNoFindings(t *testing.T) {
 	t.Parallel()

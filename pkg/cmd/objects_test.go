@@ -420,11 +420,11 @@ func TestCheckObjects(t *testing.T) {
 	finds(t, s.endpoint, "PLACE: 1 objects, revision 3: all is well\n", "check", "--objects")
 	s.put("/registry/pods/shop/bad", "k8s\x00\xff")
 	s.put("/registry/secrets/shop/x", "k8s:enc:aescbc:v1:key1:\x01\x02")
-	s.put("/registry/configmaps/shop/b", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"c","namespace":"shop"}}`)
+	s.put("/registry/configmaps/root/shop/b", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b","namespace":"shop"}}`)
 	check := func(from string) {
 		code, stdout, stderr := outcome(t, t.TempDir(), "check", "--objects", "--from="+from)
 		for _, want := range []string{
-			"object: /registry/pods/shop/bad: it cannot be decoded: ", "such as /registry/configmaps/shop/b, have a name that differs from their key",
+			"object: /registry/pods/shop/bad: it cannot be decoded: ", "such as /registry/configmaps/root/shop/b, have a name that differs from their key",
 			"note: 1 objects were not checked, such as /registry/secrets/shop/x: they are encrypted; use --encryption-provider-config\n", ": 4 objects, revision 6: 1 thing is wrong\n",
 		} {
 			if !strings.Contains(stdout, want) || code != exitFailed || stderr != "" {

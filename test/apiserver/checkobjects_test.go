@@ -86,7 +86,7 @@ func (v verdicts) compareValues(t *testing.T) {
 		sound            bool
 	}{
 		{"JSON", "configmaps/default/x", configMap + "}", true},
-		{"YAML", "configmaps/default/x", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app, namespace: default}\n", true},
+		{"YAML", "configmaps/default/app", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app, namespace: default}\n", true},
 		{"another key layout", "configmaps/root/default/x", configMap + "}", true},
 		{"stored by 1.24", "configmaps/default/x", protobufValue(t, "v1", "ConfigMap", "\x0a\x0e\x0a\x01x\x1a\x07default\x7a\x00"), true},
 		{"a version that is not served", "cronjobs/default/x", protobufValue(t, "batch/v1beta1", "CronJob", named), true},

@@ -269,9 +269,9 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 	var unnamed error
 	defined, custom := c.defined[e.resource.Prefix]
 	if custom {
-		unnamed = checkIdentity(o, defined.Namespaced)
+		unnamed = checkIdentity(e.key, o, defined.Namespaced)
 	} else if e.resource.Kind != "" && e.resource.Kind != "Event" { // events have no watch cache
-		unnamed = checkIdentity(o, e.resource.Namespaced)
+		unnamed = checkIdentity(e.key, o, e.resource.Namespaced)
 	}
 	if unnamed == nil && (o.Name() != e.name || o.Namespace() != e.namespace) {
 		countKey(c.unusual, "have a name that differs from their key; this is normal for other key layouts, such as kcp's", e.key)
@@ -323,8 +323,10 @@ func (c *objectChecker) judgeDecoded(e *entry) {
 var errNoNamespace = errors.New("it has no metadata.namespace")
 
 // checkIdentity returns an error if kube-apiserver cannot derive a key from an object. Its watch
-// cache then fails to start, which blocks watches and unpaged lists of the whole resource.
-func checkIdentity(o object.Object, namespaced bool) error {
+// cache then fails to start, which blocks watches and unpaged lists of the whole resource. An object
+// that yields another key hides the owner of that key in the cache, and cannot be updated. Other
+// key layouts, such as kcp's, still end with the namespace and name.
+func checkIdentity(key string, o object.Object, namespaced bool) error {
 	switch name := o.Name(); {
 	case name == "":
 		return errors.New("it has no metadata.name")
@@ -332,6 +334,8 @@ func checkIdentity(o object.Object, namespaced bool) error {
 		return errors.New("its metadata.name is invalid")
 	case namespaced && o.Namespace() == "":
 		return errNoNamespace
+	case !strings.HasSuffix(key, "/"+name), namespaced && !strings.HasSuffix(key, "/"+o.Namespace()+"/"+name):
+		return errors.New("its metadata.name or metadata.namespace does not match its key")
 	}
 	return nil
 }
