@@ -56,6 +56,7 @@ const undeleteExamples = `  # A namespace that was deleted a moment ago, and fro
 const (
 	deletedEarlier = "deleted before their namespace or definition"
 	interruptedRun = "unfinished; a CronJob creates only its next scheduled run"
+	untilRestart   = "recreated only when kube-apiserver restarts, if it still serves them"
 	beforeSince    = "deleted before --since"
 	otherLabels    = "deleted with their owners, but do not match the label selector"
 	claimedLater   = "may hold the data of a later claim"
@@ -69,7 +70,7 @@ const (
 // includeNames maps each reason to the value of --include that overrides it.
 var includeNames = map[string]string{
 	deletedEarlier: "earlier", manifest.Ended: "finished", manifest.Superseded: "history",
-	manifest.Controlled: "controlled", interruptedRun: "controlled", manifest.Momentary: "short-lived",
+	manifest.Controlled: "controlled", interruptedRun: "controlled", untilRestart: "controlled", manifest.Momentary: "short-lived",
 }
 
 var errAllCompacted = errors.New("nothing to restore, because the deleted objects are compacted")
@@ -108,7 +109,8 @@ func newUndelete(environ []string) *cobra.Command {
 		}
 		u := &undeleter{byKey: make(map[string]*candidate), definitions: make(map[string]object.Object), skipped: make(map[string]map[string][]string)}
 		u.Include = func(reason string) bool {
-			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all")
+			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all") ||
+				reason == manifest.Controlled && u.byKey[u.current.key].stranded
 		}
 		u.applying, u.noContents = client != nil, *noContents
 		if u.since, err = flags.sinceTime(); err != nil {
@@ -247,6 +249,8 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		u.skip(deletedEarlier, e)
 	case left == manifest.Controlled && e.resource.Kind == "Job":
 		u.skip(interruptedRun, e)
+	case left == manifest.Controlled && createdAtStart(e):
+		u.skip(untilRestart, e)
 	case left != "":
 		u.skip(left, e)
 	case c.tooOld:

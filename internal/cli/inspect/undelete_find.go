@@ -35,6 +35,7 @@ type candidate struct {
 	doomed   bool // it still exists, but its owner was deleted
 	tooOld   bool // it was deleted before --since
 	held     bool // see manifest.Held
+	stranded bool // see markStranded
 
 	named       bool   // an argument names it
 	terminating bool   // it exists again, but is being deleted
@@ -103,6 +104,9 @@ func (u *undeleter) collect(ctx context.Context, args []string, what targets, re
 	}
 	if err := u.readSuccessors(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		u.notef("cannot tell what happened after an earlier restore: %s", err)
+	}
+	if err := u.markStranded(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		u.notef("cannot tell whether controllers recreate the skipped endpoints and ReplicaSets: %s", err)
 	}
 	if err := u.readClaimOwners(ctx); err != nil {
 		u.notef("cannot tell which claims belong to ephemeral volumes: %s", err)
