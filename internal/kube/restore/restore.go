@@ -548,6 +548,9 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 			}
 			return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
 		})
+		if err == nil {
+			err = r.restoreLinkManagers(ctx, o, nested.String(item, "uid"), uid)
+		}
 		if err != nil {
 			return fmt.Errorf("linking it to %s: %w", owner, err)
 		}
