@@ -71,10 +71,12 @@ func resetGenerations(status any, omit bool) {
 
 // lostFields returns the paths of a manifest's fields that the created object lacks. The API server
 // sends no warning for fields behind a feature gate, or those that a CRD's storage version lacks.
-func lostFields(manifest, made map[string]any) []string {
-	sent := maps.Clone(manifest)
+func (o *Object) lostFields(made map[string]any) []string {
+	sent := maps.Clone(o.Manifest)
 	delete(sent, "metadata")
-	delete(sent, "status")
+	if o.resource.status { // restoreStatus writes and checks it
+		delete(sent, "status")
+	}
 	return lost("", sent, made)
 }
 

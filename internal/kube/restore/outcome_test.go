@@ -124,3 +124,19 @@ func TestWhatIsNotRestoredIsReported(t *testing.T) {
 		t.Errorf("got %q, %v", out, err)
 	}
 }
+
+func TestPrunedPlainStatusIsReported(t *testing.T) {
+	for subresource, want := range map[bool]string{
+		false: "created, but WITHOUT fields that the API server does not know: status.volume\n",
+		true:  "created\n", // restoreStatus writes it later
+	} {
+		r, out := fakeRun(t, func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, `{"apiVersion":"test.io/v1","kind":"Ship","status":{"id":"a"}}`)
+		})
+		o := &Object{resource: resource{status: subresource}}
+		o.Manifest = parse(t, `{"apiVersion":"test.io/v1","kind":"Ship","metadata":{"name":"argo"},"status":{"id":"a","volume":"v"}}`)
+		if err := r.create(t.Context(), o, false); err != nil || out.String() != want {
+			t.Errorf("subresource %t: got %q, %v", subresource, out, err)
+		}
+	}
+}

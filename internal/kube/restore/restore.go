@@ -273,7 +273,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		r.namespaces[o.name()] = true
 	}
 	if made["kind"] == o.Manifest["kind"] {
-		r.dropped = append(r.dropped, lostFields(o.Manifest, made)...)
+		r.dropped = append(r.dropped, o.lostFields(made)...)
 	}
 	o.statusUnknown = slices.Contains(r.dropped, "status")
 	r.did(o, "created")
