@@ -185,17 +185,25 @@ func fullTitle(e *entry) string {
 	return escape(e.title() + " -n " + e.namespace)
 }
 
+// checkKey returns an error if creating an object would not restore its key.
+func (u *undeleter) checkKey(e *entry) error {
+	if name := e.object.Name(); e.resource.Name != "" && name != "" && !strings.HasSuffix(e.key, "/"+path.Join(e.object.Namespace(), name)) {
+		return errors.New("its key holds an object with another name or namespace")
+	}
+	namespaced := e.resource.Kind != "" && e.resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.resource)].Fields, "spec", "scope") == "Namespaced"
+	if namespaced && e.namespace != "" && e.object.Namespace() == "" { // kubectl would create it in the namespace of its context
+		return errNoNamespace
+	}
+	return nil
+}
+
 // prepare decodes a candidate into u.current and returns its manifest, which has no Fields if
 // the object is left out or unreadable.
 func (u *undeleter) prepare(c *candidate) object.Object {
 	e := u.decodeCandidate(c)
 	u.current = e
-	if name := e.object.Name(); e.err == nil && e.resource.Name != "" && name != "" && !strings.HasSuffix(e.key, "/"+path.Join(e.object.Namespace(), name)) {
-		e.err = errors.New("its key holds an object with another name or namespace")
-	}
-	namespaced := e.resource.Kind != "" && e.resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.resource)].Fields, "spec", "scope") == "Namespaced"
-	if e.err == nil && namespaced && e.namespace != "" && e.object.Namespace() == "" { // kubectl would create it in the namespace of its context
-		e.err = errNoNamespace
+	if e.err == nil {
+		e.err = u.checkKey(e)
 	}
 	earlier := c.earlier && !u.Include(deletedEarlier)
 	switch {
