@@ -117,7 +117,7 @@ func (g *guard) redeemToken(w http.ResponseWriter, r *http.Request) {
 		http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: g.cookie, Path: dir, HttpOnly: true, SameSite: http.SameSiteStrictMode})
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = fmt.Fprintf(w, `<!doctype html><meta http-equiv="refresh" content="0;url=%s"><title>keelson</title><a href="%[1]s">Go on</a>`, dir)
+	_, _ = fmt.Fprintf(w, `<!doctype html><meta http-equiv="refresh" content="0;url=%s"><title>keelson</title><a href="%[1]s">Continue</a>`, dir)
 }
 
 // refuse answers a request without the cookie. A browser may have one for the secret path.

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -183,18 +182,6 @@ func fullTitle(e *entry) string {
 		return escape(e.title())
 	}
 	return escape(e.title() + " -n " + e.namespace)
-}
-
-// checkKey returns an error if creating an object would not restore its key.
-func (u *undeleter) checkKey(e *entry) error {
-	if name := e.object.Name(); e.resource.Name != "" && name != "" && !strings.HasSuffix(e.key, "/"+path.Join(e.object.Namespace(), name)) {
-		return errors.New("its key holds an object with another name or namespace")
-	}
-	namespaced := e.resource.Kind != "" && e.resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.resource)].Fields, "spec", "scope") == "Namespaced"
-	if namespaced && e.namespace != "" && e.object.Namespace() == "" { // kubectl would create it in the namespace of its context
-		return errNoNamespace
-	}
-	return nil
 }
 
 // prepare decodes a candidate into u.current and returns its manifest, which has no Fields if
