@@ -324,8 +324,7 @@ var errNoNamespace = errors.New("it has no metadata.namespace")
 
 // checkIdentity returns an error if kube-apiserver cannot derive a key from an object. Its watch
 // cache then fails to start, which blocks watches and unpaged lists of the whole resource. An object
-// that yields another key hides the owner of that key in the cache, and cannot be updated. Other
-// key layouts, such as kcp's, still end with the namespace and name.
+// that yields another key hides the owner of that key in the cache, and cannot be updated.
 func checkIdentity(key string, o object.Object, namespaced bool) error {
 	switch name := o.Name(); {
 	case name == "":
@@ -334,8 +333,17 @@ func checkIdentity(key string, o object.Object, namespaced bool) error {
 		return errors.New("its metadata.name is invalid")
 	case namespaced && o.Namespace() == "":
 		return errNoNamespace
-	case !strings.HasSuffix(key, "/"+name), namespaced && !strings.HasSuffix(key, "/"+o.Namespace()+"/"+name):
+	case !keyNames(key, "", name), namespaced && !keyNames(key, o.Namespace(), name):
 		return errors.New("its metadata.name or metadata.namespace does not match its key")
 	}
 	return nil
+}
+
+// keyNames reports whether a key ends with a namespace, if there is one, and a name. That holds
+// for other key layouts too, such as kcp's.
+func keyNames(key, namespace, name string) bool {
+	if namespace != "" {
+		name = namespace + "/" + name
+	}
+	return strings.HasSuffix(key, "/"+name)
 }

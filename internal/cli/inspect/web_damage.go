@@ -2,8 +2,6 @@ package inspect
 
 import (
 	"errors"
-	"path"
-	"strings"
 
 	"github.com/keelson-io/keelson/pkg/object"
 )
@@ -19,7 +17,7 @@ func (o *objectReader) damaged(e *entry) bool {
 		return true
 	}
 	return decoded.CheckTypes() != nil || e.resource.Kind != "" && (decoded.Kind() != e.resource.Kind || decoded.Namespace() != e.namespace) ||
-		!strings.HasSuffix(e.key, "/"+path.Join(decoded.Namespace(), decoded.Name()))
+		!keyNames(e.key, decoded.Namespace(), decoded.Name())
 }
 
 // versionToRestore returns shown, unless it is the deletion of a damaged key: then the last version
