@@ -91,6 +91,29 @@ func TestWebOverview(t *testing.T) {
 	stopped.matches("/", `Not live\. This is a data directory`, "!Health")
 }
 
+func TestWebCollapsesDeletedDefinition(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	following := visit(t, s.endpoint)
+	const key = "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io"
+	definition := func(metadata string) {
+		s.object(key, "apiextensions.k8s.io/v1", "CustomResourceDefinition", metadata, "")
+	}
+	definition("")
+	s.deleted("test.io/ships/shop/before", "test.io/v1", "Ship", "", "")
+	definition(`"deletionTimestamp":"2026-01-02T03:04:05Z",`)
+	s.deleted("test.io/ships/shop/during", "test.io/v1", "Ship", "", "")
+	definition(`"deletionTimestamp":"2026-01-02T03:04:05Z","finalizers":[],`)
+	s.remove(key)
+	definition("")
+	s.deleted("test.io/ships/shop/after", "test.io/v1", "Ship", "", "")
+	testaid.Eventually(t, "the page has the last deletion", func() bool { return following.get("/revision") == "12" })
+	for _, v := range []*visitor{following, visit(t, s.endpoint)} {
+		v.matches("/changes?deleted", `(?s)/after.*/ships.test.io.*list its resources.*/before`, "!/during")
+		v.matches("/objects?resource=ships.test.io", "/during")
+	}
+}
+
 func TestWebShowsLastBackup(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)

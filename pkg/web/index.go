@@ -21,7 +21,11 @@ type index struct {
 
 	deletedAt   map[string]int64 // the revision of each namespace's last deletion
 	terminating map[string]Write // the namespaces whose deletion is in progress
+	emptying    map[string]span  // by resource, the last deletion of its definition
 }
+
+// span is the revisions from the start of a deletion to its end. until is 0 while it is in progress.
+type span struct{ from, until int64 }
 
 // liveKey is a key that exists.
 type liveKey struct{ Write }
@@ -39,7 +43,7 @@ type usage struct{ n, bytes int64 }
 func newIndex() *index {
 	return &index{
 		groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit(),
-		deletedAt: make(map[string]int64), terminating: make(map[string]Write),
+		deletedAt: make(map[string]int64), terminating: make(map[string]Write), emptying: make(map[string]span),
 	}
 }
 

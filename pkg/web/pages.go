@@ -21,7 +21,7 @@ var assets embed.FS
 
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
-	"age": age, "isNamespace": isNamespace, "revision": revisionText, "clock": clock, "clockAfter": clockAfter,
+	"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText, "clock": clock, "clockAfter": clockAfter,
 	"compacted": func(c Change) bool { return c.compacted },
 }).ParseFS(assets, "assets/*.html"))
 

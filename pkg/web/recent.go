@@ -30,6 +30,9 @@ const (
 // isNamespace reports whether the item is a Namespace object.
 func isNamespace(i Item) bool { return i.Resource == "namespaces" && i.Kind != "" }
 
+// isDefinition reports whether the item is a CustomResourceDefinition. Its name is that of its resource.
+func isDefinition(i Item) bool { return i.Resource == "customresourcedefinitions.apiextensions.k8s.io" }
+
 // record adds a change to its feed.
 func (x *index) record(c Change) {
 	if isNamespace(c.Item) {
@@ -38,6 +41,14 @@ func (x *index) record(c Change) {
 			x.deletedAt[c.Name] = c.Revision
 		} else if c.Terminating {
 			x.terminating[c.Name] = c.Write
+		}
+	}
+	if isDefinition(c.Item) {
+		last := x.emptying[c.Name]
+		if inProgress := last.from != 0 && last.until == 0; c.Deleted && inProgress {
+			x.emptying[c.Name] = span{last.from, c.Revision}
+		} else if c.Terminating && !inProgress {
+			x.emptying[c.Name] = span{from: c.Revision}
 		}
 	}
 	f := edits
@@ -91,7 +102,7 @@ func (x *index) describe(ctx context.Context, place Place) error {
 }
 
 // last returns up to n changes of a feed, the newest first. Unless namespace selects one, a
-// deleted namespace stands for its objects.
+// deleted namespace or definition stands for its objects.
 func (x *index) last(f feed, namespace string, n int) []Change {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -143,13 +154,19 @@ func (x *index) deletedWithNamespace(c Change) bool {
 	return (c.Deleted || c.Terminating) && c.earliest() <= x.deletedAt[namespaceOf(c.Item)]
 }
 
-// collapse leaves one row for each deleted or terminating namespace.
+// deletedWithDefinition reports whether c is a step of the deletion of a custom resource's definition.
+func (x *index) deletedWithDefinition(c Change) bool {
+	deletion := x.emptying[c.Resource]
+	return (c.Deleted || c.Terminating) && deletion.from < c.Revision && c.Revision < deletion.until
+}
+
+// collapse leaves one row for each deleted or terminating namespace, and for each deleted definition.
 func (x *index) collapse(changes []Change) (rows []Change) {
 	listed := make(map[string]bool)
 	for _, c := range changes {
 		namespace, terminating := x.terminating[c.Namespace]
 		switch {
-		case x.deletedWithNamespace(c):
+		case x.deletedWithNamespace(c), x.deletedWithDefinition(c):
 		case !terminating || !c.Deleted && !c.Terminating:
 			rows = append(rows, c)
 		case c.Deleted && !listed[c.Namespace]:
