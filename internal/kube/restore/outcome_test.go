@@ -140,3 +140,27 @@ func TestPrunedPlainStatusIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestExistingThatDiffers(t *testing.T) {
+	const (
+		policy    = `{"apiVersion":"networking.k8s.io/v1","kind":"NetworkPolicy","spec":{"ingress":[{"ports":[{"port":80}]}]}}`
+		namespace = `{"apiVersion":"v1","kind":"Namespace","metadata":{"annotations":{"a":"b"}}}`
+		ship      = `{"apiVersion":"test.io/v1","kind":"Ship","status":{"id":"a"}}`
+	)
+	for _, c := range []struct{ manifest, current, want string }{
+		{policy, policy, "exists\n"},
+		{policy, `{"spec":{"ingress":[{}]}}`, "exists, but with other rules"},
+		{namespace, namespace, "exists\n"},
+		{namespace, `{}`, "exists, but with other annotations"},
+		{ship, `{"metadata":{"uid":"new"},"status":{"id":"a","more":1}}`, "exists\n"},
+		{ship, `{"metadata":{"uid":"old"},"status":{"id":"b"}}`, "exists\n"},
+		{ship, `{"metadata":{"uid":"new"},"status":{"phase":"default"}}`, "exists, but WITHOUT its old status"},
+		{ship, `{"metadata":{"uid":"new"},"status":{"id":"default"}}`, "exists, but WITHOUT its old status"},
+	} {
+		r, out := fakeRun(t, func(http.ResponseWriter, *http.Request) {})
+		o := &Object{UID: "old", Manifest: parse(t, c.manifest), current: parse(t, c.current)}
+		if err := r.keep(t.Context(), o); err != nil || !strings.HasPrefix(out.String(), c.want) {
+			t.Errorf("%s over %s: got %q, %v", c.manifest, c.current, out, err)
+		}
+	}
+}

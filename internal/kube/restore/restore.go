@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -330,113 +329,6 @@ func (r *restorer) plannedDependency(o *Object, err error) *Object {
 func (r *restorer) awaitsController(o *Object, err error) bool {
 	return !r.dryRun && kube.Code(err) == http.StatusForbidden && (strings.Contains(err.Error(), "status unknown for quota") ||
 		r.namespaces[o.namespace()] && strings.Contains(err.Error(), `serviceaccount "default" not found`))
-}
-
-// checkContainers returns an error if an existing object is about to be deleted with its namespace
-// or definition. The object itself shows no sign of that.
-func (r *restorer) checkContainers(ctx context.Context, o *Object, group string) error {
-	check := func(applies bool, what, path string) error {
-		if !applies || r.staying[path] {
-			return nil
-		}
-		container, err := r.get(ctx, path)
-		if err != nil && kube.Code(err) != http.StatusForbidden { // the user may have rights to the object only
-			return err
-		}
-		if deleting(container) {
-			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s%s", what, o.retainAdvice())
-		}
-		r.staying[path] = true
-		return nil
-	}
-	if err := check(o.namespace() != "", "namespace", resource{base: "/api/v1", name: "namespaces"}.path("", o.namespace())); err != nil {
-		return err
-	}
-	definitions := resource{base: "/apis/apiextensions.k8s.io/v1", name: "customresourcedefinitions"}
-	return check(o.custom(), "definition", definitions.path("", o.resource.name+"."+group))
-}
-
-// keep handles an object that already exists.
-func (r *restorer) keep(ctx context.Context, o *Object) error {
-	if err := o.leaving(); err != nil {
-		o.current = nil
-		return err
-	}
-	customized := func(fields map[string]any) bool { return manifest.Customized(object.Object{Fields: fields}) }
-	if o.is("ServiceAccount") && o.name() == "default" && !customized(o.current) && customized(o.Manifest) {
-		// Kubernetes creates this account in every new namespace.
-		updated, err := r.write(ctx, http.MethodPatch, o.path(), o.Manifest)
-		if err == nil {
-			o.current, o.created, o.updated = updated, true, true
-			r.did(o, "updated")
-		}
-		return err
-	}
-	switch {
-	case o.otherData():
-		r.report(o.Title, "exists, but with other data, which is not replaced")
-	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies
-		r.report(o.Title, "exists, but with other labels, which are not replaced")
-	case o.is("ServiceAccount") && (o.lacks("metadata", "annotations") || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
-		r.report(o.Title, "exists, but with other settings, which are not replaced")
-	case o.custom() && !o.ours() && HasStatus(o.Manifest) && !HasStatus(o.current):
-		r.report(o.Title, "exists, but WITHOUT its old status, which is not restored; keelson get --revision prints it")
-	default:
-		r.report(o.Title, "exists")
-	}
-	if o.is("PersistentVolumeClaim") {
-		return r.unblockClaim(ctx, o)
-	}
-	return nil
-}
-
-// leaving returns an error if an existing object is being deleted, or is due to be. The garbage
-// collector never deletes one whose owner reference names a version that is not served.
-func (o *Object) leaving() error {
-	const cause = "it depends on a deleted object, but Kubernetes has not begun to delete it; " +
-		"if it stays, the controller manager may be down, or its owner reference may name an API version that is not served"
-	switch {
-	case deleting(o.current):
-		return errors.New("it is still being deleted" + o.retainAdvice())
-	case !o.Doomed || nested.String(o.current, "metadata", "uid") != o.UID:
-		return nil
-	case len(nested.List(o.current, "metadata", "ownerReferences")) > 1: // another owner may keep it
-	case o.is("Secret"), o.is("ConfigMap"): // deleting other kinds may destroy data that is not in the store
-		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
-	}
-	return fmt.Errorf("%s; to keep it, first remove that reference with kubectl edit %s", cause, o.Title)
-}
-
-// retainAdvice continues the advice to wait until o is gone, if that can erase a volume.
-func (o *Object) retainAdvice() string {
-	switch {
-	case o.is("PersistentVolumeClaim"), o.is("PersistentVolume"):
-		return RetainAdvice
-	case o.is("Namespace"), o.is("StatefulSet"), o.custom():
-		return RetainOwnedAdvice
-	}
-	return ""
-}
-
-// otherData reports whether an existing Secret or ConfigMap lacks or has changed an entry of the manifest.
-func (o *Object) otherData() bool {
-	return (o.is("Secret") || o.is("ConfigMap")) && (o.lacks("data") || o.lacks("binaryData"))
-}
-
-// lacks reports whether the existing object lacks or has changed an entry of a string map in the manifest.
-func (o *Object) lacks(path ...string) bool {
-	wanted, current := nested.Map(o.Manifest, path...), nested.Map(o.current, path...)
-	for name := range wanted {
-		if nested.String(wanted, name) != nested.String(current, name) {
-			return true
-		}
-	}
-	return false
-}
-
-// differs reports whether the existing object has another value for a field that the manifest sets.
-func (o *Object) differs(field string) bool {
-	return o.Manifest[field] != nil && !reflect.DeepEqual(o.Manifest[field], o.current[field])
 }
 
 // did reports a change, which a dry run has not made.
