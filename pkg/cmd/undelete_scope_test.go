@@ -164,3 +164,46 @@ func TestUndeleteUnreadableNamespace(t *testing.T) {
 	s.remove("/registry/namespaces/shop")
 	prints(t, exitFailed, "undelete ns/shop --from="+s.endpoint, "it is unknown when its deletion began")
 }
+
+func TestUndeleteDefinitionWarnsOfNamespace(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	const key = "/registry/apiextensions.k8s.io/customresourcedefinitions/ships.test.io"
+	const spec = `,"spec":{"group":"test.io","scope":"Namespaced","names":{"plural":"ships","kind":"Ship"},"versions":[{"name":"v1","served":true}]}`
+	s.object(key, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", spec)
+	s.deleted("test.io/ships/shop/a", "test.io/v1", "Ship", "", "")
+	s.deleted("test.io/ships/blog/b", "test.io/v1", "Ship", "", "")
+	s.remove(key)
+	s.undeletes("crd/ships.test.io --no-contents", "ships.test.io", exitOK)
+	s.undeletes("ships.test.io -n shop", "a", exitOK)
+	const warning = "-n does not limit customresourcedefinitions.apiextensions.k8s.io"
+	for flags, warns := range map[string]bool{" -n shop": true, "": false, " -n shop --no-contents": false} {
+		if out := prints(t, exitOK, "undelete crd/ships.test.io --from="+s.endpoint+flags); strings.Contains(out, warning) != warns {
+			t.Errorf("%q: got\n%s", flags, out)
+		}
+	}
+}
+
+func TestCheckNamesOtherClusters(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	check := "check --objects --from=" + s.endpoint
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
+	s.object("/registry/test.io/services/shop/a", "test.io/v1", "Service", "", "")
+	const note = "only /registry/ was checked"
+	if out := prints(t, exitOK, check); strings.Contains(out, note) {
+		t.Errorf("with one cluster, got\n%s", out)
+	}
+	s.put("/tenant/configmaps/shop/a", "damaged")
+	prints(t, exitOK, check, note, "such as /tenant")
+	if out := prints(t, exitFailed, check+" --etcd-prefix=/tenant"); strings.Contains(out, "was checked") {
+		t.Errorf("with a chosen prefix, got\n%s", out)
+	}
+}
+
+func TestDiffSummaryNamesItsSides(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
+	prints(t, exitFailed, "diff -n shop --summary --from="+s.endpoint, "comparing revision 1 of "+s.endpoint+" with revision 2 of "+s.endpoint)
+}

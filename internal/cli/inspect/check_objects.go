@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -42,6 +43,16 @@ func (c ObjectCheck) Run(cmd *cobra.Command, environ []string, data *cli.DataFla
 			return err
 		}
 		partial := len(all.notices) > before // see restrictedReader
+		if r.Keys > 0 && !cmd.Flags().Changed("etcd-prefix") {
+			others, err := all.otherPrefixes(ctx, false)
+			if err != nil {
+				return err
+			}
+			if len(others) > 0 {
+				r.Notes = append(r.Notes, "only "+escape(all.prefix)+" was checked; other prefixes have objects too, such as "+
+					escape(cmp.Or(others[0], "/"))+"; check each with --etcd-prefix")
+			}
+		}
 		if partial {
 			r.Notes = append(r.Notes, "objects that this user may not read were not checked")
 		}

@@ -117,6 +117,9 @@ func (m *comparison) compare(ctx context.Context, cmd *cobra.Command, flags *obj
 	if err != nil || len(differing) == 0 {
 		return 0, err
 	}
+	if m.summary { // its lines do not name the sides
+		cli.Notef(cmd, "comparing revision %d of %s with revision %d of %s", m.revision[0], m.first.location, m.revision[1], m.second.location)
+	}
 	n, err = m.print(ctx, cmd.OutOrStdout(), what.selection(), differing)
 	m.first.warnUnmatched(cmd)
 	if err == nil && n == 0 && len(m.first.unmatched) > 0 {

@@ -33,7 +33,7 @@ func (o *objectReader) detectPrefix(ctx context.Context, cmd *cobra.Command) err
 	if o.readable != nil {
 		objects += " that this user may read"
 	}
-	found, err := o.otherPrefixes(ctx)
+	found, err := o.otherPrefixes(ctx, true)
 	switch {
 	case err != nil:
 		return errors.Join(err, o.Close())
@@ -47,9 +47,9 @@ func (o *objectReader) detectPrefix(ctx context.Context, cmd *cobra.Command) err
 	return nil
 }
 
-// otherPrefixes returns the prefixes that have keys of built-in resources, or nothing if the
-// current prefix has objects.
-func (o *objectReader) otherPrefixes(ctx context.Context) ([]string, error) {
+// otherPrefixes returns the other prefixes that have keys of built-in resources. With instead, it
+// returns nothing if the current prefix has objects.
+func (o *objectReader) otherPrefixes(ctx context.Context, instead bool) ([]string, error) {
 	r, ranges := o.Reader, []past.Range{past.Prefix(o.prefix), past.Prefix("/")}
 	if restricted, ok := r.(*restrictedReader); ok {
 		r, ranges = restricted.Reader, restricted.readable
@@ -59,7 +59,7 @@ func (o *objectReader) otherPrefixes(ctx context.Context) ([]string, error) {
 	defer stop()
 	found, current := make(map[string]bool), false
 	match := func(key []byte) bool {
-		if rest, ok := strings.CutPrefix(string(key), o.prefix); ok && !current {
+		if rest, ok := strings.CutPrefix(string(key), o.prefix); ok && instead && !current {
 			if _, _, _, current = object.ParseKey(rest); current {
 				stop()
 			}
@@ -76,7 +76,7 @@ func (o *objectReader) otherPrefixes(ctx context.Context) ([]string, error) {
 	// Groups and OpenShift's own API server have resources with the names of built-in ones.
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(found)), func(prefix string) bool {
 		parent, last := path.Split(prefix)
-		return strings.Contains(last, ".") && found[strings.TrimSuffix(parent, "/")] || last == "openshift.io" && found[parent+"kubernetes.io"]
+		return prefix+"/" == o.prefix || strings.Contains(last, ".") && found[strings.TrimSuffix(parent, "/")] || last == "openshift.io" && found[parent+"kubernetes.io"]
 	}), err
 }
 

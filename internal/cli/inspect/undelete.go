@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
@@ -127,6 +128,7 @@ func newUndelete(environ []string) *cobra.Command {
 				return err
 			}
 			u.hint = namespaceHint(cmd, what)
+			u.warnUnlimited(cmd, what)
 			if err := u.collect(ctx, args, what, revision); err != nil || client != nil {
 				return err
 			}
@@ -169,6 +171,16 @@ type undeleter struct {
 
 func (u *undeleter) notef(format string, args ...any) {
 	u.notes = append(u.notes, fmt.Sprintf(format, args...))
+}
+
+// warnUnlimited warns if -n seems to select some of a definition's resources.
+func (u *undeleter) warnUnlimited(cmd *cobra.Command, what targets) {
+	for _, t := range what {
+		if cmd.Flags().Changed("namespace") && u.contents(t) != nil && u.parseKey(&past.Version{Key: []byte(t.From)}).resource.Group != "" {
+			cli.Warnf(cmd, "-n does not limit %s, which comes with its resources in all namespaces; "+
+				"for those of one namespace, restore it with --no-contents, and then undelete their type with -n", escape(t.label))
+		}
+	}
 }
 
 // fullTitle returns the name of an object with its namespace, as arguments for kubectl.
