@@ -83,16 +83,20 @@ func (c *cluster) followVolumeAdvice(t *testing.T) {
 	}
 }
 
-// followDamageAdvice damages a ConfigMap, and repairs it with the commands of docs/objects.md.
-func (c *cluster) followDamageAdvice(t *testing.T) {
+// damageCommands returns the commands of docs/objects.md#a-damaged-object.
+func damageCommands(t *testing.T) []string {
 	t.Helper()
 	root, err := harness.Root()
 	check(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
 	check(t, err)
-	commands := commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
+	return commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
+}
 
-	dir := t.TempDir()
+// followDamageAdvice damages a ConfigMap, and repairs it with the commands of docs/objects.md.
+func (c *cluster) followDamageAdvice(t *testing.T) {
+	t.Helper()
+	commands, dir := damageCommands(t), t.TempDir()
 	c.kubectl(t, "", "-n", "shop", "delete", "resourcequota", "few") // it limits the number of ConfigMaps
 	for _, copies := range intactCopyCases {
 		copies.prepare(t, c, dir, commands[0])

@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-io/keelson/test/harness"
@@ -24,6 +28,13 @@ kind: EncryptionConfig
 resources:
 - resources: [secrets]
   providers: [{aesgcm: {keys: [{name: "` + rotatedKey + `", secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]
+`
+
+// sameName continues strictEncryption with two keys of one name.
+const sameName = `- resources: [configmaps]
+  providers:
+  - aescbc: {keys: [{name: key1, secret: ZmVkY2JhOTg3NjU0MzIxMA==}, {name: key1, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}
+  - identity: {}
 `
 
 // verdicts compares keelson check --objects with a kube-apiserver that lists from its backend.
@@ -55,6 +66,8 @@ func TestCheckObjects(t *testing.T) {
 	v.compareValues(t)
 	t.Run("advice for a dropped version", v.followVersionAdvice)
 	t.Run("advice for a missing key", v.followKeyAdvice)
+	t.Run("advice for two keys of one name", v.followSameNameAdvice)
+	t.Run("advice for a name that differs from the key", v.followNameAdvice)
 }
 
 // followKeyAdvice follows docs/objects.md#a-missing-key.
@@ -63,9 +76,76 @@ func (v verdicts) followKeyAdvice(t *testing.T) {
 	v.etcdctl(t, seal(t, "old", "0123456789abcdef", key, secret), "put", "/registry/"+key)
 	v.compare(t, "/api/v1/secrets", false)
 	restored := strings.Replace(strictEncryption, "}]}}]", "}, {name: old, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]", 1)
-	check(t, os.WriteFile(v.config, []byte(restored), 0o600))
-	// The running server keeps the old file, and a restart would double the test's time.
+	check(t, os.WriteFile(v.config, []byte(restored+sameName), 0o600)) // one restart serves followSameNameAdvice too
 	v.mustShell(t, "keelson check --objects --encryption-provider-config="+v.config)
+	v.restartAPI(t)
+	v.compare(t, "/api/v1/secrets", true)
+}
+
+// followSameNameAdvice repairs a value of the second key that kube-apiserver decrypts with the first.
+func (v verdicts) followSameNameAdvice(t *testing.T) {
+	const key, list = "/registry/configmaps/shop/app", "/api/v1/namespaces/shop/configmaps"
+	const value = `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"app","namespace":"shop","uid":"1"},"data":{"a":"b"}}`
+	v.namespace(t, "shop")
+	v.etcdctl(t, sealWithSecondKey(t, value, false), "put", key)
+	v.compare(t, list, true)
+	v.etcdctl(t, sealWithSecondKey(t, value, true), "put", key)
+	v.finds(t, "encryption: "+key, "an earlier key of the same name")
+	if out, err := v.tryKubectl("", "get", "cm/app", "-n", "shop"); err == nil {
+		t.Errorf("kube-apiserver reads the value: %s", out)
+	}
+	v.mustShell(t, v.storeAgain(t, key))
+	v.kubectl(t, "", "label", "cm/app", "-n", "shop", "repaired=yes")
+	contains(t, v.etcdctl(t, "", "get", key), "k8s:enc:aescbc:v1:key1:")
+	contains(t, v.kubectl(t, "", "get", "cm", "-n", "shop", "-o", "jsonpath={.items[*].data}"), `{"a":"b"}`)
+	v.compare(t, list, true)
+}
+
+// followNameAdvice corrects the name of an object that has replaced another one in the watch cache.
+func (v verdicts) followNameAdvice(t *testing.T) {
+	const key = "/registry/configmaps/shop/app"
+	cached := func(want string) {
+		t.Helper()
+		harness.Eventually(t, "the watch cache has "+want, func() bool {
+			list, err := v.client.CoreV1().ConfigMaps("shop").List(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
+			got := make(map[string]string)
+			for _, item := range list.Items {
+				got[item.Name] = item.Data["a"]
+			}
+			return err == nil && fmt.Sprint(got) == want
+		})
+	}
+	v.restartAPI(t, "--watch-cache=true")
+	v.kubectl(t, "", "create", "cm", "other", "-n", "shop", "--from-literal=a=theirs")
+	v.etcdctl(t, `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"other","namespace":"shop","uid":"1"},"data":{"a":"mine"}}`, "put", key)
+	v.finds(t, "object: "+key, "does not match its key")
+	v.mustShell(t, strings.Replace(v.storeAgain(t, key), "&&", `&& sed -i.bak 's/"other"/"app"/' sound.json &&`, 1))
+	cached("map[app:mine other:mine]") // the repair alone is not enough
+	v.restartAPI(t)
+	cached("map[app:mine other:theirs]")
+	v.kubectl(t, "", "label", "cm", "app", "other", "-n", "shop", "restarted=yes")
+	v.compare(t, "/api/v1/configmaps", true)
+}
+
+func (v verdicts) restartAPI(t *testing.T, flags ...string) {
+	t.Helper()
+	check(t, v.api.Stop())
+	v.flags = append(v.flags, flags...)
+	v.startAPI()
+}
+
+// finds expects keelson check --objects to print a finding.
+func (v verdicts) finds(t *testing.T, finding ...string) {
+	t.Helper()
+	contains(t, v.mustShell(t, "! keelson check --objects --encryption-provider-config="+v.config), finding...)
+}
+
+// storeAgain returns the manual's command that prints and stores an object, for the current revision of its key.
+func (v verdicts) storeAgain(t *testing.T, key string) string {
+	t.Helper()
+	commands := damageCommands(t)
+	revision := regexp.MustCompile(`"mod_revision":(\d+)`).FindStringSubmatch(v.etcdctl(t, "", "get", key, "-w", "json"))[1]
+	return strings.Replace(commands[len(commands)-1], "48230", revision+" --encryption-provider-config="+v.config, 1)
 }
 
 func (v verdicts) compareValues(t *testing.T) {
@@ -180,4 +260,26 @@ func seal(t *testing.T, name, secret, key, value string) string {
 	check(t, err)
 	nonce := make([]byte, aead.NonceSize())
 	return "k8s:enc:aesgcm:v1:" + name + ":" + string(aead.Seal(bytes.Clone(nonce), nonce, []byte(value), []byte("/registry/"+key)))
+}
+
+// sealWithSecondKey encrypts a value with the second key of sameName. If misread is set, the first key yields valid padding too.
+func sealWithSecondKey(t *testing.T, value string, misread bool) string {
+	t.Helper()
+	first, err := aes.NewCipher([]byte("fedcba9876543210"))
+	check(t, err)
+	second, err := aes.NewCipher([]byte("0123456789abcdef"))
+	check(t, err)
+	padding := aes.BlockSize - len(value)%aes.BlockSize
+	plain := append([]byte(value), bytes.Repeat([]byte{byte(padding)}, padding)...)
+	iv, sealed, noise := make([]byte, aes.BlockSize), make([]byte, len(plain)), make([]byte, len(plain))
+	for i := range uint16(10000) {
+		binary.BigEndian.PutUint16(iv, i)
+		cipher.NewCBCEncrypter(second, iv).CryptBlocks(sealed, plain)
+		cipher.NewCBCDecrypter(first, iv).CryptBlocks(noise, sealed)
+		if (noise[len(noise)-1] == 1) == misread {
+			return "k8s:enc:aescbc:v1:key1:" + string(iv) + string(sealed)
+		}
+	}
+	t.Fatal("no initialization vector fits")
+	return ""
 }
