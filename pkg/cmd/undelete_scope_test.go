@@ -207,3 +207,32 @@ func TestDiffSummaryNamesItsSides(t *testing.T) {
 	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
 	prints(t, exitFailed, "diff -n shop --summary --from="+s.endpoint, "comparing revision 1 of "+s.endpoint+" with revision 2 of "+s.endpoint)
 }
+
+// kubectl takes any document with a field named items for a list, and creates the items instead.
+func TestUndeleteObjectThatResemblesList(t *testing.T) {
+	t.Parallel()
+	s := newKubeStore(t)
+	s.object("/registry/apiextensions.k8s.io/customresourcedefinitions/carts.example.com", "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		`,"spec":{"group":"example.com","scope":"Namespaced","names":{"plural":"carts","kind":"Cart"}}`)
+	for name, items := range map[string]string{
+		"full": `[{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"other","namespace":"default"}}]`, "empty": "[]", "null": "null",
+	} {
+		s.object("/registry/example.com/carts/shop/"+name, "example.com/v1", "Cart", "", `,"items":`+items)
+		s.remove("/registry/example.com/carts/shop/" + name)
+	}
+	if out := prints(t, exitOK, "undelete all -n shop --include=all --from="+s.endpoint, "left out: 3 Cart (kubectl would"); strings.Contains(out, "items:") {
+		t.Errorf("kubectl would take a manifest for a list:\n%s", out)
+	}
+	prints(t, exitFailed, "undelete carts.example.com/full -n shop --from="+s.endpoint, "named, but left out", "use --apply")
+
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/full") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = w.Write([]byte(`{"resources":[{"name":"carts","kind":"Cart","namespaced":true}]}`))
+	}))
+	defer api.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
+	prints(t, exitOK, "undelete carts.example.com/full -n shop --apply --kubeconfig="+file+" --from="+s.endpoint, "full -n shop: created")
+}

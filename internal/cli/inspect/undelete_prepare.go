@@ -62,6 +62,9 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 	if left == "" && u.comesWithJob(e) {
 		left = jobsOwnPods
 	}
+	if _, has := made.Fields["items"]; has && left == "" && !u.applying {
+		left = resemblesList
+	}
 	if left != "" && c.named {
 		u.refused = append(u.refused, fullTitle(e))
 	}
