@@ -207,16 +207,25 @@ func (v verdicts) compareValues(t *testing.T) {
 // followVersionAdvice follows docs/objects.md#a-dropped-version.
 func (v verdicts) followVersionAdvice(t *testing.T) {
 	const ships, cronJobs = "/apis/test.keelson.io/v1/ships", "/apis/batch/v1/cronjobs"
-	v.etcdctl(t, `{"apiVersion":"test.keelson.io/v1beta1","kind":"Ship","metadata":{"name":"old","namespace":"default","uid":"1"}}`,
+	const applied = `{"apiVersion":"test.keelson.io/v1","kind":"Ship","metadata":{"name":"old","namespace":"default"}}`
+	v.etcdctl(t, fmt.Sprintf(`{"apiVersion":"test.keelson.io/v1beta1","kind":"Ship","metadata":{"name":"old","namespace":"default","uid":"1",
+		"labels":{"setby":"operator"},"annotations":{"kubectl.kubernetes.io/last-applied-configuration":%q}}}`, applied),
 		"put", "/registry/test.keelson.io/ships/default/old")
 	v.compare(t, ships, false)
 	v.kubectl(t, "", "patch", "crd", "ships.test.keelson.io", "--type=json", "-p", `[{"op":"add","path":"/spec/versions/-","value":
 		{"name":"v1beta1","served":false,"storage":false,"schema":{"openAPIV3Schema":{"type":"object","x-kubernetes-preserve-unknown-fields":true}}}}]`)
+	root, err := harness.Root()
+	check(t, err)
+	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
+	check(t, err)
+	rewrite := string(regexp.MustCompile("kubectl get ships -A[^`]*").Find(page))
 	harness.Eventually(t, "the objects are rewritten", func() bool {
-		_, err := v.shell(t, "kubectl get ships -A -o json | kubectl replace -f -")
+		_, err := v.shell(t, rewrite)
 		return err == nil
 	})
 	v.mustShell(t, "keelson get ships/old | grep -x 'apiVersion: test.keelson.io/v1'")
+	v.kubectl(t, applied, "apply", "-f", "-") // still works, and removes nothing
+	contains(t, v.kubectl(t, "", "get", "ships/old", "-o", "jsonpath={.metadata.labels}"), "operator")
 
 	v.etcdctl(t, protobufValue(t, "batch/v2alpha1", "CronJob", "\x0a\x0c\x0a\x01x\x1a\x07default"), "put", "/registry/cronjobs/default/x")
 	v.mustShell(t, "keelson get cronjob/x -o json --show-managed-fields | sed s,batch/v2alpha1,batch/v1, >x.json && etcdctl put /registry/cronjobs/default/x <x.json")
