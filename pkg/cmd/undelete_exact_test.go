@@ -92,7 +92,7 @@ func TestApplyOnPruningServer(t *testing.T) {
 func TestApplyWaitsForReplicaSets(t *testing.T) {
 	t.Parallel()
 	s := newKubeStore(t)
-	s.deleted("namespaces/shop", "v1", "Namespace", `"labels":{"a":"b"},`, "")
+	s.deleted("namespaces/shop", "v1", "Namespace", `"labels":{"a":""},`, "")
 	for name, spec := range map[string]string{"paused": `,"spec":{"paused":true}`, "plain": ""} {
 		s.deleted("deployments/shop/"+name, "apps/v1", "Deployment", `"uid":"`+name+`",`, spec)
 		s.deleted("replicasets/shop/"+name+"-1", "apps/v1", "ReplicaSet",

@@ -113,7 +113,7 @@ func (o *Object) otherData() bool {
 func (o *Object) lacks(path ...string) bool {
 	wanted, current := nested.Map(o.Manifest, path...), nested.Map(o.current, path...)
 	for name := range wanted {
-		if nested.String(wanted, name) != nested.String(current, name) {
+		if _, has := current[name]; !has || nested.String(wanted, name) != nested.String(current, name) {
 			return true
 		}
 	}
