@@ -79,6 +79,7 @@ func TestUndeleteWarnsOfEffects(t *testing.T) {
 		{"secrets/shop/x", "v1", "Secret", `,"type":"kubernetes.io/service-account-token"`, "a revoked token becomes valid again; otherwise its clients need the new token"},
 		{"jobs/shop/x", "batch/v1", "Job", `,"status":{"succeeded":2}`, "repeats the work of 2 succeeded pods"},
 		{"minions/x", "v1", "Node", `,"spec":{"podCIDR":"10.244.1.0/24"}`, "keeps the pod CIDR 10.244.1.0/24"},
+		{"volumeattachments/x", "storage.k8s.io/v1", "VolumeAttachment", `,"spec":{"nodeName":"n1"}`, "attaches its volume to the node n1 again"},
 	} {
 		s.object("/registry/"+o[0], o[1], o[2], "", o[3])
 		s.remove("/registry/" + o[0])

@@ -149,6 +149,8 @@ func (m *Maker) cleanBuiltin(o object.Object, kind string, fields map[string]any
 		if cidr := nested.String(spec, "podCIDR"); cidr != "" {
 			m.warn("keeps the pod CIDR %s, which Kubernetes may have given to another node since", cidr)
 		}
+	case "VolumeAttachment":
+		m.warn("attaches its volume to the node %s again, even if no pod there uses it", nested.String(spec, "nodeName"))
 	case "PersistentVolumeClaim":
 		m.cleanClaim(spec, metadata)
 	case "PersistentVolume":
