@@ -153,7 +153,8 @@ func TestSinceAndSummary(t *testing.T) {
 	prints(t, exitUsage, "log --since=soon --from="+s.endpoint, `--since "soon"`)
 	s.object("/registry/configmaps/shop/b", "v1", "ConfigMap", "", "")
 	s.remove("/registry/configmaps/shop/a")
-	finds(t, s.endpoint, "changed   configmap/b -n shop\ncreated   configmap/c -n shop\ndeleted   configmap/a -n shop\nexit code 1\n",
+	finds(t, s.endpoint, "changed   configmap/b -n shop\ncreated   configmap/c -n shop\ndeleted   configmap/a -n shop\n"+
+		"keelson: comparing revision 3 of PLACE with revision 6 of PLACE\nexit code 1\n",
 		"diff", "-n", "shop", "--revision=3", "--summary")
 }
 

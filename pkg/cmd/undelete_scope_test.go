@@ -201,13 +201,6 @@ func TestCheckNamesOtherClusters(t *testing.T) {
 	}
 }
 
-func TestDiffSummaryNamesItsSides(t *testing.T) {
-	t.Parallel()
-	s := newKubeStore(t)
-	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
-	prints(t, exitFailed, "diff -n shop --summary --from="+s.endpoint, "comparing revision 1 of "+s.endpoint+" with revision 2 of "+s.endpoint)
-}
-
 // kubectl takes any document with a field named items for a list, and creates the items instead.
 func TestUndeleteObjectThatResemblesList(t *testing.T) {
 	t.Parallel()
