@@ -190,6 +190,7 @@ func TestCheckNamesOtherClusters(t *testing.T) {
 	check := "check --objects --from=" + s.endpoint
 	s.object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
 	s.object("/registry/test.io/services/shop/a", "test.io/v1", "Service", "", "")
+	s.object("/registry/test.io/ships/storageclasses/a", "test.io/v1", "Ship", "", "")
 	const note = "only /registry/ was checked"
 	if out := prints(t, exitOK, check); strings.Contains(out, note) {
 		t.Errorf("with one cluster, got\n%s", out)

@@ -47,8 +47,8 @@ func (o *objectReader) detectPrefix(ctx context.Context, cmd *cobra.Command) err
 	return nil
 }
 
-// otherPrefixes returns the other prefixes that have keys of built-in resources. With instead, it
-// returns nothing if the current prefix has objects.
+// otherPrefixes returns the prefixes outside the current one that have keys of built-in resources.
+// With instead, it also looks below the current one, but returns nothing if that has objects.
 func (o *objectReader) otherPrefixes(ctx context.Context, instead bool) ([]string, error) {
 	r, ranges := o.Reader, []past.Range{past.Prefix(o.prefix), past.Prefix("/")}
 	if restricted, ok := r.(*restrictedReader); ok {
@@ -76,7 +76,10 @@ func (o *objectReader) otherPrefixes(ctx context.Context, instead bool) ([]strin
 	// Groups and OpenShift's own API server have resources with the names of built-in ones.
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(found)), func(prefix string) bool {
 		parent, last := path.Split(prefix)
-		return prefix+"/" == o.prefix || strings.Contains(last, ".") && found[strings.TrimSuffix(parent, "/")] || last == "openshift.io" && found[parent+"kubernetes.io"]
+		if !instead && strings.HasPrefix(prefix+"/", o.prefix) {
+			return true
+		}
+		return strings.Contains(last, ".") && found[strings.TrimSuffix(parent, "/")] || last == "openshift.io" && found[parent+"kubernetes.io"]
 	}), err
 }
 
