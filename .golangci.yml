@@ -109,7 +109,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/snapshot
         layer-data-model:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services, *transport, *drivers, *driver-contract,
-            &data-model "!${base-path}/{pkg/store,pkg/watch,pkg/lease,pkg/auth,pkg/archive,pkg/compactor,internal/mvcc}/**"]
+            &data-model "!${base-path}/{pkg/store,pkg/watch,pkg/lease,pkg/auth,pkg/archive,pkg/compactor,internal/lazy,internal/mvcc}/**"]
           deny:
             - pkg: github.com/keelson-io/keelson/pkg/store
             - pkg: github.com/keelson-io/keelson/pkg/watch
@@ -118,6 +118,7 @@ linters:
             - pkg: github.com/keelson-io/keelson/pkg/archive
             - pkg: github.com/keelson-io/keelson/pkg/compactor
             - pkg: github.com/keelson-io/keelson/internal/mvcc
+            - pkg: github.com/keelson-io/keelson/internal/lazy
         layer-log-contract:
           files: [*source, "!$test", *commands, *assembly, *nodes, *services, *transport, *drivers, *driver-contract, *data-model,
             &log-contract "!${base-path}/{pkg/eventlog,internal/clusterid,internal/segment}/**"]

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -93,7 +94,7 @@ func TestHeartbeatsBelowAnyPrefixAreLazy(t *testing.T) {
 		{"/shop/services/endpoints/masterleases/a", endpoints, 0, false},
 		{"/bank/events/1", "paid", 1, false},
 	} {
-		if isLazy(&eventlog.Record{Kind: eventlog.KindPut, Key: []byte(c.key), Value: []byte(c.value), Lease: c.lease}) != c.lazy {
+		if lazy.Record(&eventlog.Record{Kind: eventlog.KindPut, Key: []byte(c.key), Value: []byte(c.value), Lease: c.lease}) != c.lazy {
 			t.Errorf("%s: want lazy %t", c.key, c.lazy)
 		}
 	}

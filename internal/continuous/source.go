@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -246,7 +247,7 @@ func (s *Source) add(p *replay, r *eventlog.Record, written, shipped int64) erro
 	s.position, s.seq = r.Position, r.Seq
 	if written != 0 {
 		s.Time, s.undated = time.Unix(written, 0), false
-	} else if at := s.query.At; !at.IsZero() && shipped > at.Unix() && r.Kind.IsAuth() && !isLazy(r) {
+	} else if at := s.query.At; !at.IsZero() && shipped > at.Unix() && r.Kind.IsAuth() && !lazy.Record(r) {
 		s.undated = true // only the tap knew its time, and a restart or a long outage empties the tap
 	}
 	if isVersion(r) && s.changed != nil {

@@ -1,15 +1,14 @@
 package continuous
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/internal/segment"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -35,31 +34,9 @@ func encodeBatch(from *eventlog.Batch) batch {
 		r := &from.Records[i]
 		b.payload = segment.Append(b.payload, r)
 		b.revision, b.written = max(b.revision, r.Revision.Main), max(b.written, r.Time)
-		b.urgent = b.urgent || !isLazy(r)
+		b.urgent = b.urgent || !lazy.Record(r)
 	}
 	return b
-}
-
-// isLazy reports whether an idle cluster writes such a record periodically, and a restore can do
-// without it. A node's status is not lazy: its heartbeat looks like any other change of the node.
-func isLazy(r *eventlog.Record) bool {
-	switch r.Kind {
-	case eventlog.KindLeaseGrant, eventlog.KindLeaseRevoke, eventlog.KindLogin, eventlog.KindCompact:
-		return true
-	default:
-		return isVersion(r) &&
-			(archive.IsNoise(r.Key) || bytes.HasPrefix(r.Key, []byte("/registry/peerserverleases/")) || string(r.Key) == "compact_rev_key" ||
-				isHeartbeat(r))
-	}
-}
-
-// isHeartbeat recognizes a lease or an Event below any --etcd-prefix. The key alone could belong to
-// another application, or to a namespace named events, so the value must name the type.
-func isHeartbeat(r *eventlog.Record) bool {
-	typed, ok := bytes.CutPrefix(r.Value, []byte("k8s\x00"))
-	return ok && (bytes.HasPrefix(typed, []byte("\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease")) ||
-		bytes.HasPrefix(typed, []byte("\n\x0b\n\x02v1\x12\x05Event")) ||
-		r.Lease != 0 && (bytes.Contains(r.Key, []byte("/masterleases/")) || bytes.Contains(r.Key, []byte("/peerserverleases/"))))
 }
 
 func batchSize(b *eventlog.Batch) (n int) {

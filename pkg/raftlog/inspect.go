@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -81,6 +82,20 @@ func (in *Inspection) LeadsTo(from eventlog.Position) (eventlog.Position, error)
 		return from, err
 	}
 	return *to, nil
+}
+
+// OnlyLazyAfter reports whether a database at position from lacks nothing but lease renewals,
+// Events and the like.
+func (in *Inspection) OnlyLazyAfter(from eventlog.Position) bool {
+	for _, e := range in.entries {
+		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
+			continue
+		}
+		if b, err := eventlog.DecodeBatch(e.Data); err != nil || b.Position() > from && !lazy.All(b.Records) {
+			return false
+		}
+	}
+	return true
 }
 
 // Inspect reads the Raft log in data directory dir, which no server has open;

@@ -262,6 +262,9 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 	n.apply, n.onRead = l.applyEntries, l.confirmRead
 	d.relieve = l.relieve
 	l.behind.Delay = writeDelay
+	// A node that has made promises to others keeps its database current: that reveals a Raft log
+	// that has lost its end (leadsTo).
+	l.behind.Patient = func() bool { return len(l.Members().Members) == 1 }
 	l.behind.Relieve = func(ctx context.Context) {
 		d.lend()
 		l.relieve(ctx)

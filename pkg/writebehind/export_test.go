@@ -38,3 +38,8 @@ func (j *Journaled) Pending() int {
 	_, pending := j.behind.Newest()
 	return pending
 }
+
+// Idle makes each batch look as if it came long after the one before.
+func (j *Journaled) Idle(lazyDelay time.Duration) {
+	j.quickly, j.behind.Delay, j.behind.lazyDelay = 0, 0, lazyDelay
+}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -21,6 +22,7 @@ const retryWait = time.Second
 // Journaled is the log of a server alone. Append returns when a batch is durable:
 //
 //	small, and soon after the one before ─▶ in the journal; run brings it to the database
+//	small, and lazy (package lazy)       ─▶ the same, but run waits for up to lazyDelay
 //	any other                            ─▶ in the database, with all that it lacks
 //
 // Readers get what the database lacks from memory.
@@ -40,7 +42,7 @@ var _ eventlog.Log = (*Journaled)(nil)
 // NewJournaled returns the log in local, which nobody else writes to. Close closes local.
 func NewJournaled(local *sqlite.Log) *Journaled {
 	j := &Journaled{local: local, behind: New(local, eventlog.Head{}), quickly: quickly}
-	j.behind.Delay = quickly
+	j.behind.Delay, j.behind.Patient = quickly, func() bool { return true }
 	return j
 }
 
@@ -65,7 +67,6 @@ func (j *Journaled) run(ctx context.Context) {
 	for j.behind.Run(ctx) != nil && j.Err() == nil {
 		select { // another program has locked the database; meanwhile the journal fills up
 		case <-time.After(retryWait):
-			signal(j.behind.wake)
 		case <-ctx.Done():
 		}
 	}
@@ -96,7 +97,7 @@ func (j *Journaled) Append(ctx context.Context, batch *eventlog.Batch) error {
 // append is Append for a batch that follows the head.
 func (j *Journaled) append(ctx context.Context, batch *eventlog.Batch) error {
 	defer func() { j.newest = time.Now() }()
-	if time.Since(j.newest) < j.quickly && !j.behind.Starved() {
+	if (time.Since(j.newest) < j.quickly || lazy.All(batch.Records)) && !j.behind.Starved() {
 		data, err := j.local.Journal(ctx, batch)
 		if err != nil {
 			return err

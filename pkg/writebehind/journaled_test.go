@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	_ "modernc.org/sqlite" // the driver of the SQL shell
 
@@ -84,5 +85,44 @@ func TestReadBesideShell(t *testing.T) {
 	}
 	if err := h.log.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// renew appends the renewal of a Lease.
+func (h *history) renew() {
+	h.t.Helper()
+	b := h.next(1, 500)
+	b.Records[0].Key = []byte("/registry/leases/kube-system/kube-scheduler")
+	if err := h.log.Append(h.t.Context(), b); err != nil {
+		h.t.Fatalf("Append: %v", err)
+	}
+	h.batches = append(h.batches, *b)
+}
+
+// TestIdleRenewals: renewals cost no transaction until an ordinary write follows, many have
+// collected, or their time is up.
+func TestIdleRenewals(t *testing.T) {
+	t.Parallel()
+	h := begin(t, 1)
+	defer h.log.Close()
+	for _, then := range []func(){
+		func() { h.append(1, 10) },
+		func() {
+			for range 256 - 20 {
+				h.renew()
+			}
+		},
+		func() { h.log.Idle(time.Millisecond); h.renew() },
+	} {
+		h.log.Idle(time.Hour)
+		for range 20 {
+			h.renew()
+		}
+		if n := h.log.Pending(); n != 20 {
+			t.Fatalf("%d of 20 renewals wait in the journal", n)
+		}
+		h.check(h.crashed(), "after kill -9", nil)
+		then()
+		testaid.Eventually(t, "the database has everything", func() bool { return h.log.Pending() == 0 })
 	}
 }

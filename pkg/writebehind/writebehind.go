@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -28,6 +29,11 @@ const (
 
 	// pendingBytes is how much may be pending. Beyond that, Room waits.
 	pendingBytes = 8 << 20
+
+	// lazyDelay is how long lazy batches may collect, and lazyBatches how many: half of what the
+	// journal holds. A transaction for each would write ten times as much to the disk.
+	lazyDelay   = time.Minute
+	lazyBatches = 256
 )
 
 // fullPause is the time between attempts to write to a full disk.
@@ -51,10 +57,14 @@ type Log struct {
 	Delay   time.Duration
 	Relieve func(context.Context)
 
+	// Patient, unless nil, reports whether lease renewals and Events may collect for longer than
+	// Delay. It is called by Add.
+	Patient   func() bool
+	lazyDelay time.Duration
+
 	local   *sqlite.Log
 	writing chan struct{} // holds a token while somebody writes to the database
-	wake    chan struct{} // buffered: something is pending
-	full    chan struct{} // buffered: so much is pending that it must be written now
+	wake    chan struct{} // buffered: due has changed
 	wrote   chan struct{} // buffered: less is pending
 	starved atomic.Bool   // the database has no space for what is pending
 
@@ -66,6 +76,7 @@ type Log struct {
 	written int             // mu; how many of batches the database has
 	recent  int             // mu; bytes of these
 	pending int             // mu; bytes of the others
+	due     time.Time       // mu; when Run must write them; zero if it need not
 }
 
 // appliedBatch is one of the newest batches.
@@ -80,11 +91,11 @@ type appliedBatch struct {
 // New returns the log in local, whose head is head. Load sets the head, too.
 func New(local *sqlite.Log, head eventlog.Head) *Log {
 	w := &Log{
-		local:   local,
-		writing: make(chan struct{}, 1),
-		wake:    make(chan struct{}, 1),
-		full:    make(chan struct{}, 1),
-		wrote:   make(chan struct{}, 1),
+		local:     local,
+		writing:   make(chan struct{}, 1),
+		wake:      make(chan struct{}, 1),
+		lazyDelay: lazyDelay,
+		wrote:     make(chan struct{}, 1),
 	}
 	w.setHead(head)
 	return w
@@ -133,6 +144,7 @@ func (w *Log) Starved() bool { return w.starved.Load() }
 // has moved past the batch's base; then nothing has changed. The head cannot be before the
 // base: whoever has made the batch had everything before it.
 func (w *Log) Add(data []byte, batch *eventlog.Batch, own bool) (stale, err error) {
+	patient := w.Patient != nil && lazy.All(batch.Records) && w.Patient()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -152,11 +164,23 @@ func (w *Log) Add(data []byte, batch *eventlog.Batch, own bool) (stale, err erro
 	w.batches = append(w.batches, a)
 	w.pending += len(data)
 	w.advance(batch)
-	signal(w.wake)
-	if w.pending >= writtenBytes {
-		signal(w.full)
+	switch {
+	case w.pending >= writtenBytes, patient && len(w.batches)-w.written == lazyBatches:
+		w.schedule(0)
+	case patient:
+		w.schedule(w.lazyDelay)
+	default:
+		w.schedule(w.Delay)
 	}
 	return nil, nil
+}
+
+// schedule makes Run write after delay at the latest. The caller holds mu.
+func (w *Log) schedule(delay time.Duration) {
+	if due := time.Now().Add(delay); w.due.IsZero() || due.Before(w.due) {
+		w.due = due
+		signal(w.wake)
+	}
 }
 
 func (w *Log) stale(batch *eventlog.Batch) error {
@@ -201,7 +225,7 @@ func (w *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.batches, w.written, w.recent, w.pending = nil, 0, 0, 0
+	w.batches, w.written, w.recent, w.pending, w.due = nil, 0, 0, 0, time.Time{}
 	w.advance(batch)
 	signal(w.wrote)
 	return nil
@@ -234,22 +258,37 @@ func (w *Log) Room(ctx context.Context) error {
 
 // Run writes what is pending until ctx ends or the database fails.
 func (w *Log) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
-			return nil
-		}
-		select {
-		case <-time.After(w.Delay):
-		case <-w.full:
-		case <-ctx.Done():
-			return nil
-		}
+	for w.awaitDue(ctx) {
 		if err := w.FlushPatiently(ctx); err != nil && ctx.Err() == nil {
+			w.mu.Lock()
+			w.schedule(0) // for a caller that runs it again
+			w.mu.Unlock()
 			return err
 		}
 	}
+	return nil
+}
+
+// awaitDue waits until it is time to write. It returns false if ctx ends first.
+func (w *Log) awaitDue(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		var timer <-chan time.Time
+		w.mu.Lock()
+		if left := time.Until(w.due); left > 0 {
+			timer = time.After(left)
+		} else if !w.due.IsZero() {
+			w.due = time.Time{}
+			w.mu.Unlock()
+			return true
+		}
+		w.mu.Unlock()
+		select {
+		case <-timer:
+		case <-w.wake:
+		case <-ctx.Done():
+		}
+	}
+	return false
 }
 
 // FlushPatiently is Flush, but waits while the disk is full. An error that is not that of
@@ -358,7 +397,9 @@ func (w *Log) noteWritten(n int) {
 		w.pending -= len(a.data)
 		w.recent += len(a.data)
 	}
-	w.written += n
+	if w.written += n; w.written == len(w.batches) {
+		w.due = time.Time{}
+	}
 	drop := 0
 	for drop < w.written && (own || w.recent > recentBytes) {
 		w.recent -= len(w.batches[drop].data)
