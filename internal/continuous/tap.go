@@ -76,6 +76,28 @@ func (t *Tap) Append(ctx context.Context, b *eventlog.Batch) error {
 	return err
 }
 
+// Turns returns turn, which belongs to the tapped log, with its batches passing through t.
+func (t *Tap) Turns(turn eventlog.TurnFunc) eventlog.TurnFunc {
+	return func(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error {
+		var others []eventlog.Batch
+		var own *eventlog.Batch
+		if err := turn(ctx, after, func(missed []eventlog.Batch) (_ *eventlog.Batch, err error) {
+			others = missed
+			own, err = build(missed)
+			return own, err
+		}); err != nil {
+			return err
+		}
+		for i := range others {
+			t.add(&others[i])
+		}
+		if len(own.Records) > 0 {
+			t.add(own)
+		}
+		return nil
+	}
+}
+
 // Tail implements eventlog.Log.
 func (t *Tap) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
 	batches, err := t.Log.Tail(ctx, after, limit)

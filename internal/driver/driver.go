@@ -71,6 +71,10 @@ type Config struct {
 	// can change with the data: after a restore, or when a new node receives the database.
 	OnClusterID func(uint64)
 
+	// OnTurns, if set, receives from each Backend.Open of a shared database the way to append to
+	// the new log under contention.
+	OnTurns func(eventlog.TurnFunc)
+
 	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
 	// origin of restored data, which cannot take over that origin's continuous backup without it.
 	ImportName string

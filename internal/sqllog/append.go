@@ -35,6 +35,7 @@ type Append struct {
 	Records     []eventlog.Record
 	Rows        []eventlog.Row // of Records; the first has the batch id
 	Bytes       int64          // counted against the quota
+	InTurn      bool           // the connection has begun a turn, which the append commits
 }
 
 func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
@@ -51,7 +52,25 @@ func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
 
 // Append implements eventlog.Log.
 func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
-	err := l.appendBatch(ctx, batch)
+	return l.write(ctx, func() error {
+		a, err := l.prepare(ctx, batch)
+		if err != nil {
+			return err
+		}
+		return l.compareAndAppend(ctx, a)
+	})
+}
+
+// write runs fn, which appends, and reports its result.
+func (l *Log) write(ctx context.Context, fn func() error) error {
+	err := l.Ready(ctx)
+	if err == nil {
+		// Without this, each unanswered append would leave another connection waiting on the server.
+		err = l.settle(ctx)
+	}
+	if err == nil {
+		err = fn()
+	}
 	if errors.Is(err, l.ErrUnavailable) {
 		l.suspectLocks()
 	}
@@ -62,19 +81,8 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 	return err
 }
 
-func (l *Log) appendBatch(ctx context.Context, batch *eventlog.Batch) error {
-	if err := l.Ready(ctx); err != nil {
-		return err
-	}
-	// Without this, each unanswered append would leave another connection waiting on the
-	// server.
-	if err := l.settle(ctx); err != nil {
-		return err
-	}
-	a, err := l.prepare(ctx, batch)
-	if err != nil {
-		return err
-	}
+// compareAndAppend sends a, and adopts the guard if only that has changed.
+func (l *Log) compareAndAppend(ctx context.Context, a *Append) error {
 	var reason Retry
 	for range guardTries {
 		total, err := l.send(ctx, a)
@@ -106,6 +114,10 @@ func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, erro
 		}
 		base = h.Place // even a provisional one: the append compares it, and makes it durable
 	}
+	return l.prepareAt(batch, base)
+}
+
+func (l *Log) prepareAt(batch *eventlog.Batch, base sharedlog.Place) (*Append, error) {
 	l.mu.Lock()
 	guard := l.guard
 	l.mu.Unlock()
@@ -123,21 +135,15 @@ func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, erro
 // send retries a for as long as it is certain that no attempt had an effect.
 func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 	reconnected := false
-	err = l.Retry(ctx, l.Timeout+time.Duration(a.Bytes)*time.Second/slowestNetwork, func(ctx context.Context) error {
+	err = l.Retry(ctx, l.appendTimeout(a), func(ctx context.Context) error {
 		var sent time.Time
-		err := l.Pool.With(ctx, func(c Conn) error {
+		err := l.Pool.With(ctx, func(c Conn) (err error) {
 			if err := l.checkEmptied(ctx, c); err != nil {
 				return err
 			}
 			sent = time.Now()
-			send := func() (err error) {
-				total, err = c.Append(ctx, a)
-				return err
-			}
-			if l.onAppend != nil {
-				return l.onAppend(send)
-			}
-			return send()
+			total, err = l.sendOn(ctx, c, a)
+			return err
 		})
 		if err == nil || sent.IsZero() {
 			return err
@@ -150,7 +156,7 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 			}
 			reconnected = true
 			return errors.New(err.Error())
-		case class.Final || errors.Is(err, l.ErrUnavailable):
+		case class.Final || errors.Is(err, l.ErrUnavailable) || errors.Is(err, eventlog.ErrRejected):
 			return err
 		case class.NotDone:
 			// If the timeout interrupted the next attempt, its outcome would be unknown.
@@ -162,6 +168,29 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 		l.doubt()
 		return Unknown(err)
 	})
+	return total, err
+}
+
+func (l *Log) appendTimeout(a *Append) time.Duration {
+	return l.Timeout + time.Duration(a.Bytes)*time.Second/slowestNetwork
+}
+
+// sendOn sends a once.
+func (l *Log) sendOn(ctx context.Context, c Conn, a *Append) (total int64, err error) {
+	send := func() (err error) {
+		total, err = c.Append(ctx, a)
+		return err
+	}
+	if l.onAppend != nil {
+		err = l.onAppend(send)
+	} else {
+		err = send()
+	}
+	if err != nil {
+		if class := l.Errors.Class(err); class.NotDone && !class.Transient && !class.Final {
+			err = Rejected(err)
+		}
+	}
 	return total, err
 }
 
@@ -190,6 +219,11 @@ func (l *Log) appended(a *Append, total int64) {
 // Stale returns an eventlog.ErrStale.
 func Stale(head, base eventlog.Position) error {
 	return fmt.Errorf("%w: it is at %d, the batch is based on %d", eventlog.ErrStale, head, base)
+}
+
+// Rejected marks err as an eventlog.ErrRejected, and keeps its text.
+func Rejected(err error) error {
+	return eventlog.Sentinel(err.Error(), errors.Join(err, eventlog.ErrRejected))
 }
 
 // Unknown returns an eventlog.ErrUnknown. It does not wrap cause, which may be a deadline

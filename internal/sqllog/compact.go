@@ -82,7 +82,7 @@ func (l *Log) reportLoop(ctx context.Context) {
 	var reported time.Time
 	var reportedSeq int64
 	l.KeepReporting(l.reportNow, func() {
-		defer l.takeTurn()()
+		defer l.lockPeriodic()()
 		defer l.endDeadSessions(ctx, heartbeat.ReaderLimit())
 		if err := l.sizeErr.Swap(nil); err != nil {
 			l.reportJob(ctx, jobs.Size, *err)

@@ -46,13 +46,21 @@ func (p *presence) wasAbsent() bool {
 	return p.lapsed || time.Since(p.reported) > absence
 }
 
-// checkContinuity returns an error if p may not continue the batches that were read before t.
-func (l *Log) checkContinuity(ctx context.Context, t *sharedlog.Tail, p *sharedlog.Page) error {
+// continues reports whether p itself suffices to tell if it continues the batches before t.
+func (l *Log) continues(t *sharedlog.Tail, p *sharedlog.Page) bool {
 	switch {
 	case t.Next > 0 || t.After == 0 || t.After != t.Past.Given.Position || t.After >= p.Head || p.Epoch != t.Past.Epoch:
-		return nil
+		return true
 	case len(p.Previous) > 0: // Tail compares it
 		l.presence.confirm()
+		return true
+	}
+	return false
+}
+
+// checkContinuity returns an error if p may not continue the batches that were read before t.
+func (l *Log) checkContinuity(ctx context.Context, t *sharedlog.Tail, p *sharedlog.Page) error {
+	if l.continues(t, p) {
 		return nil
 	}
 	switch name, err := l.Name(ctx); {

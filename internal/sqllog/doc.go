@@ -21,6 +21,18 @@
 // batch durable. The lock on the head row orders the appenders of all instances, so
 // positions and seqs have no gaps in commit order.
 //
+// # Turns
+//
+// The loser of that comparison must read before it tries again, so it would lose to a busy
+// instance forever. It therefore queues for the head's lock (turn.go):
+//
+//	round trip 1   BEGIN, wait for the lock, read the missed batches
+//	               the store evaluates its requests on top of them
+//	round trip 2   compare and append, COMMIT
+//
+// The lock is held for one round trip and the commit. It only provides fairness: the append
+// still compares, so instances that take no turns remain safe beside those that do.
+//
 // # An unknown commit
 //
 // When the connection breaks, the statement may be committed, lost, or still in flight. Tail

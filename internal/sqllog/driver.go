@@ -180,6 +180,13 @@ type Writer interface {
 	// total is the number of bytes ever appended, or 0 if the database does not return it.
 	// Unless an error is Final, NotDone or ErrUnavailable, the outcome is unknown.
 	Append(ctx context.Context, a *Append) (total int64, err error)
+	// BeginTurn begins a transaction, queues for the lock on the head, and then is Tail, in one
+	// round trip if possible. The database ends the session if its client is silent for silence.
+	// An Append with InTurn commits the transaction.
+	BeginTurn(ctx context.Context, t *sharedlog.Tail, silence time.Duration) (p *sharedlog.Page, provisional bool, err error)
+	// AbortTurn follows every BeginTurn that has not led to a commit. It rolls back, or else
+	// discards the connection.
+	AbortTurn(ctx context.Context)
 	// RaiseGuard raises the guard durably. It returns the new one, or 0 if it is not known.
 	RaiseGuard(ctx context.Context) (guard int64, err error)
 	// Insert inserts the rows of a in the caller's transaction. It does not change the head.

@@ -52,10 +52,10 @@ func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval
 }
 
 func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
-	if l.Others.Load() { // waiting for a turn would delay their writes
+	if l.Others.Load() { // waiting for periodic work would delay their writes
 		return l.Head(ctx)
 	}
-	defer l.takeTurn()()
+	defer l.lockPeriodic()()
 	h, err := l.queryHead(periodic(ctx))
 	return h.Position, err
 }

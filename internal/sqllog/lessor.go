@@ -41,7 +41,7 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 
 // Claim makes one attempt to take (first) or keep the lessor's role.
 func (l *Log) Claim(ctx context.Context, first bool) (held bool, err error) {
-	defer l.takeTurn()()
+	defer l.lockPeriodic()()
 	defer l.watchLocks()()
 	err = l.Pool.With(ctx, func(c Conn) (err error) {
 		if held, err = c.Claim(ctx, first); held || err != nil || !first {

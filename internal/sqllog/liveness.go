@@ -132,16 +132,16 @@ func periodic(ctx context.Context) context.Context {
 // IsPeriodic reports whether a call is periodic work, which needs no tested connection.
 func IsPeriodic(ctx context.Context) bool { return ctx.Value(periodicKey{}) != nil }
 
-// turnWait is how long periodic work waits for other periodic work.
-const turnWait = 250 * time.Millisecond
+// periodicWait is how long periodic work waits for other periodic work.
+const periodicWait = 250 * time.Millisecond
 
-// takeTurn keeps periodic work from overlapping, so that an idle instance needs only one
-// pooled connection. Work that is stuck holds up the rest for no more than turnWait.
-func (l *Log) takeTurn() (done func()) {
+// lockPeriodic keeps periodic work from overlapping, so that an idle instance needs only one
+// pooled connection. Work that is stuck holds up the rest for no more than periodicWait.
+func (l *Log) lockPeriodic() (done func()) {
 	select {
-	case l.turn <- struct{}{}:
-		return func() { <-l.turn }
-	case <-time.After(turnWait):
+	case l.periodic <- struct{}{}:
+		return func() { <-l.periodic }
+	case <-time.After(periodicWait):
 		return func() {}
 	}
 }

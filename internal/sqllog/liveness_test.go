@@ -106,12 +106,24 @@ func deaths() []death {
 	scan := func(ctx context.Context, _ *pair, log driver.Log, _ string) error {
 		return scanOne(ctx, log, func(time.Duration) {})
 	}
+	turn := func(ctx context.Context, _ *pair, log driver.Log, _ string) error {
+		return putInTurn(ctx, log, 1, "b", nil)
+	}
 	lockHistory := func(ctx context.Context, p *pair, _ driver.Log, url string) error {
 		p.location(url).History().Lock(ctx)()
 		return ctx.Err()
 	}
 	return []death{
 		{"append", "WITH moved", "", func(ctx context.Context, p *pair, log driver.Log, _ string) error { return p.put(ctx, log) }, write},
+		{"turn begins", "FOR NO KEY UPDATE", "SET fence = fence WHERE", turn, write},
+		{"turn with an unread tail", "FOR NO KEY UPDATE", "SET fence = fence WHERE", func(ctx context.Context, p *pair, log driver.Log, url string) error {
+			b := sharedtest.Put(p.head, "large")
+			b.Records[0].Value = make([]byte, 3<<20)
+			if err := p.survivor.Append(ctx, &b); err != nil {
+				return err
+			}
+			return turn(ctx, p, log, url)
+		}, func(ctx context.Context, p *pair) error { return putInTurn(ctx, p.survivor, 2, "b", nil) }},
 		{"restore", "from stdin binary", "INSERT INTO keelson_log", restore, write},
 		{"restore begins", "FOR UPDATE", "FOR UPDATE", restore, write},
 		{"claim", "WITH claimed", "UPDATE keelson_lessor",

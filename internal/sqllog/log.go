@@ -30,6 +30,7 @@ const (
 type Operations interface {
 	Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error)
 	Append(ctx context.Context, batch *eventlog.Batch) error
+	AppendInTurn(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error
 	Head(ctx context.Context) (eventlog.Position, error)
 	Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error)
 	Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([][]byte, error)
@@ -68,7 +69,8 @@ type Log struct {
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
-	turn      chan struct{}                 // see takeTurn
+	slowTurn  atomic.Bool                   // see turnSilence
+	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
@@ -97,7 +99,7 @@ func New(cfg Config) *Log {
 		readers:    make(chan struct{}, cfg.Conns-reservedConns),
 		scans:      make(chan struct{}, MaxScans),
 		scanStarts: make(chan struct{}, cfg.ScanStarts),
-		turn:       make(chan struct{}, 1),
+		periodic:   make(chan struct{}, 1),
 		reportNow:  make(chan struct{}, 1),
 	}
 	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}

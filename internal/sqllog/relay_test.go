@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // relay is a proxy whose client dies silently: the server's connections stay open and idle.
@@ -18,6 +19,9 @@ type relay struct {
 	cut   chan struct{}          // closed when the server has answered the words
 
 	dead atomic.Bool
+
+	delay    atomic.Int64 // nanoseconds added to each message from the client
+	messages atomic.Int64 // from the client; for small ones, that is the number of round trips
 }
 
 // PostgreSQL's messages. Flush makes the server answer without ending the transaction.
@@ -84,6 +88,8 @@ func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
 		if err != nil || r.dead.Load() {
 			return
 		}
+		r.messages.Add(1)
+		time.Sleep(time.Duration(r.delay.Load()))
 		data := buffer[:n]
 		if words := r.words.Load(); words != nil && bytes.Contains(data, []byte(*words)) && !r.dead.Swap(true) {
 			last.Store(true)

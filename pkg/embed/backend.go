@@ -41,6 +41,8 @@ type backend struct {
 
 	// Of the newest generation; nil without a continuous backup. It belongs to keep while that runs.
 	shipping *shipping
+	// Of the newest log; nil unless the database is shared. It has the same owner.
+	turns eventlog.TurnFunc
 
 	jobs        *jobs.Monitor
 	commits     *commitMetrics
@@ -83,6 +85,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
+	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
 	var err error
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err

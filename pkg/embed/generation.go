@@ -50,9 +50,13 @@ func (b *backend) newGeneration(data driver.Log) *generation {
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()
 	b := g.backend
+	log, turns := b.tapped(g.data), b.turns
+	if turns != nil && b.shipping != nil {
+		turns = b.shipping.tap.Turns(turns)
+	}
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
-	s, err := store.Open(b.jobs.Context(ctx), b.tapped(g.data), store.Options{
+	s, err := store.Open(b.jobs.Context(ctx), log, store.Options{
 		Logger:         b.log,
 		CacheBytes:     b.set.CacheBytes,
 		CacheExpiry:    b.set.cacheExpiry,
@@ -66,6 +70,7 @@ func (g *generation) load(ctx context.Context) error {
 		MemberID:       b.memberID,
 		TokenTTL:       time.Duration(b.set.AuthTokenTTL) * time.Second,
 		Admit:          b.responses.Admit,
+		AppendInTurn:   turns,
 		OnCommit:       b.committed,
 		OnCompact:      b.compactions.observe,
 		Archive:        b.history,

@@ -24,6 +24,10 @@ var (
 	// a smaller batch, or a later one, may succeed.
 	ErrFull = errors.New("log: the disk is full")
 
+	// ErrRejected: the database works, but refused this batch, perhaps because of one record or
+	// its size. Nothing was written, and a part of the batch may succeed.
+	ErrRejected = errors.New("log: the database rejected the batch")
+
 	// ErrFailed: the log can no longer promise durability, as after a failed fsync or a
 	// lost lock. This is final. What was acknowledged before stays.
 	ErrFailed = errors.New("log: stopped after a storage failure")

@@ -317,3 +317,14 @@ type Log interface {
 	// ErrClosed.
 	Close() error
 }
+
+// TurnFunc is Tail and Append in one step, for a log that several servers append to. It waits
+// for this server's turn, calls build at most once with all batches after position after, and
+// appends the result. Other servers wait meanwhile, so build must be quick.
+//
+// The missed batches may not be durable yet. Nobody may see them until the call has returned
+// nil. If the built batch has no records, the call is only a fence.
+//
+// The call counts as an Append, and returns its errors or that of build. After ErrStale, use
+// Tail and Append once before the next call.
+type TurnFunc func(ctx context.Context, after Position, build func(missed []Batch) (*Batch, error)) error

@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -48,7 +47,7 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		}
 		switch {
 		case len(requests) > 0:
-			if err := s.commit(background, requests); err != nil {
+			if err := s.commit(background, &group{requests: requests}); err != nil {
 				return err
 			}
 		case stopping:
@@ -68,52 +67,93 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 	}
 }
 
+// group is the requests of one batch, across the attempts to commit it.
+type group struct {
+	requests []*request
+	isolated bool // it is part of a rejected batch, so no requests join it
+	trace    *batchTrace
+	diskFull bool // at the last evaluation
+
+	// fence is a position that the head had after all requests had arrived, or -1. It is read
+	// only once: otherwise the writes of other instances could hold up a read forever.
+	fence eventlog.Position
+}
+
 // commit evaluates requests, appends their effects as one batch, publishes the new
 // state and answers everyone. An error is final.
-func (s *Store) commit(ctx context.Context, requests []*request) error {
-	fence := eventlog.Position(-1)
-	steps := newBatchTrace(requests)
-	for idle := 0; ; {
-		base := s.current().position
-		steps.begin("evaluate")
-		ev, err := s.evaluate(ctx, requests)
-		if err == nil {
-			steps.beginAppend(ev)
-			err = s.append(ctx, ev, requests, &fence)
+func (s *Store) commit(ctx context.Context, g *group) error {
+	g.fence, g.trace = -1, newBatchTrace(g.requests)
+	inTurn := s.opt.AppendInTurn != nil && s.contention.high()
+	for idle, lost := 0, 0; ; {
+		base, attempt := s.current().position, s.attempt
+		if inTurn {
+			attempt = s.attemptInTurn
 		}
-		if err == nil {
-			completeRequests(requests, nil)
+		err := attempt(ctx, g)
+		if errors.Is(err, errNotFound) {
+			lost++
+		}
+		switch {
+		case err == nil:
+			completeRequests(g.requests, nil)
 			return nil
-		}
-		if errors.Is(err, eventlog.ErrFull) && !isFinal(err) && ev != nil && !ev.quota.full && s.opt.DiskFull() {
+		case isFinal(err) || errors.Is(err, eventlog.ErrUnknown):
+			return s.failBatch(g.requests, err)
+		case errors.Is(err, eventlog.ErrFull) && !g.diskFull && s.opt.DiskFull():
 			continue // requests that free space may succeed without the others
+		case (errors.Is(err, eventlog.ErrRejected) || lost > 1) && len(g.requests) > 1:
+			return s.commitHalves(ctx, g.requests)
+		case !isBehind(err):
+			return s.failBatch(g.requests, err)
 		}
-		if isBehind(err) {
-			cause := err
-			steps.begin("catch_up")
-			if err = s.catchUp(ctx); err == nil {
-				if s.current().position > base {
-					idle = 0
-				}
-				if idle++; idle <= maxSameStateRetries {
-					continue
-				}
-				err = fmt.Errorf("nothing of the batch was appended: %w", cause)
+		// A batch that has only to reach its fence does not compete.
+		if inTurn = !inTurn && s.opt.AppendInTurn != nil && g.fence <= base; !inTurn {
+			g.trace.begin("catch_up")
+			if err := s.catchUp(ctx, max(g.fence, eventlog.Position(s.wanted.Load()))); err != nil {
+				return s.failBatch(g.requests, err)
 			}
 		}
-		return s.failBatch(requests, err)
+		if s.current().position > base {
+			idle = 0
+		}
+		if idle++; max(idle, lost) > maxRetries {
+			return s.failBatch(g.requests, fmt.Errorf("nothing of the batch was appended: %w", err))
+		}
 	}
 }
 
-// maxSameStateRetries limits how often a batch is evaluated again on an unchanged state,
-// which happens when a write fault has kept it out of the log.
-const maxSameStateRetries = 10
+// maxRetries limits how often a batch is evaluated again on an unchanged state, or after a
+// write fault has kept it out of the log.
+const maxRetries = 10
+
+// commitHalves bisects a rejected batch, so that only the requests that cause this fail.
+func (s *Store) commitHalves(ctx context.Context, requests []*request) error {
+	first, second := requests[:len(requests)/2], requests[len(requests)/2:]
+	if err := s.commit(ctx, &group{requests: first, isolated: true}); err != nil {
+		return s.failBatch(second, err)
+	}
+	return s.commit(ctx, &group{requests: second, isolated: true})
+}
+
+// attempt commits g on the assumption that no other instance has written.
+func (s *Store) attempt(ctx context.Context, g *group) error {
+	ev := s.newEvaluation(s.current(), s.values.cache.get)
+	if err := s.evaluate(ctx, ev, g, maxRounds); err != nil {
+		return err
+	}
+	return s.publishAfter(ctx, ev, g.requests, func() error {
+		if len(ev.records) == 0 {
+			return s.checkFence(ctx, ev, g)
+		}
+		batch, start := ev.batch(), time.Now()
+		return s.outcome(ctx, g, batch, start, s.log.Append(ctx, batch))
+	})
+}
 
 // isBehind reports whether err means that the log is ahead of the state: the head has
 // moved, or another instance's compaction has deleted a value.
 func isBehind(err error) bool {
-	return !errors.Is(err, eventlog.ErrUnknown) &&
-		(errors.Is(err, eventlog.ErrStale) || errors.Is(err, eventlog.ErrCompacted))
+	return errors.Is(err, eventlog.ErrStale) || errors.Is(err, eventlog.ErrCompacted)
 }
 
 // failBatch fails requests whose batch was not appended or has an unknown outcome. It
@@ -148,12 +188,14 @@ const (
 	maxRounds = 4
 )
 
-// evaluate runs requests on a copy of the newest state. A request that fails does not
-// affect the others.
-func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation, error) {
-	ev := s.newEvaluation(quota{s.opt.QuotaBytes, s.log.Size().InUse, s.opt.MemberID, s.opt.DiskFull(), s.opt.UserQuotaBytes, s.opt.UserLeases})
-	ev.reserve(len(requests))
-	for _, r := range requests {
+// evaluate runs the requests of g on ev, and reads values for each at most rounds times. A
+// request that fails does not affect the others.
+func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds int) error {
+	g.trace.begin("evaluate")
+	g.diskFull = s.opt.DiskFull()
+	ev.quota = quota{s.opt.QuotaBytes, s.log.Size().InUse, s.opt.MemberID, g.diskFull, s.opt.UserQuotaBytes, s.opt.UserLeases}
+	ev.reserve(len(g.requests))
+	for _, r := range g.requests {
 		select {
 		case <-r.expired:
 			r.err, r.fills = ErrTimeout, nil
@@ -168,7 +210,7 @@ func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation,
 				break
 			}
 			var need *needValues
-			if !errors.As(r.err, &need) || (len(need.seqs) > maxReads || round == maxRounds) && !r.lastAttempt {
+			if !errors.As(r.err, &need) || (len(need.seqs) > maxReads || round == rounds) && !r.lastAttempt {
 				break // if many values are needed, submit reads them
 			}
 			read, err := s.values.read(ctx, need.seqs)
@@ -177,7 +219,7 @@ func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation,
 				break
 			}
 			if err != nil {
-				return nil, err
+				return err
 			}
 			r.addValues(need.seqs, read)
 		}
@@ -186,12 +228,13 @@ func (s *Store) evaluate(ctx context.Context, requests []*request) (*evaluation,
 			panic(fmt.Sprintf("store: a request failed after it had changed something: %v", r.err))
 		}
 	}
-	return ev, nil
+	g.trace.beginAppend(ev)
+	return nil
 }
 
-// append makes the batch of ev durable, and publishes its state. Meanwhile it reads the
-// values that responses and events wait for. For fence see appendRecords.
-func (s *Store) append(ctx context.Context, ev *evaluation, requests []*request, fence *eventlog.Position) error {
+// publishAfter publishes the state of ev once step has succeeded. During step, it reads the
+// values that responses and events wait for.
+func (s *Store) publishAfter(ctx context.Context, ev *evaluation, requests []*request, step func() error) error {
 	missing := ev.missing(s.opt.PrevBytes)
 	read := make(chan error, 1)
 	if len(missing) > 0 {
@@ -200,7 +243,7 @@ func (s *Store) append(ctx context.Context, ev *evaluation, requests []*request,
 		read <- nil
 	}
 
-	err := s.appendRecords(ctx, ev, len(requests), fence)
+	err := step()
 	readErr := <-read
 	if err != nil {
 		return err
@@ -287,35 +330,36 @@ func (ev *evaluation) missing(maxPrev int64) []fill {
 	return rest
 }
 
-// appendRecords appends the batch of ev, and finds out the outcome if that is unknown.
-// A batch without records is a read. It was evaluated on a state that may be old, and
-// needs a fence of its own. *fence is a position that the head had after the requests
-// had arrived, or -1 if the head was not asked for yet. It is asked for only once:
-// otherwise the writes of other instances could hold up the read forever.
-func (s *Store) appendRecords(ctx context.Context, ev *evaluation, requests int, fence *eventlog.Position) error {
-	if len(ev.records) == 0 {
-		if *fence < 0 {
-			head, err := s.log.Head(ctx)
-			if err != nil {
-				return err
-			}
-			*fence = head
+// checkFence is for a batch without records. That is a read, and its state may be old.
+func (s *Store) checkFence(ctx context.Context, ev *evaluation, g *group) error {
+	if g.fence < 0 {
+		head, err := s.log.Head(ctx)
+		if err != nil {
+			return err
 		}
-		if ev.base < *fence {
-			return eventlog.ErrStale
-		}
-		return nil
+		g.fence = head
 	}
-	batch := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: ev.base, Records: ev.records}
-	start := time.Now()
-	err := s.log.Append(ctx, batch)
+	if ev.base < g.fence {
+		return eventlog.ErrStale
+	}
+	return nil
+}
+
+func (ev *evaluation) batch() *eventlog.Batch {
+	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: ev.base, Records: ev.records}
+}
+
+// outcome returns the result of an append that returned err, and looks it up if it is unknown.
+func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) error {
 	if errors.Is(err, eventlog.ErrUnknown) && !errors.Is(err, eventlog.ErrFailed) {
 		s.opt.Logger.WithError(err).Warn("the log did not say whether a batch is durable; looking it up")
 		err = s.resolve(ctx, batch, err)
 	}
-	s.opt.OnCommit(requests, len(ev.records), time.Since(start))
+	s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
 	return err
 }
+
+var errNotFound = eventlog.Sentinel("a lookup did not find it", eventlog.ErrStale)
 
 // An unknown batch is looked up this often. The first pause is resolvePause, and each
 // further one is twice as long.
@@ -325,18 +369,18 @@ const (
 )
 
 // resolve finds out whether batch, whose Append returned the ErrUnknown cause, is in the log. It
-// returns nil if so. ErrStale means that the batch is not there and may be evaluated
+// returns nil if so. errNotFound means that the batch is not there and may be evaluated
 // again, and ErrUnknown that the log does not answer.
 func (s *Store) resolve(ctx context.Context, batch *eventlog.Batch, cause error) error {
 	var err error
 	for try := range resolveTries {
-		var found []eventlog.Batch
-		found, err = s.log.Tail(ctx, batch.Base, 1)
+		var found bool
+		found, err = s.lookUp(ctx, batch)
 		switch {
-		case err == nil && len(found) > 0 && found[0].ID == batch.ID:
+		case err == nil && found:
 			return nil
 		case err == nil:
-			return eventlog.Sentinel("a lookup did not find it after this error: "+cause.Error(), eventlog.ErrStale)
+			return fmt.Errorf("%w after this error: %s", errNotFound, cause.Error())
 		case isFinal(err):
 			return fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
 		}
@@ -347,6 +391,21 @@ func (s *Store) resolve(ctx context.Context, batch *eventlog.Batch, cause error)
 		}
 	}
 	return fmt.Errorf("%w: looking it up: %w", eventlog.ErrUnknown, err)
+}
+
+// lookUp reports whether batch is in the log. It starts at the published state, which may be
+// before the batch's base: the log detects lost writes only if it is read without gaps.
+func (s *Store) lookUp(ctx context.Context, batch *eventlog.Batch) (bool, error) {
+	for after := s.current().position; ; {
+		found, err := s.log.Tail(ctx, after, 1+int(batch.Base-after))
+		if err != nil || len(found) == 0 {
+			return false, err
+		}
+		if i := int(batch.Base - after); i < len(found) {
+			return found[i].ID == batch.ID, nil
+		}
+		after += eventlog.Position(len(found))
+	}
 }
 
 // publish makes the state of an appended batch visible, and tells the listener.
@@ -408,76 +467,14 @@ func (s *Store) swapState(st state) (told chan struct{}) {
 	return told
 }
 
-// follow catches up if another instance has written.
-func (s *Store) follow(ctx context.Context) error {
-	err := s.catchUp(ctx)
-	jobs.Report(ctx, jobs.Follow, err)
-	if err == nil || isFinal(err) {
-		return err
-	}
-	s.opt.Logger.WithError(err).Warn("cannot read other instances' writes from the log; trying again in a second")
-	time.AfterFunc(time.Second, s.queue.wakeUp) // fences may be waiting
-	return nil
-}
-
 // isFinal reports whether err means that the log must not be used any more.
 func isFinal(err error) bool {
 	return errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, eventlog.ErrClosed)
 }
 
-// tailRecords is roughly how many records catchUp reads at a time.
-const tailRecords = 1000
-
-// catchUp applies and publishes what other instances have written. If their compaction
-// has deleted some of it, this store will never know the events in between. Only a new
-// store, loaded from the log, can continue: the error is final.
-func (s *Store) catchUp(ctx context.Context) error {
-	for {
-		batches, err := s.log.Tail(ctx, s.current().position, tailRecords)
-		if errors.Is(err, eventlog.ErrCompacted) {
-			return fmt.Errorf("%w: compaction has deleted records that this store has not read yet: %w", eventlog.ErrFailed, err)
-		}
-		if err != nil || len(batches) == 0 {
-			return err
-		}
-		ev := s.newEvaluation(quota{})
-		for i := range batches {
-			for j := range batches[i].Records {
-				if err := ev.replay(&batches[i].Records[j]); err != nil {
-					return err
-				}
-			}
-		}
-		missing := ev.missing(s.opt.PrevBytes)
-		err = s.values.fill(ctx, missing)
-		if errors.Is(err, ErrCompacted) {
-			ev.dropUnread()
-		} else if err = s.isolateDamage(ctx, ev, nil, missing, err); err != nil {
-			return err
-		}
-		s.publish(ev)
-	}
-}
-
-// newEvaluation begins a batch on the newest state.
-func (s *Store) newEvaluation(q quota) *evaluation {
-	ev := newEvaluation(s.current(), s.values.cache.get, q, s.opt.Now())
+// newEvaluation begins a batch on st.
+func (s *Store) newEvaluation(st *state, cached func(seq int64) ([]byte, bool)) *evaluation {
+	ev := newEvaluation(st, cached, quota{}, s.opt.Now())
 	ev.noPrev = s.listener.WantsPrev != nil && !s.listener.WantsPrev()
 	return ev
-}
-
-// replay applies a record that another instance has evaluated.
-func (ev *evaluation) replay(r *eventlog.Record) error {
-	var prev *entry
-	if r.Kind == eventlog.KindPut || r.Kind == eventlog.KindDelete {
-		prev, _ = ev.lookup(stringOf(r.Key))
-	}
-	ev.records = append(ev.records, *r)
-	if err := ev.state.apply(r); err != nil {
-		return err
-	}
-	if r.Kind == eventlog.KindPut || r.Kind == eventlog.KindDelete {
-		ev.addEvent(r, prev)
-	}
-	return nil
 }

@@ -117,7 +117,7 @@ func TestNeedsOneByOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &request{eval: func(ev *evaluation) error { _, err := ev.txn(txn); return err }, read: map[int64][]byte{}}
-	if _, err := s.evaluate(t.Context(), []*request{r}); err != nil {
+	if err := s.evaluate(t.Context(), s.newEvaluation(s.current(), s.values.cache.get), &group{requests: []*request{r}}, maxRounds); err != nil {
 		t.Fatal(err)
 	}
 	var need *needValues

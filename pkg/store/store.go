@@ -81,6 +81,9 @@ type Options struct {
 	// may wait, and its error ends the request. For a transaction it is first called with
 	// an estimate. A second call with the same context replaces the first.
 	Admit func(context.Context, Need) error
+	// AppendInTurn is used while other servers compete for the log. Without it, a busy server
+	// can starve this one.
+	AppendInTurn eventlog.TurnFunc
 	// OnCommit is called for every batch that this store has given to the log, with the
 	// number of its requests and records, and how long the log took.
 	OnCommit func(requests, records int, took time.Duration)
@@ -136,6 +139,8 @@ type Store struct {
 	versionsSlots chan struct{}   // holds each Versions in flight
 	stopping      <-chan struct{} // set by Run, for the committer; closed when its context ends
 	listener      Listener        // set by Run, for the committer
+	wanted        atomic.Int64    // the highest position that was passed to Notify
+	contention    contention      // owned by the committer
 	quotaNotices  share.Notices   // about users with a full quota
 	leaseNotices  share.Notices   // about users with too many leases
 }
@@ -252,6 +257,9 @@ func (s *Store) Run(ctx context.Context, listener Listener) error {
 // not block.
 func (s *Store) Notify(position eventlog.Position) {
 	if position > s.published.Load().position {
+		for old := s.wanted.Load(); old < int64(position) && !s.wanted.CompareAndSwap(old, int64(position)); {
+			old = s.wanted.Load()
+		}
 		s.queue.wakeUp()
 	}
 }
@@ -292,7 +300,7 @@ func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, rev
 		if expired == nil {
 			expired = timeout.expired()
 		}
-		s.queue.wakeUp()
+		s.Notify(max(position, p.position+1))
 		select {
 		case <-p.next:
 		case <-ctx.Done():

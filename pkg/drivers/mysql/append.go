@@ -29,68 +29,66 @@ const (
 	compareHead = " ON DUPLICATE KEY UPDATE position = IF(seq = 0 AND position = ? AND batch = ? AND fence = ? AND " + writable + " AND " + durable + ", ?, position + 9223372036854775807 + 1)," +
 		" batch = ?, newest = ?, revision = GREATEST(revision, ?), bytes = bytes + ?"
 
-	lockPosition = "SELECT position FROM keelson_log WHERE seq = 0 FOR UPDATE"
-
-	// largeAppend takes so long to send that other instances' small appends may always overtake it.
-	largeAppend = 64 << 10
-
 	selectBatch = "SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?"
 
 	selectBeyond = "SELECT h.newest FROM keelson_log h JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq > h.newest WHERE h.seq = 0 LIMIT 1"
 )
 
-// Append sends a. A large append that has been overtaken locks the head before it is sent again.
-// No other append does, since the lock blocks all writes if this instance hangs.
 func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	parts, err := pack(a, c.maxPacket())
 	if err != nil {
-		return 0, err
+		return 0, sqllog.Rejected(err)
 	}
-	large := a.Bytes >= largeAppend
-	err = c.sendParts(ctx, a, parts, large && c.l.overtaken.Load())
-	if c.l.overtaken.Store(large && errors.Is(err, sqllog.ErrRefused)); err != nil {
+	if err := c.sendParts(ctx, a, parts); err != nil {
 		return 0, err
 	}
 	return 0, c.confirmCommit(ctx)
 }
 
-// sendParts sends a single part in one statement, which is its own transaction. Otherwise it
-// uses a transaction, in which the first part compares and changes the head.
-func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts [][]any, lockFirst bool) error {
-	exec := func(i int) error {
-		values := list(appendRow, len(parts[i])/rowColumns)
-		if i > 0 {
-			return c.Exec(ctx, insertRecords+values, parts[i]...)
-		}
-		err := c.Exec(ctx, insertRecords+headRow0+values+compareHead, append(parts[0],
+// sendParts commits a single part in one round trip. Several parts need a transaction, in which
+// the first compares and changes the head.
+func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts [][]any) error {
+	first := func(then string) error {
+		err := c.Exec(ctx, insertRecords+headRow0+list(appendRow, len(parts[0])/rowColumns)+compareHead+then, append(parts[0],
 			int64(a.Base.Position), a.Base.HeadID(), a.Guard, int64(a.Place.Position), a.Place.ID[:], a.Place.Seq, a.Place.Revision, a.Bytes)...)
 		if isCode(err, codeOverflow) {
 			return sqllog.ErrRefused
 		}
 		return err
 	}
-	if len(parts) == 1 && !lockFirst {
-		return exec(0)
-	}
-	return c.Transaction(ctx, func() (err error) {
-		if lockFirst {
-			var head int64
-			if err = c.QueryRow(ctx, lockPosition).Scan(&head); err == nil && head != int64(a.Base.Position) {
-				err = sqllog.ErrRefused
-			}
-		}
-		for i := 0; err == nil && i < len(parts); i++ {
-			err = exec(i)
+	all := func() error {
+		err := first("")
+		if err == nil {
+			err = c.insertParts(ctx, parts[1:])
 		}
 		if err != nil {
 			return &uncommittedError{err}
 		}
 		return nil
-	})
+	}
+	switch {
+	case !a.InTurn && len(parts) == 1:
+		return first("")
+	case !a.InTurn:
+		return c.Transaction(ctx, all)
+	case len(parts) == 1 && c.pipelines():
+		return first("; " + restoreSilence() + "; COMMIT")
+	}
+	if err := all(); err != nil {
+		return err
+	}
+	return c.execAll(ctx, restoreSilence(), "COMMIT")
 }
 
 func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
 	parts, err := pack(a, c.maxPacket())
+	if err != nil {
+		return err
+	}
+	return c.insertParts(ctx, parts)
+}
+
+func (c conn) insertParts(ctx context.Context, parts [][]any) (err error) {
 	for i := 0; err == nil && i < len(parts); i++ {
 		err = c.Exec(ctx, insertRecords+list(appendRow, len(parts[i])/rowColumns), parts[i]...)
 	}

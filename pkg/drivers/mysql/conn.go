@@ -83,6 +83,7 @@ func (c *connector) config() (*mysql.Config, error) {
 	cfg.User, cfg.DBName = c.set.user, c.set.database
 	cfg.ConnectionAttributes = "program_name:keelson"
 	cfg.InterpolateParams = true // one round trip per statement
+	cfg.MultiStatements = true   // two round trips per turn
 	cfg.ClientFoundRows = true
 	cfg.MaxAllowedPacket = maxStatement // the server's limit is known only after it has answered
 	cfg.Logger = &mysql.NopLogger{}     // the same errors are returned

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Driver is the driver of MySQL and MariaDB.
@@ -60,6 +61,7 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
 			return l.core.ClusterID(ctx, initial)
 		},
+		Turns:      func(l *Log) eventlog.TurnFunc { return l.AppendInTurn },
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil

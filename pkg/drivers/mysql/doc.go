@@ -28,7 +28,7 @@
 //
 // A node may lag behind the others. Reads wait for it (wsrep_sync_wait), and an Append
 // that it refuses is checked again. All instances should name the nodes in the same
-// order, so that they use the same node: refused writes cost time.
+// order, so that they use the same node: locks, and therefore turns, do not span nodes.
 //
 // # Durability
 //

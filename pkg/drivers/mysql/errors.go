@@ -94,7 +94,8 @@ var notDoneCodes = map[uint16]bool{
 	codeReadOnly: true, codeReadOnlyTx: true, codeReadOnlyInnoDB: true, codeReadOnlySchema: true,
 	codeTooMany: true, codePacket: true, codeStatementMode: true,
 	1044: true, codeAccessDenied: true, codeNoDatabase: true, codeTableDenied: true, 1143: true, codeNoTable: true, codeNoColumn: true, // missing rights, or missing tables and columns
-	1114: true,             // the table is full
+	1114: true,                                     // the table is full
+	1406: true, 1644: true, 3819: true, 4025: true, // an administrator's column size, trigger or constraint
 	8005: true, 9007: true, // TiDB: conflicts
 }
 

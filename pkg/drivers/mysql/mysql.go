@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -49,8 +48,6 @@ type Log struct {
 
 	imports bool // the log was opened for an import
 	marked  bool // that import must remove the mark; see unfinished.go
-
-	overtaken atomic.Bool // the last append was large, and refused
 
 	maxPacket int // if not 0, replaces the server's max_allowed_packet; for tests
 }

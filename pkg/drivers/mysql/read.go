@@ -64,11 +64,16 @@ var (
 )
 
 func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+	return c.tail(ctx, t, selectTail)
+}
+
+// tail runs a query that ends with selectTail.
+func (c conn) tail(ctx context.Context, t *sharedlog.Tail, query string) (p *sharedlog.Page, provisional bool, err error) {
 	from, err := c.first(ctx, t)
 	if err != nil {
 		return nil, false, err
 	}
-	p, noBinlog, err := sqllog.ReadPage(ctx, c, selectTail, t, from)
+	p, noBinlog, err := sqllog.ReadPage(ctx, c, query, t, from)
 	slices.SortFunc(p.Rows, func(a, b eventlog.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	if len(p.Rows) > 0 && p.Rows[0].Seq != from { // the first record is deleted, so the batch is not whole
 		p.Rows = nil

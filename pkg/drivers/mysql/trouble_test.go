@@ -2,13 +2,11 @@ package mysql_test
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -93,41 +91,6 @@ func TestStatements(t *testing.T) {
 	large.Records[0].Value = make([]byte, 60<<10)
 	if err := log.Append(context.Background(), &large); !errors.Is(err, mysql.ErrUnsuited) {
 		t.Errorf("a value that no statement has room for: %v", err)
-	}
-}
-
-// TestOvertakenAppend: a large append that another instance has overtaken locks the head before it
-// is sent again. Otherwise a steady stream of small appends would overtake it forever.
-func TestOvertakenAppend(t *testing.T) {
-	log, other := suite.Opened(t, t.Name()), suite.Opened(t, t.Name())
-	var head eventlog.Head
-	large := func(base eventlog.Head) error {
-		b := sharedtest.Put(base, "large")
-		b.Records[0].Value = make([]byte, 100<<10)
-		return log.Append(t.Context(), &b)
-	}
-	for range 2 { // without the lock, and with it
-		old := head
-		sharedtest.AppendPut(t, other, &head, "small")
-		if err := large(old); !errors.Is(err, eventlog.ErrStale) {
-			t.Fatalf("an overtaken append: %v", err)
-		}
-	}
-	db, err := sql.Open("mysql", server.DSN(""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	release, done := faults{}.HoldHead(t, t.Name()), make(chan error, 1)
-	go func() { done <- large(head) }()
-	var waiting string
-	testaid.Eventually(t, "the append waits for the head", func() bool {
-		return db.QueryRow("SELECT LEFT(info, 60) FROM information_schema.processlist WHERE db = ? AND info REGEXP '^(INSERT INTO keelson_log|SELECT position FROM)'",
-			database(t.Name())).Scan(&waiting) == nil
-	})
-	release()
-	if err := <-done; err != nil || !strings.HasPrefix(waiting, "SELECT") {
-		t.Errorf("the append waited in %q, and returned %v", waiting, err)
 	}
 }
 

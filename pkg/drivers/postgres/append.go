@@ -53,9 +53,13 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 		hasKey[i], hasValue[i] = row.Key != nil, row.Value != nil
 		seqs[i], revisions[i], headers[i], keys[i], values[i] = row.Seq, a.Records[i].Revision.Main, row.Header, row.Key, row.Value
 	}
+	queryRow := c.QueryRow
+	if a.InTurn {
+		queryRow = c.queryRowAndCommit
+	}
 	var total *int64
 	err := commitAppend(c.pg, func() error {
-		err := c.QueryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
+		err := queryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
 			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
 		if err == nil && total != nil && *total < 0 {
 			return c.l.set.notDurable()
@@ -65,10 +69,10 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	switch {
 	case isCode(err, codeSerializationFailure):
 		return 0, fmt.Errorf("%w: %w", eventlog.ErrStale, err)
-	case isCode(err, codeQueryCanceled):
-		// The statement took longer than the server allows, and would do so again. If our
+	case isCode(err, codeQueryCanceled) || isCode(err, codeTempFileLimit):
+		// The statement exceeded a limit of the server, and would do so again. If our
 		// own timeout ended the next try, its outcome would be unknown.
-		return 0, classifier{}.Unavailable(err)
+		return 0, sqllog.Rejected(classifier{}.Unavailable(err))
 	case err != nil:
 		return 0, err
 	case total == nil:

@@ -62,6 +62,7 @@ const (
 	codeTypeMismatch         = "42804"
 	codeNoSchema             = "3F000"
 	codeTooManyConnections   = "53300"
+	codeTempFileLimit        = "53400"
 	codeCannotConnectNow     = "57P03"
 	codeQueryCanceled        = "57014"
 	codeLimitExceeded        = "54000" // among others: the queue of notifications is full

@@ -65,6 +65,8 @@ const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_ro
 // the mark. Only the start of a statement counts, because track_activity_query_size may cut it
 // to 99 bytes. Other roles' sessions are invisible to it.
 //
+// A session that stops reading during its turn blocks all writes, so it gets the shorter limit.
+//
 // It also ends a listener whose socket is full, which would pin the server's queue of
 // notifications and block every DROP DATABASE. A live instance just listens again.
 //
@@ -79,6 +81,8 @@ const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM 
 		SELECT l.pid FROM pg_locks l LEFT JOIN pg_class c ON c.oid = l.relation LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname = '%[5]s' OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) IN (%[3]d, %[4]d)
 	)) END
+	OR CASE WHEN a.wait_event = 'ClientWrite' AND a.datname = current_database() AND a.query_start < now() - interval '%[1]d ms'
+		THEN a.pid = ANY(ARRAY(SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND (classid::bigint << 32 | objid::bigint) = %[6]d)) END
 	OR a.state = 'idle' AND a.wait_event = 'ClientWrite' AND a.datname = current_database() AND a.query = 'LISTEN "keelson_%[5]s"'`
 
 // selectHiddenBlockers finds invisible sessions for which a statement on this schema has long been waiting.
@@ -119,7 +123,7 @@ func (l *Log) warnOfDeadSessions(ctx context.Context, c *pgx.Conn, query string)
 func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 	schema := p.l.set.schema // needs no escaping; without parameters, the statement is planned only once
 	query := fmt.Sprintf(endDeadSessions, heartbeat.Limit().Milliseconds(), heartbeat.ReaderLimit().Milliseconds(),
-		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema)
+		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema, turnLock(schema))
 	err = p.l.with(ctx, func(c *pgx.Conn) error {
 		if isCockroach(c) {
 			return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Store is a database that several servers may use. L is the driver's log.
@@ -23,7 +24,9 @@ type Store[L interface {
 	// ClusterID, if set, returns the cluster ID of the data, and stores initial if the data
 	// is new. Open reports the ID to Config.
 	ClusterID func(log L, ctx context.Context, initial uint64) (uint64, error)
-	Config    *driver.Config
+	// Turns, if set, returns the function that Open passes to Config.OnTurns.
+	Turns  func(log L) eventlog.TurnFunc
+	Config *driver.Config
 }
 
 // Open implements driver.Backend.
@@ -42,6 +45,9 @@ func (s *Store[L]) Open(ctx context.Context, before driver.Log) (driver.Log, err
 			return nil, errors.Join(fmt.Errorf("read the cluster ID: %w", err), log.Close())
 		}
 		s.Config.ReportClusterID(id)
+	}
+	if s.Turns != nil && s.Config.OnTurns != nil {
+		s.Config.OnTurns(s.Turns(log))
 	}
 	return log, nil
 }
