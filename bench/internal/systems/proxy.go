@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -8,12 +9,13 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// proxy connects a server to its PostgreSQL and makes each round trip longer: every
+// proxy connects a server to its database and makes each round trip longer: every
 // answer arrives later by the delay, however many are on their way. The whole delay is
-// added to the answers, since a timer of less than a millisecond may take a whole
-// millisecond.
+// added to the answers, which takes half as many timers.
 type proxy struct {
 	listener net.Listener
 	target   string
@@ -24,19 +26,18 @@ type proxy struct {
 	copies sync.WaitGroup
 }
 
-// startProxy listens on the socket in dir and forwards connections to the socket in
-// target.
+// startProxy listens in dir, and forwards connections to the socket target, which has the same name.
 func startProxy(dir, target string, delay time.Duration) (*proxy, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	socket := filepath.Join(dir, postgresSocket)
+	socket := filepath.Join(dir, filepath.Base(target))
 	_ = os.Remove(socket)
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: l, target: filepath.Join(target, postgresSocket), delay: delay, conns: map[net.Conn]bool{}}
+	p := &proxy{listener: l, target: target, delay: delay, conns: map[net.Conn]bool{}}
 	p.copies.Go(p.accept)
 	return p, nil
 }
@@ -72,7 +73,13 @@ func (p *proxy) accept() {
 		}
 		var both sync.WaitGroup
 		both.Go(func() { _, _ = io.Copy(server, client); closeWrite(server) })
-		both.Go(func() { copyLater(client, server, p.delay); closeWrite(client) })
+		both.Go(func() {
+			defer closeWrite(client)
+			if timer, err := newTimer(); err == nil { // else the client sees the connection fail
+				defer timer.Close()
+				copyLater(client, server, p.delay, timer.sleep)
+			}
+		})
 		p.copies.Go(func() {
 			both.Wait()
 			p.remove(client, server)
@@ -117,18 +124,17 @@ type chunk struct {
 }
 
 // copyLater copies until either side closes, and delays each byte.
-func copyLater(to io.Writer, from io.Reader, delay time.Duration) {
+func copyLater(to io.Writer, from io.Reader, delay time.Duration, sleep func(time.Duration)) {
 	// Enough for a long line: some hundred MB/s at 5 ms.
 	line := make(chan chunk, 64)
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	reading.Go(func() {
 		defer close(line)
-		for {
-			data := make([]byte, 64<<10)
+		for data := make([]byte, 64<<10); ; {
 			n, err := from.Read(data)
 			if n > 0 {
-				line <- chunk{data[:n], time.Now().Add(delay)}
+				line <- chunk{bytes.Clone(data[:n]), time.Now().Add(delay)}
 			}
 			if err != nil {
 				return
@@ -140,8 +146,25 @@ func copyLater(to io.Writer, from io.Reader, delay time.Duration) {
 		if broken {
 			continue // until the reader notices that its side was closed
 		}
-		time.Sleep(time.Until(c.due))
+		sleep(time.Until(c.due))
 		_, err := to.Write(c.data)
 		broken = err != nil
+	}
+}
+
+// timer is a timerfd. Go's own timers may be up to a millisecond late.
+type timer struct {
+	*os.File
+	fd int
+}
+
+func newTimer() (timer, error) {
+	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
+	return timer{os.NewFile(uintptr(fd), "timer"), fd}, err
+}
+
+func (t timer) sleep(d time.Duration) {
+	if d > 0 && unix.TimerfdSettime(t.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(d.Nanoseconds())}, nil) == nil {
+		_, _ = t.Read(make([]byte, 8)) // fails only if it is closed
 	}
 }

@@ -17,7 +17,7 @@ func TestDelaysOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var got strings.Builder
-		copyLater(&got, iotest.OneByteReader(strings.NewReader("0123456789")), time.Second)
+		copyLater(&got, iotest.OneByteReader(strings.NewReader("0123456789")), time.Second, time.Sleep)
 		if took := time.Since(began); took != time.Second || got.String() != "0123456789" {
 			t.Errorf("%q arrived after %s", &got, took)
 		}
@@ -45,7 +45,7 @@ func TestProxyDelaysAnswers(t *testing.T) {
 			}()
 		}
 	}()
-	p, err := startProxy(filepath.Join(t.TempDir(), "p"), target, delay)
+	p, err := startProxy(filepath.Join(t.TempDir(), "p"), l.Addr().String(), delay)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,29 +116,24 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 	case s.mariadb:
 		dir := filepath.Join(data, "my")
 		first.mariadb = mariadbSocket(dir)
-		db, err := startMariaDB(ctx, dir, filepath.Join(s.Dir, "log-mariadb"))
-		if err != nil {
-			return nil, err
-		}
-		s.database = db
-		return []place{first}, nil
+		s.database, err = startMariaDB(ctx, dir, filepath.Join(s.Dir, "log-mariadb"))
 	case s.postgres == nil:
 		return []place{first}, nil
+	default:
+		s.database, err = startPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	}
-	db, err := startPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	if err != nil {
 		return nil, err
 	}
-	s.database = db
-	if delay := s.postgres.delay; delay > 0 {
-		near := filepath.Join(s.Dir, "proxy")
-		if s.proxy, err = startProxy(near, first.postgres, delay); err != nil {
+	if s.delay > 0 {
+		near, socket := filepath.Join(s.Dir, "proxy"), cmp.Or(first.mariadb, filepath.Join(first.postgres, postgresSocket))
+		if s.proxy, err = startProxy(near, socket, s.delay); err != nil {
 			s.stopBelow(syscall.SIGQUIT)
 			return nil, err
 		}
-		first.postgres = near
+		first.postgres, first.mariadb = near, mariadbSocket(near)
 	}
-	for i := range s.postgres.instances {
+	for i := range max(s.instances, 1) {
 		p := first
 		if i > 0 {
 			p.data = filepath.Join(data, fmt.Sprint("instance", i))

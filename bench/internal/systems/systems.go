@@ -35,6 +35,9 @@ type System struct {
 
 	tenants int // number of processes with separate data: see PerTenant
 
+	instances int           // that share a database, over which the clients are spread; 0 means 1
+	delay     time.Duration // added to each round trip to the database
+
 	program string
 	slack   time.Duration // timer slack to inherit; 0: the kernel's default
 	// only lists the workloads for the system; empty: all.
@@ -49,9 +52,7 @@ type System struct {
 
 // onPostgres describes how a system uses its PostgreSQL.
 type onPostgres struct {
-	database  string
-	instances int           // number of instances, over which the clients are spread
-	delay     time.Duration // added to each round trip
+	database string
 }
 
 // place has the paths for one process of a system.
@@ -158,7 +159,7 @@ func postgresSystems(name, how string, instances int, delay time.Duration) []Sys
 		{
 			Name: "kine-" + name, program: "kine", Most: kineMost, only: only, Loaders: 50,
 			Doc:      "kine " + KineVersion + doc,
-			postgres: &onPostgres{"kine", instances, delay},
+			postgres: &onPostgres{"kine"}, instances: instances, delay: delay,
 			args: func(p place) []string {
 				return []string{
 					"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0", "--endpoint", postgresURL(p.postgres, "kine"+p.tenant),
@@ -171,7 +172,7 @@ func postgresSystems(name, how string, instances int, delay time.Duration) []Sys
 		{
 			Name: "keelson-" + name, Base: "kine-" + name, Bulk: true, Pprof: true, program: "keelson", only: only,
 			Doc:      "keelson" + doc,
-			postgres: &onPostgres{"keelson", instances, delay},
+			postgres: &onPostgres{"keelson"}, instances: instances, delay: delay,
 			args: func(p place) []string {
 				return append(clientArgs(p), "--datastore", postgresURL(p.postgres, "keelson"+p.tenant))
 			},

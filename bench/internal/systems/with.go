@@ -1,8 +1,16 @@
 package systems
 
+import "time"
+
 // With returns the system with additional flags.
 func (s System) With(flags ...string) System {
 	args := s.args
 	s.args = func(p place) []string { return append(args(p), flags...) }
+	return s
+}
+
+// Sharing returns the system as several instances whose database is one round trip of delay away.
+func (s System) Sharing(instances int, delay time.Duration) System {
+	s.instances, s.delay = instances, delay
 	return s
 }
