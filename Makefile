@@ -370,6 +370,10 @@ $(KEELSON_CACHE)/litestream-%/bin/litestream:
 bench-postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' -out results-postgres.json
 
+.PHONY: bench-distant
+bench-distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (3 minutes); bench/README.md
+	mkdir -p $(BENCH_DIR) && cd bench && go run ./distant -dir $(BENCH_DIR) -readme README.md
+
 .PHONY: bench-mysql
 bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)
 	cd bench && go run . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json

@@ -32,6 +32,7 @@ const (
 // settings has the flags.
 type settings struct {
 	distances, database, dir, readme string
+	puts                             bool
 	rounds                           int
 	window                           time.Duration
 }
@@ -40,6 +41,7 @@ func main() {
 	var s settings
 	flag.StringVar(&s.distances, "distances", "0.5ms,2ms,10ms", "round-trip `times` to the database, separated by commas")
 	flag.StringVar(&s.database, "database", "pg", "pg for PostgreSQL, or my for MariaDB")
+	flag.BoolVar(&s.puts, "puts", false, "send plain puts instead of kube-apiserver's transactions")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often each row is measured")
 	flag.DurationVar(&s.window, "duration", 2*time.Second, "how long each measurement takes")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; the database's user must have access")
@@ -111,7 +113,7 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 			return "", err
 		}
 		defer server.Kill()
-		rows[i] = row{server: server, busy: make([][]time.Duration, l.servers)}
+		rows[i] = row{server: server, puts: s.puts, busy: make([][]time.Duration, l.servers)}
 		if _, err := rows[i].write(ctx, time.Second/2, false); err != nil { // opens the connections
 			return "", err
 		}
@@ -133,6 +135,7 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 // row has the measurements of one layout.
 type row struct {
 	server         *systems.Server
+	puts           bool
 	rates          []float64
 	busy           [][]time.Duration // latencies by server, while all are saturated
 	idle           []time.Duration
@@ -161,7 +164,7 @@ func (r *row) write(ctx context.Context, d time.Duration, idle bool) ([]workload
 		servers.Go(func() {
 			defer client.Close()
 			_, _ = client.Get(ctx, "connect") // the writes count any failure
-			results[i] = workload.Create(ctx, client, n, d, pause)
+			results[i] = workload.WritePods(ctx, client, n, r.puts, d, pause)
 		})
 	}
 	servers.Wait()

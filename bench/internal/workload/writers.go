@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"sync"
 	"time"
 
@@ -16,18 +15,26 @@ type Writes struct {
 	Failed int
 }
 
-// Create lets n clients create objects of 1 KiB for d. Each waits for pause between its writes.
-// A write that has begun gets as long as kube-apiserver's leader election allows.
-func Create(ctx context.Context, c *clientv3.Client, n int, d time.Duration, pause func() time.Duration) (w Writes) {
+// WritePods lets n clients create, update and delete pods of 1 KiB for d, or with puts, overwrite one.
+// Each waits for pause between its writes. A write gets as long as leader election allows.
+func WritePods(ctx context.Context, c *clientv3.Client, n int, puts bool, d time.Duration, pause func() time.Duration) (w Writes) {
 	var mu sync.Mutex
 	var clients sync.WaitGroup
 	end := time.Now().Add(d)
 	for range n {
 		clients.Go(func() {
-			for i, name := 0, rand.Text(); time.Now().Before(end) && ctx.Err() == nil; i++ {
+			for pod := (&object{key: prefix + rand.Text()}); time.Now().Before(end) && ctx.Err() == nil; {
+				if pod.revision == 0 && !puts {
+					pod = &object{key: prefix + rand.Text()}
+				}
 				bounded, cancel := context.WithTimeout(ctx, 10*time.Second)
 				began := time.Now()
-				_, err := succeeded(createTxn(bounded, c, fmt.Sprintf("%s%s/%d", prefix, name, i), value(kib)))
+				var err error
+				if puts {
+					_, err = c.Put(bounded, pod.key, value(kib))
+				} else {
+					err = pod.live(bounded, c, value(kib))
+				}
 				took := time.Since(began)
 				cancel()
 				mu.Lock()
