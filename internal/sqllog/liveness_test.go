@@ -233,7 +233,7 @@ func TestDeadInstance(t *testing.T) {
 			runDeaths(t, d, func(t *testing.T, d database) database {
 				direct, dir := d.url, pgtest.PgBouncer(t, d.pg, "transaction")
 				d.url = func(name string) string {
-					return withParams(direct(name), "host", dir, "port", "5432", "default_query_exec_mode", "exec")
+					return withParams(direct(name), "host", dir, "port", "5432")
 				}
 				return d
 			})

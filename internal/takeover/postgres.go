@@ -110,7 +110,9 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 		return nil, err
 	}
 	u.Defaults["application_name"] = "keelson takeover"
-	u.Defaults["default_query_exec_mode"] = "exec" // a pooler may not support prepared statements
+	if u.Params["default_query_exec_mode"] != "simple_protocol" {
+		u.Params["default_query_exec_mode"] = "exec" // works behind any pooler
+	}
 	config, err := u.Config()
 	if err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ func TestAdministrator(t *testing.T) {
 		"directly":                nil,
 		"simple":                  {"default_query_exec_mode=simple_protocol"},
 		"PgBouncer, sessions":     {"host=" + pgtest.PgBouncer(t, server, "session"), "port=5432"},
-		"PgBouncer, transactions": {"host=" + pgtest.PgBouncer(t, server, "transaction"), "port=5432", "default_query_exec_mode=exec"},
+		"PgBouncer, transactions": {"host=" + pgtest.PgBouncer(t, server, "transaction"), "port=5432"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -61,9 +61,8 @@ func TestAdministrator(t *testing.T) {
 				t.Errorf("ExpireLeases: %v, %v", left, err)
 			}
 			readSlowly(t, log)
-			// Commands that only read work in the default query mode behind a pooler.
 			for range 2 {
-				readOnly, err := postgres.OpenReadOnly(t.Context(), strings.Replace(at, "default_query_exec_mode=exec", "", 1))
+				readOnly, err := postgres.OpenReadOnly(t.Context(), at)
 				if err != nil {
 					t.Fatal(err)
 				}

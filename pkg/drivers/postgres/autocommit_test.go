@@ -25,6 +25,11 @@ import (
 // beginningPooler returns the directory of a socket that leads to the server. Like Pgpool in
 // raw mode, it opens a transaction when it sees certain statements, and never commits it.
 func beginningPooler(t *testing.T, begins func(statement []byte) bool) string {
+	return gateway(t, func() *pgproto3.ErrorResponse { return nil }, begins)
+}
+
+// gateway is a beginningPooler that answers a login with the result of refusal, unless that is nil.
+func gateway(t *testing.T, refusal func() *pgproto3.ErrorResponse, begins func(statement []byte) bool) string {
 	dir, err := os.MkdirTemp("", "pooler") // short enough for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +51,13 @@ func beginningPooler(t *testing.T, begins func(statement []byte) bool) string {
 			client, err := listener.Accept()
 			if err != nil {
 				return
+			}
+			if e := refusal(); e != nil {
+				readMessage(client, 0)
+				answer, _ := e.Encode(nil)
+				_, _ = client.Write(answer)
+				_ = client.Close()
+				continue
 			}
 			db, err := net.Dial("unix", filepath.Join(server.Dir(), name))
 			if err != nil {

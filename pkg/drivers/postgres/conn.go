@@ -28,6 +28,9 @@ func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 	}
 	defer c.Release() // closes a connection that is in a transaction
 	if err := fn(c.Conn()); err != nil {
+		if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
+			l.set.proxied.Store(true)
+		}
 		return err
 	}
 	return checkIdle(c.Conn())

@@ -59,7 +59,7 @@ func TestDefragmentTimeouts(t *testing.T) {
 		return log
 	}
 	direct := open()
-	pooled := open("host="+pgtest.PgBouncer(t, server, "transaction"), "port=5432", "default_query_exec_mode=exec")
+	pooled := open("host="+pgtest.PgBouncer(t, server, "transaction"), "port=5432")
 	if _, err := blocker.Exec(t.Context(), "BEGIN; LOCK keelson.log IN SHARE UPDATE EXCLUSIVE MODE"); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,10 @@
 // Notifications wake the other instances after each commit (notify.go). A notification
 // may be lost, so the instances also poll.
 //
+// # Poolers
+//
+// Outside a transaction, nothing depends on the server's session (proxy.go, session.go).
+//
 // # Durability
 //
 // Nothing is appended with synchronous_commit=off. A batch survives the loss of the primary

@@ -85,10 +85,17 @@ func (classifier) Class(err error) sqllog.Class {
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
 		Outdated: e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
-		Damage:   e != nil && strings.HasPrefix(e.Code, classDamage),
-		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: e != nil && isBusy(e),
+		Damage:   e != nil && strings.HasPrefix(e.Code, classDamage) && !isGatewayRefusal(err),
+		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: e != nil && isBusy(e) || isGatewayRefusal(err),
 		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),
 	}
+}
+
+// isGatewayRefusal reports whether a gateway has no session to offer. Those of Neon and Supabase
+// use XX000 for that: at login, or when they end a connection. Unlike PostgreSQL, they name no routine.
+func isGatewayRefusal(err error) bool {
+	e := serverError(err)
+	return e != nil && e.Code == codeInternal && (errors.As(err, new(*pgconn.ConnectError)) || e.Severity == "FATAL" && e.Routine == "")
 }
 
 // isBusy reports whether a refusal to connect passes by itself.
@@ -107,9 +114,6 @@ func isBusy(e *pgconn.PgError) bool {
 func (classifier) Wrap(err error) error { return classify(err) }
 
 func (classifier) Unavailable(err error) error {
-	if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
-		return fmt.Errorf("%w: %s; if there is a connection pooler, add default_query_exec_mode=exec to the URL", ErrUnavailable, err.Error())
-	}
 	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
 }
 
@@ -146,7 +150,7 @@ func isTransient(err error) bool {
 	case classConnection, classResources, classIntervention:
 		return true
 	}
-	return false
+	return isGatewayRefusal(err)
 }
 
 // isFinal reports whether err is a sentinel for which a retry cannot help.

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -51,3 +52,16 @@ func (l *Log) Mute(on bool) {
 func (l *Log) EndDeadSessions(ctx context.Context) ([]int64, error) {
 	return pool{l}.EndDeadSessions(ctx)
 }
+
+// Deallocate drops the prepared statements of all idle sessions, and reports whether there were any.
+func (l *Log) Deallocate(ctx context.Context) (prepared bool, err error) {
+	for _, c := range l.pool.AcquireAllIdle(ctx) {
+		results, failed := c.Conn().PgConn().Exec(ctx, "SELECT name FROM pg_prepared_statements; DEALLOCATE ALL").ReadAll()
+		c.Release()
+		prepared, err = prepared || failed == nil && len(results[0].Rows) > 0, errors.Join(err, failed)
+	}
+	return prepared, err
+}
+
+// Disconnect closes the connections of the pool.
+func (l *Log) Disconnect() { l.pool.Reset() }

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 		err := l.listenOnce(ctx, notify)
 		l.listening.Store(false)
 		wait := reconnectWait
-		if errors.Is(err, errNoProbe) || serverError(err) != nil && !isTransient(err) {
+		if errors.Is(err, errNoProbe) || errors.Is(err, errSharedSession) || serverError(err) != nil && !isTransient(err) {
 			wait = probeBackoff
 			if !said {
 				why := "probably because of a connection pooler"
@@ -87,7 +88,10 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 	}
 }
 
-var errNoProbe = fmt.Errorf("%w: a notification was not delivered", ErrUnavailable)
+var (
+	errNoProbe       = fmt.Errorf("%w: a notification was not delivered", ErrUnavailable)
+	errSharedSession = errors.New("connections share the sessions of the database")
+)
 
 func (l *Log) listenOnce(ctx context.Context, notify func(eventlog.Position)) error {
 	start, cancel := context.WithTimeout(ctx, l.core.Timeout)
@@ -97,6 +101,11 @@ func (l *Log) listenOnce(ctx context.Context, notify func(eventlog.Position)) er
 		return err
 	}
 	defer disconnect(c)
+	if l.set.proxied.Load() { // a LISTEN would stay with a session that other clients use
+		if shared, err := l.sharesSessions(start, c); err != nil || shared {
+			return cmp.Or(err, errSharedSession)
+		}
+	}
 	listen := "LISTEN " + pgx.Identifier{l.set.channel}.Sanitize()
 	if _, err := c.Exec(start, listen); err != nil {
 		return err

@@ -17,7 +17,8 @@ const (
 	selectRows = `SELECT seq, position, revision, header, key, batch, value FROM keelson.log
 		WHERE seq >= $1 ORDER BY seq LIMIT $2`
 	// setIndexOnly makes the server read rows one by one in the order of the index, so
-	// that a damaged page costs only the rows on it. Without an index the planner would
+	// that a damaged page costs only the rows on it, and stale statistics cannot make each
+	// page of a scan sort the rest of the log. Without an index the planner would
 	// find such a query so expensive that it compiles it; jit=off prevents this.
 	setIndexOnly = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
 		set_config('enable_sort', 'off', true), set_config('jit', 'off', true)`
@@ -77,9 +78,6 @@ func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector,
 
 func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, err error) {
 	err = l.beginSnapshot(ctx, c)
-	if err == nil && !isCockroach(c) {
-		_, err = c.Exec(ctx, setIndexOnly)
-	}
 	if err == nil {
 		err = l.checkKine(ctx, c, false)
 	}

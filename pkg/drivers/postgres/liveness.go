@@ -42,6 +42,7 @@ func (l *Log) beginSnapshot(ctx context.Context, c *pgx.Conn) error {
 		if err := c.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&lock); err != nil {
 			return err
 		}
+		lock += setIndexOnly + "; "
 	}
 	_, err := c.BeginTx(ctx, snapshotTx(lock))
 	return err

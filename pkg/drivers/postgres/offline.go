@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/fnv"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/sirupsen/logrus"
 
@@ -43,9 +42,6 @@ func (p Place) History() archive.Blobs {
 				set = anyHost
 			}
 			config := set.pool.ConnConfig.Copy()
-			if config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-				config.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec // as connect has it
-			}
 			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
 		},
 		SQL: sharedlog.HistorySQL{

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
@@ -43,7 +44,7 @@ var variables = []variable{
 }
 
 // watched are the other settings that readSettings reads.
-var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names", "track_activities", "transaction_read_only"}
+var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names", "track_activities", "transaction_read_only", "neon.timeline_id"}
 
 const (
 	minVersion = 13
@@ -54,6 +55,7 @@ var errTooOld = errors.New("postgres: the server is too old")
 
 // afterConnect sets up and checks each new connection, before anything else uses it.
 func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
+	c.PgConn().CustomData()[preparesKey] = c.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement
 	if err := libpq.Prepare(ctx, c); err != nil || isCockroach(c) {
 		return err
 	}
@@ -64,8 +66,12 @@ func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
 	if s.selector.Replicas { // a hot standby refuses every query while the default is serializable
 		set = "BEGIN ISOLATION LEVEL READ COMMITTED; " + set + "; COMMIT"
 	}
-	if _, err := c.PgConn().Exec(ctx, set).ReadAll(); err != nil {
+	results, err := c.PgConn().Exec(ctx, set).ReadAll()
+	if err != nil {
 		return fmt.Errorf("set up the session: %w", err)
+	}
+	if !slices.ContainsFunc(results, func(r *pgconn.Result) bool { return len(r.Rows) > 0 }) {
+		s.proxied.Store(true)
 	}
 	if err := s.checkAutocommit(ctx, c); err != nil {
 		return err
@@ -86,6 +92,9 @@ func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
 // prepareConn checks a connection that leaves the pool. If it returns false, the pool discards
 // the connection and tries another.
 func (s *settings) prepareConn(ctx context.Context, c *pgx.Conn) (bool, error) {
+	if s.proxied.Load() && c.PgConn().CustomData()[preparesKey].(bool) {
+		return false, nil
+	}
 	check, ok := c.PgConn().CustomData()[checkKey].(*sqllog.SettingsCheck)
 	return !ok || s.monitor.Check(ctx, check, s.logger) == nil, nil
 }
@@ -102,7 +111,7 @@ func checkVersion(version string) error {
 
 // setVariables returns the statement that sets the variables, even those that have the right
 // value: a reload would change them otherwise. A pooler gives its clients process IDs of its
-// own, and then the statement does nothing.
+// own, and then the statement does nothing and returns no rows.
 func setVariables(c *pgx.Conn) string {
 	var rows []string
 	for _, v := range variables {
@@ -125,7 +134,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 		names = append(names, v.name)
 	}
 	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), ("+selectUnlogged(s.schema)+"), ("+selectHidden(s.schema)+"), "+
-		"current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
+		"to_regprocedure('aurora_version()') IS NOT NULL, current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
 	if err != nil {
 		return found, err
 	}
@@ -140,7 +149,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	}
 	has := make(map[string]string, len(names))
 	for i, name := range names {
-		has[name] = string(row[4+i])
+		has[name] = string(row[5+i])
 	}
 	s.login.Store(&login{string(row[0]), string(row[1])})
 	advice := func(name, value string) string {
@@ -159,8 +168,11 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	if has["synchronous_commit"] == "off" {
 		found.Refusal = s.notDurable()
 	}
+	// Aurora and Neon commit to a storage service, not to local files. Neon's acts as a standby.
+	aurora := string(row[4]) == "t"
+	neon := has["neon.timeline_id"] != "" && (has["synchronous_standby_names"] != "" || has["transaction_read_only"] == "on")
 	for _, name := range []string{"fsync", "full_page_writes"} {
-		if has[name] == "off" {
+		if has[name] == "off" && !aurora && !neon {
 			found.Warnings = append(found.Warnings, sqllog.PowerCutWarning(name+"=off"))
 		}
 	}

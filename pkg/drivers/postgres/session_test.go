@@ -62,7 +62,7 @@ func TestPooledDefaults(t *testing.T) {
 	execSQL(t, "ALTER DATABASE pooled SET array_nulls = off")
 	execSQL(t, "ALTER DATABASE pooled SET default_transaction_isolation = 'repeatable read'")
 	newPooler := func() string {
-		return server.URL("pooled", "host="+pgtest.PgBouncer(t, server, "transaction"), "port=5432", "default_query_exec_mode=exec")
+		return server.URL("pooled", "host="+pgtest.PgBouncer(t, server, "transaction"), "port=5432")
 	}
 	at := newPooler()
 	log, err := suite.Open(at, time.Minute, sharedtest.Quiet())

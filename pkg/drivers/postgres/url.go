@@ -47,6 +47,7 @@ type settings struct {
 	named     bool        // the URL has a schema
 	ambiguous bool        // the URL has a search_path but no schema
 	opened    atomic.Bool // Open has succeeded
+	proxied   atomic.Bool // a connection has led through a proxy; see proxy.go
 
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
 	latest sharedlog.Latest[pgx.ConnConfig]
@@ -113,18 +114,13 @@ func parseURL(raw string) (*settings, error) {
 		c.ConnectTimeout = connectTimeout
 	}
 	s.selector = sqllog.Selector{Prober: s, Errors: classifier{}, Counters: selectCounters, Lineage: selectLineage, Timeout: c.ConnectTimeout}
-	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforeConnect, s.afterConnect, s.prepareConn
+	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforePoolConnect, s.afterConnect, s.prepareConn
 	return s, nil
 }
 
-// connect makes a connection outside the pool, in the same way as the pool does. It uses
-// no named prepared statements, so its transactions work behind a pooler in the default
-// query mode.
+// connect makes a connection outside the pool, in the same way as the pool does.
 func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
 	config := s.pool.ConnConfig.Copy()
-	if config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		config.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
-	}
 	if err := s.beforeConnect(ctx, config); err != nil {
 		return nil, err
 	}
@@ -142,6 +138,7 @@ func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
 
 // beforeConnect prepares c, a copy of the pool's configuration, for a new connection.
 func (s *settings) beforeConnect(ctx context.Context, c *pgx.ConnConfig) error {
+	avoidSessionState(c)
 	if err := s.reload(c); err != nil {
 		return err
 	}

@@ -144,7 +144,9 @@ func (s *Source) openPostgres(ctx context.Context, raw string, opt Options) erro
 	}
 	u.Params["application_name"] = "keelson import"
 	u.Defaults["connect_timeout"] = strconv.Itoa(int(connectTimeout.Seconds()))
-	u.Defaults["default_query_exec_mode"] = "exec" // a pooler may not support prepared statements
+	if u.Params["default_query_exec_mode"] != "simple_protocol" {
+		u.Params["default_query_exec_mode"] = "exec" // works behind any pooler
+	}
 	config, err := u.Config()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrURL, err)

@@ -58,7 +58,7 @@ func TestPostgres(t *testing.T) {
 		"directly":                db.URL(""),
 		"socket":                  fmt.Sprintf("postgres://%s:%s@%s:%s/Kubernetes", pgtest.User, pgtest.Password, url.PathEscape(db.Dir()), db.Port()),
 		"PgBouncer, sessions":     "postgres:///?host=" + pgtest.PgBouncer(t, db, "session"),
-		"PgBouncer, transactions": "postgres:///?host=" + pgtest.PgBouncer(t, db, "transaction"),
+		"PgBouncer, transactions": "postgres:///?host=" + pgtest.PgBouncer(t, db, "discard") + "&default_query_exec_mode=describe_exec",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,9 +12,10 @@ import (
 
 // PgBouncer starts PgBouncer in front of server, for all its databases, and returns the
 // directory of its socket. In mode "transaction" each transaction of a connection may use
-// another session of the server; in mode "session" all use the same one. PgBouncer is not
-// configured to ignore any client parameters. The test is skipped if PgBouncer is not
-// installed.
+// another session of the server; in mode "session" all use the same one. Mode "discard" is
+// "transaction" with a reset after each transaction, so that any use of session state fails.
+// PgBouncer is not configured to ignore any client parameters. The test is skipped if
+// PgBouncer is not installed.
 func PgBouncer(t testing.TB, server *Server, mode string) string {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
@@ -26,6 +27,9 @@ func PgBouncer(t testing.TB, server *Server, mode string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if mode == "discard" {
+		mode = "transaction\nserver_reset_query_always = 1"
+	}
 	config := filepath.Join(dir, "pgbouncer.ini")
 	if err := os.WriteFile(config, fmt.Appendf(nil, `[databases]
 * = host=%s port=%s user=%s password=%s
