@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -279,4 +280,44 @@ func TestUnreadableWithoutRetention(t *testing.T) {
 	a, hook := start(t, unlisted{InDirectory(t.TempDir())}, Options{}, 0)
 	compact(t, a, 10)
 	warned(t, hook, "the history cannot be read")
+}
+
+// pooled are blobs behind a pooler, where the lock and each listing take one connection.
+type pooled struct {
+	Blobs
+	connections chan struct{}
+}
+
+func (p pooled) Lock(context.Context) func() {
+	p.connections <- struct{}{}
+	time.Sleep(time.Millisecond) // a round trip
+	return func() { <-p.connections }
+}
+
+func (p pooled) List(ctx context.Context) (map[string]int64, error) {
+	select {
+	case p.connections <- struct{}{}:
+		<-p.connections
+		return p.Blobs.List(ctx)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// TestLocksFillPool: histories stay complete although their locks take all connections of a pooler.
+func TestLocksFillPool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opt, connections := options(), make(chan struct{}, 2)
+		opt.Shared = true
+		first, _ := start(t, pooled{InDirectory(t.TempDir()), connections}, opt, 0)
+		second, _ := start(t, pooled{InDirectory(t.TempDir()), connections}, opt, 0)
+		var tenants sync.WaitGroup
+		for _, a := range []*Archive{first, second} {
+			tenants.Go(func() {
+				compact(t, a, 10)
+				begins(t, a, 10, 0)
+			})
+		}
+		tenants.Wait()
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -65,11 +66,14 @@ func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) 
 		return func() {}
 	}
 	done = a.blobs.Lock(ctx)
-	for start := time.Now(); a.try(ctx, log, freed, time.Since(start)) != nil; {
+	for start := time.Now(); a.try(ctx, log, freed, time.Since(start)) != nil; done = a.blobs.Lock(ctx) {
+		// A lock takes a connection, so the locks of several servers can leave a pooler none
+		// for the work. They must not all try again at once.
+		done()
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryPause + rand.N(retryPause/2)):
 		case <-ctx.Done():
-			return done
+			return func() {}
 		}
 	}
 	return done

@@ -110,6 +110,7 @@ type View struct {
 	unsaved   []unsaved
 	oldest    int64
 	compacted int64
+	gap       bool
 }
 
 // NewView returns what blobs has for data with this compact revision. It changes nothing.
@@ -123,13 +124,14 @@ func NewView(ctx context.Context, blobs Blobs, compacted int64) (*View, error) {
 
 func (c contents) view(blobs Blobs, compacted int64) *View {
 	if newest := c.newest(); len(c.segments) == 0 || newest.through < compacted || newest.number < c.finished() {
-		return &View{oldest: compacted}
+		return &View{oldest: compacted, gap: len(c.segments) > 0}
 	}
 	segments := chain(c.segments)
+	gap := len(segments) < len(c.segments)
 	if segments[0].after > compacted { // the data is older than all of them
-		return &View{oldest: compacted}
+		return &View{oldest: compacted, gap: gap}
 	}
-	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted}
+	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted, gap: gap}
 }
 
 func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
@@ -141,6 +143,9 @@ func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
 
 // Oldest is the compact revision that the data has together with the view.
 func (v *View) Oldest() int64 { return v.oldest }
+
+// AfterGap reports whether NewView has left out segments because later versions are missing.
+func (v *View) AfterGap() bool { return v.gap }
 
 // Records calls fn with all records, in no order. Some may come twice. They are valid until fn
 // returns. An error of fn ends it and is returned.

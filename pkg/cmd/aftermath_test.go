@@ -91,6 +91,30 @@ func TestDamagedHistory(t *testing.T) {
 	prints(t, exitOK, "repair --bump-revision=10"+data, "restarts at the new revision")
 }
 
+// TestHistoryGap: check warns if versions are missing from the middle or the end of the history.
+func TestHistoryGap(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	command := "check --data-dir=" + dir + "/data"
+	serveOnce(t, dir, ready, func(c *clientv3.Client, _ string) {
+		for range 3 {
+			last, err := c.Put(t.Context(), "/k", "v")
+			must(t, err)
+			_, err = c.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())
+			must(t, err)
+		}
+	})
+	prints(t, exitOK, command, "all is well")
+	segments, err := filepath.Glob(dir + "/data/history/0*")
+	if err != nil || len(segments) != 3 {
+		t.Fatalf("the segments are %q: %v", segments, err)
+	}
+	must(t, os.Remove(segments[1]))
+	prints(t, exitOK, command, "the history has a gap", "revision 3 ", "see the warnings")
+	must(t, os.Remove(segments[2]))
+	prints(t, exitOK, command, "the history has a gap", "revision 4 ", "see the warnings")
+}
+
 // TestQuotedBackupPath: the text that names a backup in a server's flags also names it as an argument.
 func TestQuotedBackupPath(t *testing.T) {
 	t.Parallel()
