@@ -105,6 +105,25 @@ func TestPostgresPage(t *testing.T) {
 	afterDisaster(t, m, one)
 }
 
+// TestManagedPostgresPage: after the SQL for IAM, keelson's role has rds_iam, and the
+// administrator, whose password RDS would then refuse, does not.
+func TestManagedPostgresPage(t *testing.T) {
+	t.Parallel()
+	db := harness.StartPostgres(t)
+	rights := docspage.Open(t, "docs/postgres.md", postgresRights)
+	rights.Leave(t, "TestPostgresPage runs it", postgresRights, "etcdctl defrag")
+	statements, _ := docspage.Commands(docspage.Read(t, "docs/kubernetes/managed-postgres.md"))
+	// Since PostgreSQL 16, CREATEROLE does not allow granting every role. RDS allows this one.
+	members := prepare(t, rights, db, `\c postgres postgres
+		CREATE ROLE rds_iam;
+		SELECT 'GRANT rds_iam TO administrator WITH ADMIN TRUE, INHERIT FALSE, SET FALSE' WHERE :SERVER_VERSION_NUM >= 160000 \gexec
+		\c keelson administrator`, strings.Join(statements, "\n"),
+		"SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolsuper AND pg_has_role(oid, 'rds_iam', 'USAGE');")
+	if strings.Join(members, " ") != "keelson" {
+		t.Errorf("the members of rds_iam are %q", members)
+	}
+}
+
 // empty brings the database back to the state after the page's SQL.
 func empty(m *docspage.Machine) {
 	for _, sql := range []string{"DROP SCHEMA keelson CASCADE", "CREATE SCHEMA keelson AUTHORIZATION keelson"} {
@@ -129,8 +148,9 @@ func afterDisaster(t *testing.T, m *docspage.Machine, service string) {
 }
 
 // prepare runs the page's SQL as an administrator who is not a superuser, as on a managed
-// server. The superuser first has the name of the page's role, and is renamed.
-func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres) {
+// server. The superuser first has the name of the page's role, and is renamed. It then runs
+// more, and returns the rows.
+func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres, more ...string) []string {
 	t.Helper()
 	_, err := db.Query("CREATE ROLE postgres SUPERUSER LOGIN")
 	check(t, err)
@@ -139,6 +159,7 @@ func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres) {
 	for _, line := range []string{"CREATE ROLE", "GRANT keelson", "CREATE DATABASE", `\c keelson`, "CREATE SCHEMA"} {
 		sql += page.Take(t, postgresRights, line) + "\n"
 	}
-	_, err = db.Query(sql)
+	rows, err := db.Query(sql + strings.Join(more, "\n"))
 	check(t, err)
+	return rows
 }
