@@ -35,6 +35,7 @@ const patience = 15 * time.Minute
 // apiServer is a running kube-apiserver.
 type apiServer struct {
 	release   harness.KubeRelease
+	programs  string // their directory; if empty, they are built
 	dir       string
 	url       string
 	token     string
@@ -139,9 +140,17 @@ current-context: x
 	return args, err
 }
 
+// find returns the path of a program of the release.
+func (a *apiServer) find(program string) (string, error) {
+	if a.programs != "" {
+		return filepath.Abs(filepath.Join(a.programs, program))
+	}
+	return a.release.Build(program)
+}
+
 // run runs a program of the release with the given input.
 func (a *apiServer) run(ctx context.Context, input, program string, args ...string) error {
-	path, err := a.release.Build(program)
+	path, err := a.find(program)
 	if err != nil {
 		return err
 	}
@@ -249,7 +258,7 @@ func (a *apiServer) create(ctx context.Context, collection, name string) error {
 
 // renewLeases starts 100 writes a second, as the nodes of a cluster of 1,000 make them.
 func (a *apiServer) renewLeases(ctx context.Context, group *errgroup.Group) error {
-	leases := "/apis/coordination.k8s.io/v1/namespaces/" + a.namespace + "/leases"
+	leases := leasesIn(a.namespace)
 	due := time.Tick(10 * time.Millisecond)
 	for i := range 10 { // so that a slow write does not delay the next ones
 		name := fmt.Sprint("node-", i)

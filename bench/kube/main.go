@@ -1,8 +1,9 @@
-// Command kube measures what users of Kubernetes wait for, through a real kube-apiserver on
-// each system.
+// Command kube measures what users of Kubernetes wait for, and what an idle control plane
+// costs, through a real kube-apiserver on each system.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -19,19 +20,20 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-const usage = `kube measures through a real kube-apiserver, while 100 leases a second are renewed.
+const usage = `kube measures through a real kube-apiserver.
 
   go run ./kube [flags] reads    the latency of consistent GETs and LISTs
   go run ./kube [flags] tasks    how long three kubectl commands take
+  go run ./kube [flags] edge     disk wear, CPU time and memory below an idle control plane; needs root
 
 Flags:
 `
 
 // settings has the flags.
 type settings struct {
-	systems, versions, dir, readme string
-	window                         time.Duration
-	rounds                         int
+	systems, versions, dir, readme, programs string
+	window                                   time.Duration
+	rounds                                   int
 }
 
 // suite is a set of measurements that make one table.
@@ -56,18 +58,19 @@ var suites = map[string]suite{
 
 func main() {
 	var s settings
-	flag.StringVar(&s.systems, "systems", "", "`names`, separated by commas; * matches any text (default: those in README.md)")
+	flag.StringVar(&s.systems, "systems", "", "`names`, separated by commas; except for edge, * matches any text (default: those in README.md)")
 	flag.StringVar(&s.versions, "versions", harness.KubeReleases[0].Name(), "`releases` of Kubernetes, oldest first, separated by commas")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
-	flag.DurationVar(&s.window, "duration", 5*time.Second, "how long reads are measured")
+	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge)")
+	flag.StringVar(&s.programs, "programs", "", "for edge, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
 	flag.IntVar(&s.rounds, "rounds", 1, "how often each task is measured; the table has the median")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), usage)
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	if _, ok := suites[flag.Arg(0)]; !ok || flag.NArg() != 1 || s.rounds < 1 {
+	if _, ok := suites[flag.Arg(0)]; !ok && flag.Arg(0) != "edge" || flag.NArg() != 1 || s.rounds < 1 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -80,6 +83,10 @@ func main() {
 func run(name string, s settings) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	if name == "edge" {
+		return runEdge(ctx, s)
+	}
+	s.window = cmp.Or(s.window, 5*time.Second)
 	suite := suites[name]
 	if s.systems == "" {
 		s.systems = suite.systems

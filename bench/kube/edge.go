@@ -1,0 +1,141 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keelson-io/keelson/bench/internal/report"
+	"github.com/keelson-io/keelson/bench/internal/systems"
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+const (
+	edgeSystems = "etcd,kine,keelson,keelson-lazy,keelson-backups,keelson-raft"
+	lazySync    = "--lazy-sync=1m" // as docs/kubernetes/k3s.md recommends
+)
+
+// edgeSystem returns one of edgeSystems. Backups go into dir.
+func edgeSystem(name, dir string) (systems.System, error) {
+	variant, ok := map[string][]string{ // a system and its additional flags
+		"etcd": {"etcd"}, "kine": {"kine"}, "keelson": {"keelson"},
+		"keelson-lazy":    {"keelson", lazySync},
+		"keelson-backups": {"keelson", "--history-retention=168h", "--continuous-backup=" + filepath.Join(dir, "backup")},
+		"keelson-raft":    {"keelson-cluster"},
+	}[name]
+	if !ok {
+		return systems.System{}, fmt.Errorf("unknown system %q; edge has %s", name, edgeSystems)
+	}
+	found, err := systems.Find(variant[:1])
+	if err != nil {
+		return systems.System{}, err
+	}
+	system := found[0].With(variant[1:]...)
+	system.Nodes = min(system.Nodes, 1)
+	return system, nil
+}
+
+// runEdge starts a control plane on each system, one after the other, and measures them side by side.
+func runEdge(ctx context.Context, s settings) (err error) {
+	if _, err := exec.LookPath("strace"); err != nil || os.Geteuid() != 0 || s.programs == "" {
+		return errors.New("edge needs root, strace and -programs")
+	}
+	version, err := exec.CommandContext(ctx, filepath.Join(s.programs, "kube-apiserver"), "--version").Output()
+	if err != nil {
+		return err
+	}
+	release := harness.KubeRelease{Version: strings.TrimSpace(strings.TrimPrefix(string(version), "Kubernetes "))}
+	dir, err := os.MkdirTemp(s.dir, "edge")
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	planes, err := startDatastores(ctx, cmp.Or(s.systems, edgeSystems), dir)
+	defer func() {
+		stop()
+		for _, p := range planes {
+			err = errors.Join(err, p.close())
+		}
+		err = errors.Join(err, os.RemoveAll(dir))
+	}()
+	if err != nil {
+		return err
+	}
+	for _, p := range planes {
+		progress("starting Kubernetes on " + p.name)
+		if err := p.startKubernetes(ctx, release, s.programs); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	sleep(ctx, 20*time.Second) // the last controllers finish their first writes
+	window := cmp.Or(s.window, 10*time.Minute)
+	results := make([]edgeResult, len(planes))
+	sideBySide := func(what string, measure func(*controlPlane, *edgeResult) error) error {
+		progress(what)
+		failures := make([]error, len(planes))
+		var all sync.WaitGroup
+		for i, p := range planes {
+			results[i].name = p.name
+			all.Go(func() {
+				if err := measure(p, &results[i]); err != nil {
+					failures[i] = fmt.Errorf("%s: %w", p.name, err)
+				}
+			})
+		}
+		all.Wait()
+		return errors.Join(failures...)
+	}
+	err = errors.Join(
+		sideBySide("idling for "+window.String(), func(p *controlPlane, r *edgeResult) error { return p.idle(ctx, window, r) }),
+		sideBySide("delaying syncs", func(p *controlPlane, r *edgeResult) error { return p.stall(ctx, r) }),
+	)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	table := edgeTable(release, window, results)
+	fmt.Fprint(os.Stdout, table)
+	if s.readme != "" {
+		err = errors.Join(err, report.ReplaceTable(s.readme, "go run ./kube edge", "edge", table))
+	}
+	return err
+}
+
+// startDatastores builds and starts the named systems. After an error it returns those that run.
+func startDatastores(ctx context.Context, names, root string) (planes []*controlPlane, err error) {
+	cache, err := harness.Cache()
+	if err != nil {
+		return nil, err
+	}
+	programs := map[string]string{}
+	for name := range strings.SplitSeq(names, ",") {
+		dir := filepath.Join(root, name)
+		system, err := edgeSystem(name, dir)
+		if err != nil {
+			return planes, err
+		}
+		product, _, _ := strings.Cut(name, "-")
+		if programs[product] == "" {
+			if programs[product], err = system.Build(cache, filepath.Join(root, "bin")); err != nil {
+				return planes, err
+			}
+		}
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			return planes, err
+		}
+		p := &controlPlane{name: name}
+		if err := p.startDatastore(ctx, system, programs[product], dir); err != nil {
+			return planes, err
+		}
+		planes = append(planes, p)
+	}
+	return planes, nil
+}
+
+func progress(text string) { fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), text) }
