@@ -201,7 +201,7 @@ type tlsPassthrough struct {
 func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok || c.ignoreTLS {
-		return signalClose(conn), nil, nil
+		return poolReads(signalClose(conn)), nil, nil
 	}
 	state := secure.ConnectionState()
 	if name, named := commonName(&state); named && c.admit != nil {
@@ -210,7 +210,7 @@ func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.Au
 			return nil, nil, err
 		}
 	}
-	return signalClose(conn), credentials.TLSInfo{
+	return poolReads(signalClose(conn)), credentials.TLSInfo{
 		State:          state,
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil
@@ -305,6 +305,7 @@ func (s *Server) PeerOptions() []grpc.ServerOption {
 			return handler(srv, contextStream{stream, ctx})
 		}),
 	}, s.GRPCOptions()...)
+	opts = append(opts, grpc.NumStreamWorkers(peerWorkers))
 	if s.cfg.Auth.ClientCertAuth {
 		opts = append(opts, grpc.Creds(tlsPassthrough{}))
 	}

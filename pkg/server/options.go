@@ -16,6 +16,9 @@ const requestOverheadBytes = 512 << 10
 // eighth of the CPU time of a put. An idle one holds about 8 KiB.
 const streamWorkers = 256
 
+// peerWorkers is streamWorkers for the peer port, where nearly all traffic is on a few long streams.
+const peerWorkers = 32
+
 // connWindowBytes is how much a client may send on a connection before gRPC has read
 // it. Without a fixed size, gRPC estimates the bandwidth. For each request that arrives
 // while no other is in flight, it then sends a ping, which costs a read, a write and
