@@ -177,6 +177,7 @@ func (h *Hub) Run(ctx context.Context) error {
 		g.Go(func() error { h.worker(ctx); return nil })
 	}
 	g.Go(func() error { h.retryFailed(ctx); return nil })
+	g.Go(func() error { h.expireRing(ctx); return nil })
 	return g.Wait()
 }
 

@@ -1,6 +1,14 @@
 package watch
 
-import "sort"
+import (
+	"context"
+	"sort"
+	"time"
+)
+
+// ringExpiry is how long events stay in a ring that is not full; they leave within twice that time.
+// Watchers rarely start further back, and the lease renewals of an idle cluster would fill the ring.
+const ringExpiry = 45 * time.Second
 
 // chunk holds the changes of one published batch.
 type chunk struct {
@@ -10,7 +18,7 @@ type chunk struct {
 	changes []*change
 }
 
-// ring holds the newest batches, bounded by events and bytes.
+// ring holds the newest batches, bounded by events, bytes and age.
 //
 // Invariant: every change at or above floor that was published is in it, and
 // those above partial have their previous key-value pairs.
@@ -42,8 +50,13 @@ func (r *ring) append(changes []*change, partial bool) {
 	r.total += len(changes)
 	r.events += len(changes)
 	r.bytes += c.bytes
+	r.trim(0)
+}
+
+// trim drops the batches up to revision expired, and those that exceed the bounds.
+func (r *ring) trim(expired int64) {
 	drop := 0
-	for drop < len(r.chunks) && (r.events > r.maxEvents || r.bytes > r.maxBytes) {
+	for drop < len(r.chunks) && (r.chunks[drop].last <= expired || r.events > r.maxEvents || r.bytes > r.maxBytes) {
 		old := r.chunks[drop]
 		r.chunks[drop] = nil
 		r.events -= len(old.changes)
@@ -52,6 +65,22 @@ func (r *ring) append(changes []*change, partial bool) {
 		drop++
 	}
 	r.chunks = r.chunks[drop:]
+}
+
+// expireRing drops old events until ctx ends.
+func (h *Hub) expireRing(ctx context.Context) {
+	var expired int64
+	for tick := time.Tick(ringExpiry); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		h.mu.Lock()
+		h.ring.trim(expired)
+		expired = h.published
+		h.mu.Unlock()
+	}
 }
 
 // since returns the chunks from revision from on, and the number of changes in them. ok is
