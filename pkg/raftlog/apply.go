@@ -117,6 +117,9 @@ func (l *Log) noteKept(e *raftpb.Entry) {
 	}
 	k.bytes = 0
 	k.steps = append(k.steps, l.markAt(e))
+	if len(l.Members().Members) == 1 && !l.snapshots.needEntries() { // a node that joins starts from a snapshot
+		l.node.forgetKnown(e.GetIndex())
+	}
 	if len(k.steps) > keptBytes/keptStep {
 		if !l.snapshots.needEntries() {
 			l.node.forgetKnown(k.steps[0].index)

@@ -57,3 +57,13 @@ func TestKept(t *testing.T) {
 	}
 	sameBatches(t, leader, behind)
 }
+
+// TestKeptAlone: a cluster of one keeps no entries for other nodes.
+func TestKeptAlone(t *testing.T) {
+	t.Parallel()
+	net := newNetwork()
+	net.marks = 1000
+	alone := leaderOf(t, nodesOf(t, net, t.TempDir(), 1)...)
+	fill(t, alone, eventlog.Head{}, 15) // 3 MB
+	testaid.Eventually(t, "the entries are forgotten", func() bool { return alone.Held() < 2<<20 })
+}
