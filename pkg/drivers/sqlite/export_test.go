@@ -55,7 +55,7 @@ func (l *Log) ShrinkCache() error {
 		return err
 	}
 	defer l.release()
-	return l.writer.exec("PRAGMA cache_size=10")
+	return l.writer.exec("PRAGMA cache_size=10; PRAGMA cache_spill=10")
 }
 
 // Sample is sample.

@@ -70,12 +70,12 @@ const readerCount = 4
 
 // How much of the database's pages connections cache, in KiB; SQLite needs 8 KiB of
 // memory per page. Rows are appended at the end of the table, and deleted in order. So
-// the writer rarely needs a page again, but 2 MiB hold most transactions. A reader's
+// the writer rarely needs a page again, and its cache grows only to hold a transaction of up to 2 MiB. A reader's
 // cache is invalid after the next transaction, and the system has the file in memory. So
 // a cache larger than some inner pages saves no measurable time.
 const (
-	writerCache = "PRAGMA cache_size=-2048"
-	readerCache = "PRAGMA cache_size=-1024"
+	writerCache = "PRAGMA cache_size=-256; PRAGMA cache_spill=500"
+	readerCache = "PRAGMA cache_size=-256"
 )
 
 // Log is the log in one SQLite file. Its state is in groups, each in the file that works

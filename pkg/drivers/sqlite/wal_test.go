@@ -328,7 +328,7 @@ func tornLogs(t *testing.T, r *rand.Rand) map[string]tornLog {
 	// them again.
 	small := func(l *Log) {
 		l.writerDo(t, func() {
-			if err := l.writer.exec("PRAGMA cache_size=5"); err != nil {
+			if err := l.writer.exec("PRAGMA cache_size=5; PRAGMA cache_spill=5"); err != nil {
 				t.Fatal(err)
 			}
 		})
