@@ -52,8 +52,11 @@ func limitFiles(root fs.FS) (files []string) {
 			continue
 		}
 		v2 := part[0] == "0" && part[1] == ""
+		if !v2 && !hasMemory(part[1]) {
+			continue
+		}
 		mount, top, ok := findMount(mounts, v2)
-		if !ok || !v2 && !hasMemory(part[1]) {
+		if !ok {
 			continue
 		}
 		names := []string{"memory.limit_in_bytes"}
@@ -76,13 +79,17 @@ func limitFiles(root fs.FS) (files []string) {
 	return files
 }
 
+var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
+
 // findMount returns the mount point of a cgroup hierarchy, without the leading slash, and
 // the cgroup that is mounted there.
 func findMount(mounts string, v2 bool) (mount, top string, ok bool) {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 	for line := range strings.Lines(mounts) {
 		// 35 31 0:32 /top /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory
 		left, right, _ := strings.Cut(strings.TrimSpace(line), " - ")
+		if !strings.HasPrefix(right, "cgroup") { // a node has hundreds of mounts, and a server asks repeatedly
+			continue
+		}
 		l, r := strings.Fields(left), strings.Fields(right)
 		if len(l) >= 5 && len(r) >= 3 && (v2 && r[0] == "cgroup2" || !v2 && r[0] == "cgroup" && hasMemory(r[2])) {
 			return strings.TrimPrefix(unescape(l[4]), "/"), unescape(l[3]), true

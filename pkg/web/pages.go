@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -19,11 +20,14 @@ import (
 //go:embed assets
 var assets embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{
-	"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
-	"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText, "clock": clock, "clockAfter": clockAfter,
-	"compacted": func(c Change) bool { return c.compacted },
-}).ParseFS(assets, "assets/*.html"))
+// templates are parsed on first use, since a server never needs them.
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
+		"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText, "clock": clock, "clockAfter": clockAfter,
+		"compacted": func(c Change) bool { return c.compacted },
+	}).ParseFS(assets, "assets/*.html"))
+})
 
 // Handler serves the page.
 func (p *Page) Handler() http.Handler {
@@ -75,7 +79,7 @@ func (p *Page) render(w http.ResponseWriter, code int, v view) {
 		v.Revision = p.index.Load().revisionOf("")
 	}
 	var b bytes.Buffer // a half page would look whole
-	if err := templates.ExecuteTemplate(&b, "layout.html", v); err != nil {
+	if err := templates().ExecuteTemplate(&b, "layout.html", v); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 	"time"
 )
 
@@ -20,6 +21,12 @@ const (
 	quietPeriod  = 5
 	quietPeriods = 20
 	quietBytes   = 8 << 20
+
+	// A small heap takes only milliseconds to collect. So its garbage is returned early, in a
+	// second with less than idleBytes of allocations, and at most once in trimSeconds. A lower
+	// GOGC would save as much, but slow down the next burst.
+	idleBytes   = 256 << 10
+	trimSeconds = 45
 )
 
 // heapPolicy decides when the garbage collector runs.
@@ -27,6 +34,9 @@ type heapPolicy struct {
 	seconds   int
 	allocated uint64 // at the start of the period
 	quiet     int    // consecutive quiet periods
+
+	lastSecond, lastTrim uint64 // the sum of allocations at these times
+	nextTrim             int    // the earliest second
 }
 
 // step is called every second with the live heap and the sum of all allocations. It returns
@@ -46,6 +56,20 @@ func (p *heapPolicy) step(live, allocated uint64) (percent int, release bool) {
 	return percent, p.quiet == quietPeriods
 }
 
+// trim is called after step, and reports whether to collect a small heap early.
+func (p *heapPolicy) trim(live, allocated uint64) bool {
+	idle := allocated-p.lastSecond < idleBytes
+	p.lastSecond = allocated
+	if !idle || live >= largeHeap || p.seconds < p.nextTrim || allocated-p.lastTrim < live/3 {
+		return false
+	}
+	p.lastTrim, p.nextTrim = allocated, p.seconds+trimSeconds
+	return true
+}
+
+// stopHeapProfile saves the profiler's table, which grows to more than 1 MiB.
+var stopHeapProfile = sync.OnceFunc(func() { runtime.MemProfileRate = 0 })
+
 // manageHeap applies a heapPolicy until done is closed. Go itself takes several minutes to
 // return the memory of a burst. The variable GOGC overrides the percentage.
 func manageHeap(done <-chan struct{}) {
@@ -59,13 +83,16 @@ func manageHeap(done <-chan struct{}) {
 			return
 		}
 		metrics.Read(samples)
-		percent, release := policy.step(samples[0].Value.Uint64(), samples[1].Value.Uint64())
+		live, allocated := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+		percent, release := policy.step(live, allocated)
 		if percent != current && os.Getenv("GOGC") == "" {
 			current = percent
 			debug.SetGCPercent(percent)
 		}
 		if release {
 			runtime.GC() // a sync.Pool keeps its buffers for one more collection
+		}
+		if policy.trim(live, allocated) || release {
 			debug.FreeOSMemory()
 		}
 	}

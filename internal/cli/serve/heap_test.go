@@ -29,3 +29,28 @@ func TestHeapPolicy(t *testing.T) {
 		}
 	}
 }
+
+func TestHeapTrim(t *testing.T) {
+	for name, tt := range map[string]struct {
+		live, perSecond uint64
+		want            []int
+	}{
+		"no clients":      {3 << 20, 1 << 10, []int{2}},
+		"an idle cluster": {3 << 20, 50 << 10, []int{2, 47, 92}},
+		"under load":      {3 << 20, 1 << 20, nil},
+		"a large heap":    {largeHeap, 50 << 10, nil},
+	} {
+		var p heapPolicy
+		var trimmed []int
+		allocated := uint64(30 << 20) // by the start
+		for second := 1; second < 100; second++ {
+			allocated += tt.perSecond
+			if p.step(tt.live, allocated); p.trim(tt.live, allocated) {
+				trimmed = append(trimmed, second)
+			}
+		}
+		if !slices.Equal(trimmed, tt.want) {
+			t.Errorf("%s: the heap is trimmed at %v s, want %v", name, trimmed, tt.want)
+		}
+	}
+}

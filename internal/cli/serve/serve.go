@@ -80,6 +80,9 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	budgets := budgetsOf(&c.Server)
 	defer background(func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })()
 	defer background(manageHeap)()
+	if !c.Server.EnablePprof {
+		stopHeapProfile()
+	}
 	// A signal may interrupt the start. Afterwards only Close stops the server.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

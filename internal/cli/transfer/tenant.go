@@ -33,7 +33,7 @@ const tenantExamples = `  keelson tenant create shop --quota-bytes=1GiB
     --to=https://10.0.0.6:2379 --cacert=ca.crt --cert=root.crt --key=root.key`
 
 // tenantName matches a name that is safe in a prefix and in a certificate.
-var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
+var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // tenantCommand is one run of a subcommand of keelson tenant.
 type tenantCommand struct {
@@ -125,7 +125,7 @@ const minTenantQuota = 1 << 20
 
 func (c *tenantCommand) create(ctx context.Context) error {
 	name, f := c.args[0], c.cmd.Flags()
-	if !tenantName.MatchString(name) || name == "root" {
+	if !tenantName.MatchString(name) || len(name) > 128 || name == "root" {
 		return config.Usagef("%q cannot be the name of a tenant: use letters, digits, dots, dashes and underscores, and not root", name)
 	}
 	opt := tenant.CreateOptions{Prefix: f.Lookup("prefix").Value.String(), Force: c.force}
