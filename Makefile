@@ -346,9 +346,17 @@ bench-kube: ## compare consistent reads and kubectl commands through real kube-a
 bench-hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes); bench/README.md
 	mkdir -p $(BENCH_DIR) && cd bench && go run ./hosted -dir $(BENCH_DIR) -readme README.md
 
+EDGE_KUBERNETES_VERSION = 1.34.3
+KEELSON_KUBERNETES_BIN ?= $(KEELSON_CACHE)/kubernetes-server-$(EDGE_KUBERNETES_VERSION)/bin
+BENCH_EDGE ?= -readme README.md
+
 .PHONY: bench-edge
-bench-edge: ## measure the writes of an idle cluster (10 minutes)
-	cd bench && go run . run -dir $(BENCH_DIR) -workloads edge -rounds 1 -out results-edge.json
+bench-edge: $(KEELSON_KUBERNETES_BIN) ## compare disk wear, memory and a stalled disk below idle control planes; needs root and strace (13 minutes)
+	mkdir -p $(BENCH_DIR) && cd bench && go run ./kube -dir $(BENCH_DIR) -programs $(abspath $<) $(BENCH_EDGE) edge
+
+$(KEELSON_CACHE)/kubernetes-server-%/bin:
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_KUBERNETES_BIN to a directory with Kubernetes' server programs" >&2; exit 1; }
+	micromamba create -y -q -p $(@D) -c conda-forge 'kubernetes-server=$*'
 
 LITESTREAM_VERSION = 0.5.10
 KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/litestream
