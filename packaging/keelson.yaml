@@ -24,6 +24,10 @@ listen-metrics-urls: http://127.0.0.1:2381
 # Writes are refused when the data takes this many bytes (default 2 GiB), until some are deleted.
 #quota-backend-bytes: 8589934592
 
+# For an SD card or a slow disk: Kubernetes' lease renewals and Events do not wait for the disk, and
+# a power cut can lose the last minute of them. All other writes stay durable.
+#lazy-sync: 1m
+
 # Old versions of keys: kube-apiserver removes them itself. For other clients keep, for example,
 # one hour of them:
 #auto-compaction-retention: 1h

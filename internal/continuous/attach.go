@@ -206,6 +206,9 @@ func (s *Shipper) checkEncryption(ctx context.Context, b *Backup, newest Timelin
 // fork begins a timeline at the current position, or at that of the seed.
 func (s *Shipper) fork(ctx context.Context, b *Backup, number int64, reason string) (Timeline, error) {
 	start, err := s.Tap.pointAt(ctx, s.Store.Position())
+	if err == nil {
+		err = s.Store.Sync(ctx, start.Position)
+	}
 	if err != nil {
 		return Timeline{}, err
 	}

@@ -305,6 +305,9 @@ func (s *Shipper) upload(ctx context.Context) error {
 		}
 		h.End = batches[len(batches)-1].end()
 	}
+	if err := s.Store.Sync(ctx, h.End.Position); err != nil { // the backup must not get ahead of the disk
+		return err
+	}
 	h.Time, s.uploaded, s.payload = s.Now().Unix(), time.Now(), payload
 	data, err := seal(h, s.encoder.Seal(payload), s.Keys)
 	if err != nil {

@@ -12,6 +12,7 @@ package driver
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
@@ -78,6 +79,9 @@ type Config struct {
 	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
 	// origin of restored data, which cannot take over that origin's continuous backup without it.
 	ImportName string
+
+	// LazySync is --lazy-sync. Only a data directory supports it, and its log is then a LazyLog.
+	LazySync time.Duration
 }
 
 // Backend is a location that a server has opened.
@@ -174,3 +178,10 @@ const (
 	Reopening       // the log has failed, and the next one is not ready yet
 	Ended           // there will be no other log
 )
+
+// LazyLog is a Log whose Append may return before the batch is durable.
+type LazyLog interface {
+	// Sync waits until the batches up to position are durable. It is safe for concurrent use. The
+	// error is that of ctx, or an eventlog.ErrUnknown after the log has ended.
+	Sync(ctx context.Context, position eventlog.Position) error
+}

@@ -128,10 +128,14 @@ func (b *rebuilder) readJournal(path string, head eventlog.Head) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	expected, err := expectsJournal(path)
+	version, err := schemaVersion(path)
 	if err != nil {
 		return err
 	}
+	if sqlitefile.IsLazy(version) {
+		b.report.Unknown = cmp.Or(b.report.Unknown, "the server ran with --lazy-sync and did not stop normally")
+	}
+	expected := version >= sqlitefile.JournaledVersion
 	if j.Torn && b.Bump > 0 { // the operator doubts that a crash has torn it
 		j.Uncertain = true
 	}
@@ -162,16 +166,16 @@ func (b *rebuilder) readJournal(path string, head eventlog.Head) error {
 	return nil
 }
 
-// expectsJournal reads the schema version, at offset 60 of a database without a WAL.
-func expectsJournal(path string) (bool, error) {
+// schemaVersion reads the schema version, at offset 60 of a database without a WAL.
+func schemaVersion(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	defer f.Close()
 	var version [4]byte
 	_, err = f.ReadAt(version[:], 60)
-	return binary.BigEndian.Uint32(version[:]) >= sqlitefile.JournaledVersion, err
+	return int64(binary.BigEndian.Uint32(version[:])), err
 }
 
 // write adds all records that survive, and the new revision.

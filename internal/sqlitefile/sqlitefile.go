@@ -21,6 +21,10 @@ const (
 	// JournaledVersion is added to the schema version while the journal is in use.
 	JournaledVersion = 100
 
+	// LazyVersion is added to it while clients may see writes that are not durable. Releases
+	// without --lazy-sync then refuse the database, instead of reusing revisions.
+	LazyVersion = 50
+
 	// DefaultBump exceeds the number of revisions that a server can have lost.
 	DefaultBump = 1_000_000_000
 
@@ -37,6 +41,7 @@ const (
 	DatabaseName = "keelson.db"
 	BackupIDName = "snapshot-id"
 	JournalName  = DatabaseName + "-batches"
+	LazyName     = DatabaseName + "-lazy"
 )
 
 // The header of the database. It has no checksum.
@@ -136,3 +141,6 @@ func ByteErrors(n int, got, want uint32) func(yield func(int, byte) bool) {
 		}
 	}
 }
+
+// IsLazy reports whether a schema version includes LazyVersion.
+func IsLazy(version int64) bool { return version%JournaledVersion >= LazyVersion }

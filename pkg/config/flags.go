@@ -137,6 +137,7 @@ func (c *Config) limitFlags(f *pflag.FlagSet) {
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
 	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; if this flag is unset or 0, the default applies, and unused values expire from the cache (default: up to 33554432, depending on memory; 67108864 without a memory limit)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; when this memory is used up, further large responses wait; a negative value means no limit (default 536870912, less on low-memory systems)")
+	f.DurationVar(&s.LazySync, "lazy-sync", 0, "`time` for which Kubernetes lease renewals and Events may stay unsynced, such as 1m; this reduces disk wear, but a power cut can lose them; other writes remain durable when acknowledged; only for a single server on SQLite (default: sync every write)")
 	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to reduce CPU usage (default: 1ms on machines with 2 to 4 processors; otherwise the inherited value, normally 50us)")
 }
 

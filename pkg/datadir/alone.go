@@ -55,7 +55,13 @@ func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	if err := etcddir.Mark(a.dir); err != nil {
 		a.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
-	return &aloneLog{Journaled: writebehind.NewJournaled(log), store: a}, nil
+	journaled := writebehind.NewJournaled(log)
+	if a.cfg.LazySync > 0 {
+		if err := journaled.SyncLazily(ctx, a.cfg.LazySync); err != nil { // Load reports a log that has failed
+			a.log.WithError(err).Warn("--lazy-sync is off until the next start: every write waits for the disk")
+		}
+	}
+	return &aloneLog{Journaled: journaled, store: a}, nil
 }
 
 // adviseRepair adds the repair command to damage, unless the driver has said what to run.
@@ -94,6 +100,8 @@ type aloneLog struct {
 	driver.Sole
 	store *alone
 }
+
+var _ driver.LazyLog = (*aloneLog)(nil)
 
 // Load implements eventlog.Log.
 func (l *aloneLog) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {

@@ -228,6 +228,9 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 // journal checks the batches that the database does not have yet. The next start checks
 // their content.
 func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) error {
+	if _, err := os.Stat(filepath.Join(filepath.Dir(c.path), sqlitefile.LazyName)); err == nil {
+		c.Note("the server ran with --lazy-sync and did not stop normally: the next start recovers the unsynced writes, or else raises the revision")
+	}
 	batches, err := in.Journal(position)
 	if errors.Is(err, eventlog.ErrCorrupt) {
 		c.Damaged(KindJournal, sqlite.JournalName, err)

@@ -64,16 +64,26 @@ func (p Place) Directory() string { return string(p) }
 
 // Validate implements driver.Location.
 func (p Place) Validate(cfg *driver.Config) error {
-	_, err := cluster.Is(string(p), cfg)
+	_, err := p.isNode(cfg)
 	if errors.Is(err, nodefile.ErrRestoring) {
 		return nil // an import of etcd's data resumes before Open, which reports any other case
 	}
 	return err
 }
 
+// isNode reports whether the server is a cluster node. Even the only node refuses lazy sync: others
+// can join it at any time, and Raft must not lose an entry.
+func (p Place) isNode(cfg *driver.Config) (bool, error) {
+	node, err := cluster.Is(string(p), cfg)
+	if err == nil && node && cfg.LazySync > 0 {
+		err = errors.New("--lazy-sync is only for a single server without Raft, and this is a cluster node: remove --lazy-sync. Peer flags such as --listen-peer-urls and --initial-cluster make even one server a node, and its data directory remains a node's")
+	}
+	return node, err
+}
+
 // Open implements driver.Location.
 func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
-	node, err := cluster.Is(string(p), cfg)
+	node, err := p.isNode(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
 	}

@@ -84,7 +84,7 @@ func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, e
 	} else if err != nil {
 		return nil, err
 	}
-	opt := sqlite.Options{Dir: dir, Logger: logger}
+	opt := sqlite.Options{Dir: dir, Offline: true, Logger: logger}
 	_, node, err := raftlog.Identify(dir)
 	if err != nil {
 		return nil, err

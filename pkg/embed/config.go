@@ -99,6 +99,10 @@ type Config struct {
 	// deletes it instead (--history-retention=0).
 	DiscardHistory bool
 
+	// LazySync is how long lease renewals and Events may stay unsynced after they are acknowledged
+	// (--lazy-sync). It is for a single server with a data directory; 0 syncs every write.
+	LazySync time.Duration
+
 	WatchProgressNotifyInterval time.Duration // --watch-progress-notify-interval
 
 	QuotaBackendBytes    int64  // --quota-backend-bytes: 0 is 2 GiB, negative is no quota
@@ -311,6 +315,12 @@ func (s *settings) resolveData() (err error) {
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
 	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
+	switch s.data.LazySync = s.LazySync; {
+	case s.LazySync < 0:
+		return fmt.Errorf("--lazy-sync %s is negative: use a time such as 1m, or 0 to sync every write", s.LazySync)
+	case s.LazySync > 0 && s.place.Directory() == "":
+		return fmt.Errorf("--lazy-sync is only for a single server on SQLite, not for %s: remove it", s.place)
+	}
 	return s.place.Validate(&s.data)
 }
 

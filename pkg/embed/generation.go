@@ -54,6 +54,10 @@ func (g *generation) load(ctx context.Context) error {
 	if turns != nil && b.shipping != nil {
 		turns = b.shipping.tap.Turns(turns)
 	}
+	var syncLog func(context.Context, eventlog.Position) error
+	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
+		syncLog = log.Sync
+	}
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
 	s, err := store.Open(b.jobs.Context(ctx), log, store.Options{
@@ -73,6 +77,7 @@ func (g *generation) load(ctx context.Context) error {
 		AppendInTurn:   turns,
 		OnCommit:       b.committed,
 		OnCompact:      b.compactions.observe,
+		Sync:           syncLog,
 		Archive:        b.history,
 		Now:            b.set.Now,
 	})

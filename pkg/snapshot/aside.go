@@ -42,7 +42,7 @@ func (a Aside) File(bytes int64) (*os.File, error) {
 // Database copies an SQLite database and its logs to a new directory, under the name
 // name. Opening a database writes to it, and the original may be the only copy.
 func (a Aside) Database(path, name string) (*durable.Work, error) {
-	suffixes := []string{"", "-wal", "-journal", "-batches"} // the last one is keelson's own
+	suffixes := []string{"", "-wal", "-journal", "-batches", "-lazy"} // the last two are keelson's own
 	var bytes int64
 	for _, suffix := range suffixes {
 		if info, err := os.Stat(path + suffix); err == nil {

@@ -61,8 +61,9 @@ type deleter struct {
 
 	onCompact func(records int, took time.Duration) // Options.OnCompact
 
-	archive *archive.Archive // keeps what is deleted; nil: nobody does
-	saved   int64            // archive has all that the compaction at this revision frees; run's
+	archive *archive.Archive            // keeps what is deleted; nil: nobody does
+	sync    func(context.Context) error // Store.Sync: the archive must not get ahead of the disk
+	saved   int64                       // archive has all that the compaction at this revision frees; run's
 
 	mu        sync.Mutex
 	pending   [stages][]int64 // seqs to delete, an earlier stage before a later one
@@ -125,6 +126,9 @@ func (d *deleter) save(ctx context.Context) (done func()) {
 	freed.Compacted = max(freed.Compacted, d.target)
 	d.mu.Unlock()
 	if d.archive == nil || len(freed.Seqs)+len(freed.Noise) == 0 && (!freed.Complete || freed.Compacted <= d.saved) {
+		return func() {}
+	}
+	if d.sync(ctx) != nil { // ctx or the log has ended, so nothing is deleted either
 		return func() {}
 	}
 	if freed.Complete {

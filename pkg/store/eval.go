@@ -15,6 +15,8 @@ import (
 // randomness. A request that needs a value which is not in memory fails with a
 // needValues, before it has changed anything.
 type evaluation struct {
+	lastTxn *pb.TxnRequest // for submitDurably
+
 	state      state
 	base       eventlog.Position
 	records    []eventlog.Record

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -12,6 +13,9 @@ func (s *Store) ExportLive(ctx context.Context) (*Export, eventlog.Position, err
 	scan, st, err := s.scan(ctx)
 	if err != nil {
 		return nil, 0, err
+	}
+	if err := s.Sync(ctx, st.position); err != nil { // else a power cut could give the position to another batch
+		return nil, 0, errors.Join(err, scan.Close())
 	}
 	live := *st
 	live.compacted = st.revision

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/lazy"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -32,7 +33,8 @@ func (st *state) intact(since int64) bool {
 		}
 		return whole
 	})
-	return whole && int64(len(revisions)) >= st.compacted-max(since, 1) // revision 1 has no record
+	missing := st.compacted - max(since, 1) - int64(len(revisions)) // revision 1 has no record
+	return whole && (missing <= 0 || missing%lazy.Jump == 0)
 }
 
 // Oldest returns the revision and time of the oldest version of any key that the log has. The

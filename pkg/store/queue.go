@@ -121,7 +121,7 @@ func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) e
 	var read map[int64][]byte
 	for turn := 1; ; turn++ {
 		r := &request{eval: eval, done: make(chan struct{}), read: read, lastAttempt: turn == maxAttempts}
-		err := s.submitOnce(ctx, cost, r)
+		err := s.submitDurably(ctx, cost, r)
 		if err == nil {
 			return nil
 		}

@@ -68,6 +68,9 @@ type Options struct {
 	// without a record in the log. DiskFull is called for every batch. nil means that the
 	// disk is never full.
 	DiskFull func() bool
+	// Sync is for a log whose Append may return before the batch is durable, and otherwise nil. It
+	// waits until a position is durable. Lease renewals and Events are acknowledged without it.
+	Sync func(context.Context, eventlog.Position) error
 	// Archive keeps the versions of keys that compactions free; nil: nobody does.
 	Archive *archive.Archive
 	// Now is the clock of the times that records get; nil is time.Now.
@@ -131,6 +134,7 @@ type Store struct {
 	queue         *queue
 	timeout       sharedTimeout
 	deleter       *deleter
+	unsynced      unsynced
 	tokens        *auth.Tokens
 	cursors       cursorCache
 	prefetchKey   chan string     // the key of a get whose value was not cached; 1 buffered
@@ -206,6 +210,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	if opt.Archive != nil {
 		opt.Archive.Open(ctx, st.opened())
 		s.deleter.archive = opt.Archive
+		s.deleter.sync = func(ctx context.Context) error { return s.Sync(ctx, s.Position()) }
 	}
 	told := make(chan struct{})
 	close(told) // listeners begin with this state
@@ -358,7 +363,10 @@ func (s *Store) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, err
 	if err := s.opt.Admit(ctx, st.txnNeed(r, &left)); err != nil {
 		return nil, err
 	}
-	return submitFor(ctx, s, txnCost(r)+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) { return ev.txn(r) })
+	return submitFor(ctx, s, txnCost(r)+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) {
+		ev.lastTxn = r
+		return ev.txn(r)
+	})
 }
 
 // ReadTxn answers a transaction that has only ranges, without a fence.

@@ -19,7 +19,8 @@ const quickly = 100 * time.Millisecond
 // locked.
 const retryWait = time.Second
 
-// Journaled is the log of a server alone. Append returns when a batch is durable:
+// Journaled is the log of a server alone. Without SyncLazily, Append returns when a batch is
+// durable:
 //
 //	small, and soon after the one before ─▶ in the journal; run brings it to the database
 //	small, and lazy (package lazy)       ─▶ the same, but run waits for up to lazyDelay
@@ -30,7 +31,8 @@ type Journaled struct {
 	local   *sqlite.Log
 	behind  *Log               // with the newest batches
 	quickly time.Duration      // the constant, but in tests
-	newest  time.Time          // when the newest Append ended; belongs to Append
+	newest  time.Time          // when the newest Append ended; belongs to Append, or to syncLoop if there is one
+	syncer  *syncer            // nil without SyncLazily
 	cancel  context.CancelFunc // ends run; nil before Load
 	stopped sync.WaitGroup     // run
 
@@ -60,6 +62,9 @@ func (j *Journaled) Load(ctx context.Context, fn func(*eventlog.Record) error) (
 func (j *Journaled) start(ctx context.Context) {
 	ctx, j.cancel = context.WithCancel(ctx)
 	j.stopped.Go(func() { j.run(ctx) })
+	if j.syncer != nil {
+		j.stopped.Go(func() { j.syncLoop(ctx) })
+	}
 }
 
 // run writes what is in the journal to the database, until ctx ends or the log fails.
@@ -77,7 +82,11 @@ func (j *Journaled) Head(ctx context.Context) (eventlog.Position, error) {
 	if _, err := j.local.Head(ctx); err != nil {
 		return 0, err
 	}
-	return j.behind.Head(), nil
+	head := j.behind.Head()
+	if j.syncer != nil && head > 0 && j.syncer.appending.Load() == int64(head) {
+		head-- // reads need not wait for it
+	}
+	return head, nil
 }
 
 // Append implements eventlog.Log.
@@ -96,6 +105,9 @@ func (j *Journaled) Append(ctx context.Context, batch *eventlog.Batch) error {
 
 // append is Append for a batch that follows the head.
 func (j *Journaled) append(ctx context.Context, batch *eventlog.Batch) error {
+	if j.syncer != nil {
+		return j.appendLazily(ctx, batch)
+	}
 	defer func() { j.newest = time.Now() }()
 	if (time.Since(j.newest) < j.quickly || lazy.All(batch.Records)) && !j.behind.Starved() {
 		data, err := j.local.Journal(ctx, batch)
@@ -201,7 +213,7 @@ func (j *Journaled) Stats() sqlite.Stats { return j.local.Stats() }
 func (j *Journaled) Size() eventlog.Size { return j.behind.Size() }
 
 // Close implements eventlog.Log. If the database cannot take the newest batches, the next
-// Open finds them in the journal.
+// Open finds them in the journal or the spill.
 func (j *Journaled) Close() error {
 	if j.cancel != nil {
 		j.cancel()
@@ -209,6 +221,9 @@ func (j *Journaled) Close() error {
 		if j.Err() == nil {
 			_ = j.behind.Flush(context.Background())
 		}
+	}
+	if j.syncer != nil {
+		j.syncer.stop.Do(func() { close(j.syncer.stopped) })
 	}
 	return j.local.Close()
 }

@@ -126,3 +126,20 @@ func TestIdleRenewals(t *testing.T) {
 		testaid.Eventually(t, "the database has everything", func() bool { return h.log.Pending() == 0 })
 	}
 }
+
+// TestLazy: a log that syncs lazily is one as any other.
+func TestLazy(t *testing.T) {
+	t.Parallel()
+	logtest.Run(t, logtest.Harness{
+		Open: func(t testing.TB, dir string) eventlog.Log {
+			log := open(t, dir)
+			if err := log.SyncLazily(t.Context(), time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			return log
+		},
+		FailAppend: func(_ testing.TB, log eventlog.Log, persisted bool) {
+			log.(*writebehind.Journaled).FailAppend(persisted)
+		},
+	})
+}

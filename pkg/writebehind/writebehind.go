@@ -1,6 +1,3 @@
-// Package writebehind brings batches to a database a little later than they are durable
-// elsewhere: in the Raft log of a cluster, or in the journal of a server alone. One
-// transaction then has many of them. Readers see no difference.
 package writebehind
 
 import (
@@ -77,6 +74,9 @@ type Log struct {
 	recent  int             // mu; bytes of these
 	pending int             // mu; bytes of the others
 	due     time.Time       // mu; when Run must write them; zero if it need not
+
+	durable  eventlog.Position // mu; only lazy sync needs these two
+	progress chan struct{}     // mu; closed when durable rises; nil if nobody waits
 }
 
 // appliedBatch is one of the newest batches.
@@ -114,6 +114,7 @@ func (w *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.setHead(head)
+		w.noteDurable(head.Position)
 	}
 	return head, err
 }
@@ -227,6 +228,7 @@ func (w *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 	defer w.mu.Unlock()
 	w.batches, w.written, w.recent, w.pending, w.due = nil, 0, 0, 0, time.Time{}
 	w.advance(batch)
+	w.noteDurable(batch.Position())
 	signal(w.wrote)
 	return nil
 }
@@ -400,6 +402,7 @@ func (w *Log) noteWritten(n int) {
 	if w.written += n; w.written == len(w.batches) {
 		w.due = time.Time{}
 	}
+	w.noteDurable(w.batches[w.written-1].base + 1)
 	drop := 0
 	for drop < w.written && (own || w.recent > recentBytes) {
 		w.recent -= len(w.batches[drop].data)

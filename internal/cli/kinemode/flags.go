@@ -166,6 +166,9 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	if len(forNodes) > 0 {
 		err = config.Usagef("%s is for the nodes of a Raft cluster, and cannot be used in kine mode: unset it", variableOf(forNodes[0]))
 	}
+	if c.Server.LazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://") { // the server would refuse it only after the takeover
+		err = config.Usagef("%s is only for a single server on SQLite: unset it", variableOf("--lazy-sync"))
+	}
 	return e, c, err
 }
 

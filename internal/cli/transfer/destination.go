@@ -169,7 +169,7 @@ func isServerFile(file string) bool {
 		return err == nil
 	}
 	for name := filepath.Base(file); ; dir, name = filepath.Dir(dir), filepath.Base(dir) {
-		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlitefile.BackupIDName, sqlitefile.JournalName}, name) || strings.HasPrefix(name, "before-repair-")
+		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlitefile.BackupIDName, sqlitefile.JournalName, sqlitefile.LazyName}, name) || strings.HasPrefix(name, "before-repair-")
 		switch {
 		case own && (has(dir, sqlitefile.DatabaseName+".lock") || isDatabaseFile(filepath.Join(dir, sqlitefile.DatabaseName))),
 			name == "wal" && has(dir, "wal/pairing.json"), // --wal-dir

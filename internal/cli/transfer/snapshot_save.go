@@ -221,7 +221,7 @@ func (s *saveCommand) checkWritable(file string) error {
 // isDatabaseFile reports whether file is a SQLite database, or has the name of a file that
 // belongs to one. The name alone proves nothing: backups are called keelson.db, too.
 func isDatabaseFile(file string) bool {
-	for _, suffix := range []string{"", "-wal", "-shm", "-journal", "-batches", ".lock"} {
+	for _, suffix := range []string{"", "-wal", "-shm", "-journal", "-batches", "-lazy", ".lock"} {
 		if database, ok := strings.CutSuffix(file, suffix); ok {
 			_, err := os.Lstat(database + "-wal") // the database's header may be damaged
 			if err == nil || kine.IsFile(database) {

@@ -332,17 +332,14 @@ func (l *Log) Checkpoint(ctx context.Context) error {
 func (l *Log) checkpointAll(pragma string) error {
 	l.checkpoints.mu.Lock()
 	defer l.checkpoints.mu.Unlock()
-	held := make([]*conn, l.readers.size)
-	for i := range held {
-		held[i] = <-l.readers.idle
-	}
-	defer func() {
-		for _, c := range held {
-			l.readers.idle <- c
-		}
-	}()
-
 	start := time.Now()
+	// Reads must not wait for the fsyncs. Once the older transactions have ended, a PASSIVE
+	// checkpoint can copy and sync everything beside the readers.
+	l.readers.holdAll()()
+	if _, err := l.copyWAL("PRAGMA wal_checkpoint(PASSIVE)"); err != nil {
+		return fmt.Errorf("checkpoint: %w", err)
+	}
+	defer l.readers.holdAll()()
 	res, err := l.copyWAL(pragma)
 	l.checkpoints.took.Add(int64(time.Since(start)))
 	if err != nil {

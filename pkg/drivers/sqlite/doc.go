@@ -4,7 +4,8 @@
 //	keelson.db          the database: table log, one row for each record
 //	keelson.db-wal      SQLite's write-ahead log; part of the database
 //	keelson.db-shm      the index of the WAL; rebuilt if it is missing
-//	keelson.db-batches  the newest batches, while they come quickly, and the receipt of the last commit
+//	keelson.db-batches  the newest small batches, and the receipt of the last commit
+//	keelson.db-lazy     with --lazy-sync, leads to the batches that are not durable yet: spill.go
 //	keelson.db.lock     flock; says which process has the log open
 //
 // # Connections
@@ -34,7 +35,7 @@
 //	in a checkpoint    the WAL, from which it is repeated
 //	in Open, creating  keelson.db.new, which the next Open removes
 //
-// Batches that follow each other quickly can be durable in a journal first (Journal), and
+// Small batches can be durable in a journal first (Journal), and
 // come to the database many at a time; see package writebehind. Open appends what only the
 // journal has.
 //

@@ -24,7 +24,7 @@ import (
 //	free pages                       vacuum truncates them
 //	unused bytes of pages in use     erasePages zeroes them
 //	the WAL, old versions of pages   emptyWAL
-//	the journal                      eraseJournal
+//	the journal, the spill           eraseJournal, eraseSpill
 //	an interrupted import or repair  removed
 //
 // PRAGMA secure_delete would not do: it leaves what was deleted without it, and it makes
@@ -55,7 +55,7 @@ func (l *Log) erase(ctx context.Context) error {
 	if err := l.emptyWAL(ctx); err != nil {
 		return err
 	}
-	return errors.Join(l.eraseJournal(), removeDatabase(l.path+partSuffix), os.RemoveAll(filepath.Join(filepath.Dir(l.path), sqlitefile.RepairDir)))
+	return errors.Join(l.eraseJournal(), l.eraseSpill(), removeDatabase(l.path+partSuffix), os.RemoveAll(filepath.Join(filepath.Dir(l.path), sqlitefile.RepairDir)))
 }
 
 // emptyWAL copies the WAL to the database and truncates it.

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"context"
 	"errors"
+	"testing"
 	"time"
 )
 
@@ -60,3 +61,22 @@ func (l *Log) ShrinkCache() error {
 
 // Sample is sample.
 var Sample = sample
+
+// SpillToDisk hides the shared memory from a test that is not parallel.
+func SpillToDisk(t *testing.T) {
+	was := memoryLasts
+	memoryLasts = func() bool { return false }
+	t.Cleanup(func() { memoryLasts = was })
+}
+
+// NeedSharedMemory lets a test that is not parallel use the shared memory, even a container's.
+func NeedSharedMemory(t *testing.T) {
+	if absent(sharedMemory) {
+		t.Skip("this system has no " + sharedMemory)
+	}
+	SpillToDisk(t)
+	memoryLasts = func() bool { return true }
+}
+
+// SpillPath returns the file that has the entries of the spill.
+func (l *Log) SpillPath() string { return l.spill.file.Name() }

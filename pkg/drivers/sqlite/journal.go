@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
-// A transaction for each small batch costs several times what the batch itself does. While
-// batches follow each other quickly, they go to a journal first (Log.Journal), and to the
+// A transaction for each small batch costs several times what the batch itself does. Lazy
+// batches, and those in quick succession, go to a journal first (Log.Journal), and to the
 // database a little later, many in one transaction (package writebehind). The journal is
 // a small file, and an entry is one write of whole pages. Package sqlitefile has the format,
 // and tells damage from a power cut.
@@ -30,7 +30,7 @@ import (
 // are, nor where the newest entry is: Open reads all pages and takes the batches that
 // follow the head of the database.
 //
-// The journal is in use from the first batch that comes quickly until nothing was written
+// The journal is in use from the first such batch until nothing was written
 // for a while:
 //
 //	beginJournal  writes a new salt into the header; then the database notes, in its
@@ -61,13 +61,23 @@ const (
 // journal is the file of the newest batches. A caller that needs writer's token as well
 // takes it first.
 type journal struct {
-	mu      sync.Mutex
-	file    *os.File   // mu; nil before the first use
-	salt    uint64     // mu; that in the header; 0: not in use, and the database has everything
-	pages   int64      // mu
-	next    int64      // mu; the page for the next entry
-	pending []entryRef // mu; the entries whose batches the database may lack, in order
-	none    bool       // mu; the file cannot be written
+	mu   sync.Mutex
+	file *os.File // mu; nil before the first use
+	salt uint64   // mu; that in the header; 0: not in use, and the database has everything
+	none bool     // mu; the file cannot be written
+	ring          // mu
+}
+
+// ring allocates the pages of a file to entries. Page 0 is the header.
+type ring struct {
+	pages   int64
+	next    int64      // the page for the next entry
+	pending []entryRef // the entries whose batches the database may lack, in order
+}
+
+// drained reports whether the database, which is at position stored, has all entries.
+func (j *ring) drained(stored int64) bool {
+	return len(j.pending) == 0 || j.pending[len(j.pending)-1].position <= stored
 }
 
 // entryRef is an entry of the journal.
@@ -123,12 +133,11 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 func wholePages(n int64) int64 { return (n + pageSize - 1) / pageSize * pageSize }
 
 // room returns the first of n pages in a row that are free: the database, which is at
-// position stored, has their batches. It returns 0 if there are not so many. The caller
-// holds mu.
+// position stored, has their batches. It returns 0 if there are not so many.
 //
 //	1 … oldest ▒▒▒▒▒▒ next … pages    free from next to the end, or from 1 to oldest
 //	1 ▒▒▒ next … oldest ▒▒▒▒▒ pages    free from next to oldest
-func (j *journal) room(n, stored int64) int64 {
+func (j *ring) room(n, stored int64) int64 {
 	for len(j.pending) > 0 && j.pending[0].position <= stored {
 		j.pending = j.pending[1:]
 	}
@@ -225,7 +234,7 @@ func (l *Log) endJournal() error {
 	j := &l.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.salt == 0 || len(j.pending) > 0 && j.pending[len(j.pending)-1].position > l.head.position.Load() {
+	if j.salt == 0 || !j.drained(l.head.position.Load()) {
 		return nil
 	}
 	if err := l.setJournaled(false); err != nil {
@@ -238,14 +247,10 @@ func (l *Log) endJournal() error {
 // setJournaled notes in the database whether the journal may have more. The caller holds
 // writer's token.
 func (l *Log) setJournaled(journaled bool) error {
-	version := int64(len(migrations))
-	if journaled {
-		version += journaledVersion
-	}
 	if err := l.begin(); err != nil {
 		return l.fail(err)
 	}
-	if err := l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", version)); err != nil {
+	if err := l.writeVersion(journaled, l.spill.noted); err != nil {
 		return l.rollback(err)
 	}
 	return l.commit()
@@ -258,6 +263,7 @@ func (l *Log) takeJournal(copied bool) error {
 	if err != nil {
 		return err
 	}
+	l.spill.noted = sqlitefile.IsLazy(version)
 	path := l.path + journalSuffix
 	j, err := readJournal(path, version, l.head.position.Load())
 	if err := l.advise(err, copied); err != nil {

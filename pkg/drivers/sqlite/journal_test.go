@@ -188,7 +188,7 @@ func TestJournalFull(t *testing.T) {
 func TestRoom(t *testing.T) {
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		j := journal{pages: 8 + random.Int64N(40)}
+		j := ring{pages: 8 + random.Int64N(40)}
 		needed := make(map[int64]int64) // the position of the entry on each page
 		stored, position := int64(0), int64(0)
 		for range 2000 {

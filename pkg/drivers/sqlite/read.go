@@ -38,6 +38,19 @@ type readPool struct {
 	size int // number of connections; set by open
 }
 
+// holdAll waits until nobody reads, and keeps it so until release.
+func (p *readPool) holdAll() (release func()) {
+	held := make([]*conn, p.size)
+	for i := range held {
+		held[i] = <-p.idle
+	}
+	return func() {
+		for _, c := range held {
+			p.idle <- c
+		}
+	}
+}
+
 // reader takes a connection from the pool. Put it back with l.readers.idle <- c.
 func (l *Log) reader(ctx context.Context) (*conn, error) {
 	if err := errors.Join(l.check(), ctx.Err()); err != nil {

@@ -70,6 +70,18 @@ var migrations = []func(*conn) error{
 // missing them.
 const journaledVersion = 100
 
+// writeVersion sets the schema version, with its notes of the journal and the spill.
+func (l *Log) writeVersion(journaled, spilled bool) error {
+	version := len(migrations)
+	if journaled {
+		version += journaledVersion
+	}
+	if spilled {
+		version += sqlitefile.LazyVersion
+	}
+	return l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", version))
+}
+
 // statements returns a migration that only runs SQL.
 func statements(sql string) func(*conn) error {
 	return func(c *conn) error { return c.exec(sql) }
@@ -81,7 +93,7 @@ func migrate(c *conn, steps []func(*conn) error) error {
 	if err != nil {
 		return err
 	}
-	version := stored % journaledVersion
+	version := stored % sqlitefile.LazyVersion
 	if version > int64(len(steps)) {
 		return newer(version, len(steps))
 	}

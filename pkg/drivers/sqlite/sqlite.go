@@ -60,6 +60,10 @@ type Options struct {
 	// its journal is not expected to be there.
 	Copied bool
 
+	// Offline says that no client will be served, so that Open need not raise the revision if a
+	// spill was lost. Copied implies it.
+	Offline bool
+
 	// Logger is logrus's standard logger if nil.
 	Logger *logrus.Entry
 }
@@ -93,6 +97,7 @@ type Log struct {
 	writer      writer      // append.go
 	head        head        // append.go
 	journal     journal     // journal.go
+	spill       spill       // spill.go
 	receipts    receipts    // receipt.go
 	readers     readPool    // read.go
 	scans       scans       // scan.go
@@ -153,6 +158,9 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 	}
 	if err = removeAsides(path); err == nil {
 		err = l.open(opt.Copied)
+	}
+	if err == nil {
+		err = l.takeSpill(opt.Copied || opt.Offline)
 	}
 	if err == nil {
 		err = l.trackFiles("", "-wal", ".lock")
@@ -363,7 +371,9 @@ func (l *Log) Close() error {
 	<-l.writer.token
 	var err error
 	if l.failed.Load() == nil {
-		_ = l.endJournal() // the next Open does it if the database is locked or the disk full
+		if l.endJournal() == nil { // the next Open does both if the database is locked or the disk full
+			_ = l.endSpill()
+		}
 		err = errors.Join(l.checkFiles(), l.Err())
 	}
 	return errors.Join(err, l.closeConns(), l.lock.release())
@@ -398,6 +408,9 @@ func (l *Log) closeConns() error {
 	defer l.journal.mu.Unlock()
 	if l.journal.file != nil {
 		errs = append(errs, l.journal.file.Close())
+	}
+	if l.spill.file != nil {
+		errs = append(errs, l.spill.file.Close())
 	}
 	errs = append(errs, l.receipts.close())
 	// A WAL that remains still needs its receipt. So does one that SQLite did not remove itself:

@@ -164,6 +164,9 @@ func (f Fault) code(kind Kind) int32 {
 type Disk struct {
 	dir string
 
+	syncing    sync.Mutex // held during a Sync, before mu
+	beforeSync func()     // syncing
+
 	mu    sync.Mutex
 	trace []Op  // mu
 	state State // mu; the state after trace
@@ -207,6 +210,13 @@ func (d *Disk) Fail(n int, fault Fault, lasting bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failAt, d.fault, d.lasting, d.broken, d.fired = n, fault, lasting, false, false
+}
+
+// BeforeSync makes each Sync wait for fn, unless that is nil. Other operations continue.
+func (d *Disk) BeforeSync(fn func()) {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	d.beforeSync = fn
 }
 
 // Heal ends a lasting fault.
@@ -306,6 +316,13 @@ func (d *Disk) Check() error {
 // do runs an operation. perform does all or a part of it, and returns SQLite's code.
 // restore replaces the content of the file by an older one.
 func (d *Disk) do(op Op, perform func(Op) int32, restore func([]byte)) int32 {
+	if op.Kind == Sync {
+		d.syncing.Lock()
+		defer d.syncing.Unlock()
+		if d.beforeSync != nil {
+			d.beforeSync()
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken || len(d.trace) == d.failAt {
