@@ -144,3 +144,11 @@ func ByteErrors(n int, got, want uint32) func(yield func(int, byte) bool) {
 
 // IsLazy reports whether a schema version includes LazyVersion.
 func IsLazy(version int64) bool { return version%JournaledVersion >= LazyVersion }
+
+// Schema returns a stored schema version without JournaledVersion and LazyVersion.
+func Schema(stored int64) int64 {
+	if stored < 0 || stored >= 2*JournaledVersion {
+		return int64(uint32(stored)) // unknown, or damaged
+	}
+	return stored % LazyVersion
+}

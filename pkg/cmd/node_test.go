@@ -148,3 +148,31 @@ func TestRemovedNode(t *testing.T) {
 		nodes[2] = run(2)
 	}
 }
+
+// TestKilledWithRenewals: a renewal that the database lacks survives kill -9, and does not keep
+// snapshot save from reading the directory.
+func TestKilledWithRenewals(t *testing.T) {
+	const key = "/registry/leases/a"
+	for _, flag := range []string{"--lazy-sync=0", "--lazy-sync=1h", "--initial-cluster=a=unix://DIR/p"} {
+		dir := shortDir(t)
+		data, endpoint := "--data-dir="+filepath.Join(dir, "data"), "unix://"+dir+"/c"
+		args := []string{"--name=a", data, "--listen-client-urls=" + endpoint, strings.Replace(flag, "DIR", dir, 1)}
+		p := startProcess(t, dir, nil, args...)
+		p.says(ready)
+		if _, err := connect(t, endpoint).Put(t.Context(), key, "v"); err != nil {
+			t.Fatal(err)
+		}
+		p.signal(syscall.SIGKILL)
+		p.ends()
+		if _, stderr, code := keelson(t, nil, "snapshot", "save", filepath.Join(dir, "snapshot.db"), data); code != exitOK {
+			t.Errorf("%s: snapshot save: %s", flag, stderr)
+		}
+		p = startProcess(t, dir, nil, args...)
+		p.says(ready)
+		if resp, err := connect(t, endpoint).Get(t.Context(), key); err != nil || resp.Count != 1 {
+			t.Errorf("%s: %v, %v", flag, resp, err)
+		}
+		p.signal(syscall.SIGTERM)
+		p.ends()
+	}
+}

@@ -49,6 +49,8 @@ var ownedVariables = []string{
 
 // settings are the values of kine's flags.
 type settings struct {
+	lazySync time.Duration // withheld from the server while its datastore is standIn
+
 	endpoint, listen, metrics, logFormat string
 	database                             takeover.Options
 	certFile, keyFile, trustedCAFile     string
@@ -166,7 +168,10 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	if len(forNodes) > 0 {
 		err = config.Usagef("%s is for the nodes of a Raft cluster, and cannot be used in kine mode: unset it", variableOf(forNodes[0]))
 	}
-	if c.Server.LazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://") { // the server would refuse it only after the takeover
+	if c.Server.LazySync > 0 {
+		s.lazySync, c.Server.LazySync = c.Server.LazySync, 0
+	}
+	if s.lazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://") { // the server would refuse it only after the takeover
 		err = config.Usagef("%s is only for a single server on SQLite: unset it", variableOf("--lazy-sync"))
 	}
 	return e, c, err

@@ -96,6 +96,8 @@ func TestFlags(t *testing.T) {
 		{"", "KEELSON_DATASTORE=memory", "KEELSON_DATASTORE cannot be used"},
 		{"", "KEELSON_FORCE_NEW_CLUSTER=true", "KEELSON_FORCE_NEW_CLUSTER is for the nodes"},
 		{"", "KEELSON_WAL_DIR=/wal", "KEELSON_WAL_DIR is for the nodes"},
+		{"", "KEELSON_LAZY_SYNC=1m", "history=0s []"},
+		{"--endpoint=mysql://u@tcp(h)/d", "KEELSON_LAZY_SYNC=1m", "only for a single server on SQLite"},
 		{"--endpoint=mysql://u:secret@tcp(h)/d?typo=1", "", `--endpoint: mysql: URL: it has the unknown parameter "typo"`},
 		{"", "KINE_DEBUG=maybe", `KINE_DEBUG="maybe" is not a valid value`},
 		{"", "KINE_S3_BUCKET=b", "t4 driver"},

@@ -85,6 +85,7 @@ func run(ctx context.Context, s *settings, environ []string) error {
 					return err
 				}
 				c.Server.Datastore, c.Server.DataDir, err = endpoint.Take(ctx, log)
+				c.Server.LazySync = s.lazySync
 				return err
 			})
 		},

@@ -54,7 +54,7 @@ func checkFile(path string) error {
 	case id != applicationID:
 		return fmt.Errorf("%w: its application_id is %#x, not %#x", ErrForeign, id, applicationID)
 	}
-	if version := int64(binary.BigEndian.Uint32(header[sqlitefile.AtUserVersion:]) % sqlitefile.LazyVersion); version > int64(len(migrations)) {
+	if version := sqlitefile.Schema(int64(binary.BigEndian.Uint32(header[sqlitefile.AtUserVersion:]))); version > int64(len(migrations)) {
 		return newer(version, len(migrations))
 	}
 	if header[sqlitefile.AtWriteVersion] > 2 {

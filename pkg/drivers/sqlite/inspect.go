@@ -119,7 +119,7 @@ func (in *Inspector) Journal(position eventlog.Position) (batches int, err error
 // Integrity calls fn with each problem that SQLite finds in the file, up to limit.
 func (in *Inspector) Integrity(ctx context.Context, limit int, fn func(string)) error {
 	// A server would try to create the tables again.
-	if version, err := in.conn.int("PRAGMA user_version"); err == nil && version%sqlitefile.LazyVersion == 0 {
+	if version, err := in.conn.int("PRAGMA user_version"); err == nil && sqlitefile.Schema(version) == 0 {
 		if tables, _ := in.conn.int("SELECT count(*) FROM sqlite_schema"); tables > 0 {
 			fn("the header has no schema version")
 		}

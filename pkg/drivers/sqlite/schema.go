@@ -93,7 +93,7 @@ func migrate(c *conn, steps []func(*conn) error) error {
 	if err != nil {
 		return err
 	}
-	version := stored % sqlitefile.LazyVersion
+	version := sqlitefile.Schema(stored)
 	if version > int64(len(steps)) {
 		return newer(version, len(steps))
 	}
