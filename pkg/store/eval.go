@@ -15,7 +15,7 @@ import (
 // randomness. A request that needs a value which is not in memory fails with a
 // needValues, before it has changed anything.
 type evaluation struct {
-	lastTxn *pb.TxnRequest // for submitDurably
+	origin origin // of the current request, for submitDurably
 
 	state      state
 	base       eventlog.Position

@@ -46,6 +46,7 @@ func (s *Store) LeaseExpire(ctx context.Context, id int64) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		ev.origin.expiry = true
 		_, err := ev.leaseRevoke(id)
 		return err
 	})

@@ -364,7 +364,7 @@ func (s *Store) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, err
 		return nil, err
 	}
 	return submitFor(ctx, s, txnCost(r)+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) {
-		ev.lastTxn = r
+		ev.origin.txn = r
 		return ev.txn(r)
 	})
 }

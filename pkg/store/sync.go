@@ -18,10 +18,18 @@ import (
 //
 // The response to a write waits until all ordinary writes up to its own are durable. That includes
 // one that changed nothing: "already exists" would acknowledge an earlier attempt. Only
-// heartbeats do not wait.
+// heartbeats and expiries do not wait.
 type unsynced struct {
 	ordinary eventlog.Position // at least that of the newest ordinary write; the committer's
 	durable  atomic.Int64      // a position that is known to be durable
+}
+
+// origin has what the records do not tell about a request.
+type origin struct {
+	txn *pb.TxnRequest
+	// An expiry has no client, and is repeated if it is lost. If it waited for a slow disk, the
+	// health checks would fail.
+	expiry bool
 }
 
 // Sync waits until the batches up to position, which the log has, are durable.
@@ -42,16 +50,16 @@ func (s *Store) submitDurably(ctx context.Context, cost int64, r *request) error
 	eval := r.eval
 	r.eval = func(ev *evaluation) error {
 		first := len(ev.records)
-		ev.lastTxn = nil
+		ev.origin = origin{}
 		verdict = eval(ev)
-		switch records := ev.records[first:]; {
-		case !lazy.All(records):
+		records := ev.records[first:]
+		ordinary := !lazy.All(records)
+		if ordinary {
 			s.unsynced.ordinary = ev.base + 1
-		case isHeartbeat(ev.lastTxn, records):
-			needs = 0
-			return verdict
 		}
-		needs = s.unsynced.ordinary
+		if needs = s.unsynced.ordinary; ev.origin.expiry || !ordinary && isHeartbeat(ev.origin.txn, records) {
+			needs = 0
+		}
 		return verdict
 	}
 	err := s.submitOnce(ctx, cost, r)

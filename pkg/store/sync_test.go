@@ -36,6 +36,7 @@ func TestWhoWaitsForSync(t *testing.T) {
 		{"delete the pod", errOf(f.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(pod)})), ErrUnknownOutcome},
 		{"delete it again", errOf(f.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(pod)})), ErrUnknownOutcome},
 		{"renew if the pod is gone", create(pod, lease), ErrUnknownOutcome},
+		{"expire", errors.Join(errOf(f.LeaseGrant(ctx, 2, 60)), f.LeaseExpire(ctx, 2)), nil},
 		{"revoke", errOf(f.LeaseRevoke(ctx, 1)), ErrUnknownOutcome},
 		{"revoke again", errOf(f.LeaseRevoke(ctx, 1)), ErrUnknownOutcome},
 	} {

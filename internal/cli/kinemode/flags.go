@@ -145,6 +145,9 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 			return nil, nil, config.Usagef("%s%s cannot be used in kine mode, where --endpoint selects the data: unset it", config.EnvPrefix, suffix)
 		}
 	}
+	if environ, err = s.takeLazySync(environ); err != nil {
+		return nil, nil, err
+	}
 	s.inheritTLS(environ)
 	args, err := s.serverArgs()
 	if err != nil {
@@ -168,13 +171,21 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	if len(forNodes) > 0 {
 		err = config.Usagef("%s is for the nodes of a Raft cluster, and cannot be used in kine mode: unset it", variableOf(forNodes[0]))
 	}
-	if c.Server.LazySync > 0 {
-		s.lazySync, c.Server.LazySync = c.Server.LazySync, 0
-	}
-	if s.lazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://") { // the server would refuse it only after the takeover
-		err = config.Usagef("%s is only for a single server on SQLite: unset it", variableOf("--lazy-sync"))
-	}
 	return e, c, err
+}
+
+// takeLazySync moves its variable from environ to s. The server can check it only after the
+// takeover, which is too late to refuse it.
+func (s *settings) takeLazySync(environ []string) (_ []string, err error) {
+	name := variableOf("--lazy-sync")
+	value := cmp.Or(cli.LookupEnviron(environ, name), "0")
+	switch s.lazySync, err = time.ParseDuration(value); {
+	case err != nil || s.lazySync < 0:
+		return nil, config.Usagef("%s=%q: use a time such as 1m", name, value)
+	case s.lazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://"):
+		return nil, config.Usagef("%s is only for a single server on SQLite: unset it", name)
+	}
+	return slices.DeleteFunc(slices.Clone(environ), func(pair string) bool { return strings.HasPrefix(pair, name+"=") }), nil
 }
 
 // serverArgs returns keelson's flags for everything but the data.
