@@ -167,7 +167,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	}
 	var file map[string]fileValue
 	if c.ConfigFile != "" {
-		if file, err = readFile(c.ConfigFile, fs); err != nil {
+		if file, err = c.readFile(c.ConfigFile, fs); err != nil {
 			return err
 		}
 	}

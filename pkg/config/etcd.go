@@ -178,7 +178,7 @@ var etcdFlags = []etcdFlag{
 	{name: "proxy-write-timeout", removed: true, support: ignored, kind: "uint", defValue: "5000", reason: noProxy},
 	{name: "proxy-read-timeout", removed: true, support: ignored, kind: "uint", defValue: "0", reason: noProxy},
 	{name: "debug", removed: true, support: ignored, kind: "bool", defValue: "false", reason: "use --log-level=debug"},
-	{name: "log-output", removed: true, support: ignored, kind: "string", defValue: "default", reason: "use --log-outputs"},
+	{name: "log-output", removed: true, support: ignored, kind: listType, defValue: "default", reason: "use --log-outputs"},
 	{name: "log-package-levels", removed: true, support: ignored, kind: "string", reason: "use --log-level"},
 	{name: "wait-cluster-ready-timeout", removed: true, support: ignored, kind: "duration", defValue: "5s", reason: "a node starts serving without waiting for the cluster; only requests that need a leader depend on the other nodes"},
 }

@@ -27,7 +27,7 @@ type fileValue struct {
 
 // readFile reads a YAML or JSON mapping from flag names to values. A list may be a sequence
 // or comma-separated text. All errors are reported together.
-func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
+func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, Usagef("--config-file: %s", err)
@@ -51,6 +51,7 @@ func readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	}
 	f := &fileParser{path: path, fs: fs, values: make(map[string]fileValue)}
 	f.read(root)
+	c.Warnings = append(c.Warnings, f.warnings...)
 	if len(f.errs) > 0 {
 		return nil, usageLines(f.errs)
 	}
@@ -63,6 +64,8 @@ type fileParser struct {
 	fs     *pflag.FlagSet
 	values map[string]fileValue
 	errs   []string
+
+	warnings []string
 }
 
 // sections maps the nested keys of etcd's file to flags.
@@ -100,15 +103,25 @@ func (f *fileParser) read(mapping *yaml.Node) {
 }
 
 func (f *fileParser) readSection(section string, keys map[string]string, mapping *yaml.Node) {
+	var formerCA fileValue
+	caFlag := keys["trusted-ca-file"]
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], resolved(mapping.Content[i+1])
+		current := strings.TrimPrefix(key.Value, "peer-")
 		switch flag, known := keys[key.Value]; {
 		case isNull(value):
+		case key.Value == "ca-file" && caFlag != "" && value.Kind == yaml.ScalarNode:
+			formerCA = fileValue{value.Value, key.Line}
+		case !known && keys[current] == key.Value: // a mistake in etcd's former sample file, which guides still copy
+			f.warnings = append(f.warnings, fmt.Sprintf("%s, line %d: %s is ignored in %s, as it is by etcd: to use it, rename it to %s", f.path, key.Line, key.Value, section, current))
 		case !known:
 			f.addError(key, fmt.Errorf("unknown key %q in %s: it has %s", key.Value, section, strings.Join(slices.Sorted(maps.Keys(keys)), ", ")))
 		default:
 			f.set(key, flag, value)
 		}
+	}
+	if formerCA.text != "" && f.values[caFlag].text == "" { // etcd 3.3's name; ignoring it would admit everybody
+		f.values[caFlag] = formerCA
 	}
 }
 
