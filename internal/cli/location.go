@@ -195,15 +195,15 @@ func (p Location) Directory() string {
 // anyway.
 func (p Location) TempDir() snapshot.Aside { return snapshot.Aside{Beside: p.Directory()} }
 
-// rowBytes is roughly what a record needs in addition to its key and value.
-const rowBytes = 64
+// RowBytes is roughly what a record needs in addition to its key and value.
+const RowBytes = 64
 
 // CheckSpace returns an error if there is not enough space at p.
 func (p Location) CheckSpace(s snapshot.State) error {
 	if p.Directory() == "" {
 		return nil
 	}
-	needed := s.Bytes + rowBytes*s.Records
+	needed := s.Bytes + RowBytes*s.Records
 	if left, err := os.Lstat(filepath.Join(p.Directory(), sqlitefile.DatabaseName+".new")); err == nil && p.Kind == KindData {
 		needed -= left.Size() // of a killed import, which the next one removes first
 	}

@@ -87,3 +87,18 @@ func TestUserQuota(t *testing.T) {
 		})
 	}
 }
+
+func TestStartAboveQuota(t *testing.T) {
+	t.Parallel()
+	cfg := Config{DataDir: shortDir(t), QuotaBackendBytes: 1}
+	s, hook := start(t, cfg)
+	if _, err := clientOf(t, s).Put(timeout(t), "a", ""); err == nil || !hasLine(hook, "exceeds the quota") {
+		t.Errorf("want a warning and a refused write: %v", err)
+	}
+	noError(t, s.Close())
+	cfg.QuotaBackendBytes = 1 << 30 // as advised
+	s, _ = start(t, cfg)
+	c := clientOf(t, s)
+	noError(t, errorOf(c.AlarmDisarm(timeout(t), &clientv3.AlarmMember{})))
+	putSome(t, c, "a")
+}

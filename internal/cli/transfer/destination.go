@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ import (
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/nodefile"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -49,6 +52,17 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old,
 		if segments, err := history.List(ctx); err == nil && len(segments) > 0 {
 			cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
 		}
+	}
+}
+
+// warnOfQuota warns if a server with this --quota-backend-bytes may refuse to add to the data.
+// Half-empty pages can double the size of the records in a database.
+func warnOfQuota(cmd *cobra.Command, count *tally, quota int64) {
+	size := count.bytes + cli.RowBytes*count.versions
+	if quota = cmp.Or(quota, embed.DefaultQuotaBytes); quota > 0 && 2*size >= quota {
+		cli.Warnf(cmd, "with its old versions, the data needs between %s and %s, and a server refuses all writes above its quota of %s. "+
+			"Before the first start, set --quota-backend-bytes=%dGiB. You can lower it once a compaction has removed the old versions",
+			printable.Bytes(size), printable.Bytes(2*size), printable.Bytes(quota), 3*size>>30+1)
 	}
 }
 

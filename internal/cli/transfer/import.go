@@ -103,6 +103,7 @@ func newImport(environ []string) *cobra.Command {
 			return to.Explain(err)
 		}
 		printCopied(cmd, from, count)
+		warnOfQuota(cmd, count, 0)
 		warnIfAuthOff(cmd, flags.force, src)
 		for _, a := range sink.Dropped() {
 			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)

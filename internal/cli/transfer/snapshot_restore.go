@@ -192,6 +192,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 		return to.Explain(err)
 	}
 	warnIfAuthOff(cmd, r.force || slices.ContainsFunc([]string{"at", "revision", "timeline"}, cmd.Flags().Changed), kept)
+	warnOfQuota(cmd, count, r.data.Config.Server.QuotaBackendBytes)
 	current, compacted := sink.Revision()
 	if r.dryRun {
 		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -15,6 +16,8 @@ type tally struct {
 	to    snapshot.Sink // nil in a dry run
 	state snapshot.State
 	began time.Time
+	seed  maphash.Seed
+	live  map[uint64]struct{} // hashes of keys
 
 	keys      int64 // live keys at the newest revision
 	versions  int64 // versions of keys, including tombstones
@@ -25,7 +28,9 @@ type tally struct {
 
 var _ snapshot.Sink = (*tally)(nil)
 
-func newTally(to snapshot.Sink) *tally { return &tally{to: to, began: time.Now()} }
+func newTally(to snapshot.Sink) *tally {
+	return &tally{to: to, began: time.Now(), seed: maphash.MakeSeed(), live: make(map[uint64]struct{})}
+}
 
 // Begin implements snapshot.Sink.
 func (t *tally) Begin(ctx context.Context, state snapshot.State) error {
@@ -36,16 +41,15 @@ func (t *tally) Begin(ctx context.Context, state snapshot.State) error {
 	return t.to.Begin(ctx, state)
 }
 
-// Add implements snapshot.Sink. It counts live keys without an index: a version is the
-// first one of its key if it has just created the key, or if a compaction has kept it.
+// Add implements snapshot.Sink. Versions do not show which keys are new: rows of kine's table may
+// have been deleted by hand.
 func (t *tally) Add(ctx context.Context, r *eventlog.Record) error {
-	compacted := r.Revision.Main <= t.state.Compacted
-	switch {
-	case r.Kind == eventlog.KindPut && (compacted || r.Version == 1):
-		t.keys++
-	case r.Kind == eventlog.KindDelete && !compacted:
-		t.keys--
+	if hash := maphash.Bytes(t.seed, r.Key); r.Kind == eventlog.KindPut {
+		t.live[hash] = struct{}{}
+	} else {
+		delete(t.live, hash)
 	}
+	t.keys = int64(len(t.live))
 	if r.Revision.Main != t.last {
 		t.last = r.Revision.Main
 		t.revisions++

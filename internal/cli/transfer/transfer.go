@@ -40,11 +40,14 @@ func copyAll(ctx context.Context, cmd *cobra.Command, src snapshot.Source, sink 
 	return count, err
 }
 
-// dryRun reads everything and prints how much it is. sink is nil or writes nothing.
+// dryRun reads everything and prints how much it is. sink writes nothing, and is nil for an export.
 func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, sink snapshot.Sink) error {
 	count, err := copyAll(ctx, cmd, src, sink, "reading")
 	if err == nil {
 		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+		if sink != nil {
+			warnOfQuota(cmd, count, 0)
+		}
 	}
 	return err
 }
