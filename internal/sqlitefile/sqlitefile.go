@@ -63,6 +63,12 @@ func RepairCommand(path string) string {
 	return "keelson repair --data-dir=" + shellquote.Word(filepath.Dir(path))
 }
 
+// RepairAdvice is for files that do not fit together. A copy whose files were read at different
+// moments looks exactly like a disk that has lost acknowledged writes, so neither may just start.
+func RepairAdvice(path string) string {
+	return "either the directory was copied while keelson was running, as by tar or rsync, or its files are damaged; to recover what is intact, run: " + RepairCommand(path)
+}
+
 // BumpCommand is RepairCommand for a loss that has left no trace in the files.
 func BumpCommand(path string) string {
 	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), DefaultBump)

@@ -73,7 +73,7 @@ func (a *alone) adviseRepair(err error) error {
 	if emptied(path) {
 		return fmt.Errorf("%w; %s", err, restoreAdvice)
 	}
-	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(path))
+	return fmt.Errorf("%w; %s", err, sqlitefile.RepairAdvice(path))
 }
 
 // Run implements driver.Backend.

@@ -129,7 +129,9 @@ func (c *checker) advice(kind check.Kind) string {
 			"; if it cannot restore the value, you can instead write or delete the key if it is the newest one, and then compact the current revision"
 	case kind == check.KindHeader:
 		return "if only one bit or a login is damaged, this recovers the data: " + repair + "; if it fails, restore a backup"
-	case kind == KindFile, kind == KindWAL, kind == KindJournal, kind == check.KindColumn, kind == check.KindBatch:
+	case kind == KindWAL, kind == KindJournal:
+		return sqlitefile.RepairAdvice(c.path)
+	case kind == KindFile, kind == check.KindColumn, kind == check.KindBatch:
 		return "to recover what is intact, run: " + repair
 	}
 	return ""

@@ -43,7 +43,7 @@ func (l *Log) advise(err error, copied bool) error {
 	case copied: // l.path is temporary
 		return fmt.Errorf("%w; to recover this copy, put its files into a directory under their original names, and run keelson repair on that directory", err)
 	}
-	return fmt.Errorf("%w; to recover what is intact, run: %s", err, sqlitefile.RepairCommand(l.path))
+	return fmt.Errorf("%w; %s", err, sqlitefile.RepairAdvice(l.path))
 }
 
 // full returns the error of a write that has found no space.

@@ -23,8 +23,9 @@ func checkStaleWAL(path string) error {
 }
 
 // checkStale returns an ErrCorrupt if the database file alone has a newer record than it has
-// with its WAL. SQLite does not know which database a WAL belongs to, and would write the WAL's
-// pages over newer ones. No crash can cause this: a checkpoint copies only what the WAL has.
+// with its WAL, or if records are missing between the two. SQLite does not know which database a WAL
+// belongs to, and would write its pages into the wrong one. No crash can cause this: a checkpoint
+// copies only what the WAL has, and is durable before the WAL is reused.
 func (in *Inspector) checkStale() error {
 	if !sqlitefile.MayHaveFrames(in.path + "-wal") {
 		return nil
@@ -43,7 +44,20 @@ func (in *Inspector) checkStale() error {
 		return fmt.Errorf("%w: %s-wal hides the newest records of the database: it is left from an older state, as after copying a data directory over another",
 			eventlog.ErrCorrupt, in.path)
 	}
+	if err == nil && in.lacksRows(alone, with) {
+		return fmt.Errorf("%w: %s-wal does not continue the database, which is from before a checkpoint", eventlog.ErrCorrupt, in.path)
+	}
 	return nil
+}
+
+// lacksRows reports whether rows between two seqs are missing although no compaction has deleted them.
+func (in *Inspector) lacksRows(after, last int64) bool {
+	floor, _, _, err := in.Kept()
+	if after = max(after, floor); err != nil || after >= last { // loading reports the error
+		return false
+	}
+	n, err := in.conn.int(fmt.Sprintf("SELECT count(*) FROM log WHERE seq > %d", after))
+	return err == nil && n != last-after || errors.Is(classify(err), eventlog.ErrCorrupt)
 }
 
 // newestVerified returns the seq of the last row, whose checksum covers it; 0 if there is none.
