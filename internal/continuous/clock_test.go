@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	dto "github.com/prometheus/client_model/go"
 )
 
 func TestClockFarAheadExpiresNothing(t *testing.T) {
@@ -67,5 +69,22 @@ func TestClockThatWasAhead(t *testing.T) {
 	must(t, err)
 	if dump(t, src) != s.states[last] || len(src.Warnings) > 0 {
 		t.Errorf("after the clock has caught up: %q", src.Warnings)
+	}
+}
+
+func TestClockStepDoesNotAgeTestRestore(t *testing.T) {
+	s := newServer(t, newMemBucket(), "a")
+	today := s.clock.Load()
+	for _, boot := range []int64{today - 30*day, 20} {
+		s.clock.Store(boot)
+		s.restart(s.Options)
+		s.put("a", "v")
+		s.sync()
+		s.clock.Store(today)
+		var checked dto.Metric
+		must(t, s.Metrics.checked.Write(&checked))
+		if age := today - int64(checked.GetGauge().GetValue()); age < 0 || age > day {
+			t.Errorf("after a boot at %d, the test restore is %d s old", boot, age)
+		}
 	}
 }

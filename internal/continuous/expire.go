@@ -25,7 +25,7 @@ func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) er
 	}
 	for name := range b.sizes {
 		var began int64
-		if _, err := fmt.Sscanf(name, tempName, &began); err == nil && time.Since(time.Unix(began, 0)) > time.Hour {
+		if _, err := fmt.Sscanf(name, tempName, &began); err == nil && time.Since(time.Unix(began, 0)).Abs() > time.Hour {
 			names = append(names, name)
 		}
 	}
@@ -141,9 +141,9 @@ func (k *keeper) expireAndProve(ctx context.Context, b *Backup, p *progress) err
 	}
 	for _, c := range t.fulls {
 		if _, ok := b.sizes[c.name()+provenSuffix]; ok {
-			k.Metrics.verified(c.time, provenSuffix)
+			k.Metrics.verified(k.stamps[c], k.Now, provenSuffix)
 		} else if _, ok := b.sizes[c.name()+checkedSuffix]; ok {
-			k.Metrics.verified(c.time, checkedSuffix)
+			k.Metrics.verified(k.stamps[c], k.Now, checkedSuffix)
 		} else if c == t.fulls[len(t.fulls)-1] && c != k.disproved {
 			removeErr := k.remove(ctx, b.expired(k.Now(), k.Retention))
 			if t, err = k.look(ctx, b, p); err == nil {
@@ -176,7 +176,7 @@ func (k *keeper) prove(ctx context.Context, b *Backup, t *objects, c fullCopy) e
 	if err != nil {
 		return fmt.Errorf("test restore: %w", err)
 	}
-	k.Metrics.verified(c.time, suffix)
+	k.Metrics.verified(k.stamps[c], k.Now, suffix)
 	return nil
 }
 

@@ -3,10 +3,12 @@ package continuous
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/segment"
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -22,7 +24,7 @@ func (k *keeper) copyAll(ctx context.Context, p *progress) error {
 	if err != nil {
 		return err
 	}
-	k.unfinished = c
+	k.unfinished, k.stamps[c] = c, wallclock.Mark(time.Unix(c.time, 0))
 	var stored int64
 	put := func(h header, data []byte) error {
 		h.ID, h.Time = p.id, c.time

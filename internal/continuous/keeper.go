@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -31,7 +32,8 @@ type keeper struct {
 	reported   []fullCopy // their absent manifests are logged
 	searched   string     // the claim and timeline for which findCopy has run
 
-	intact map[string]int64 // the sizes that merged objects had when they were last read
+	stamps wallclock.Stamps[fullCopy] // of the last listing
+	intact map[string]int64           // the sizes that merged objects had when they were last read
 }
 
 func (k *keeper) run(ctx context.Context) {
@@ -121,6 +123,7 @@ func (k *keeper) look(ctx context.Context, b *Backup, p *progress) (*objects, er
 		k.reattach.Store(true)
 		return nil, err
 	}
+	k.stamps = k.stamps.Update(t.fulls, func(c fullCopy) time.Time { return time.Unix(c.time, 0) }, k.Now())
 	if t.number != p.timeline {
 		err = errSuperseded
 	} else {

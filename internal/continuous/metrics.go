@@ -6,14 +6,18 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-io/keelson/internal/wallclock"
 )
 
 // Metrics are the metrics of a server's continuous backup. They outlive a Shipper.
 type Metrics struct {
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
-	active, conflict, vanished, restorable, timeline, revision, proven, checked prometheus.Gauge
-	failures, requests, bytes                                                   prometheus.Counter
+	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
+	failures, requests, bytes                                  prometheus.Counter
+
+	proven, checked timeGauge
 
 	collectors []prometheus.Collector
 }
@@ -32,14 +36,18 @@ func NewMetrics() *Metrics {
 		m.collectors = append(m.collectors, c)
 		return c
 	}
+	timestamp := func(g *timeGauge, name, help string) {
+		g.GaugeFunc = prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, g.value)
+		m.collectors = append(m.collectors, g.GaugeFunc)
+	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
 	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
 	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
 	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
-	m.proven = gauge("last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
-	m.checked = gauge("last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, the test covers only the checksums and order of the backup's files.")
+	timestamp(&m.proven, "last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
+	timestamp(&m.checked, "last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, the test covers only the checksums and order of the backup's files.")
 	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
 	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
@@ -67,9 +75,23 @@ func (m *Metrics) setActive(active bool) {
 	}
 }
 
-func (m *Metrics) verified(at int64, suffix string) {
-	if m.checked.Set(float64(at)); suffix == provenSuffix {
-		m.proven.Set(float64(at))
+// timeGauge computes its time when it is read, so that it follows a step of the clock.
+type timeGauge struct {
+	prometheus.GaugeFunc
+	at atomic.Pointer[func() time.Time]
+}
+
+func (g *timeGauge) value() float64 {
+	if at := g.at.Load(); at != nil {
+		return float64((*at)().Unix())
+	}
+	return 0
+}
+
+func (m *Metrics) verified(stamp wallclock.Stamp, now func() time.Time, suffix string) {
+	at := func() time.Time { return stamp.Time(now()) }
+	if m.checked.at.Store(&at); suffix == provenSuffix {
+		m.proven.at.Store(&at)
 	}
 }
 
@@ -84,31 +106,31 @@ func truth(v bool) float64 {
 type counted struct {
 	Bucket
 	m       *Metrics
-	stalled func() // runs if a call takes a minute
+	stalled func() // runs if a call is overdue
 }
 
-func (c counted) begin() *time.Timer {
+func (c counted) begin(limit time.Duration) *time.Timer {
 	c.m.requests.Inc()
-	return time.AfterFunc(time.Minute, c.stalled)
+	return time.AfterFunc(limit, c.stalled)
 }
 
 func (c counted) Create(ctx context.Context, name string, data []byte) error {
-	defer c.begin().Stop()
+	defer c.begin(15*time.Second + time.Duration(len(data)>>16)*time.Second).Stop()
 	c.m.bytes.Add(float64(len(data)))
 	return c.Bucket.Create(ctx, name, data)
 }
 
 func (c counted) Get(ctx context.Context, name string) ([]byte, error) {
-	defer c.begin().Stop()
+	defer c.begin(time.Minute).Stop()
 	return c.Bucket.Get(ctx, name)
 }
 
 func (c counted) Sizes(ctx context.Context) (map[string]int64, error) {
-	defer c.begin().Stop()
+	defer c.begin(time.Minute).Stop()
 	return c.Bucket.Sizes(ctx)
 }
 
 func (c counted) Delete(ctx context.Context, name string) error {
-	defer c.begin().Stop()
+	defer c.begin(time.Minute).Stop()
 	return c.Bucket.Delete(ctx, name)
 }

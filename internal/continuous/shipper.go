@@ -111,7 +111,7 @@ func NewShipper(opt Options) *Shipper {
 	_, local := opt.Bucket.(Directory)
 	opt.Bucket = counted{opt.Bucket, opt.Metrics, func() {
 		if local { // S3 has timeouts
-			opt.Log.Error("the continuous backup fails: its file system has not answered for a minute; check the mount")
+			opt.Log.Error("the continuous backup fails: its file system does not answer; check the mount")
 		}
 	}}
 	s := &Shipper{Options: opt, local: local, audited: time.Now(), unfenced: time.Now(), keep: make(chan struct{}, 1)}

@@ -104,6 +104,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 	})
 	m.Each("keelson_backup_last_success_timestamp_seconds", func(_ map[string]string, at float64) {
 		n.Backup = &Backup{Last: unixTime(at), Unconfirmed: m.value("keelson_backup_unconfirmed") > 0}
+		n.Backup.Unusable, n.Backup.Future = m.value("keelson_backup_unusable") > 0, m.value("keelson_backup_future") > 0
 	})
 	const continuous = "keelson_continuous_backup_"
 	m.Each(continuous+"active", func(_ map[string]string, active float64) {

@@ -414,12 +414,18 @@ func (r *Report) judgeBackups() {
 	lacks := slices.IndexFunc(r.Nodes, func(n Node) bool {
 		return (n.Role == Lessor || n.Role == Leader) && n.State == Up && n.Complete && n.Backup == nil
 	})
+	unusable := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Backup != nil && n.Backup.Unusable })
 	switch b := r.lastBackup(); {
 	case b == nil:
+	case unusable >= 0:
+		n := &r.Nodes[unusable]
+		r.add("backup", n, n.Label()+" cannot make backups: its --snapshot-dir does not answer, or refuses writes.",
+			`Fix the cause that "backups will fail" names in its log. Backups resume without a restart.`)
 	case lacks >= 0:
 		n := &r.Nodes[lacks]
 		r.add("backup", n, n.Label()+" has no --snapshot-schedule, so no scheduled backup is made while it is the "+n.Role+".",
 			"Restart it with the same --snapshot-* flags as the other servers.")
+	case b.Last.IsZero() && b.Future: // the clock is not set yet, and a backup follows within a minute
 	case b.Last.IsZero():
 		r.add("backup", nil, "Backups are scheduled, but the current data has none yet.", next)
 	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:

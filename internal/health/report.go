@@ -143,6 +143,8 @@ type Backup struct {
 	Last        time.Time `json:"last,omitzero"`
 	Due         time.Time `json:"due,omitzero"` // of the one after Last
 	Unconfirmed bool      `json:"unconfirmed,omitempty"`
+	Unusable    bool      `json:"unusable,omitempty"` // the location hangs or refuses writes
+	Future      bool      `json:"future,omitempty"`   // some are dated after the server's clock, and do not count for Last
 }
 
 // Continuous is one server's part in the continuous backup.

@@ -95,6 +95,8 @@ func (r *Report) backupAge() string {
 	switch b := r.lastBackup(); {
 	case b == nil:
 		return r.orUnknown("none is scheduled")
+	case b.Last.IsZero() && b.Future:
+		return "dated after the server's clock"
 	case b.Last.IsZero():
 		return "none yet"
 	default:

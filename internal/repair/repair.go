@@ -15,10 +15,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -94,7 +94,7 @@ func (r *repair) command() string {
 func (r *repair) restoreAdvice() string {
 	bump := r.report.Kept + sqlitefile.DefaultBump
 	if r.report.Kept <= 1 {
-		bump = time.Now().UnixMilli()
+		bump = wallclock.Bump()
 	}
 	return fmt.Sprintf("Restore a backup (docs/restore.md). This replaces the damaged data and its history, so copy the directory first if you want to keep them:\n"+
 		"    keelson snapshot restore BACKUP --data-dir=%s --force --bump-revision=%d --mark-compacted",

@@ -27,6 +27,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/jobs"
+	"github.com/keelson-io/keelson/internal/wallclock"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -53,6 +54,9 @@ type Blobs interface {
 
 // ErrDropped: a segment is not there any more.
 var ErrDropped = errors.New("the oldest history was dropped while it was read: try again")
+
+// wallClock dates segments and notes. Tests replace it.
+var wallClock = time.Now
 
 // Options of an Archive.
 type Options struct {
@@ -94,7 +98,8 @@ type progress struct {
 	last    segment   // the newest one, even if it has disappeared
 	unsaved []unsaved // in order
 
-	said map[string]bool // the problems that were logged; not for readers of a copy
+	stamps wallclock.Stamps[segment] // not for readers of a copy
+	said   map[string]bool           // the problems that were logged; not for readers of a copy
 }
 
 // unsaved is a segment that waits in memory because it could not be written.
@@ -111,7 +116,7 @@ type Stats struct {
 
 // New returns the archive whose segments are in blobs.
 func New(blobs Blobs, opt Options) *Archive {
-	a := &Archive{blobs: blobs, opt: opt, progress: &progress{said: make(map[string]bool)}}
+	a := &Archive{blobs: blobs, opt: opt, progress: &progress{said: make(map[string]bool), stamps: make(wallclock.Stamps[segment])}}
 	a.active = opt.Retention > 0
 	a.stats.Store(&Stats{})
 	a.publish()
@@ -181,6 +186,7 @@ func (a *Archive) look(ctx context.Context) (contents, error) {
 		return c, err
 	}
 	c = c.with(a.unsaved)
+	a.stamps = a.stamps.Update(c.segments, func(s segment) time.Time { return time.Unix(s.written, 0) }, wallClock())
 	a.adopt(&c)
 	if a.opened != nil && a.opt.Shared {
 		a.last, a.finished = segment{}, 0 // the database may have been restored, with its history
@@ -320,7 +326,7 @@ func (a *Archive) expire(ctx context.Context, c contents) {
 	notes := a.inForce(c)
 	var bytes int64
 	for i := len(kept) - 1; i >= 0; i-- {
-		if !slices.ContainsFunc(notes, func(n note) bool { return n.keeps(kept[i], bytes+kept[i].bytes) }) {
+		if !slices.ContainsFunc(notes, func(n note) bool { return n.keeps(a.stamps[kept[i]].Age(), bytes+kept[i].bytes) }) {
 			kept = kept[i+1:]
 			break
 		}
@@ -329,7 +335,7 @@ func (a *Archive) expire(ctx context.Context, c contents) {
 	a.drop(ctx, c.segments[:len(c.segments)-len(kept)], a.renew(ctx, c))
 	stats := Stats{Bytes: bytes}
 	if kept = chain(kept); len(kept) > 0 {
-		stats.Oldest = time.Unix(kept[0].written, 0)
+		stats.Oldest = a.stamps[kept[0]].Time(wallClock())
 	}
 	a.stats.Store(&stats)
 }

@@ -37,9 +37,9 @@ func parseNote(name string) (n note, ok bool) {
 // expires is when the last segment expires that was written with these settings.
 func (n note) expires() time.Time { return time.Unix(n.renewed, 0).Add(n.retention) }
 
-// keeps reports whether s stays, if it takes bytes together with all later segments.
-func (n note) keeps(s segment, bytes int64) bool {
-	return bytes <= n.maxBytes && time.Since(time.Unix(s.written, 0)) <= n.retention
+// keeps reports whether a segment stays, if it takes bytes together with all later segments.
+func (n note) keeps(age time.Duration, bytes int64) bool {
+	return bytes <= n.maxBytes && age <= n.retention
 }
 
 func (c contents) finished() (number int64) {
@@ -50,7 +50,7 @@ func (c contents) finished() (number int64) {
 }
 
 func (a *Archive) own() note {
-	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, time.Now().Unix(), a.finished}
+	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, wallClock().Unix(), a.finished}
 }
 
 // inForce returns the settings that apply, this server's first. A segment stays while one of
@@ -62,7 +62,7 @@ func (a *Archive) inForce(c contents) (notes []note) {
 		}
 	}
 	for _, n := range c.notes {
-		if time.Now().Before(n.expires()) {
+		if wallClock().Before(n.expires()) {
 			notes = append(notes, n)
 		}
 	}
@@ -110,7 +110,7 @@ func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
 	}
 	next.finished = max(a.finished, c.finished())
 	current := slices.IndexFunc(c.notes, func(n note) bool {
-		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && time.Since(time.Unix(n.renewed, 0)) < n.retention/4
+		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && wallClock().Sub(time.Unix(n.renewed, 0)) < n.retention/4
 		return n.settings == next.settings && n.finished == next.finished && fresh
 	})
 	if current >= 0 && !c.assumed {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/jobs"
 	codec "github.com/keelson-io/keelson/internal/segment"
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -237,7 +238,7 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 			return err
 		}
 	}
-	s := segment{number: a.last.number + 1, after: a.last.through, written: time.Now().Unix(), bytes: int64(len(data))}
+	s := segment{number: a.last.number + 1, after: a.last.through, written: wallClock().Unix(), bytes: int64(len(data))}
 	if a.gap || a.last.through < a.base {
 		s.number, s.after = s.number+1, max(s.after, a.base)
 	}
@@ -258,7 +259,7 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 			return err
 		}
 	}
-	a.gap, a.last = false, s
+	a.gap, a.last, a.stamps[s] = false, s, wallclock.Mark(time.Unix(s.written, 0))
 	return nil
 }
 

@@ -16,11 +16,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/jobs"
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -114,17 +117,15 @@ type Options struct {
 	Log     *logrus.Entry
 
 	FirstPause time.Duration // before the second try: 10 s
-	Reserve    int64         // bytes that must stay free beside the snapshot: 64 MiB
+	Reserve    int64         // bytes that must stay free beside the snapshot: space.Spare
 }
 
 const (
 	defaultFirstPause = 10 * time.Second
 	maxPause          = 10 * time.Minute
-	defaultReserve    = 64 << 20
 
-	// lookAgain is how often a waiting process looks at the clock, since that may be
-	// changed and the machine may sleep. It also looks whether the process that makes
-	// the backups has stopped.
+	// lookAgain is how often a waiting process repeats a failed check, and looks whether the
+	// process that makes the backups has stopped.
 	lookAgain = time.Minute
 	// lateAfter is the delay from which on a backup counts as late.
 	lateAfter = 2 * lookAgain
@@ -153,6 +154,10 @@ type Backups struct {
 
 	origin origin
 
+	planned wallclock.Stamp // when the schedule was last fitted to the clock
+	stamps  wallclock.Stamps[backupName]
+	idle    atomic.Bool // Run is not using the place
+
 	// failed has the names for which Keep has failed. Files or objects with these names
 	// are removed, and until then do not count as backups.
 	failed map[string]bool
@@ -166,17 +171,21 @@ func New(opt Options) *Backups {
 	if opt.FileName == nil {
 		opt.FileName = func(name string) string { return name }
 	}
-	if opt.Reserve == 0 {
-		opt.Reserve = defaultReserve
-	}
-	return &Backups{opt: opt, log: opt.Log.WithField("place", opt.Place.String()), failed: make(map[string]bool)}
+	return &Backups{opt: opt, log: opt.Log.WithField("place", opt.Place.String()), failed: make(map[string]bool), stamps: make(wallclock.Stamps[backupName])}
 }
 
 // Run makes backups until ctx ends; the result is nil. If a backup was due while the
 // process did not run, while the machine slept, or while another process should have
 // made it, Run makes it later. It skips a backup that was due while it made another.
 func (b *Backups) Run(ctx context.Context) error {
-	b.prepare(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { b.watchMount(ctx) })
+	b.planned = wallclock.Mark(wallClock())
+	b.try(ctx)
+	if err := durable.ClearWork(b.opt.Dir); err != nil {
+		b.log.WithError(err).Warn(notCleared)
+	}
 	_ = b.checkOrigin(ctx) // wait tries again
 	b.recall(ctx)
 	next := b.first()
@@ -205,25 +214,9 @@ func (b *Backups) Run(ctx context.Context) error {
 	}
 }
 
-// prepare reports at the start what would make the first backup fail.
-func (b *Backups) prepare(ctx context.Context) {
-	if err := durable.ClearWork(b.opt.Dir); err != nil {
-		b.log.WithError(err).Warn(notCleared)
-	}
-	err := b.opt.Place.Try(ctx)
-	switch {
-	case err == nil || ctx.Err() != nil:
-	case errors.Is(err, ErrNotRemoved):
-		b.log.WithError(err).Warn("old backups cannot be removed from --snapshot-dir")
-	default:
-		b.opt.Metrics.failures.Inc()
-		b.log.WithError(err).Error("backups will fail: --snapshot-dir cannot be used")
-	}
-}
-
 // wallClock returns the time of day, not the monotonic time: it follows the machine's
-// clock when that is set.
-func wallClock() time.Time { return time.Now().Round(0) }
+// clock when that is set. Tests replace it.
+var wallClock = func() time.Time { return time.Now().Round(0) }
 
 // first returns when the first backup is due. A backup is overdue if there is none, or if
 // one was due since the newest.
@@ -264,7 +257,9 @@ func (b *Backups) recall(ctx context.Context) {
 			future++
 		case n.at.After(b.last) || b.last.After(limit):
 			b.last = n.at
-			b.reportLast()
+			if !b.origin.unconfirmed() { // else it protects nothing
+				b.opt.Metrics.listed.Store(n.at.Unix())
+			}
 		}
 	}
 	b.opt.Metrics.future.Set(float64(future))
@@ -273,17 +268,17 @@ func (b *Backups) recall(ctx context.Context) {
 	}
 }
 
-// reportLast updates the age of the newest backup. An unconfirmed one protects nothing.
-func (b *Backups) reportLast() {
-	if !b.origin.unconfirmed() {
-		b.opt.Metrics.setLast(b.last)
-	}
-}
-
-// wait waits until next, which may become earlier if the clock is set back. It
+// wait waits until next, which changes if the clock is set. It
 // returns false when ctx has ended.
 func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 	for {
+		if b.stepped() {
+			now := wallClock()
+			b.log.Info("the clock was set or the machine slept; rescheduling backups")
+			if b.planned = wallclock.Mark(now); b.recalls { // otherwise the place may never be listable
+				b.last, b.recalls, next = time.Time{}, false, b.opt.Schedule.Next(now)
+			}
+		}
 		pause := lookAgain
 		if (!b.origin.checked || b.origin.unconfirmed()) && b.checkOrigin(ctx) != nil {
 			pause = originPause
@@ -307,24 +302,34 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if !b.sleep(ctx, min(left, pause)) {
 			return next, false
 		}
+		if b.opt.Metrics.refused.Load() {
+			b.try(ctx)
+		}
 	}
 }
 
+// sleep returns early after a step of the clock, and false when ctx has ended.
 func (b *Backups) sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
+	b.idle.Store(true)
+	defer b.idle.Store(false)
+	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped(); {
+		select {
+		case <-time.After(min(time.Until(end), time.Second)):
+		case <-ctx.Done():
+		}
 	}
+	return ctx.Err() == nil
 }
+
+// stepped reports whether the next backup was planned by another setting of the clock.
+func (b *Backups) stepped() bool { return b.planned.Stepped(wallClock()) }
 
 // after returns the next time after t. If that has passed long ago, it logs this and
 // returns the next one from now on.
 func (b *Backups) after(ctx context.Context, t time.Time) time.Time {
 	now := wallClock()
 	next := b.opt.Schedule.Next(t)
-	if now.Sub(next) <= lateAfter || ctx.Err() != nil {
+	if now.Sub(next) <= lateAfter || ctx.Err() != nil || b.stepped() {
 		return next
 	}
 	b.log.WithField("due", next.Format(time.RFC3339)).Warn("a backup was skipped: it was due while the previous one was still running")
@@ -335,7 +340,7 @@ func (b *Backups) after(ctx context.Context, t time.Time) time.Time {
 // it is another's turn, due waits. After a failure it tries again, until the next
 // backup is due.
 func (b *Backups) due(ctx context.Context, at, until time.Time) {
-	for pause, other := b.opt.FirstPause, false; ; {
+	for pause, other := b.opt.FirstPause, false; !b.stepped(); {
 		b.removeFailed(ctx)
 		mine, err := b.opt.Mine()
 		b.opt.Metrics.active.Set(truth(mine && err == nil))
@@ -393,7 +398,9 @@ func (b *Backups) list(ctx context.Context) ([]backupName, error) {
 			names[i] = strings.TrimSuffix(name[1:], unconfirmedSuffix)
 		}
 	}
-	return parseNames(names, b.id), nil
+	found := parseNames(names, b.id)
+	b.stamps = b.stamps.Update(found, backupName.date, wallClock())
+	return found, nil
 }
 
 // identify reads the present ID of the data.

@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -283,7 +284,8 @@ func TestClockAhead(t *testing.T) {
 		found = append(found, backupName{ourID, int64(i), now.Add(time.Duration(i-29) * day)})
 	}
 	newest := backupName{ourID, 30, now.Add(1000 * day)}
-	old, ahead := Retention{Age: 30 * day}.expired(append(found, newest), newest, newest.at)
+	found = append(found, newest)
+	old, ahead := Retention{Age: 30 * day}.expired(found, newest, wallclock.Stamps[backupName]{}.Update(found, backupName.date, newest.at))
 	if len(old) != 28 || len(ahead) != 0 {
 		t.Errorf("%d of 31 are removed, %d are ahead", len(old), len(ahead))
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,7 +10,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/space"
 )
 
 const notCleared = "temporary files of an interrupted backup could not be removed"
@@ -23,7 +26,9 @@ func (b *Backups) backup(ctx context.Context) error {
 	}
 	took := time.Since(start)
 	b.last = newest.at
-	b.reportLast()
+	if !b.origin.unconfirmed() {
+		b.opt.Metrics.made.Store(new(b.stamps[newest]))
+	}
 	b.opt.Metrics.succeeded(size, took)
 	removed := b.expire(ctx, newest)
 	b.log.WithFields(logrus.Fields{
@@ -54,7 +59,7 @@ func (b *Backups) make(ctx context.Context) (made backupName, c Contents, size i
 		}
 	}()
 	// The data may be on the same disk, and a full disk would stop writes.
-	if err := durable.CheckRoom(work.Dir, b.opt.Size(), b.opt.Reserve); err != nil {
+	if err := durable.CheckRoom(work.Dir, b.opt.Size(), cmp.Or(b.opt.Reserve, space.Spare(work.Dir))); err != nil {
 		return made, c, 0, err
 	}
 	path := filepath.Join(work.Dir, "snapshot.db")
@@ -73,12 +78,17 @@ func (b *Backups) make(ctx context.Context) (made backupName, c Contents, size i
 		return made, c, 0, err
 	}
 	made = backupName{id: b.id, revision: c.Revision, at: wallClock().UTC().Truncate(time.Second)}
+	stamp := wallclock.Mark(made.at)
+	if made.at.Before(b.origin.began) { // the clock is behind, and decide would take it for a backup of lost data
+		made.at = b.origin.began.UTC().Truncate(time.Second)
+	}
 	name := b.stored(made)
 	if err := b.opt.Place.Keep(ctx, path, name); err != nil {
 		b.failed[name] = true
 		return made, c, 0, fmt.Errorf("keep the backup: %w", err)
 	}
 	delete(b.failed, name)
+	b.stamps[made] = stamp
 	return made, c, info.Size(), nil
 }
 
@@ -106,7 +116,7 @@ func (b *Backups) expire(ctx context.Context, newest backupName) (removed int) {
 		b.removalFailed(ctx, "old backups are not removed: they could not be listed", err)
 		return 0
 	}
-	old, ahead := b.opt.Retention.expired(found, newest, wallClock())
+	old, ahead := b.opt.Retention.expired(found, newest, b.stamps)
 	b.opt.Metrics.ahead.Set(float64(len(ahead)))
 	if len(ahead) > 0 {
 		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.revision}).

@@ -6,15 +6,20 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-io/keelson/internal/wallclock"
 )
 
 // Metrics has the metrics of the backups that this process makes.
 type Metrics struct {
-	last atomic.Int64 // Unix seconds; 0: none
+	listed  atomic.Int64                    // the newest date among the names, in Unix seconds; 0: none
+	made    atomic.Pointer[wallclock.Stamp] // of the newest backup by this process
+	refused atomic.Bool                     // the last Try has failed
+	stalled atomic.Int32                    // overdue requests
 
-	lastSuccess, size, duration, next, active, ahead, future prometheus.Gauge
-	unconfirmed                                              prometheus.Gauge
-	successes, failures, removalFailures                     prometheus.Counter
+	size, duration, next, active, ahead, future prometheus.Gauge
+	unconfirmed                                 prometheus.Gauge
+	successes, failures, removalFailures        prometheus.Counter
 }
 
 // NewMetrics returns metrics and registers them.
@@ -30,7 +35,6 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		return c
 	}
 	m := &Metrics{
-		lastSuccess:     gauge("last_success_timestamp_seconds", "Time of the newest backup known to this server; 0 if there is none."),
 		size:            gauge("last_size_bytes", "Size of the newest backup that this server has made."),
 		duration:        gauge("last_duration_seconds", "Duration of the newest backup that this server has made."),
 		next:            gauge("next_timestamp_seconds", "When the next backup is due."),
@@ -42,30 +46,39 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		failures:        counter("failures_total", "Failed attempts to make a backup."),
 		removalFailures: counter("removal_failures_total", "Failed attempts to remove old or incomplete backups."),
 	}
-	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "keelson", Subsystem: "backup", Name: "age_seconds",
-		Help: "Time since the newest backup known to this server; infinite if there is none.",
-	}, m.age))
+	computed := func(name, help string, value func() float64) {
+		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "keelson", Subsystem: "backup", Name: name, Help: help}, value))
+	}
+	computed("last_success_timestamp_seconds", "Time of the newest backup known to this server; 0 if there is none.", m.last)
+	computed("age_seconds", "Time since the newest backup known to this server; infinite if there is none.", m.age)
+	computed("unusable", "1 if --snapshot-dir does not answer, or has refused writes since the server started.", func() float64 {
+		return truth(m.refused.Load() || m.stalled.Load() > 0)
+	})
 	return m
 }
 
-func (m *Metrics) age() float64 {
-	last := m.last.Load()
-	age := time.Since(time.Unix(last, 0))
-	if last == 0 || age < -skew { // a clock was wrong
-		return math.Inf(1)
+func (m *Metrics) last() float64 {
+	now, last := wallClock(), m.listed.Load()
+	if last > now.Add(skew).Unix() { // the clock was set back
+		last = 0
 	}
-	return max(age, 0).Seconds()
+	if made := m.made.Load(); made != nil {
+		last = max(last, made.Time(now).Unix())
+	}
+	return float64(last)
 }
 
-func (m *Metrics) setLast(at time.Time) {
-	m.last.Store(at.Unix())
-	m.lastSuccess.Set(seconds(at))
+func (m *Metrics) age() float64 {
+	if last := m.last(); last != 0 {
+		return max(seconds(wallClock())-last, 0)
+	}
+	return math.Inf(1)
 }
 
 // setUnconfirmed also forgets the newest backup, which no longer counts.
 func (m *Metrics) setUnconfirmed(is bool) {
-	m.setLast(time.Unix(0, 0))
+	m.listed.Store(0)
+	m.made.Store(nil)
 	m.unconfirmed.Set(truth(is))
 }
 
@@ -73,6 +86,7 @@ func (m *Metrics) succeeded(size int64, took time.Duration) {
 	m.size.Set(float64(size))
 	m.duration.Set(took.Seconds())
 	m.successes.Inc()
+	m.refused.Store(false)
 }
 
 func seconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }

@@ -123,7 +123,7 @@ func (b *Backups) readOrigin(ctx context.Context) (empty bool, err error) {
 	switch empty = b.opt.Origin.Revision() == emptyRevision; {
 	case empty:
 		b.origin.began = wallClock().Truncate(time.Second)
-	case revision == emptyRevision+1 && time.Since(at) < newFor:
+	case revision == emptyRevision+1 && wallClock().Sub(at) < newFor:
 		b.origin.began = at
 	}
 	return empty, nil

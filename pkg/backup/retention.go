@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/units"
+	"github.com/keelson-io/keelson/internal/wallclock"
 )
 
 // Retention says which backups are kept. The zero value keeps all of them.
@@ -42,7 +43,7 @@ const leastKept = 3
 // after newest was made. newest always stays. Backups with later revisions (ahead) belong
 // to other data, or show that data was lost. Nothing else may have their content, so they
 // stay while they are ahead, and do not count.
-func (r Retention) expired(found []backupName, newest backupName, now time.Time) (old, ahead []backupName) {
+func (r Retention) expired(found []backupName, newest backupName, stamps wallclock.Stamps[backupName]) (old, ahead []backupName) {
 	var others []backupName
 	for _, n := range found {
 		switch {
@@ -56,17 +57,9 @@ func (r Retention) expired(found []backupName, newest backupName, now time.Time)
 	case r.Count > 0:
 		old = others[:max(0, len(others)-(r.Count-1))]
 	case r.Age > 0:
-		// Each backup was made before the later ones, whatever the clock said.
-		made := newest.at
 		n := 0
-		for i := len(others) - 1; i >= 0; i-- {
-			if others[i].at.Before(made) {
-				made = others[i].at
-			}
-			if now.Sub(made) > r.Age {
-				n = i + 1
-				break
-			}
+		for n < len(others) && stamps[others[n]].Age() > r.Age {
+			n++
 		}
 		old = others[:min(n, max(0, len(others)-(leastKept-1)))]
 	}
@@ -90,6 +83,8 @@ var nameForm = regexp.MustCompile(`^keelson-([0-9a-f]{16})-([0-9]{1,19})-([0-9]{
 func (n backupName) String() string {
 	return fmt.Sprintf("%s%s-%d-%s.db", namePrefix, n.id, n.revision, n.at.Format(nameTime))
 }
+
+func (n backupName) date() time.Time { return n.at }
 
 func parseName(name string) (n backupName, ok bool) {
 	parts := nameForm.FindStringSubmatch(name)

@@ -335,7 +335,7 @@ func TestS3DeletesRefused(t *testing.T) {
 	f := newFixture(t, "@every 1h", "1")
 	f.opt.Place = s.place(t, S3Options{})
 	b := New(f.opt)
-	b.prepare(t.Context())
+	b.try(t.Context())
 	if f.metric(t, "failures_total") != 0 || f.logged("old backups cannot be removed from --snapshot-dir") != 1 {
 		t.Error("it is taken for more at the start")
 	}

@@ -152,7 +152,6 @@ func newBackups(b *backend, registry prometheus.Registerer) (*backups, error) {
 			Doubt:    b.retentionHold,
 			Origin:   origin,
 			FileName: set.destination.stored,
-			Reserve:  space.Spare(set.dir),
 			Metrics:  backup.NewMetrics(registry),
 			Log:      b.log,
 		}),
@@ -229,10 +228,11 @@ func (b *backend) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 	if err != nil {
 		return c, err
 	}
-	src, err := g.store.Export(ctx)
+	export, err := g.store.Export(ctx)
 	if err != nil {
 		return c, err
 	}
+	src := newRelay(ctx, export)
 	defer func() { err = errors.Join(err, src.Close()) }()
 	file, err := etcdfile.Create(path, etcdfile.Options{})
 	if err != nil {

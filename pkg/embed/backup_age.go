@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
@@ -50,6 +53,17 @@ type backupLocation struct {
 	bucket continuous.Bucket
 
 	plain, encrypted atomic.Bool // the result of the last complete check; neither before the first one
+	checking         singleflight.Group
+}
+
+// checkBriefly is check for an upload to the other location. A slow check continues in the background.
+func (l *backupLocation) checkBriefly(ctx context.Context) error {
+	select {
+	case result := <-l.checking.DoChan("", func() (any, error) { return nil, l.check(ctx) }):
+		return result.Err
+	case <-time.After(sideTimeout):
+		return errNoAnswer
+	}
 }
 
 // check looks for encrypted backups of either kind. Any ID counts, since a replacement machine has
@@ -108,7 +122,11 @@ const snapshotDirFlag, continuousFlag = "--snapshot-dir", "--continuous-backup"
 func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, failed error) {
 	sure = true
 	for flag, l := range g {
-		switch err := l.check(ctx); {
+		check := l.checkBriefly
+		if flag == target {
+			check = l.check
+		}
+		switch err := check(ctx); {
 		case l.encrypted.Load():
 			return false, fmt.Errorf("%w: set --backup-encrypt-to, or set %s to an empty location to back up unencrypted", continuous.ErrEncrypted, flag)
 		case err == nil, flag != target && l.plain.Load(): // an outage of one location must not stop the other

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -90,7 +91,7 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 		return nil // refuseEmpty looks again
 	}
 	if err == nil {
-		err = s.restore(ctx)
+		err = s.awaitRestore(ctx, s.restore)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // the error would blame the backup or its storage
 		return fmt.Errorf("--restore-if-empty was interrupted: %w", ctx.Err())
@@ -161,9 +162,7 @@ func (s *settings) warnOfSnapshotDir(ctx context.Context, src *continuous.Source
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	objects, err := bucket.Sizes(ctx)
+	objects, err := within(ctx, sideTimeout, bucket.Sizes)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -217,10 +216,13 @@ func (b *backend) refuseEmpty(ctx context.Context) error {
 	if !b.set.Backup.RestoreIfEmpty || b.node != nil || b.newest().store.Position() > 0 {
 		return nil
 	}
-	found, err := b.set.backupWithData(ctx)
-	if found != nil {
-		err = fmt.Errorf("%s has a database without data, and the backup has data: stop all its servers, and run keelson snapshot restore with --force", b.set.place)
-	}
+	err := b.set.awaitRestore(ctx, func(ctx context.Context) error {
+		found, err := b.set.backupWithData(ctx)
+		if found != nil {
+			err = fmt.Errorf("%s has a database without data, and the backup has data: stop all its servers, and run keelson snapshot restore with --force", b.set.place)
+		}
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("--restore-if-empty: %w", err)
 	}
@@ -278,20 +280,24 @@ func (s *shipping) start(g *generation) {
 	if set.Backup.IdentityFile != "" && set.backupKeys.Encrypts() && !set.backupKeys.CanDecrypt() {
 		b.log.Warn("--backup-identity-file has no private key for --backup-encrypt-to, so it cannot restore what is shipped now")
 	}
+	var checking sync.WaitGroup
 	switch bucket := opt.Bucket.(type) {
 	case *backup.S3:
 		if !bucket.Secure() && !set.backupKeys.Encrypts() {
 			b.log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 		}
 	case continuous.Directory:
-		if rel, err := filepath.Rel(realPath(set.DataDir), realPath(string(bucket))); err == nil && filepath.IsLocal(rel) {
-			b.log.Warn("the continuous backup is inside the data directory, and would be lost with it")
-		}
+		checking.Go(func() { // the share may hang
+			if rel, err := filepath.Rel(realPath(set.DataDir), realPath(string(bucket))); err == nil && filepath.IsLocal(rel) {
+				b.log.Warn("the continuous backup is inside the data directory, and would be lost with it")
+			}
+		})
 	}
 	var ctx context.Context
 	ctx, s.cancel = context.WithCancel(context.Background())
 	go func() {
 		defer close(s.done)
+		defer checking.Wait()
 		complete := continuous.NewShipper(opt).Run(ctx, s.finish)
 		select {
 		case <-s.finish:

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/agekey"
 	"github.com/keelson-io/keelson/internal/continuous"
 	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -56,13 +57,13 @@ func (b *backend) newerBackup(ctx context.Context, id string, revision int64) st
 	if bucket == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	found, err := continuous.Open(ctx, bucket, b.set.backupKeys)
-	reaches := false
-	if err == nil {
-		reaches, err = found.Reaches(ctx, id, revision)
-	}
+	reaches, err := within(ctx, time.Minute, func(ctx context.Context) (bool, error) {
+		found, err := continuous.Open(ctx, bucket, b.set.backupKeys)
+		if err != nil {
+			return false, err
+		}
+		return found.Reaches(ctx, id, revision)
+	})
 	switch {
 	case errors.Is(err, continuous.ErrNoBackup):
 	case err != nil:
@@ -120,7 +121,7 @@ func (s *settings) restoreCommand(file string) string {
 		add("--datastore", s.Datastore)
 	}
 	// The time exceeds the bump of an earlier restore of the same backup, and the writes since.
-	bump := strconv.FormatInt(time.Now().UnixMilli(), 10)
+	bump := strconv.FormatInt(wallclock.Bump(), 10)
 	if c := s.Cluster; c.InitialCluster != "" {
 		if members, _ := c.Members(); len(members) > 1 { // nodes with different revisions refuse each other
 			bump = `"${BUMP:?set it to the same number on every node, such as ` + bump + `}"`

@@ -168,11 +168,12 @@ func (s *Server) shutdown() error {
 	_ = s.mux.Close()
 	_ = s.metricsMux.Close()
 	s.serving.Wait()
-	s.backend.shipping.flush()
+	var flushing sync.WaitGroup
+	flushing.Go(s.backend.shipping.flush)
 	if !s.backups.wait() {
 		s.log.WithField("after", backupStopTimeout.String()).Warn("a backup does not finish; the server stops without it")
 	}
-	var flushing sync.WaitGroup
+	flushing.Wait()
 	flushing.Go(s.traces.stop)
 	err := s.backend.stop()
 	flushing.Wait()

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -35,9 +36,13 @@ func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error
 	if err != nil {
 		return "", "", err
 	}
+	expires := time.Now().AddDate(int(years), 0, 0)
+	if time.Now().Before(wallclock.Earliest) { // it would expire when the clock is set
+		expires = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+	}
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{Organization: []string{"keelson"}},
-		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().AddDate(int(years), 0, 0),
+		NotBefore: time.Unix(0, 0), NotAfter: expires, // the next boot may be in 1970
 		IsCA: true, BasicConstraintsValid: true, // clients can name the file as their CA
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

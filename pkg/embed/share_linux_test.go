@@ -1,0 +1,42 @@
+package embed
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestHungShare mounts a FUSE file system that nobody serves, which hangs like NFS without its server.
+func TestHungShare(t *testing.T) {
+	t.Parallel()
+	const inside = "TEST_OWN_MOUNTS"
+	if os.Getenv(inside) == "" {
+		if out, err := exec.Command("unshare", "--mount", "sh", "-c", ": </dev/fuse").CombinedOutput(); err != nil {
+			t.Skipf("needs a mount namespace and /dev/fuse: %v: %s", err, out)
+		}
+		child := exec.Command("unshare", "--mount", os.Args[0], "-test.run=^TestHungShare$", "-test.timeout=2m")
+		child.Env = append(os.Environ(), inside+"=1")
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	share := t.TempDir()
+	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	noError(t, err)
+	noError(t, unix.Mount("hung", share, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device)))
+	unmount := sync.OnceFunc(func() {
+		noError(t, unix.Close(device))
+		noError(t, unix.Unmount(share, unix.MNT_DETACH))
+	})
+	defer unmount()
+	s, _ := start(t, Config{Backup: BackupConfig{Schedule: "@daily", Dir: share + "/snapshots", Continuous: share + "/log"}})
+	revision := putSome(t, clientOf(t, s), "a")
+	noError(t, errorOf(s.reporter.Report(timeout(t), false, "")))
+	unmount()
+	awaitShipped(t, share+"/log", revision)
+}

@@ -1,0 +1,74 @@
+package embed
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// endless is a source that never runs out of records. Close closes the channel.
+type endless chan struct{}
+
+func (endless) State() snapshot.State { return snapshot.State{} }
+func (e endless) Close() error        { close(e); return nil }
+
+func (endless) Records(_ context.Context, fn func(*eventlog.Record) error) (err error) {
+	for err == nil {
+		err = fn(new(eventlog.Record))
+	}
+	return err
+}
+
+func TestHungSnapshotReleasesExport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		closed := make(endless)
+		err := newRelay(ctx, closed).Records(ctx, func(*eventlog.Record) error { <-closed; return nil })
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the incomplete snapshot ends with %v", err)
+		}
+	})
+}
+
+func TestHungRestoreIsLoggedAndStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logger, hook := test.NewNullLogger()
+		var s settings
+		s.Logger = logrus.NewEntry(logger)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := s.awaitRestore(ctx, func(context.Context) error { <-t.Context().Done(); return nil })
+		if err == nil || !hasLine(hook, "still waiting") {
+			t.Errorf("%v, after %d log lines", err, len(hook.AllEntries()))
+		}
+	})
+}
+
+type hungPlace struct {
+	backup.Place
+	until <-chan struct{}
+}
+
+func (h hungPlace) List(context.Context, string) ([]string, error) { <-h.until; return nil, nil }
+
+func TestHungLocationDoesNotStopTheOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hung := &backupLocation{place: hungPlace{until: t.Context().Done()}}
+		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {place: backup.Directory(t.TempDir())}}
+		if _, err := g.refusePlain(t.Context(), continuousFlag); !errors.Is(err, errNoAnswer) {
+			t.Errorf("while it may have encrypted backups: %v", err)
+		}
+		hung.plain.Store(true)
+		noError(t, errorOf(g.refusePlain(t.Context(), continuousFlag)))
+	})
+}
