@@ -148,9 +148,9 @@ func (d Directory) create(name string, data []byte) error {
 	return err
 }
 
-// explainLink adds advice to the errors of file systems without hard links, such as exFAT.
+// explainLink adds advice to the errors of file systems without hard links, such as exFAT and rclone.
 func explainLink(err error) error {
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, errors.ErrUnsupported) {
+	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EIO) || errors.Is(err, errors.ErrUnsupported) {
 		return fmt.Errorf("%w: check that the file system supports hard links", err)
 	}
 	return err

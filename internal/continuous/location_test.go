@@ -18,7 +18,7 @@ func TestMistypedBucketIsNoDirectory(t *testing.T) {
 }
 
 func TestNoHardLinks(t *testing.T) {
-	for cause, want := range map[error]bool{syscall.EPERM: true, syscall.ENOTSUP: true, syscall.EEXIST: false} {
+	for cause, want := range map[error]bool{syscall.EPERM: true, syscall.EIO: true, syscall.ENOTSUP: true, syscall.EEXIST: false} {
 		if err := explainLink(cause); !errors.Is(err, cause) || strings.Contains(err.Error(), "hard links") != want {
 			t.Errorf("%v: got %v", cause, err)
 		}

@@ -182,6 +182,7 @@ func (b *Backups) Run(ctx context.Context) error {
 	defer watching.Wait()
 	watching.Go(func() { b.watchMount(ctx) })
 	b.planned = wallclock.Mark(wallClock())
+	b.opt.Metrics.refused.Store(false) // Metrics may outlive a run
 	b.try(ctx)
 	if err := durable.ClearWork(b.opt.Dir); err != nil {
 		b.log.WithError(err).Warn(notCleared)

@@ -132,7 +132,7 @@ func (d *disk) leadsTo(head eventlog.Position) error {
 	if d.reached == nil || head <= *d.reached {
 		return nil
 	}
-	return fmt.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d: %s",
+	return fmt.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d, as after a disk fault or if the directory was copied while keelson was running: %s",
 		eventlog.ErrCorrupt, d.dir, *d.reached, head, joinAgain)
 }
 
@@ -141,7 +141,7 @@ func (d *disk) goesOn(head eventlog.Position) error {
 	if d.begun == nil || head >= *d.begun {
 		return nil
 	}
-	return fmt.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, or has lost durable writes: put the right one back, or %s",
+	return fmt.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, was copied while keelson was running, or has lost durable writes: put the right one back, or %s",
 		eventlog.ErrCorrupt, head, d.dir, *d.begun, joinAgain)
 }
 
