@@ -231,6 +231,10 @@ test-crash: ## test kill -9, pauses, and full or damaged disks under load, and c
 test-postgres: ## run these suites with keelson on PostgreSQL, also with several instances
 	$(MAKE) -C test on-postgres postgres
 
+.PHONY: test-managed
+test-managed: ## test a control plane on a distant PostgreSQL pair, under load and through a failover
+	$(MAKE) -C test managed
+
 .PHONY: test-in-cluster
 test-in-cluster: ## run these suites with keelson in a cluster of three nodes
 	$(MAKE) -C test in-cluster

@@ -22,7 +22,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: all
-all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer kine docs monitoring image packages hostile apiserver postgres cluster restore snapshot ## run everything below
+all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer kine docs monitoring image packages hostile apiserver postgres managed cluster restore snapshot ## run everything below
 
 .PHONY: tools
 tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 10 minutes the first time)
@@ -124,7 +124,7 @@ on-postgres: export KEELSON_TEST_DATASTORE = postgres
 on-postgres: export KEELSON_TEST_BACKEND = keelson
 on-postgres: export KEELSON_CRASH_ROUNDS ?= 5
 on-postgres: SUITES ?= contract etcdctl differential crash apiserver
-on-postgres: ## run contract, etcdctl, differential, crash and apiserver with keelson on PostgreSQL (5 minutes)
+on-postgres: ## run contract, etcdctl, differential, crash and apiserver with keelson on PostgreSQL, 2 ms away behind PgBouncer (5 minutes)
 	$(MAKE) $(SUITES) SEQUENCES=60
 
 # The same on MariaDB, or on the MySQL in KEELSON_MYSQL_BIN.
@@ -190,4 +190,8 @@ upgrade: ## upgrade instances on one PostgreSQL, and the nodes of a cluster, one
 .PHONY: apiserver
 apiserver: export KEELSON_TEST_BACKEND ?= keelson
 apiserver: ## test a real kube-apiserver on keelson, and kubeadm's static pods (4 minutes; the first time also the build)
-	cd apiserver && $(GOTEST) -parallel 3 -timeout 30m -v $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
+	cd apiserver && $(GOTEST) -parallel 3 -timeout 30m -v -skip ManagedPostgres $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
+
+.PHONY: managed
+managed: ## test two kube-apiservers and a controller manager on a distant PostgreSQL pair, under load and through a failover (3 minutes)
+	cd apiserver && $(GOTEST) -timeout 60m -v -run ManagedPostgres .

@@ -99,19 +99,25 @@ func killBackend(t *testing.T, c *cluster) {
 	cancel()
 	writers.Wait()
 
+	watchedAll(t, watcher, acked.verify(t, api))
+}
+
+// verify checks that every acknowledged object exists, and returns the versions of all objects.
+func (a *acknowledged) verify(t *testing.T, api typedcorev1.ConfigMapInterface) map[string]string {
+	t.Helper()
 	final, err := api.List(t.Context(), metav1.ListOptions{})
 	check(t, err)
 	present := map[string]string{}
 	for i := range final.Items {
 		present[final.Items[i].Name] = final.Items[i].ResourceVersion
 	}
-	for name, version := range acked.versions {
+	for name, version := range a.versions {
 		if present[name] != version {
 			t.Errorf("%s was acknowledged at %s and is there at %q", name, version, present[name])
 		}
 	}
-	t.Logf("%d creates acknowledged, %d objects there", len(acked.versions), len(present))
-	watchedAll(t, watcher, present)
+	t.Logf("%d creates acknowledged, %d objects there", len(a.versions), len(present))
+	return present
 }
 
 // watchedAll: the watch has returned every object once and in order.

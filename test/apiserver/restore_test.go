@@ -121,13 +121,14 @@ func contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func (c *cluster) startControllers(t *testing.T) *harness.Process {
+func (c *cluster) startControllers(t *testing.T, flags ...string) *harness.Process {
 	t.Helper()
-	p := harness.StartProcess(t, c.dir, "kube-controller-manager", harness.Tool(t, "kube-controller-manager"),
-		"--kubeconfig="+c.kubeconfig, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=1000", "--kube-api-burst=1000",
-		"--root-ca-file="+c.config.CAFile, "--service-account-private-key-file="+c.config.KeyFile,
-		"--flex-volume-plugin-dir="+filepath.Join(c.dir, "plugins"), "--pvclaimbinder-sync-period=1s",
-		"--controllers=*,-pod-garbage-collector-controller") // it would delete the pods on nodes that do not exist
+	p := harness.StartProcess(t, c.dir, "kube-controller-manager", harness.Tool(t, "kube-controller-manager"), append([]string{
+		"--kubeconfig=" + c.kubeconfig, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=1000", "--kube-api-burst=1000",
+		"--root-ca-file=" + c.config.CAFile, "--service-account-private-key-file=" + c.config.KeyFile,
+		"--flex-volume-plugin-dir=" + filepath.Join(c.dir, "plugins"), "--pvclaimbinder-sync-period=1s",
+		"--controllers=*,-pod-garbage-collector-controller", // it would delete the pods on nodes that do not exist
+	}, flags...)...)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("end of the log of kube-controller-manager:\n%s", p.LogTail(20))

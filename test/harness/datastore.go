@@ -46,7 +46,8 @@ func Main(m *testing.M) {
 // DatastoreArgs returns the flags for the place of a new keelson's data. It depends on
 // KEELSON_TEST_DATASTORE: by default SQLite in the data directory, which needs no flags;
 // else memory, or a new place in a PostgreSQL or MariaDB server that the tests of this
-// process share. With "cluster" it is also SQLite: see inCluster.
+// process share. PostgreSQL is 2 ms away, behind PgBouncer.
+// With "cluster" it is also SQLite: see inCluster.
 func DatastoreArgs(t testing.TB) []string {
 	t.Helper()
 	switch name := os.Getenv("KEELSON_TEST_DATASTORE"); name {
@@ -55,7 +56,10 @@ func DatastoreArgs(t testing.TB) []string {
 	case "memory":
 		return []string{"--datastore", "memory"}
 	case "postgres":
-		return newPlace(t, func() (database, error) { return newPostgres([]string{"max_connections=300"}) })
+		return newPlace(t, func() (database, error) {
+			p, err := newPostgres(nil)
+			return &managed{Postgres: p}, err
+		})
 	case "mysql":
 		return newPlace(t, func() (database, error) { return newMySQL() })
 	default:

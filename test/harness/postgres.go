@@ -34,6 +34,7 @@ type Postgres struct {
 	attr     *syscall.SysProcAttr
 	settings []string // "name=value"
 	process  *Process // nil: killed
+	fronts   []func() // end the poolers and proxies in front of it
 }
 
 // StartPostgres starts a server that ends with the test. The test fails if PostgreSQL is
@@ -140,6 +141,9 @@ func (p *Postgres) endWith(t testing.TB) {
 }
 
 func (p *Postgres) close() error {
+	for _, end := range p.fronts {
+		end()
+	}
 	return errors.Join(p.Kill(), os.RemoveAll(p.Dir))
 }
 
@@ -260,4 +264,16 @@ func (p *Postgres) StartStandby(t testing.TB) *Postgres {
 		t.Fatal(err)
 	}
 	return standby
+}
+
+// MakeSynchronous makes commits wait for the standby.
+func (p *Postgres) MakeSynchronous(t testing.TB) {
+	t.Helper()
+	if _, err := p.Query("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()"); err != nil {
+		t.Fatal(err)
+	}
+	Eventually(t, "the standby is a synchronous one", func() bool {
+		rows, err := p.Query("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
+		return err == nil && len(rows) == 1
+	})
 }

@@ -15,12 +15,13 @@ import (
 type Proxy struct {
 	Dir string // of its socket, which has the same name as the server's
 
-	target   string
+	distance time.Duration // added to each round trip
 	listener net.Listener
 	running  sync.WaitGroup
 
 	mu sync.Mutex
 	// Guarded by mu.
+	target  string
 	refuse  bool // new connections are closed at once
 	conns   map[net.Conn]bool
 	delay   time.Duration                    // of each message in each direction
@@ -28,34 +29,66 @@ type Proxy struct {
 	changed chan struct{}                    // closed when held changes
 }
 
-// StartProxy starts a proxy in front of the PostgreSQL or PgBouncer whose socket is in
-// dir. It ends with the test.
+// zoneDistance is the round-trip time to a database in another zone. On the same machine, a
+// server that needs one more round trip than its rival hardly loses by it.
+const zoneDistance = 2 * time.Millisecond
+
+// StartProxy is StartDistantProxy for the PostgreSQL or PgBouncer whose socket is in dir.
 func StartProxy(t testing.TB, dir string) *Proxy {
 	t.Helper()
-	return StartProxyTo(t, filepath.Join(dir, postgresSocket))
+	return StartDistantProxy(t, filepath.Join(dir, postgresSocket))
+}
+
+// StartDistantProxy is StartProxyTo for a server that is 2 ms away.
+func StartDistantProxy(t testing.TB, target string) *Proxy {
+	t.Helper()
+	return startProxy(t, target, zoneDistance)
 }
 
 // StartProxyTo starts a proxy in front of the server whose socket is target. It ends with
 // the test.
 func StartProxyTo(t testing.TB, target string) *Proxy {
 	t.Helper()
-	x := &Proxy{Dir: TempDir(t), target: target, conns: map[net.Conn]bool{}, changed: make(chan struct{})}
-	var err error
-	if x.listener, err = net.Listen("unix", x.Socket()); err != nil {
+	return startProxy(t, target, 0)
+}
+
+func startProxy(t testing.TB, target string, distance time.Duration) *Proxy {
+	t.Helper()
+	x, err := newProxy(TempDir(t), target, distance)
+	if err != nil {
 		t.Fatal(err)
 	}
-	x.running.Go(x.serve)
-	t.Cleanup(func() {
-		_ = x.listener.Close() // nothing on it can be lost
-		x.Resume()
-		x.Cut()
-		x.running.Wait()
-	})
+	t.Cleanup(x.close)
 	return x
 }
 
+func newProxy(dir, target string, distance time.Duration) (*Proxy, error) {
+	listener, err := net.Listen("unix", filepath.Join(dir, filepath.Base(target)))
+	if err != nil {
+		return nil, err
+	}
+	x := &Proxy{Dir: dir, distance: distance, listener: listener, target: target, conns: map[net.Conn]bool{}, changed: make(chan struct{})}
+	x.running.Go(x.serve)
+	return x, nil
+}
+
+func (x *Proxy) close() {
+	_ = x.listener.Close() // nothing on it can be lost
+	x.Resume()
+	x.Cut()
+	x.running.Wait()
+}
+
 // Socket returns the path of the proxy's socket.
-func (x *Proxy) Socket() string { return filepath.Join(x.Dir, filepath.Base(x.target)) }
+func (x *Proxy) Socket() string { return x.listener.Addr().String() }
+
+// Redirect closes all connections, and leads new ones to the server whose socket is in dir.
+func (x *Proxy) Redirect(dir string) {
+	x.Cut()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.target, x.refuse = filepath.Join(dir, filepath.Base(x.target)), false
+}
 
 func (x *Proxy) serve() {
 	for {
@@ -73,15 +106,16 @@ func (x *Proxy) serve() {
 // pass forwards one connection until either side ends it.
 func (x *Proxy) pass(c net.Conn) {
 	defer func() { _ = c.Close() }()
-	s, err := net.Dial("unix", x.target)
+	target, ok := x.add(c)
+	if !ok {
+		return
+	}
+	defer x.remove(c)
+	s, err := net.Dial("unix", target)
 	if err != nil {
 		return
 	}
 	defer func() { _ = s.Close() }()
-	if !x.add(c) {
-		return
-	}
-	defer x.remove(c)
 	pid, err := peerPID(c.(*net.UnixConn))
 	if err != nil {
 		return
@@ -99,6 +133,7 @@ func (x *Proxy) pass(c net.Conn) {
 // copy forwards what the process pid sends, or the responses to it.
 func (x *Proxy) copy(to io.Writer, from io.Reader, pid int, answers bool) {
 	buf := make([]byte, 32<<10)
+	continued := false // distance delays only the start of a long message
 	for {
 		n, err := from.Read(buf)
 		if err != nil {
@@ -107,6 +142,10 @@ func (x *Proxy) copy(to io.Writer, from io.Reader, pid int, answers bool) {
 		x.mu.Lock()
 		delay := x.delay
 		x.mu.Unlock()
+		if !continued {
+			delay += x.distance / 2
+		}
+		continued = n == len(buf)
 		time.Sleep(delay)
 		x.passes(pid, answers)
 		if _, err := to.Write(buf[:n]); err != nil {
@@ -128,14 +167,14 @@ func (x *Proxy) passes(pid int, answers bool) {
 	}
 }
 
-func (x *Proxy) add(c net.Conn) bool {
+func (x *Proxy) add(c net.Conn) (target string, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.refuse {
-		return false
+		return "", false
 	}
 	x.conns[c] = true
-	return true
+	return x.target, true
 }
 
 func (x *Proxy) remove(c net.Conn) {

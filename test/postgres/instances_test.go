@@ -36,9 +36,9 @@ func TestInstances(t *testing.T) {
 		t.Parallel()
 		testInstances(t, startOnMariaDB(t, 3), faults.NewRandom(t))
 	})
-	t.Run("PgBouncer", func(t *testing.T) {
+	t.Run("without a pooler", func(t *testing.T) {
 		t.Parallel()
-		testInstances(t, startPooled(t, 2), faults.NewRandom(t))
+		testInstances(t, startDirect(t, 3), faults.NewRandom(t))
 	})
 }
 

@@ -15,7 +15,7 @@ func startOnMariaDB(t *testing.T, instances int) *cluster {
 	db := harness.StartMySQL(t)
 	c := &cluster{t: t, server: db, log: func() []faults.Event { return readMariaDB(t, db) }}
 	for n := range instances {
-		i := &instance{name: string(rune('a' + n)), proxy: harness.StartProxyTo(t, db.Socket())}
+		i := &instance{name: string(rune('a' + n)), proxy: harness.StartDistantProxy(t, db.Socket())}
 		i.Server = startInstance(t, i.name, harness.MySQLURL(i.proxy.Socket(), schema))
 		c.instances = append(c.instances, i)
 		if n == 0 {

@@ -20,7 +20,7 @@ import (
 
 const schema = "keelson"
 
-// cluster is a database and the instances on it, each behind its own proxy.
+// cluster is a database and the instances on it, each 2 ms away behind its own proxy.
 type cluster struct {
 	t         *testing.T
 	db        *harness.Postgres // nil for MariaDB
@@ -42,28 +42,28 @@ type instance struct {
 	proxy *harness.Proxy
 }
 
-func startCluster(t *testing.T, instances int) *cluster {
+// startDirect starts a cluster without a pooler, whose instances get notifications.
+func startDirect(t *testing.T, instances int) *cluster {
 	t.Helper()
 	db := harness.StartPostgres(t)
 	return newCluster(t, db, instances, db.Dir)
 }
 
-// startPooled starts a cluster whose instances reach the database through PgBouncer.
-func startPooled(t *testing.T, instances int) *cluster {
+// startCluster starts a cluster whose instances reach the database through PgBouncer.
+func startCluster(t *testing.T, instances int) *cluster {
 	t.Helper()
 	db := harness.StartPostgres(t)
-	// Debian 12's version does not support prepared statements.
-	return newCluster(t, db, instances, db.StartPgBouncer(t), "default_query_exec_mode=exec")
+	return newCluster(t, db, instances, db.StartPgBouncer(t))
 }
 
 // newCluster starts instances that reach db, or a pooler in front of it, through a socket
 // in dir.
-func newCluster(t *testing.T, db *harness.Postgres, instances int, dir string, params ...string) *cluster {
+func newCluster(t *testing.T, db *harness.Postgres, instances int, dir string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, db: db, server: db, log: func() []faults.Event { return readLog(t, db) }}
 	for n := range instances {
 		i := &instance{name: string(rune('a' + n)), proxy: harness.StartProxy(t, dir)}
-		i.Server = startInstance(t, i.name, harness.PostgresURL(i.proxy.Dir, schema, params...))
+		i.Server = startInstance(t, i.name, harness.PostgresURL(i.proxy.Dir, schema))
 		c.instances = append(c.instances, i)
 		if n == 0 {
 			keepLog(t, c.db)

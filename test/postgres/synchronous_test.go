@@ -13,11 +13,7 @@ func TestSynchronousStandby(t *testing.T) {
 	t.Parallel()
 	f := startFailover(t, startPair(t))
 	db := f.replication.(*streaming)
-	query(t, db.primary, "ALTER SYSTEM SET synchronous_standby_names = '*'")
-	query(t, db.primary, "SELECT pg_reload_conf()")
-	harness.Eventually(t, "the standby is a synchronous one", func() bool {
-		return query(t, db.primary, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'")[0] == "1"
-	})
+	db.primary.MakeSynchronous(t)
 	f.progress(200)
 	f.disconnect()
 	harness.Eventually(t, "the wait of an append has ended", func() bool {
