@@ -2,6 +2,7 @@ package contract
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -57,7 +58,10 @@ const intrusions = `
 // tokens replace the certificates.
 func TestTenants(t *testing.T) {
 	t.Parallel()
-	const tenants = 100
+	tenants := 100
+	if os.Getenv("KEELSON_TEST_DATASTORE") == "postgres" {
+		tenants = 40 // each pair of tenants costs a round trip to the distant database
+	}
 	names := make([]string, tenants)
 	for i := range names {
 		names[i] = fmt.Sprintf("tenant%03d", i)
