@@ -74,8 +74,10 @@ func runEdge(ctx context.Context, s settings) (err error) {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
-	sleep(ctx, 20*time.Second) // the last controllers finish their first writes
 	window := cmp.Or(s.window, 10*time.Minute)
+	// Costs that occur once must not be scaled to a day: the controllers' first writes, and
+	// the first pass through keelson's sparse journal.
+	sleep(ctx, min(window, 90*time.Second))
 	results := make([]edgeResult, len(planes))
 	sideBySide := func(what string, measure func(*controlPlane, *edgeResult) error) error {
 		progress(what)
