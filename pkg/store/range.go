@@ -45,8 +45,10 @@ func (s *Store) rangePairs(ctx context.Context, r *pb.RangeRequest, eval rangeFu
 			return err
 		}
 		resp = ranged.resp
-		pairs, err = s.loadValues(ctx, ranged)
-		return err
+		if pairs, err = s.loadValues(ctx, ranged); err != nil {
+			return err
+		}
+		return s.awaitKey(ctx, st, r, pairs)
 	})
 	return resp, pairs, err
 }

@@ -204,6 +204,9 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 		versionsSlots: make(chan struct{}, maxVersions),
 		tokens:        auth.NewTokens(opt.TokenTTL),
 	}
+	loaded := &syncPoint{st.position, st.revision}
+	s.unsynced.ordinary.Store(loaded)
+	s.unsynced.durable.Store(loaded)
 	s.sizeCache()
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact

@@ -19,9 +19,18 @@ import (
 // The response to a write waits until all ordinary writes up to its own are durable. That includes
 // one that changed nothing: "already exists" would acknowledge an earlier attempt. Only
 // heartbeats and expiries do not wait.
+//
+// A get waits if its key has an unsynced ordinary write. kube-apiserver acknowledges an update
+// without writing if a get shows that nothing would change.
 type unsynced struct {
-	ordinary eventlog.Position // at least that of the newest ordinary write; the committer's
-	durable  atomic.Int64      // a position that is known to be durable
+	ordinary atomic.Pointer[syncPoint] // at or after the newest ordinary write; set by the committer
+	durable  atomic.Pointer[syncPoint] // known to be durable
+}
+
+// syncPoint is a revision, and a position that includes it.
+type syncPoint struct {
+	position eventlog.Position
+	revision int64
 }
 
 // origin has what the records do not tell about a request.
@@ -45,7 +54,7 @@ func (s *Store) submitDurably(ctx context.Context, cost int64, r *request) error
 	if s.opt.Sync == nil {
 		return s.submitOnce(ctx, cost, r)
 	}
-	var needs eventlog.Position
+	var needs syncPoint
 	var verdict error
 	eval := r.eval
 	r.eval = func(ev *evaluation) error {
@@ -55,10 +64,10 @@ func (s *Store) submitDurably(ctx context.Context, cost int64, r *request) error
 		records := ev.records[first:]
 		ordinary := !lazy.All(records)
 		if ordinary {
-			s.unsynced.ordinary = ev.base + 1
+			s.unsynced.ordinary.Store(&syncPoint{ev.base + 1, ev.state.revision})
 		}
-		if needs = s.unsynced.ordinary; ev.origin.expiry || !ordinary && isHeartbeat(ev.origin.txn, records) {
-			needs = 0
+		if needs = *s.unsynced.ordinary.Load(); ev.origin.expiry || !ordinary && isHeartbeat(ev.origin.txn, records) {
+			needs = syncPoint{}
 		}
 		return verdict
 	}
@@ -72,15 +81,36 @@ func (s *Store) submitDurably(ctx context.Context, cost int64, r *request) error
 	if _, again := errors.AsType[*needValues](err); again || !errors.Is(err, verdict) || errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	if err := s.awaitSync(ctx, min(needs, s.Position())); err != nil { // a batch may have been refused
+	if err := s.awaitSync(ctx, needs); err != nil {
 		return err
 	}
 	return err
 }
 
-// awaitSync waits until position is durable, for up to RequestTimeout.
-func (s *Store) awaitSync(ctx context.Context, position eventlog.Position) error {
-	if int64(position) <= s.unsynced.durable.Load() {
+// awaitKey holds back the result p of a get on st until the key's last ordinary write is durable.
+func (s *Store) awaitKey(ctx context.Context, st *state, r *pb.RangeRequest, p Pairs) error {
+	if s.opt.Sync == nil || len(r.RangeEnd) > 0 || r.Serializable {
+		return nil
+	}
+	e, ok := st.keys.Get(stringOf(r.Key))
+	if !ok || e.last.main <= s.unsynced.durable.Load().revision {
+		return nil
+	}
+	last := eventlog.Record{Kind: eventlog.KindPut, Key: r.Key, Lease: e.last.lease}
+	if len(p.values) > 0 {
+		last.Value = p.values[0]
+	}
+	if lazy.Record(&last) {
+		return nil
+	}
+	return s.awaitSync(ctx, *s.unsynced.ordinary.Load())
+}
+
+// awaitSync waits until p is durable, for up to RequestTimeout.
+func (s *Store) awaitSync(ctx context.Context, p syncPoint) error {
+	st := s.current() // the batch of p may be in flight, or have been refused
+	p = syncPoint{min(p.position, st.position), min(p.revision, st.revision)}
+	if durable := s.unsynced.durable.Load(); p.position <= durable.position && p.revision <= durable.revision {
 		return nil
 	}
 	if s.opt.RequestTimeout > 0 {
@@ -88,9 +118,9 @@ func (s *Store) awaitSync(ctx context.Context, position eventlog.Position) error
 		ctx, cancel = context.WithTimeoutCause(ctx, s.opt.RequestTimeout, ErrTimeout)
 		defer cancel()
 	}
-	switch err := s.opt.Sync(ctx, position); {
+	switch err := s.opt.Sync(ctx, p.position); {
 	case err == nil:
-		s.unsynced.durable.Store(int64(position))
+		s.unsynced.durable.Store(new(p))
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
