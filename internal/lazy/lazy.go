@@ -11,9 +11,10 @@ import (
 )
 
 // Jump is added to the revision when --lazy-sync may have lost writes. It exceeds the number of
-// writes that can be unsynced. It is no round decimal number, so that the history can tell it
+// writes that can be unsynced: 8 MiB of records with more than 8 bytes each. A larger one would soon
+// outrun the bump of a restore. It is no round decimal number, so that the history can tell it
 // from the jump of a restore or a repair.
-const Jump = 1 << 24
+const Jump = 1 << 20
 
 // All reports whether none of the records is ordinary.
 func All(records []eventlog.Record) bool {

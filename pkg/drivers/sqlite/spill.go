@@ -158,7 +158,7 @@ func (l *Log) takeSpill(reader bool) error {
 		l.head.note(jump)
 		l.logger.WithField("revision", jump.Records[0].Revision.Main).Warn("keelson ran with --lazy-sync and did not stop normally, so the newest lease renewals and Events may be lost; raised the revision, so that clients list again")
 	} else if !complete {
-		l.logger.Warn("this data is from a server with --lazy-sync that had not stopped normally, so it may lack the newest lease renewals and Events")
+		l.logger.Warn("this data is from a server with --lazy-sync that had not stopped normally, so it may lack the newest lease renewals and Events, and a copy would reuse their revisions: to avoid that, first start the server and stop it normally")
 	}
 	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
 		return err
