@@ -30,7 +30,8 @@ func (s Stamp) Time(now time.Time) time.Time {
 	return s.wall
 }
 
-// Stamps dates stored objects. An object's date is judged once, and it then ages by the monotonic clock.
+// Stamps dates stored objects. An object's date is judged once, and it then ages by the monotonic
+// clock. It is judged again only if a clock that was ahead has made it too old.
 type Stamps[K comparable] map[K]Stamp
 
 // Update returns the stamps of objects, which are in the order of their creation. In doubt an object
@@ -43,7 +44,7 @@ func (known Stamps[K]) Update(objects []K, date func(K) time.Time, now time.Time
 	stamps := make(Stamps[K], len(objects))
 	for i, age := range ages(append(dates, now))[:len(objects)] {
 		s, ok := known[objects[i]]
-		if !ok {
+		if wasAhead := !dates[i].After(now) && now.Sub(dates[i]) < s.Age()-minStep; !ok || wasAhead {
 			s = Stamp{dates[i], time.Now().Add(-age)}
 		}
 		stamps[objects[i]] = s

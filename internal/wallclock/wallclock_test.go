@@ -20,10 +20,19 @@ func TestAges(t *testing.T) {
 	} {
 		var dates []time.Time
 		for i, d := range c.dates {
-			dates, c.want[i] = append(dates, Earliest.Add(d*day)), c.want[i]*day
+			dates, c.want[i] = append(dates, Earliest.AddDate(0, 0, int(d))), c.want[i]*day
 		}
 		if got := ages(dates); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+// TestBootAhead: objects that were judged by a clock in the future are young again once it is set.
+func TestBootAhead(t *testing.T) {
+	date, now := func(int) time.Time { return Earliest }, Earliest.Add(time.Hour)
+	stamps := Stamps[int]{}.Update([]int{1}, date, now.AddDate(1, 0, 0)).Update([]int{1}, date, now)
+	if age := stamps[1].Age(); age.Round(time.Hour) != time.Hour {
+		t.Errorf("the age is %v", age)
 	}
 }
