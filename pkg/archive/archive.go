@@ -320,8 +320,12 @@ func (a *Archive) tidy(ctx context.Context) {
 // is nearly full it drops half of them each time.
 func (a *Archive) expire(ctx context.Context, c contents) {
 	kept := c.segments
-	if a.blobs.Scarce() {
-		kept = kept[(len(kept)+1)/2:]
+	if len(kept) > 0 && a.blobs.Scarce() {
+		if kept = kept[(len(kept)+1)/2:]; a.once("scarce") {
+			a.opt.Logger.Warn("the disk is nearly full, so the history is being deleted, oldest first")
+		}
+	} else if len(kept) > 0 {
+		delete(a.said, "scarce")
 	}
 	notes := a.inForce(c)
 	var bytes int64

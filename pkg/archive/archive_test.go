@@ -129,8 +129,7 @@ func (f *failing) Scarce() bool { return f.scarce }
 // a gap does not pretend to know what was before.
 func TestNoRoom(t *testing.T) {
 	ctx, blobs := t.Context(), &failing{Blobs: InDirectory(t.TempDir())}
-	a := New(blobs, options())
-	a.Begin(ctx, 0, -1, true)
+	a, hook := start(t, blobs, options(), 0)
 	for i := range int64(4) {
 		a.Keep(ctx, &records{}, seqs(10*i+1, 10*i+10), 10*i+20)()
 		a.Finish(ctx, 10*i+20)
@@ -138,6 +137,7 @@ func TestNoRoom(t *testing.T) {
 	blobs.scarce = true
 	a.tidy(ctx)
 	expect(t, blobs, 50, 30, seqs(21, 40))
+	warned(t, hook, "the disk is nearly full")
 	blobs.scarce, blobs.err = false, &os.PathError{Op: "write", Err: syscall.ENOSPC}
 	a.Keep(ctx, &records{}, seqs(41, 50), 60)()
 	if names, err := blobs.List(ctx); err != nil || len(names) > 0 {
