@@ -48,9 +48,9 @@ type backend struct {
 	commits     *commitMetrics
 	compactions *compactionMetrics
 	responses   *server.ResponseBudget
-	open        *share.Room  // memory for what users keep open
-	reopened    atomic.Int64 // generations but the first
-	saidSlow    time.Time    // when slow writes were last logged; the committer's
+	open        *share.Room               // memory for what users keep open
+	reopened    atomic.Int64              // generations but the first
+	saidSlow    atomic.Pointer[time.Time] // when slow writes were last logged
 
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs

@@ -56,7 +56,7 @@ func (g *generation) load(ctx context.Context) error {
 	}
 	var syncLog func(context.Context, eventlog.Position) error
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
-		syncLog = log.Sync
+		syncLog = b.timedSync(log)
 	}
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
@@ -127,21 +127,6 @@ func (g *generation) revoke(ctx context.Context, id int64) error {
 		return nil
 	}
 	return err
-}
-
-// sharedLeases is how the lessors of several instances work together.
-type sharedLeases struct {
-	lease.Notes
-	store *store.Store
-}
-
-// LeaseExists implements lease.Shared.
-func (s sharedLeases) LeaseExists(ctx context.Context, id int64) (bool, error) {
-	if err := s.store.Fence(ctx); err != nil {
-		return false, err
-	}
-	_, ok := s.store.Lease(id)
-	return ok, nil
 }
 
 // fail notes why the generation cannot go on, if it is the first reason.

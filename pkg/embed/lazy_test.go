@@ -1,13 +1,17 @@
 package embed
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -85,4 +89,26 @@ func TestLazySyncRefused(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
+}
+
+// A write that waits for its sync is reported like a slow commit. Here a lock stalls the database.
+func TestLazySyncReportsStall(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	s, logged := start(t, Config{DataDir: dir, LazySync: time.Hour, WarningUnaryRequestDuration: 300 * time.Millisecond})
+	db, err := sql.Open("sqlite", filepath.Join(dir, sqlitefile.DatabaseName)+"?_txlock=immediate&_pragma=busy_timeout(60000)")
+	noError(t, err)
+	defer db.Close()
+	tx, err := db.Begin()
+	noError(t, err)
+	defer func() { noError(t, tx.Rollback()) }()
+	c := clientOf(t, s)
+	testaid.Eventually(t, "the log names the disk", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Put(ctx, "a", "1"); err == nil {
+			t.Fatal("an unsynced write was acknowledged")
+		}
+		return slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "the disk is slow") })
+	})
 }

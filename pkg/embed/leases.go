@@ -3,9 +3,11 @@ package embed
 import (
 	"context"
 	"fmt"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -24,7 +26,7 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 	// The notes are read first, so that those of a concurrent grant do not look stale.
 	_, noted, err := s.leases.LeaseLeft(ctx, id)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+		return nil, err
 	}
 	existed, err := s.leases.LeaseExists(ctx, id)
 	if err != nil {
@@ -32,7 +34,7 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 	}
 	if noted && !existed {
 		if err := s.leases.ForgetLeases(ctx, []int64{id}); err != nil {
-			return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+			return nil, unavailable(ctx, err)
 		}
 	}
 	resp, err := s.Store.LeaseGrant(ctx, id, ttl)
@@ -42,4 +44,39 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 		}
 	}
 	return resp, err
+}
+
+// sharedLeases is how the lessors of several instances work together.
+type sharedLeases struct {
+	lease.Notes
+	store *store.Store
+}
+
+// LeaseExists implements lease.Shared.
+func (s sharedLeases) LeaseExists(ctx context.Context, id int64) (bool, error) {
+	if err := s.store.Fence(ctx); err != nil {
+		return false, err
+	}
+	_, ok := s.store.Lease(id)
+	return ok, nil
+}
+
+// RenewLease implements lease.Notes.
+func (s sharedLeases) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
+	renewed, err := s.Notes.RenewLease(ctx, id, ttl)
+	return renewed, unavailable(ctx, err)
+}
+
+// LeaseLeft implements lease.Notes.
+func (s sharedLeases) LeaseLeft(ctx context.Context, id int64) (time.Duration, bool, error) {
+	left, noted, err := s.Notes.LeaseLeft(ctx, id)
+	return left, noted, unavailable(ctx, err)
+}
+
+// unavailable prepares an error of the database for clients, which should try another server.
+func unavailable(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 }

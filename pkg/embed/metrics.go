@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -8,7 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.etcd.io/etcd/pkg/v3/runtime"
 
+	"github.com/keelson-io/keelson/internal/driver"
 	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // newRegistry returns a registry with what is not the API's: the process, the
@@ -149,14 +152,31 @@ func (m *compactionMetrics) observe(records int, took time.Duration) {
 // slowWriteLogInterval is the minimum time between two warnings about slow writes.
 const slowWriteLogInterval = time.Minute
 
-// committed is called for each batch of writes, when it is durable. Only the committer of
-// the generation that serves calls it.
+// committed is called for each batch of writes, when the log has it.
 func (b *backend) committed(requests, _ int, took time.Duration) {
+	b.commits.requests.Observe(float64(requests))
+	b.waited(requests, took)
+}
+
+// timedSync reports slow calls of log.Sync. With lazy sync, no commit waits for a slow disk.
+func (b *backend) timedSync(log driver.LazyLog) func(context.Context, eventlog.Position) error {
+	return func(ctx context.Context, position eventlog.Position) error {
+		start := time.Now()
+		err := log.Sync(ctx, position)
+		if took := time.Since(start); took > slowCommit {
+			b.waited(1, took)
+		}
+		return err
+	}
+}
+
+// waited records how long requests have waited for durability.
+func (b *backend) waited(requests int, took time.Duration) {
 	b.commits.observe(requests, took)
-	if limit := b.set.WarningUnaryRequestDuration; limit <= 0 || took <= limit || time.Since(b.saidSlow) < slowWriteLogInterval {
+	limit, said := b.set.WarningUnaryRequestDuration, b.saidSlow.Load()
+	if limit <= 0 || took <= limit || said != nil && time.Since(*said) < slowWriteLogInterval || !b.saidSlow.CompareAndSwap(said, new(time.Now())) {
 		return
 	}
-	b.saidSlow = time.Now()
 	cause := "the database is slow"
 	if b.node != nil {
 		cause = "the disks of the nodes are slow, or the network between them"
@@ -170,7 +190,6 @@ func (b *backend) committed(requests, _ int, took time.Duration) {
 }
 
 func (m *commitMetrics) observe(requests int, took time.Duration) {
-	m.requests.Observe(float64(requests))
 	for _, h := range []prometheus.Histogram{m.duration, m.fsync, m.backend} {
 		h.Observe(took.Seconds())
 	}
