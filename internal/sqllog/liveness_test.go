@@ -139,7 +139,7 @@ func deaths() []death {
 			_, err := p.admin.ExecContext(ctx, p.expand(pick(p.database, "ALTER TABLE NAME.log ADD c int", "ALTER TABLE NAME.keelson_log ADD c int")))
 			return err
 		}},
-		{"history", "pg_advisory_xact_lock", "GET_LOCK", lockHistory,
+		{"history", "pg_try_advisory_xact_lock", "GET_LOCK", lockHistory,
 			func(ctx context.Context, p *pair) error { return lockHistory(ctx, p, nil, p.url(p.name)) }},
 		{"first start", "CREATE TABLE", "",
 			func(ctx context.Context, p *pair, _ driver.Log, url string) error { return p.openFirst(ctx, url) },

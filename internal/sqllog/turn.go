@@ -137,9 +137,11 @@ func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
 		batches, err := (&sharedlog.Tail{After: after, Limit: math.MaxInt, Past: past}).Read(ctx, read)
 		if errors.As(err, new(*sharedlog.LostError)) {
 			return errNoTurn
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
-		} else if len(batches) == 0 {
+		}
+		if len(batches) == 0 {
 			break
 		}
 		t.missed, t.head = append(t.missed, batches...), sharedlog.PlaceOf(&batches[len(batches)-1])

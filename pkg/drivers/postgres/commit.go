@@ -191,15 +191,13 @@ func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
 		return nil
 	}
 	if err := c.ProveDurable(ctx, p); err != nil {
-		return fmt.Errorf("batch %d may not be on the synchronous standby: %w", p.Position, err)
+		return fmt.Errorf("confirm that batch %d is durable: %w", p.Position, err)
 	}
 	return nil
 }
 
 func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
-	if err := c.l.core.CommitAfter(ctx, p); errors.Is(err, ErrUnavailable) {
-		return suspectStandby(err)
-	} else if err != nil {
+	if err := c.l.core.CommitAfter(ctx, p); err != nil {
 		return err
 	}
 	c.l.learnDurable(p.Position)

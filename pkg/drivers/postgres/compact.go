@@ -74,5 +74,8 @@ func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, 
 	err = commit(c.pg, func() error {
 		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
 	})
+	if durable && errors.Is(err, context.DeadlineExceeded) {
+		err = suspectStandby(err)
+	}
 	return others, err
 }

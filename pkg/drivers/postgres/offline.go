@@ -45,15 +45,16 @@ func (p Place) History() archive.Blobs {
 			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
 		},
 		SQL: sharedlog.HistorySQL{
-			Exists: in(selectHistoryTable),
-			Create: in(createHistoryTable),
-			Clear:  in(clearHistory),
-			Insert: in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
-			List:   in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
-			Get:    in("SELECT data FROM keelson.history WHERE name = $1"),
-			Delete: in("DELETE FROM keelson.history WHERE name = $1"),
-			Head:   in("SELECT revision FROM keelson.head"),
-			Lock:   fmt.Sprintf("%s; SELECT pg_advisory_xact_lock(%d)", limitSilence(heartbeat.Limit()), advisoryLock("keelson/history/"+set.schema)),
+			Exists:  in(selectHistoryTable),
+			Create:  in(createHistoryTable),
+			Clear:   in(clearHistory),
+			Insert:  in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
+			List:    in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
+			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),
+			Delete:  in("DELETE FROM keelson.history WHERE name = $1"),
+			Head:    in("SELECT revision FROM keelson.head"),
+			Lock:    limitSilence(heartbeat.Limit()),
+			TryLock: in(fmt.Sprintf("SELECT pg_try_advisory_xact_lock(%d)", advisoryLock("keelson/history/"+set.schema))),
 		},
 	}
 }

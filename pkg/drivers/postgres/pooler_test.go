@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -216,4 +218,31 @@ func TestScanWithOneConnection(t *testing.T) {
 		}
 	}
 	sharedtest.AppendPut(t, log, &head, "a")
+}
+
+// TestHistoryWaitersLeavePool: servers that wait for the history's lock hold no connection of a pooler.
+func TestHistoryWaitersLeavePool(t *testing.T) {
+	t.Parallel()
+	url(t, "") // skips without a server
+	at := url(t, t.Name(), "host="+pgtest.PgBouncer(t, server, "transaction"), "sslmode=disable")
+	log, err := suite.Open(at, 30*time.Second, sharedtest.Quiet()) // they wait for a minute
+	succeed(t, err)
+	defer log.Close()
+	head, _ := sharedtest.Load(t, log)
+	var waiters sync.WaitGroup
+	defer waiters.Wait()
+	defer postgres.Place(at).History().Lock(t.Context())()
+	var entered atomic.Int64
+	for range 4 { // the size of PgBouncer's pool
+		waiters.Go(func() {
+			defer postgres.Place(at).History().Lock(t.Context())()
+			entered.Add(1)
+		})
+	}
+	for range 200 {
+		sharedtest.AppendPut(t, log, &head, "a")
+	}
+	if n := entered.Load(); n > 0 {
+		t.Errorf("%d servers did not wait for the lock", n)
+	}
 }

@@ -36,6 +36,10 @@ type HistorySQL struct {
 	Head   string // the newest revision of the data
 	Lock   string // waits until no other server has the lock, in a transaction
 	Unlock string // gives the lock back; empty if the end of the transaction does
+
+	// TryLock, if set, follows a Lock that only prepares the transaction. It takes the lock
+	// without waiting, and returns whether it did. Waiters would occupy a pooler's connections.
+	TryLock string
 }
 
 var _ archive.Blobs = (*History)(nil)
@@ -165,11 +169,10 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 	none := func() { _ = db.Close() }
 	waiting, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
-	tx, err := db.BeginTx(context.WithoutCancel(ctx), nil)
+	tx, err := h.beginLocked(waiting, db)
 	if err != nil {
 		return none
 	}
-	_, _ = tx.ExecContext(waiting, h.SQL.Lock)
 	alive := heartbeat.Start(func(ctx context.Context) error {
 		_, err := tx.ExecContext(ctx, heartbeat.Statement)
 		return err
@@ -181,5 +184,25 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 		}
 		_ = tx.Rollback()
 		none()
+	}
+}
+
+// beginLocked returns a transaction that outlives ctx. It has the lock unless ctx or a statement fails.
+func (h *History) beginLocked(ctx context.Context, db *sql.DB) (*sql.Tx, error) {
+	for {
+		tx, err := db.BeginTx(context.WithoutCancel(ctx), nil)
+		if err != nil {
+			return nil, err
+		}
+		locked := true
+		if _, _ = tx.ExecContext(ctx, h.SQL.Lock); h.SQL.TryLock != "" {
+			_ = tx.QueryRowContext(ctx, h.SQL.TryLock).Scan(&locked)
+		}
+		if locked {
+			return tx, nil
+		}
+		if _ = tx.Rollback(); !pause(ctx, readerPollInterval) {
+			return nil, ctx.Err()
+		}
 	}
 }
