@@ -15,7 +15,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "e402255e16f39508db1c3c1cf454464954ebf715"
+const released = "49be52a4f520eacc8312339b56c0f04a8286fd1b"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
