@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// TestManagedPostgres runs two kube-apiservers on two keelsons, 2 ms from a synchronous pair behind
+// TestManagedPostgres runs two kube-apiservers on two servers, 2 ms from a synchronous pair behind
 // one address. While one creates objects as fast as it can, a controller manager on the other
 // keeps its lease. The database then fails over, and loses nothing.
 func TestManagedPostgres(t *testing.T) {
