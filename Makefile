@@ -108,14 +108,14 @@ test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, wit
 # MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
 .PHONY: test-servers
 test-servers: ## test servers that Debian does not package: MySQL, Group Replication and versions that are too old
-	go test -tags servers -count=1 -timeout 20m ./internal/sqllog
+	go test -tags servers -count=1 -timeout 20m ./internal/storage/sqllog
 
 MINIO_VERSION = 2025.01.20
 KEELSON_MINIO ?= $(KEELSON_CACHE)/minio-$(MINIO_VERSION)/bin/minio
 
 .PHONY: test-minio
 test-minio: $(KEELSON_MINIO) ## test the continuous backup and the witness on a real MinIO, under faults; needs micromamba or KEELSON_MINIO
-	KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 20m -run MinIO ./internal/continuous
+	KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 20m -run MinIO ./internal/backup/continuous
 	cd test && KEELSON_MINIO=$(KEELSON_MINIO) go test -tags minio -count=1 -timeout 30m -run MinIO ./cluster
 
 $(KEELSON_CACHE)/minio-%/bin/minio:

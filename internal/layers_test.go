@@ -10,6 +10,8 @@ import (
 	"testing"
 )
 
+var aboveDrivers = regexp.MustCompile(`^(google.golang.org/grpc|go.etcd.io/raft|pkg/watch)`)
+
 // TestLayers: the picture in ARCHITECTURE.md names every package once, and imports point down in it.
 func TestLayers(t *testing.T) {
 	t.Chdir("..")
@@ -22,13 +24,16 @@ func TestLayers(t *testing.T) {
 	}
 	for pkg, paths := range imports {
 		if depth[pkg] == 0 {
-			t.Errorf("add %s to a layer, in ARCHITECTURE.md and in .golangci.yml", pkg)
+			t.Errorf("add %s to a layer in ARCHITECTURE.md", pkg)
 			continue
 		}
 		for _, path := range paths {
 			other := strings.TrimPrefix(path, "github.com/keelson-io/keelson/")
 			if depth[other] != 0 && depth[other] < depth[pkg] {
 				t.Errorf("%s imports %s, which is in a higher layer", pkg, other)
+			}
+			if depth[pkg] >= depth["pkg/drivers/sqlite"] && aboveDrivers.MatchString(other) {
+				t.Errorf("%s imports %s, but drivers and the layers below them use neither gRPC, Raft nor watchers", pkg, other)
 			}
 		}
 	}

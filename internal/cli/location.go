@@ -10,9 +10,9 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/shellquote"
-	"github.com/keelson-io/keelson/internal/sqlitefile"
-	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/base/waiting"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 // Instances on a shared database do not connect to each other. Each one reports its progress

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/keelson-io/keelson/internal/driver"
-	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 // The gRPC method that returns a Report. Its request is a BoolValue, which is true to leave

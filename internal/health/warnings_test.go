@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 type warningRoster struct{ driver.Roster }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
 // Witness is what one node knows of its cluster's witness.

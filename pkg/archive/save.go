@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/jobs"
-	codec "github.com/keelson-io/keelson/internal/segment"
-	"github.com/keelson-io/keelson/internal/wallclock"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
+	codec "github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	codec "github.com/keelson-io/keelson/internal/segment"
+	codec "github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/keelson-io/keelson/internal/rolemark"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
 )
 
 // span holds the keys with from ≤ key < to. If to is empty, there is no upper bound.

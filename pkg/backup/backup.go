@@ -22,8 +22,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/jobs"
-	"github.com/keelson-io/keelson/internal/wallclock"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 

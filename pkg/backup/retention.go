@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/units"
-	"github.com/keelson-io/keelson/internal/wallclock"
+	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
 )
 
 // Retention says which backups are kept. The zero value keeps all of them.

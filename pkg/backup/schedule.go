@@ -11,7 +11,7 @@ import (
 
 	"github.com/netresearch/go-cron"
 
-	"github.com/keelson-io/keelson/internal/units"
+	"github.com/keelson-io/keelson/internal/base/units"
 )
 
 // Schedule says when backups are due.

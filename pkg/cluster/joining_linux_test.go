@@ -21,8 +21,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/keelson-io/keelson/internal/jointoken"
-	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
+	"github.com/keelson-io/keelson/internal/storage/nodefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/embed"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/agekey"
+	"github.com/keelson-io/keelson/internal/backup/agekey"
 )
 
 // TestVolumeAdvice: test/apiserver applies the patch to a real API server.

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
-	"github.com/keelson-io/keelson/internal/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"

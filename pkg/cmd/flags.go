@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/units"
-	"github.com/keelson-io/keelson/internal/userpath"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 

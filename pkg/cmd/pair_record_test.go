@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/witness"
 )
 
 func TestStatusJudgesWitnessRecord(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
 func TestStatusOfBrokenTokenFile(t *testing.T) {

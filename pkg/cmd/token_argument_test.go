@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
 // TestTokenAsArgument: other products take the token on the command line. The error must not log it.

@@ -20,7 +20,7 @@
 //     package, and the flag's effect in pkg/embed.
 //  5. Describe the flag on the page of its topic, and run make reference.
 //
-// A cluster flag goes into ClusterConfig in internal/driver/cluster.go, and is validated in
+// A cluster flag goes into ClusterConfig in internal/storage/driver/cluster.go, and is validated in
 // pkg/cluster/settings.go. Give it a row in FlagsForNodes, or a single server ignores it
 // silently. Define a process-wide flag in this file and apply it in internal/cli/serve, so
 // that embedding keelson never alters the host program. The flags of subcommands are under
@@ -39,8 +39,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/keelson-io/keelson/internal/units"
-	"github.com/keelson-io/keelson/internal/userpath"
+	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/embed"
 )

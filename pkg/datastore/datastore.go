@@ -1,6 +1,6 @@
 // Package datastore lets another module add a datastore: implement Driver, Place, Store
 // and Log, and append the driver to drivers.All. Except for Node, the types are aliases;
-// follow them to package internal/driver for the contract of each method.
+// follow them to package internal/storage/driver for the contract of each method.
 package datastore
 
 import (
@@ -8,7 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 

@@ -7,11 +7,11 @@
 //
 //  1. Implement eventlog.Log, and call logtest.Run in its test. pkg/eventlog/memlog is the
 //     reference.
-//  2. Implement the interfaces of internal/driver. Embed driver.Sole if only one server
+//  2. Implement the interfaces of internal/storage/driver. Embed driver.Sole if only one server
 //     uses the log, and driver.Remote if the data is not on a local disk. Snapshots use
 //     eventlog.Scan, restores use datalog.Target and datalog.Import, and the history uses
 //     archive.Blobs.
-//  3. If servers share the database, build on internal/sqllog. Implement driver.SharedLog
+//  3. If servers share the database, build on internal/storage/sqllog. Implement driver.SharedLog
 //     and lease.Notes, and run the suite in pkg/drivers/sharedlog/sharedtest.
 //  4. Add the driver to [All], test/harness/datastore.go and bench/internal/systems. Add a
 //     target like on-mysql to test/Makefile, and call it from .ci/run.

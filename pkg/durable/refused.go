@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 )
 
 // Explain adds to an error why the file system has refused a file in dir, or dir

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.etcd.io/etcd/pkg/v3/runtime"
 
-	"github.com/keelson-io/keelson/internal/driver"
-	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

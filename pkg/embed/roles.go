@@ -1,7 +1,7 @@
 package embed
 
 import (
-	"github.com/keelson-io/keelson/internal/driver"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/datastore"
 )
 

@@ -35,9 +35,9 @@
 //  4. Emit the record in pkg/store/eval.go, and apply it in state.apply. Call
 //     garbage.retire for each record that it makes obsolete. If watchers or the lessor need
 //     the record, pass it on in pkg/store/commit.go.
-//  5. Add the kind's rules to pkg/check/index.go. Decide how internal/repair/report.go
+//  5. Add the kind's rules to pkg/check/index.go. Decide how internal/storage/repair/report.go
 //     reports the loss of such a record.
-//  6. If the record must survive a snapshot, add a field to State in internal/mvcc. Fill
+//  6. If the record must survive a snapshot, add a field to State in internal/format/mvcc. Fill
 //     the field in pkg/store/export.go, and write it in pkg/snapshot/datalog and
 //     pkg/snapshot/etcdfile. Otherwise a restore drops the record silently.
 package eventlog

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/jobs"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // Shared lets several lessors of the same leases work together. Its methods are safe

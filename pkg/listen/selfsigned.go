@@ -16,7 +16,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/wallclock"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 

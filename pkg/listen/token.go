@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
 // maxTokenFile keeps a wrong path, such as /dev/urandom, from filling the memory.

@@ -3,7 +3,7 @@ package listen
 import (
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/endpoint"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 )
 
 // URL is an http, https, unix or unixs address in etcd's notation.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // extension has the field types of CustomResourceDefinition and APIService, which the table

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // masked replaces a value, whatever its length.

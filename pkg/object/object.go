@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 

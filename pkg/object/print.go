@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v2"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // YAML returns what kubectl get -o yaml prints, without managedFields.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 

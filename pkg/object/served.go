@@ -1,7 +1,7 @@
 package object
 
 import (
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object/internal/schema"
 )
 

@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 

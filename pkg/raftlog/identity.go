@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/clusterspec"
-	"github.com/keelson-io/keelson/internal/nodefile"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/nodefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )

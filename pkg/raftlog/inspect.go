@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/keelson-io/keelson/internal/lazy"
+	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

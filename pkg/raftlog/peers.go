@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/keelson-io/keelson/internal/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 )
 
 // Peers is the gRPC Transport. A message that cannot be sent is dropped, and Raft is told

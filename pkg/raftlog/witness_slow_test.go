@@ -8,7 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
 // slowBucket takes its time for each request, and for two more before a write, as the storage's probes can.

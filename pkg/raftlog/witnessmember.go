@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/keelson-io/keelson/internal/clusterspec"
-	"github.com/keelson-io/keelson/internal/witness"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
 // Only Raft's configuration has the witness among the voters. Members keeps it apart, so nothing

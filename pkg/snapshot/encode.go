@@ -1,7 +1,7 @@
 package snapshot
 
 import (
-	"github.com/keelson-io/keelson/internal/mvcc"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/keelson-io/keelson/internal/mvcc"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )

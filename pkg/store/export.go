@@ -7,7 +7,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/mvcc"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

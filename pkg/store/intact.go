@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lazy"
+	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )

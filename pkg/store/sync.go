@@ -10,7 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/lazy"
+	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

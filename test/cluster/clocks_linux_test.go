@@ -60,7 +60,7 @@ var wallClock = map[string]string{
 func TestNoWallClock(t *testing.T) {
 	found := map[string]bool{}
 	root := filepath.Join("..", "..", "pkg")
-	for _, dir := range []string{"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind", "../internal/raftpeer"} {
+	for _, dir := range []string{"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind", "../internal/cluster/raftpeer"} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("there is no source in %s: %v", dir, err)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"

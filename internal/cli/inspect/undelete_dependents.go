@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"

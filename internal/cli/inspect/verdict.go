@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/nested"
-	"github.com/keelson-io/keelson/internal/shellquote"
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"

@@ -7,9 +7,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/kube/restore"
-	"github.com/keelson-io/keelson/internal/nested"
-	"github.com/keelson-io/keelson/internal/shellquote"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 

@@ -16,10 +16,10 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/continuous"
-	"github.com/keelson-io/keelson/internal/nodefile"
-	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/rolemark"
-	"github.com/keelson-io/keelson/internal/tenant"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
+	"github.com/keelson-io/keelson/internal/migrate/tenant"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"

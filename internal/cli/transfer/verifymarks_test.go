@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/keelson-io/keelson/internal/rolemark"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube"
-	"github.com/keelson-io/keelson/internal/nested"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube"
-	"github.com/keelson-io/keelson/internal/nested"
 )
 
 var errNotCounted = errors.New("no controller has counted its usage")

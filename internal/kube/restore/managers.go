@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // LastApplied is the annotation in which client-side kubectl apply records the fields that it may remove.

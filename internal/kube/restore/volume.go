@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube"
-	"github.com/keelson-io/keelson/internal/nested"
 )
 
 var errNotReleased = errors.New("is not released yet")

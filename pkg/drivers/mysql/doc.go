@@ -1,5 +1,5 @@
 // Package mysql keeps a log in a MySQL or MariaDB database, which several instances share
-// (go-sql-driver). Package internal/sqllog has the algorithm and describes the tables; this
+// (go-sql-driver). Package internal/storage/sqllog has the algorithm and describes the tables; this
 // package has what is specific to MySQL. Table names start with keelson_, and the head is
 // row 0 of keelson_log.
 //

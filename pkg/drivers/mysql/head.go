@@ -3,7 +3,7 @@ package mysql
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

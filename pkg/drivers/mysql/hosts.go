@@ -7,7 +7,7 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

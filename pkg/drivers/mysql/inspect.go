@@ -8,7 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

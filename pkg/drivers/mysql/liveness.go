@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 )
 
 // silenceLimits let the server end the session of a dead client: between statements, in the

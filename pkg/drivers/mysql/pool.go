@@ -6,8 +6,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 
-	"github.com/keelson-io/keelson/internal/heartbeat"
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

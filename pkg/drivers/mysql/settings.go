@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/secretfile"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
 )
 
 // The values of ssl-mode, which MySQL's programs also use.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/keelson-io/keelson/internal/secretfile"
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 // DefaultDatabase is used if the URL names no database.

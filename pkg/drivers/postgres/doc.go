@@ -1,5 +1,5 @@
 // Package postgres keeps a log in a schema of a PostgreSQL database, which several
-// instances share (pgx, with its own pool). Package internal/sqllog has the algorithm and
+// instances share (pgx, with its own pool). Package internal/storage/sqllog has the algorithm and
 // describes the tables; this package has what is specific to PostgreSQL.
 //
 // # Append

@@ -1,8 +1,8 @@
 package postgres
 
 import (
-	"github.com/keelson-io/keelson/internal/driver"
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )

@@ -1,6 +1,6 @@
 package sharedlog
 
-import "github.com/keelson-io/keelson/internal/driver"
+import "github.com/keelson-io/keelson/internal/storage/driver"
 
 // Answers tracks whether the database is available.
 type Answers = driver.Health

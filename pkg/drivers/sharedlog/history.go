@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/internal/jobs"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // One instance at a time expires leases. A row of the database has its name and the time

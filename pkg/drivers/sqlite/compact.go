@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/defrag"
+	"github.com/keelson-io/keelson/internal/storage/defrag"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

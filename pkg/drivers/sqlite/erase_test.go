@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/defrag"
-	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/defrag"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 )
 
 // fileLock is an advisory lock (flock) that ends with the process, however that ends. The

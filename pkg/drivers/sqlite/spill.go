@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lazy"
-	"github.com/keelson-io/keelson/internal/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 

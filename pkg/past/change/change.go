@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // Change is what happened from one version of an object to the next.

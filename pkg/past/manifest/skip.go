@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/keelson-io/keelson/internal/nested"
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // keepBytes moves a ConfigMap's entries that are not UTF-8 to binaryData. A protobuf client can

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
 // ErrNoLeader: a server answers, but cannot confirm that its data is current.

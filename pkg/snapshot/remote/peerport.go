@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
 var errPeerPort = errors.New("cannot be reached: this is the peer port of a cluster node: use one of the node's --listen-client-urls")

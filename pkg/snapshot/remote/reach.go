@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
 // retryEvery is the pause between tries while a server may soon answer. Unlike gRPC's own

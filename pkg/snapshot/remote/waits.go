@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/waiting"
+	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
 // waits reports the calls of a client that take long. clientv3 waits for a connection

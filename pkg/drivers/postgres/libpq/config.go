@@ -20,7 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/keelson-io/keelson/internal/secretfile"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
 )
 
 // Config makes the configuration of a connection. It reads all files that the URL, the

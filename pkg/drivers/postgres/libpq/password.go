@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgpassfile"
 
-	"github.com/keelson-io/keelson/internal/secretfile"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
 )
 
 // password returns the password for a host: from password_file, or from the places where

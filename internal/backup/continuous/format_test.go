@@ -1,0 +1,17 @@
+package continuous
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/backup/agekey"
+)
+
+// The release that wrote this backup knew neither usedName nor origins.
+func TestBackupOfEarlierRelease(t *testing.T) {
+	src, err := read(t, Directory("testdata/format1"), agekey.Keys{}, Query{})
+	must(t, err)
+	if got := dump(t, src); !strings.Contains(got, "\na=v 2.0 ") {
+		t.Errorf("restored %s", got)
+	}
+}

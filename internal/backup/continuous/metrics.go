@@ -1,0 +1,136 @@
+package continuous
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-io/keelson/internal/base/wallclock"
+)
+
+// Metrics are the metrics of a server's continuous backup. They outlive a Shipper.
+type Metrics struct {
+	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
+
+	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
+	failures, requests, bytes                                  prometheus.Counter
+
+	proven, checked timeGauge
+
+	collectors []prometheus.Collector
+}
+
+// NewMetrics returns metrics that are not registered yet.
+func NewMetrics() *Metrics {
+	const prefix = "keelson_continuous_backup_"
+	m := &Metrics{}
+	gauge := func(name, help string) prometheus.Gauge {
+		g := prometheus.NewGauge(prometheus.GaugeOpts{Name: prefix + name, Help: help})
+		m.collectors = append(m.collectors, g)
+		return g
+	}
+	counter := func(name, help string) prometheus.Counter {
+		c := prometheus.NewCounter(prometheus.CounterOpts{Name: prefix + name, Help: help})
+		m.collectors = append(m.collectors, c)
+		return c
+	}
+	timestamp := func(g *timeGauge, name, help string) {
+		g.GaugeFunc = prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, g.value)
+		m.collectors = append(m.collectors, g.GaugeFunc)
+	}
+	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
+	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
+	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
+	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
+	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
+	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
+	timestamp(&m.proven, "last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
+	timestamp(&m.checked, "last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, the test covers only the checksums and order of the backup's files.")
+	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
+	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
+	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
+	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup.",
+	}, func() float64 {
+		if oldest := m.oldest.Load(); oldest != nil {
+			return time.Since(*oldest).Seconds()
+		}
+		return 0
+	}))
+	return m
+}
+
+// Collectors returns the metrics for a registry.
+func (m *Metrics) Collectors() []prometheus.Collector { return m.collectors }
+
+func (m *Metrics) behind(since time.Time) { m.oldest.CompareAndSwap(nil, &since) }
+func (m *Metrics) caughtUp()              { m.oldest.Store(nil) }
+
+func (m *Metrics) setActive(active bool) {
+	if m.active.Set(truth(active)); !active {
+		m.conflict.Set(0)
+		m.caughtUp()
+	}
+}
+
+// timeGauge computes its time when it is read, so that it follows a step of the clock.
+type timeGauge struct {
+	prometheus.GaugeFunc
+	at atomic.Pointer[func() time.Time]
+}
+
+func (g *timeGauge) value() float64 {
+	if at := g.at.Load(); at != nil {
+		return float64((*at)().Unix())
+	}
+	return 0
+}
+
+func (m *Metrics) verified(stamp wallclock.Stamp, now func() time.Time, suffix string) {
+	at := func() time.Time { return stamp.Time(now()) }
+	if m.checked.at.Store(&at); suffix == provenSuffix {
+		m.proven.at.Store(&at)
+	}
+}
+
+func truth(v bool) float64 {
+	if v {
+		return 1
+	}
+	return 0
+}
+
+// counted counts the calls to a bucket.
+type counted struct {
+	Bucket
+	m       *Metrics
+	stalled func() // runs if a call is overdue
+}
+
+func (c counted) begin(limit time.Duration) *time.Timer {
+	c.m.requests.Inc()
+	return time.AfterFunc(limit, c.stalled)
+}
+
+func (c counted) Create(ctx context.Context, name string, data []byte) error {
+	defer c.begin(15*time.Second + time.Duration(len(data)>>16)*time.Second).Stop()
+	c.m.bytes.Add(float64(len(data)))
+	return c.Bucket.Create(ctx, name, data)
+}
+
+func (c counted) Get(ctx context.Context, name string) ([]byte, error) {
+	defer c.begin(time.Minute).Stop()
+	return c.Bucket.Get(ctx, name)
+}
+
+func (c counted) Sizes(ctx context.Context) (map[string]int64, error) {
+	defer c.begin(time.Minute).Stop()
+	return c.Bucket.Sizes(ctx)
+}
+
+func (c counted) Delete(ctx context.Context, name string) error {
+	defer c.begin(time.Minute).Stop()
+	return c.Bucket.Delete(ctx, name)
+}

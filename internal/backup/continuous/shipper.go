@@ -1,0 +1,358 @@
+package continuous
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// Options configure a Shipper.
+type Options struct {
+	Bucket Bucket
+	Keys   agekey.Keys
+
+	Interval     time.Duration // between uploads of urgent changes
+	LazyInterval time.Duration // how long the other changes may wait
+	Retention    time.Duration
+
+	Store  *store.Store
+	Tap    *Tap                                  // the log of Store
+	Name   func(context.Context) (string, error) // driver.Log.Name
+	Leads  func() (bool, error)                  // whether this server ships now
+	Shared bool                                  // other servers have the same log
+	Server string                                // names this server to one that it supersedes
+
+	DataDir string // empty if the data is not in a directory
+
+	// NodeName is the name that a restore gave to a node's data. Name is that of the whole cluster.
+	NodeName string
+
+	// RefusePlain, if set, returns an error if uploads must wait, such as ErrEncrypted. After an attach,
+	// it is called before each upload until it is sure. Calls may overlap.
+	RefusePlain func(context.Context) (sure bool, err error)
+
+	Seed Seed // set if this process has restored the data
+
+	Aside   snapshot.Aside   // for full copies and proofs
+	Now     func() time.Time // the clock of the records
+	Metrics *Metrics
+	Log     *logrus.Entry
+}
+
+// progress is how far a timeline is shipped. A published one never changes.
+type progress struct {
+	timeline int64
+	id       string
+	writer   int64
+	claim    string // the ID of the writer's claim
+	shipped  eventlog.Position
+	next     chan struct{} // closed when a newer one is published
+}
+
+// Shipper ships the log of one store.
+type Shipper struct {
+	Options
+	local bool // the bucket is a directory, which a mount can replace at any time
+
+	standbyPause time.Duration // between the checks of watchLeader
+
+	mayShipPlain atomic.Bool // RefusePlain was sure
+
+	progress   atomic.Pointer[progress] // timeline 0 before the first attach
+	wanted     atomic.Int64             // a position that the keeper waits for
+	restorable atomic.Int64             // the newest timeline known to have a full copy
+	copied     atomic.Int64             // the same, but set before the log is checked, and 0 after damage
+	reattach   atomic.Bool              // the keeper has found that the bucket changed
+	keep       chan struct{}            // wakes the keeper; 1 buffered
+
+	// large maps each large logObject to its end, which its name lacks. So the keeper finds a hole
+	// after it without a download.
+	large sync.Map
+
+	// The rest belongs to the goroutine of Run.
+	attached  bool
+	probed    bool
+	known     bool  // an attach has succeeded
+	vanished  bool  // the bucket has vanishedName
+	used      bool  // the bucket has usedName
+	writer    int64 // this server's claim; 0 if it has none
+	fenced    bool  // a later claim exists, so only a timeline with this data may be continued
+	lost      bool  // another server has shipped batches that this data lacks, which a compaction hides
+	gap       bool  // the batches after tip are compacted
+	hasParent bool  // the timeline can be restored before its first full copy
+	claim     string
+	detached  int64 // Unix time of the first attempt to attach since the last success
+	name      string
+	tip       header // of the last frame
+	uploaded  time.Time
+	audited   time.Time
+	unfenced  time.Time // when an audit or an upload last looked for a later claim
+	encoder   segment.Encoder
+	payload   []byte // of the last frame; growing a new one costs more than compressing it
+}
+
+// NewShipper returns a Shipper, which Run starts.
+func NewShipper(opt Options) *Shipper {
+	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
+	opt.takeSeed()
+	_, local := opt.Bucket.(Directory)
+	opt.Bucket = counted{opt.Bucket, opt.Metrics, func() {
+		if local { // S3 has timeouts
+			opt.Log.Error("the continuous backup fails: its file system does not answer; check the mount")
+		}
+	}}
+	s := &Shipper{Options: opt, local: local, audited: time.Now(), unfenced: time.Now(), keep: make(chan struct{}, 1)}
+	if opt.RefusePlain != nil {
+		s.Bucket = guarded{opt.Bucket, s}
+	}
+	s.standbyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
+	s.progress.Store(&progress{next: make(chan struct{})})
+	return s
+}
+
+func (s *Shipper) publish(p *progress) {
+	p.next = make(chan struct{})
+	old := s.progress.Swap(p)
+	if close(old.next); old.timeline != p.timeline || old.claim != p.claim || old.id != p.id {
+		s.Metrics.restorable.Set(0)
+		s.restorable.Store(0)
+		s.copied.Store(0)
+		signal(s.keep)
+	}
+	s.Metrics.timeline.Set(float64(p.timeline))
+}
+
+const (
+	maxPause    = 30 * time.Second // between attempts to ship
+	logInterval = time.Minute      // between messages about a lasting failure
+	finalTries  = 3
+
+	auditInterval = 2 * time.Minute // each audit takes two requests
+
+	// fenceInterval is how long a takeover in S3 can go unnoticed. It is below the minute of lag that
+	// keelson status tolerates.
+	fenceInterval = 45 * time.Second
+)
+
+// Run ships until ctx ends. Once finish is closed, it ships what is left and returns whether the
+// backup has everything that this server was responsible for.
+func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete bool) {
+	var keeping sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	defer keeping.Wait()
+	defer cancel()
+	keeping.Go(func() { (&keeper{Shipper: s}).run(ctx) })
+	if s.Shared {
+		keeping.Go(func() { s.watchLeader(ctx) })
+	}
+	tick := min(s.Interval, time.Second)
+	var logged time.Time
+	for failures, final, woken := 0, false, false; ; {
+		began := time.Now()
+		leads, err := s.step(ctx, final, woken)
+		pause, wake := tick, s.Tap.wake
+		switch {
+		case ctx.Err() != nil:
+			return complete
+		case err == nil && final && !leads:
+			return s.finishStandby(ctx)
+		case err == nil && final && s.restorable.Load() == s.progress.Load().timeline:
+			return true
+		case err == nil:
+			if !logged.IsZero() && leads {
+				s.Log.Info("the continuous backup has stopped failing")
+			} else if !logged.IsZero() {
+				s.Log.Warn("this server no longer writes the continuous backup, which may still fail: check keelson status")
+			}
+			hasBase := s.hasParent || s.copied.Load() == s.progress.Load().timeline
+			failures, logged, complete = 0, time.Time{}, final && hasBase // the keeper still gets its time
+		default:
+			s.Metrics.failures.Inc()
+			complete = false
+			// One failure is normal after a change of leader, unless it is a timeout.
+			if failures++; (failures > 1 || time.Since(began) > maxPause) && time.Since(logged) >= logInterval {
+				s.Log.WithError(err).Error("the continuous backup fails; retrying")
+				logged = time.Now()
+			}
+			if final && failures >= finalTries {
+				return false
+			}
+			pause, wake = min(tick<<min(failures-1, 20), maxPause), nil
+		}
+		if final {
+			pause = 20 * time.Millisecond
+		}
+		woken = false
+		select {
+		case <-time.After(pause):
+		case <-wake:
+			woken = true
+		case <-finish:
+			final, finish, failures, s.audited = true, nil, 0, time.Time{}
+		case <-ctx.Done():
+		}
+	}
+}
+
+// step ships what is due. flush ships everything, and woken does not wait for Interval.
+func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err error) {
+	leads, _ = s.Leads() // without a leader nobody writes
+	s.Metrics.setActive(leads)
+	if !leads {
+		s.resign(ctx)
+		return false, nil
+	}
+	s.attached = s.attached && s.audit(ctx) == nil // otherwise attach finds and reports the cause
+	if s.reattach.Swap(false) || !s.attached {
+		s.Metrics.behind(time.Now())
+		s.mayShipPlain.Store(false) // another server may have encrypted meanwhile
+		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
+			s.Metrics.conflict.Set(truth(err != nil))
+		}
+	}
+	if err == nil {
+		err = s.ship(ctx, flush, woken)
+	}
+	if err == nil && s.restorable.Load() == s.progress.Load().timeline { // a full copy may be all that was uploaded
+		s.Metrics.revision.Set(float64(s.tip.Revision))
+	}
+	if s.attached = err == nil; backup.IsFull(err) {
+		err = errors.Join(err, s.makeRoom(ctx))
+	}
+	return true, err
+}
+
+// audit checks that the bucket is still this writer's. Uploads succeed in an emptied bucket, and an
+// idle server has no upload that could meet the fence.
+func (s *Shipper) audit(ctx context.Context) error {
+	due := s.local || time.Since(s.audited) >= auditInterval
+	if !due && time.Since(s.unfenced) < fenceInterval {
+		return nil
+	}
+	s.Metrics.behind(time.Now()) // the calls may never return
+	if s.unfenced = time.Now(); !due {
+		return checkFence(ctx, s.Bucket, s.writer)
+	}
+	s.checkAccepted(ctx)
+	s.audited = time.Now()
+	return errors.Join(checkClaim(ctx, s.Bucket, s.writer, s.claim), checkFence(ctx, s.Bucket, s.writer))
+}
+
+// resign ships what is left, in case no other server takes over, and gives up the claim.
+func (s *Shipper) resign(ctx context.Context) {
+	if s.attached && checkFence(ctx, s.Bucket, s.writer) == nil {
+		_ = s.ship(ctx, true, true) // otherwise the next leader ships it
+	}
+	if s.detached = 0; s.writer != 0 {
+		s.attached, s.writer, s.fenced, s.lost, s.gap = false, 0, false, false, false
+		s.publish(&progress{})
+	}
+	s.setVanished(false)
+	s.Metrics.setActive(false)
+}
+
+func (s *Shipper) ship(ctx context.Context, flush, woken bool) error {
+	head := s.Store.Position()
+	if head > s.tip.End.Position {
+		urgent, since := s.Tap.pending(s.tip.End.Position)
+		s.Metrics.behind(since)
+		due := urgent && (woken || time.Since(s.uploaded) >= s.Interval) || time.Since(since) >= s.LazyInterval
+		if !due && !flush && s.wanted.Load() <= int64(s.tip.End.Position) {
+			return nil
+		}
+	} else {
+		s.Metrics.caughtUp()
+	}
+	for s.tip.End.Position < head {
+		if err := s.upload(ctx); err != nil {
+			s.gap = s.gap || errors.Is(err, eventlog.ErrCompacted)
+			return err
+		}
+	}
+	return nil
+}
+
+// upload ships one frame.
+func (s *Shipper) upload(ctx context.Context) error {
+	h := header{ID: s.tip.ID, Data: s.name, After: s.tip.End, End: s.tip.End, Revision: s.tip.Revision, Times: make(map[eventlog.Position]int64)}
+	payload, written := segment.Reuse(s.payload), int64(0)
+	for head := s.Store.Position(); len(payload) < frameBytes && h.End.Position < head; {
+		batches, err := s.Tap.read(ctx, h.End.Position, frameBytes-len(payload))
+		if err != nil || len(batches) == 0 {
+			return cmp.Or(err, fmt.Errorf("the log ends at position %d, before its head", h.End.Position))
+		}
+		for _, b := range batches {
+			if written == 0 && b.written != 0 && b.seen.IsZero() { // it may have waited since before a restart
+				s.backdateLag(b.written)
+			}
+			payload, h.Revision = append(payload, b.payload...), max(h.Revision, b.revision)
+			if written = cmp.Or(b.written, written); b.urgent && b.written == 0 && !b.seen.IsZero() {
+				h.Times[b.position] = s.Now().Add(-time.Since(b.seen)).Unix()
+			}
+		}
+		h.End = batches[len(batches)-1].end()
+	}
+	if err := s.Store.Sync(ctx, h.End.Position); err != nil { // the backup must not get ahead of the disk
+		return err
+	}
+	h.Time, s.uploaded, s.payload = s.Now().Unix(), time.Now(), payload
+	data, err := seal(h, s.encoder.Seal(payload), s.Keys)
+	if err != nil {
+		return err
+	}
+	if !s.used {
+		if err := mark(ctx, s.Bucket, usedName); err != nil {
+			return err
+		}
+		s.used = true
+	}
+	p := *s.progress.Load()
+	o := logObject{name: fmt.Sprintf(logName, p.timeline, h.After.Position+1), first: h.After.Position + 1, size: int64(len(data))}
+	if err := create(ctx, s.Bucket, o.name, data); err != nil {
+		return err
+	}
+	if o.size >= smallBytes {
+		s.large.Store(o, h.End.Position)
+	}
+	// The name may have been free only because a later writer has merged its object.
+	if err := checkFence(ctx, s.Bucket, s.writer); err != nil {
+		return err
+	}
+	s.tip, p.shipped, s.unfenced = h, h.End.Position, time.Now()
+	s.publish(&p)
+	s.Tap.release(p.shipped)
+	s.updateLag(p.shipped, written)
+	s.Metrics.revision.Set(float64(h.Revision))
+	return nil
+}
+
+// updateLag follows an upload. written is the time of its last record, or 0 if that is unknown.
+func (s *Shipper) updateLag(shipped eventlog.Position, written int64) {
+	switch since := s.Tap.seen(shipped + 1); {
+	case s.Store.Position() <= shipped:
+		s.Metrics.caughtUp()
+	case !since.IsZero():
+		s.Metrics.oldest.Store(&since)
+	case written != 0: // the backlog exceeds the tap
+		s.backdateLag(written)
+	}
+}
+
+// backdateLag measures the lag from the time of a record.
+func (s *Shipper) backdateLag(written int64) {
+	since := time.Now().Add(-max(s.Now().Sub(time.Unix(written, 0)), 0))
+	s.Metrics.oldest.Store(&since)
+}

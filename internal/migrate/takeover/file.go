@@ -1,0 +1,477 @@
+package takeover
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/sirupsen/logrus"
+	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// keelson's files are beside kine's file, and have its name with these suffixes. The import is
+// pending while the data directory has no data, so an export moves the directory away.
+const (
+	dirSuffix  = ".keelson"
+	keptSuffix = ".before-keelson" // kine's fenced file
+	lostSuffix = ".before-export"  // kine's file that a forced export has replaced
+	lockSuffix = ".keelson.lock"
+	newSuffix  = ".keelson.new" // the file that is about to replace it
+	oldSuffix  = ".old"         // after dirSuffix: the data directory after the last export
+)
+
+// notice replaces kine's file after the import. It is not a database, so k0s backup and
+// vcluster's restore, which open the file themselves, fail instead of using stale data.
+const notice = "keelson has taken over from kine. The data is in the directory with this file's name and the suffix .keelson.\n" +
+	"Do not delete or replace this file. To return to kine, stop keelson and run: keelson export --to=kine:THIS-FILE\n"
+
+// replaced is the state of a table whose file is the notice.
+const replaced = fenced + 1
+
+// file is an Endpoint in an SQLite file.
+type file struct {
+	path string
+	mode string   // the parameter of a file: URI
+	lock *os.File // held from Take or HandBack until Close
+
+	foreignLocks string // a parameter with which a running kine can be neither detected nor fenced
+}
+
+func (f *file) dir() string { return f.path + dirSuffix }
+
+// openTable opens no file before the first statement. It keeps no connection open: a lock of
+// this process would be lost whenever package kine closes the file.
+func openTable(path string) (*table, error) {
+	uri := url.URL{Scheme: "file", Path: path, RawQuery: "_pragma=busy_timeout(5000)&_pragma=synchronous(extra)"}
+	db, err := sql.Open("sqlite", uri.String())
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxIdleConns(0)
+	return &table{db, &sqliteDialect}, nil
+}
+
+// look returns the state of the table and whether keelson has data.
+func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (state tableState, hasData bool, err error) {
+	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
+	if err != nil {
+		return 0, false, err
+	}
+	if err = target.Check(ctx); errors.Is(err, datalog.ErrExists) {
+		hasData = true
+	} else if err != nil {
+		return 0, false, err
+	}
+	start, err := readStart(f.path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), err == nil && start == "":
+		return missing, hasData, nil
+	case err != nil:
+		return 0, false, err
+	case start == notice:
+		return replaced, hasData, nil
+	case !kine.IsFile(f.path):
+		return 0, false, refusef("%s is not an SQLite database", f.path)
+	}
+	if state, err = t.state(ctx); err != nil {
+		return 0, false, fmt.Errorf("%s: %w", f.path, err)
+	}
+	if state == missing {
+		var tables int
+		if err = t.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM sqlite_master").Scan(&tables); err == nil && tables > 0 {
+			err = refusef("%s is not a database of kine", f.path)
+		}
+	}
+	return state, hasData, err
+}
+
+func readStart(path string) (string, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return "", refusef("%s is not a file", path)
+	}
+	in, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	start, err := io.ReadAll(io.LimitReader(in, int64(len(notice))))
+	return string(start), errors.Join(err, in.Close())
+}
+
+func (f *file) acquire() error {
+	if f.lock != nil {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		return err
+	}
+	lock, err := os.OpenFile(f.path+lockSuffix, os.O_RDONLY|os.O_CREATE, 0o644) // root may create it for another user
+	if err != nil {
+		return err
+	}
+	if err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		err = fmt.Errorf("another keelson uses %s: stop it first", f.path)
+	}
+	if err != nil {
+		return errors.Join(err, lock.Close())
+	}
+	f.lock = lock
+	return nil
+}
+
+func (f *file) conflict(what string) error {
+	return refusef("%s %s, but keelson has data in %s. To keep keelson's data, run keelson export --force --to=%s. To discard it, move that directory away",
+		f.path, what, f.dir(), shellquote.Word("kine:"+f.path))
+}
+
+func (f *file) undetectable() error {
+	return refusef("with %s, keelson cannot detect or lock out a running kine, whose writes would be lost: "+
+		"first stop every kine that uses %s, and then remove that parameter from the endpoint", f.foreignLocks, f.path)
+}
+
+func (f *file) lost() error {
+	const problem = "keelson has taken over from kine here, but %s has no data: restore it"
+	if _, err := os.Stat(f.path + keptSuffix); errors.Is(err, os.ErrNotExist) {
+		return refusef(problem, f.dir())
+	}
+	return refusef(problem+". To use kine's stale data (kine itself needs an export afterwards) and lose all later writes, run mv %s %s",
+		f.dir(), shellquote.Word(f.path+keptSuffix), shellquote.Word(f.path))
+}
+
+// mounted reports whether the file is mounted on its own: a link cannot cross mounts.
+func (f *file) mounted() bool {
+	probe := f.path + ".keelson.probe"
+	_ = os.Remove(probe) // a crash may have left it
+	err := os.Link(f.path, probe)
+	_ = os.Remove(probe)
+	return errors.Is(err, unix.EXDEV)
+}
+
+// checkMode fails if the mode forbids what a takeover would do. Like kine, keelson waits for a
+// file that it may not create: its volume may be mounted late.
+func (f *file) checkMode() error {
+	switch {
+	case f.mode == "ro":
+		return refusef("mode=ro forbids writing %s, and a takeover replaces that file: use mode=rw", f.path)
+	case f.mode == "rw" && !exists(f.path) && !exists(f.dir()):
+		return fmt.Errorf("%s is missing, and mode=rw forbids creating it: to start empty, use mode=rwc", f.path)
+	}
+	return nil
+}
+
+// Take implements Endpoint.
+func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+	if err := f.checkMode(); err != nil {
+		return "", "", err
+	}
+	if err := f.acquire(); err != nil {
+		return "", "", err
+	}
+	t, err := openTable(f.path)
+	if err != nil {
+		return "", "", err
+	}
+	defer func() { err = errors.Join(err, t.db.Close()) }()
+	state, hasData, err := f.look(ctx, log, t)
+	switch {
+	case err != nil:
+	case state == open && hasData:
+		err = f.conflict("is a database of kine again")
+	case state == missing && hasData:
+		err = f.conflict("was removed or emptied")
+	case state == replaced && !hasData:
+		err = f.lost()
+	case state != replaced && f.mounted():
+		err = refusef("%s is a mount point, so keelson cannot replace it and keep its data beside it: mount its directory instead", f.path)
+	case state == open && f.foreignLocks != "":
+		err = f.undetectable()
+	case !hasData:
+		err = f.importTable(ctx, log, t)
+	case state == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
+		log.Warnf("ignoring %[1]s, which was imported already. To use it instead and lose all later writes, stop keelson, "+
+			"move %[2]s away, and rename %[1]s%[3]s to %[1]s", f.path, f.dir(), keptSuffix)
+	}
+	if err == nil && state != replaced {
+		_ = f.giveDirToOwner() // root may lack the capability, and can use the directory anyway
+		err = f.putAside(ctx, t)
+	}
+	return "sqlite", f.dir(), err
+}
+
+func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (err error) {
+	var previous snapshot.State
+	if old := f.dir() + oldSuffix; exists(old) {
+		if previous, err = stateOf(drivers.Directory(old).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)); err != nil {
+			return refusef("cannot read the users and roles in %s: %s. To start without them, move that directory away", old, err)
+		}
+	}
+	if err := t.create(ctx); err != nil {
+		return err
+	}
+	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
+	if err != nil {
+		return err
+	}
+	im, err := target.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	return importer{t, "sqlite://" + f.path, kine.Options{Aside: snapshot.Aside{Beside: f.dir()}}, log}.run(ctx, im, previous)
+}
+
+// settle moves the write-ahead log into the file, and removes it. It fails while another
+// process has the database open in WAL mode.
+func (f *file) settle(ctx context.Context, t *table) error {
+	var mode string
+	if err := t.db.QueryRowContext(ctx, "PRAGMA journal_mode=DELETE").Scan(&mode); err != nil || mode != "delete" {
+		return errors.Join(fmt.Errorf("%w: another process has %s open: stop it first", kine.ErrRunning, f.path), err)
+	}
+	return nil
+}
+
+// putAside replaces the imported file with the notice. The name never disappears, or a kine
+// could create a new database under it.
+func (f *file) putAside(ctx context.Context, t *table) error {
+	if err := f.settle(ctx, t); step(err) != nil {
+		return err
+	}
+	kept := f.path + keptSuffix
+	if err := os.RemoveAll(kept); err != nil {
+		return err
+	}
+	if err := f.keep(kept); err != nil {
+		return err
+	}
+	part := f.path + newSuffix
+	if err := durable.Write(part, []byte(notice)); err != nil {
+		return err
+	}
+	_ = f.giveToOwner(part) // only an export needs the owner, and root may lack the capability
+	return f.rename(part, f.path)
+}
+
+// keep gives the settled file a second name.
+func (f *file) keep(kept string) error {
+	if os.Link(f.path, kept) != nil { // the file system has no hard links
+		if err := errors.Join(snapshot.CopyFile(kept, f.path), durable.Sync(kept)); err != nil {
+			return err
+		}
+	}
+	return step(durable.Sync(filepath.Dir(kept)))
+}
+
+// freeName returns path, with a number if that name is taken.
+func freeName(path string) string {
+	name := path
+	for n := 2; exists(name); n++ {
+		name = fmt.Sprint(path, n)
+	}
+	return name
+}
+
+// Confirm implements Endpoint. The lock keeps exports out.
+func (*file) Confirm(context.Context) error { return nil }
+
+// HandBack implements Endpoint.
+func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
+	own := opt.Source == nil
+	if _, err := os.Stat(filepath.Dir(f.path)); own && err != nil {
+		return "", err
+	}
+	if !opt.DryRun || exists(f.path+lockSuffix) { // a dry run creates no lock file
+		if err := f.acquire(); err != nil {
+			return "", err
+		}
+	}
+	t, err := openTable(f.path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, t.db.Close()) }()
+	state, hasOwn, err := f.look(ctx, log, t)
+	switch {
+	case err != nil:
+		return "", err
+	case own && !hasOwn && state == missing:
+		return "", refusef(noData)
+	case own && !hasOwn && state == open && !exists(f.dir()+oldSuffix):
+		return "", refusef(neverTaken)
+	case own && !hasOwn && state == open:
+		return alreadyKines, nil
+	case own && !hasOwn && state == fenced && opt.DryRun:
+		return wouldUnfence, nil
+	case own && !hasOwn && state == fenced:
+		return unfencedOnly, t.unfence(ctx)
+	case own && !hasOwn:
+		return "", f.lost()
+	case own && state == open && !opt.Force:
+		return "", f.conflict("is a database of kine again")
+	case !own && (state != missing || hasOwn) && !opt.Force:
+		return "", refusef(hasData)
+	case state == open && f.foreignLocks != "":
+		return "", f.undetectable()
+	}
+	kept := ""
+	if state == open { // it may have writes that the source lacks
+		kept = freeName(f.path + lostSuffix)
+	}
+	switch {
+	case opt.DryRun:
+		if err := kine.CheckUnused(f.path); err != nil {
+			return "", err
+		}
+		return f.export(ctx, log, opt, "", 0)
+	case state == open || state == fenced:
+		if err := f.settle(ctx, t); err != nil {
+			return "", err
+		}
+	}
+	revision := f.replacedRevision(ctx, log, t, state, hasOwn && !own)
+	if said, err = f.export(ctx, log, opt, kept, revision); err != nil {
+		return "", err
+	}
+	if hasOwn {
+		old := f.dir() + oldSuffix // the next takeover finds the users under this name
+		if exists(old) {
+			if err := f.rename(old, freeName(old)); err != nil {
+				return "", err
+			}
+		}
+		if err := f.rename(f.dir(), old); err != nil {
+			return "", err
+		}
+		said += "; keelson's data is now in " + old
+	}
+	return said, t.unfence(ctx)
+}
+
+// replacedRevision returns the highest revision of kine's table and, with withOwn, of keelson's
+// data. It only warns of errors, because damage may be the reason for the export.
+func (f *file) replacedRevision(ctx context.Context, log *logrus.Entry, t *table, state tableState, withOwn bool) (revision int64) {
+	var err error
+	if state == open || state == fenced {
+		err = t.db.QueryRowContext(ctx, selectRevision).Scan(&revision)
+	}
+	if withOwn {
+		own, ownErr := drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+		if err = errors.Join(err, ownErr); ownErr == nil {
+			revision = max(revision, own.State().Revision)
+			_ = own.Close() // it was only read
+		}
+	}
+	if err != nil {
+		log.Warnf("cannot read the revision of the replaced data, so its watchers may miss changes: restart every kube-apiserver: %v", err)
+	}
+	return revision
+}
+
+// export replaces the file with a new, fenced one, except in a dry run. If kept is set, the old
+// file gets that name. revision is the highest one of the replaced data.
+func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept string, revision int64) (said string, err error) {
+	src := opt.Source
+	if src == nil {
+		if src, err = drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log); err != nil {
+			return "", err
+		}
+		defer func() { err = errors.Join(err, src.Close()) }()
+	}
+	if opt.DryRun {
+		return (&table{sql: &sqliteDialect}).dryRun(ctx, src, opt)
+	}
+	part := f.path + newSuffix
+	if err := errors.Join(os.RemoveAll(part), os.RemoveAll(part+"-journal"), os.WriteFile(part, nil, 0o600)); err != nil {
+		return "", err
+	}
+	t, err := openTable(part)
+	if err != nil {
+		return "", err
+	}
+	if err = t.create(ctx); err == nil {
+		said, err = t.fill(ctx, src, revision, opt)
+	}
+	if err = errors.Join(err, t.db.Close(), f.giveToOwner(part)); err != nil {
+		return "", errors.Join(err, os.Remove(part))
+	}
+	if kept != "" {
+		if err := f.keep(kept); err != nil {
+			return "", errors.Join(err, os.Remove(part))
+		}
+		said += "; kine's previous file is now " + kept
+	}
+	for _, suffix := range []string{"-wal", "-shm", "-journal"} { // SQLite would apply leftovers to the new file
+		if err := os.RemoveAll(f.path + suffix); err != nil {
+			return "", err
+		}
+	}
+	return said, f.rename(part, f.path)
+}
+
+// giveToOwner gives a file that root has created to the user who runs kine.
+func (f *file) giveToOwner(path string) error {
+	for _, model := range []string{f.path, f.dir(), filepath.Dir(f.path)} {
+		if info, err := os.Stat(model); err == nil && os.Getuid() == 0 {
+			owner := info.Sys().(*syscall.Stat_t)
+			return os.Chown(path, int(owner.Uid), int(owner.Gid))
+		}
+	}
+	return nil
+}
+
+// giveDirToOwner lets the owner of kine's file run keelson after a takeover by root.
+func (f *file) giveDirToOwner() error {
+	info, err := os.Stat(f.path)
+	if err != nil || os.Getuid() != 0 {
+		return err
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	if owner.Uid == 0 {
+		return nil
+	}
+	root, err := os.OpenRoot(filepath.Dir(f.path)) // no link of that user may lead elsewhere
+	if err != nil {
+		return err
+	}
+	err = fs.WalkDir(root.FS(), filepath.Base(f.dir()), func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return root.Lchown(path, int(owner.Uid), int(owner.Gid))
+	})
+	return errors.Join(err, root.Close())
+}
+
+func (f *file) rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return step(durable.Sync(filepath.Dir(f.path)))
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// Close implements Endpoint.
+func (f *file) Close() error {
+	if f.lock == nil {
+		return nil
+	}
+	lock := f.lock
+	f.lock = nil
+	return lock.Close()
+}

@@ -1,0 +1,449 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+)
+
+// In a database server, the table named stateTable has one number: the position of keelson's
+// log that kine's table supersedes. It is 0 at first, and an export sets it to the position
+// that it has read. The import is pending while the log is at that position, so the commit of
+// the import ends that state atomically. Afterwards the number is set to superseded, because
+// a restore may take the log back.
+//
+// The hyphen makes Kamaji's move between MySQL servers fail before it writes anything: its
+// dump quotes no table names. It escapes no values either, and would damage keelson's log.
+const (
+	stateTable = "keelson-kine"
+	superseded = -1
+)
+
+// server is what differs between PostgreSQL and MySQL, besides the dialect.
+type server interface {
+	// connect creates a missing database if create is set.
+	connect(ctx context.Context, create bool) (*connection, error)
+}
+
+// connection is an open database of a server.
+type connection struct {
+	table
+	source    string // the endpoint for kine.OpenURL
+	options   kine.Options
+	datastore string // the URL of keelson's data
+
+	state, head tableName
+	headRow     string // the condition for the row of head that has the position of keelson's log
+
+	hiding string // on PostgreSQL, the schema in which kine's user looks before public.kine
+	stray  error  // on PostgreSQL, set if a restore may have put the data into another schema
+}
+
+func (c *connection) hidden() string {
+	return fmt.Sprintf("the schema %[1]q hides the table public.kine from the database user %[1]q, so kine may use another, EMPTY table. "+
+		"If public.kine is this cluster's, set search_path=public in the endpoint, also for kine. Otherwise set search_path=%[2]s", c.hiding, inSearchPath(c.hiding))
+}
+
+// checkDatastore checks the URL of keelson's data. Its error does not name --datastore, which the user has not set.
+func checkDatastore(url string) error {
+	_, err := drivers.Place(url, "")
+	return cmp.Or(errors.Unwrap(err), err)
+}
+
+// tableName names a table in statements, and for dialect.columns.
+type tableName struct{ quoted, param string }
+
+// shared is an Endpoint in a database server.
+type shared struct{ server server }
+
+// status is the state of the data.
+type status struct {
+	table                tableState
+	supersedes, position int64
+	unrecorded           bool // stateTable has lost the position, but the log itself is retired
+}
+
+func (s status) pending() bool { return s.supersedes == s.position }
+
+// look reads in the opposite order of a takeover's writes, so another replica's progress
+// cannot look like a conflict.
+func (c *connection) look(ctx context.Context) (s status, err error) {
+	if s.supersedes, err = c.number(ctx, c.state, "SELECT supersedes FROM "+c.state.quoted); err != nil {
+		return s, err
+	}
+	if s.position, err = c.number(ctx, c.head, "SELECT position FROM "+c.head.quoted+" WHERE "+c.headRow); err != nil {
+		return s, err
+	}
+	if s.supersedes == 0 && s.position > 0 {
+		retired := fmt.Sprintf("SELECT position FROM %s WHERE %s AND (fence & %d) <> 0", c.head.quoted, c.headRow, int64(sqllog.Retired))
+		if s.supersedes, err = c.number(ctx, c.head, retired); err != nil {
+			return s, err
+		}
+		s.unrecorded = s.supersedes != 0
+	}
+	s.table, err = c.table.state(ctx)
+	return s, err
+}
+
+// number returns 0 if the table or the row is missing.
+func (c *connection) number(ctx context.Context, table tableName, query string) (n int64, err error) {
+	if columns, err := c.columns(ctx, table.param); err != nil || len(columns) == 0 {
+		return 0, err
+	}
+	if err = c.db.QueryRowContext(ctx, query).Scan(&n); errors.Is(err, sql.ErrNoRows) {
+		return 0, nil
+	}
+	return n, err
+}
+
+// prepare creates the tables that are missing, and returns the state afterwards.
+func (c *connection) prepare(ctx context.Context) (status, error) {
+	s, err := c.look(ctx)
+	if err == nil && (s.supersedes == 0 || s.unrecorded) {
+		_, err = c.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+c.state.quoted+" (id integer PRIMARY KEY, supersedes bigint NOT NULL)")
+		if step(err) == nil {
+			_, err = c.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO %[1]s SELECT 1, 0 FROM (SELECT COUNT(*) AS n FROM %[1]s) AS found WHERE n = 0", c.state.quoted))
+			err = step(err)
+		}
+	}
+	if err == nil && s.unrecorded {
+		_, err = c.db.ExecContext(ctx, c.setSupersedes(s.supersedes)+" WHERE supersedes = 0")
+	}
+	if err == nil && s.table == open && s.position == 0 && s.supersedes != 0 { // keelson's data was dropped after an export
+		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(0), s.supersedes))
+	}
+	if err == nil && s.table == missing {
+		err = c.create(ctx)
+	}
+	if err != nil {
+		return s, err
+	}
+	return c.look(ctx)
+}
+
+func (c *connection) setSupersedes(position int64) string {
+	return fmt.Sprintf("UPDATE %s SET supersedes = %d", c.state.quoted, position)
+}
+
+func (c *connection) conflict(s status) error {
+	return refusef("kine's table and keelson both have data, and either may have writes that the other lacks. "+
+		"To keep keelson's data, stop kine and run keelson export --force --to=kine:ENDPOINT. To keep kine's, run this in the database: %s", c.setSupersedes(s.position))
+}
+
+func (c *connection) lost() error {
+	return refusef("keelson has taken over from kine here, but its data is missing, and kine's table is stale: restore keelson's data. "+
+		"If the database user has changed, try the former one first. To use the stale table and lose all later writes, run this in the database: %s", c.setSupersedes(0))
+}
+
+// checkAlone refuses a fenced table that was restored without the rest of its database. A takeover
+// creates stateTable before it fences, so this must be read after s.
+func (c *connection) checkAlone(ctx context.Context, s status) error {
+	if s.table != fenced || s.position != 0 {
+		return nil
+	}
+	if columns, err := c.columns(ctx, c.state.param); err != nil || len(columns) > 0 {
+		return err
+	}
+	return refusef("kine's table was copied after keelson had taken over, so it is stale, and keelson's data is missing: restore the whole database. " +
+		"To use the stale table and lose all later writes, run keelson export --force --to=kine:ENDPOINT")
+}
+
+// checkSuperseding refuses if kine's table has lost the rows that an export wrote. keelson's
+// data is then stale, but may be the last copy, and an import would erase it.
+func (c *connection) checkSuperseding(ctx context.Context, s status) error {
+	if !s.pending() || s.position == 0 {
+		return nil
+	}
+	if s.table != missing {
+		if empty, err := c.empty(ctx); err != nil || !empty {
+			return err
+		}
+	}
+	return refusef("the data was handed back to kine, but kine's table is missing or empty: restore it. " +
+		"To use keelson's stale data and lose all later writes, run keelson export --force --to=kine:ENDPOINT")
+}
+
+// Take implements Endpoint.
+func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+	c, err := e.server.connect(ctx, true)
+	if err != nil {
+		return "", "", err
+	}
+	defer func() { err = errors.Join(err, c.db.Close()) }()
+	if c.hiding != "" {
+		log.Warn(c.hidden())
+	}
+	s, err := c.look(ctx)
+	if err == nil && s.table == missing {
+		err = c.stray
+	}
+	if err == nil { // before prepare, whose new table would be in the way of a restore
+		err = c.checkSuperseding(ctx, s)
+	}
+	if err == nil {
+		err = c.checkAlone(ctx, s)
+	}
+	if err == nil {
+		s, err = c.prepare(ctx)
+	}
+	switch {
+	case err != nil:
+	case s.pending():
+		err = c.importTable(ctx, log, s.position)
+	case s.table == open:
+		err = c.conflict(s)
+	case s.position == 0:
+		err = c.lost()
+	default:
+		err = c.seed(ctx)
+	}
+	if err == nil && s.supersedes != superseded {
+		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), s.supersedes))
+		err = step(err)
+	}
+	return c.datastore, "", err
+}
+
+var errOvertaken = errors.New("another replica has taken over meanwhile")
+
+// importTable imports the table if keelson's log is still at position. The import locks the
+// head of the log, so other replicas wait here, and then find that it has moved.
+func (c *connection) importTable(ctx context.Context, log *logrus.Entry, position int64) error {
+	place, err := drivers.Place(c.datastore, "")
+	if err != nil {
+		return err
+	}
+	target, err := place.Target(&datastore.Config{Logger: log}, position > 0)
+	if err != nil {
+		return err
+	}
+	var previous snapshot.State
+	if position > 0 {
+		if previous, err = stateOf(place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)); err != nil {
+			return fmt.Errorf("read the users and roles of keelson's old data (to start without them, remove that data as in docs/kine.md): %w", err)
+		}
+	}
+	im, err := target.Begin(ctx)
+	if errors.Is(err, datalog.ErrExists) {
+		return errOvertaken
+	} else if err != nil {
+		return err
+	}
+	if base, _ := im.Base(); int64(base) != position {
+		return errors.Join(errOvertaken, im.Abort())
+	}
+	return importer{&c.table, c.source, c.options, log}.run(ctx, im, previous)
+}
+
+// Confirm implements Endpoint.
+func (e shared) Confirm(ctx context.Context) error {
+	c, err := e.server.connect(ctx, false)
+	if err != nil {
+		return err
+	}
+	s, err := c.look(ctx)
+	if err == nil && (s.table != fenced || s.supersedes != superseded) {
+		err = refusef("a restore or an export has handed the data back to kine while this server started")
+	}
+	return errors.Join(err, c.db.Close())
+}
+
+// HandBack implements Endpoint.
+func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
+	c, err := e.server.connect(ctx, opt.Source != nil && !opt.DryRun)
+	if missing, ok := errors.AsType[noDatabaseError](err); ok && opt.Source != nil { // the export would create it
+		return (&table{sql: missing.sql}).dryRun(ctx, opt.Source, opt)
+	}
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, c.db.Close()) }()
+	if c.hiding != "" {
+		return "", refusef("%s", c.hidden())
+	}
+	s, err := c.look(ctx)
+	if err == nil {
+		err = c.checkViews(ctx)
+	}
+	if err != nil {
+		return "", err
+	}
+	own := opt.Source == nil
+	if err := c.checkAlone(ctx, s); own && !opt.Force && err != nil {
+		return "", err
+	}
+	if err := c.checkSuperseding(ctx, s); own && err != nil {
+		if !opt.Force || !errors.Is(err, ErrRefused) {
+			return "", err
+		}
+		return c.export(ctx, log, s, opt)
+	}
+	switch {
+	case own && s.table == missing && s.position == 0:
+		return "", refusef(noData)
+	case own && s.table == open && s.position == 0:
+		return "", refusef(neverTaken)
+	case own && s.table == open && s.pending():
+		return alreadyKines, nil
+	case own && s.table == fenced && s.pending() && opt.DryRun:
+		return wouldUnfence, nil
+	case own && s.table == fenced && s.pending():
+		return unfencedOnly, c.release(ctx, log, s.position, false)
+	case own && s.position == 0:
+		return "", c.lost()
+	case own && s.table == open && !opt.Force:
+		return "", c.conflict(s)
+	case !own && (s.table != missing || s.position > 0) && !opt.Force:
+		return "", refusef(hasData)
+	}
+	return c.export(ctx, log, s, opt)
+}
+
+func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, opt Export) (said string, err error) {
+	if s.table == open {
+		if err := c.checkKineStopped(ctx); err != nil {
+			return "", err
+		}
+	}
+	src := opt.Source
+	var revision int64 // of keelson's data, if another source replaces it
+	if s.position > 0 {
+		own, err := c.openIdle(ctx, log)
+		if err != nil {
+			return "", err
+		}
+		defer func() { _ = own.Close() }() // it was only read
+		if src == nil {
+			src = own
+		} else {
+			revision = own.State().Revision
+		}
+	}
+	if opt.DryRun {
+		return c.dryRun(ctx, src, opt)
+	}
+	if _, err := c.prepare(ctx); err != nil {
+		return "", err
+	}
+	if s.table == open {
+		if err := c.fence(ctx); err != nil {
+			return "", err
+		}
+	}
+	if said, err = c.fill(ctx, src, revision, opt); err != nil {
+		if s.table == open && errors.Is(err, ErrRefused) {
+			err = errors.Join(err, c.unfence(ctx))
+		} else if s.table == open { // on MySQL, the engine of the table may be unable to roll back
+			err = fmt.Errorf("%w; kine is locked out until an export succeeds", err)
+		}
+		return "", err
+	}
+	undo := s.position > 0 && !s.pending() && (opt.Source == nil || s.table != open) // keelson's data is current
+	// Only after the commit: on MySQL, the engine of stateTable may be unable to roll back.
+	if _, err := c.db.ExecContext(ctx, c.setSupersedes(s.position)); step(err) != nil {
+		return "", c.abandon(ctx, s.position, undo, fmt.Errorf("write the table %s: %w", stateTable, err))
+	}
+	return said, c.release(ctx, log, s.position, undo)
+}
+
+// unfinished is the advice after an export has failed with kine's table marked as current.
+const unfinished = "%w; the export is unfinished, so run it again: keelson kine would now import kine's table, which has no older history"
+
+// abandon adds the outcome to the cause of an export's failure. With undo, it makes keelson's log
+// at position current again, or the next start would replace it with the exported rows.
+//
+// Invariant: the export has not seen the table unfenced, so kine has not written.
+func (c *connection) abandon(ctx context.Context, position int64, undo bool, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), watchTimeout)
+	defer cancel()
+	if s, err := c.look(ctx); !undo || err != nil || s.table != fenced || s.position != position {
+		return fmt.Errorf(unfinished, cause)
+	}
+	for _, statement := range []string{
+		fmt.Sprintf("UPDATE %s SET fence = %s WHERE %s AND position = %d", c.head.quoted, sqllog.Unretired, c.headRow, position),
+		fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), position),
+	} {
+		if _, err := c.db.ExecContext(ctx, statement); step(err) != nil {
+			return fmt.Errorf(unfinished, errors.Join(cause, err))
+		}
+	}
+	return fmt.Errorf("%w; keelson's data is still current, and kine is still locked out", cause)
+}
+
+// checkKineStopped fails if kine uses the open table: it would not notice that its rows are replaced.
+func (c *connection) checkKineStopped(ctx context.Context) error {
+	c.db.SetMaxIdleConns(0) // else our own session would count
+	defer c.db.SetMaxIdleConns(1)
+	options := c.options
+	options.WhileRunning = false
+	src, err := kine.OpenURL(ctx, c.source, options)
+	for tries := 1; errors.Is(err, kine.ErrRunning) && tries < 5; tries++ { // a busy server ends closed sessions late
+		src, err = kine.OpenURL(ctx, c.source, options)
+	}
+	if errors.Is(err, snapshot.ErrInvalid) { // nobody is using it, and it is about to be replaced
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return src.Close()
+}
+
+// openIdle returns keelson's data, unless a server uses it.
+func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.Source, error) {
+	place, err := drivers.Place(c.datastore, "")
+	if err != nil {
+		return nil, err
+	}
+	src, err := place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)
+	if err == nil && src.State().InUse {
+		return nil, errors.Join(errors.New("keelson is running on this database, or was killed a few seconds ago: stop every replica first"), src.Close())
+	}
+	return src, err
+}
+
+// release retires keelson's log, which stops replicas that the export cannot see, and unfences
+// the table, which supersedes position. If a keelson has started or written meanwhile, it fences
+// the table again. One that starts later fails in Confirm. undo is for abandon.
+func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64, undo bool) error {
+	if position > 0 {
+		retire := fmt.Sprintf("UPDATE %s SET fence = fence | %d WHERE %s AND position = %d", c.head.quoted, int64(sqllog.Retired), c.headRow, position)
+		if _, err := c.db.ExecContext(ctx, retire); step(err) != nil {
+			return c.abandon(ctx, position, undo, fmt.Errorf("mark keelson's data as stale: %w", err))
+		}
+	}
+	if err := c.unfence(ctx); err != nil {
+		return c.abandon(ctx, position, undo, err)
+	}
+	var err error
+	if position > 0 {
+		_, err = stateOf(c.openIdle(ctx, log))
+	}
+	if err == nil {
+		var now status
+		if now, err = c.look(ctx); err == nil && (now.position != position || now.table != open) {
+			err = errors.New("keelson has run on this database during the export: stop every replica, and export again")
+		}
+	}
+	if err != nil {
+		ctx := context.WithoutCancel(ctx)
+		if state, _ := c.table.state(ctx); state != fenced { // fence reports a failure
+			err = errors.Join(err, c.fence(ctx))
+		}
+		return fmt.Errorf(unfinished, err)
+	}
+	return nil
+}
+
+// Close implements Endpoint.
+func (shared) Close() error { return nil }

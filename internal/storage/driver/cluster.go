@@ -1,0 +1,163 @@
+package driver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+)
+
+// The values of ClusterConfig.InitialClusterState.
+const (
+	ClusterStateNew      = "new"
+	ClusterStateExisting = "existing"
+)
+
+// DefaultClusterToken is the default of etcd.
+const DefaultClusterToken = "etcd-cluster"
+
+// ClusterConfig says how a node takes part in a cluster. It counts if InitialCluster is
+// set, or if the data directory already belongs to a node. Fields that begin with Initial
+// count only at the first start.
+type ClusterConfig struct {
+	InitialCluster           string   // --initial-cluster: name=peer-URL,…
+	InitialClusterState      string   // --initial-cluster-state: new or existing
+	InitialClusterToken      string   // --initial-cluster-token
+	InitialAdvertisePeerURLs []string // this node's URLs in InitialCluster if empty
+	ListenPeerURLs           []string // the advertised ones if empty
+
+	// DiscoverySRV is a domain whose SRV records name the nodes, instead of
+	// InitialCluster (--discovery-srv). DiscoverySRVName is the end of the service's name
+	// (--discovery-srv-name).
+	DiscoverySRV, DiscoverySRVName string
+
+	// TokenFile holds the secret with which the nodes authenticate each other, instead of
+	// PeerTLS (--token-file).
+	TokenFile string
+	// Join has peer URLs of a cluster to which a new node adds itself (--join). With a
+	// ClusterSize, that many new nodes create the cluster if there is none (--cluster-size).
+	Join        []string
+	ClusterSize int
+
+	// Witness is the directory or s3:// URL of the record that is the third vote of two nodes,
+	// or "none" to remove it (--witness). It counts if both nodes have the same.
+	Witness string
+
+	// WALDir is a directory on another disk for the write-ahead log of Raft (--wal-dir).
+	WALDir string
+
+	HeartbeatInterval time.Duration // --heartbeat-interval
+	ElectionTimeout   time.Duration // --election-timeout
+	SnapshotCount     uint64        // --snapshot-count
+
+	// CorruptCheckTime is how often the leader compares the data of all nodes with its
+	// own (--corrupt-check-time); 0 means never.
+	CorruptCheckTime time.Duration
+	// InitialCorruptCheck stops a node shortly after its start if its data differs from
+	// that of the other nodes (--feature-gates=InitialCorruptCheck=true).
+	InitialCorruptCheck bool
+
+	// AnyReconfig lets members be added and removed even if the nodes have not been
+	// connected for long (--strict-reconfig-check=false).
+	AnyReconfig bool
+
+	// ForceNewCluster makes this node the only one of its cluster (--force-new-cluster).
+	// raftlog.ForceNewCluster says what may be lost.
+	ForceNewCluster bool
+
+	// PeerTLS secures peer URLs with https (--peer-cert-file and so on). Its
+	// AllowedHostnames are those of --peer-cert-allowed-hostname.
+	PeerTLS endpoint.TLSConfig
+}
+
+// SetDefaults sets the fields that are empty and have a default.
+func (c *ClusterConfig) SetDefaults() {
+	c.InitialClusterState = cmp.Or(c.InitialClusterState, ClusterStateNew)
+	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultClusterToken)
+	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
+	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
+}
+
+// Members parses InitialCluster, which is name=URL,name=URL,… and repeats the name for
+// each URL of a node. The members have no ids yet.
+func (c *ClusterConfig) Members() (members []clusterspec.Member, err error) {
+	for _, part := range strings.Split(c.InitialCluster, ",") {
+		if part = strings.TrimSpace(part); part == "" {
+			continue
+		}
+		name, text, ok := strings.Cut(part, "=")
+		name = strings.TrimSpace(name)
+		u, err := endpoint.ParseURL(strings.TrimSpace(text))
+		if !ok || name == "" || err != nil {
+			return nil, fmt.Errorf("--initial-cluster: %q is not name=URL, as in node1=https://10.0.0.1:2380", part)
+		}
+		at := slices.IndexFunc(members, func(m clusterspec.Member) bool { return m.Name == name })
+		if at < 0 {
+			at = len(members)
+			members = append(members, clusterspec.Member{Name: name})
+		}
+		for _, m := range members {
+			if slices.Contains(m.PeerURLs, u.String()) {
+				return nil, fmt.Errorf("--initial-cluster: %s is listed twice: every node needs its own URL", u)
+			}
+		}
+		members[at].PeerURLs = append(members[at].PeerURLs, u.String())
+	}
+	return members, nil
+}
+
+// FlagsForNodes returns the flags that were set and have an effect only in a cluster.
+func (c *ClusterConfig) FlagsForNodes() (flags []string) {
+	for _, f := range []struct {
+		name string
+		set  bool
+	}{
+		{"--listen-peer-urls", len(c.ListenPeerURLs) > 0},
+		{"--initial-advertise-peer-urls", len(c.InitialAdvertisePeerURLs) > 0},
+		{"--token-file", c.TokenFile != ""},
+		{"--join", len(c.Join) > 0},
+		{"--cluster-size", c.ClusterSize != 0},
+		{"--witness", c.Witness != ""},
+		{"--discovery-srv", c.DiscoverySRV != ""},
+		{"--initial-cluster-state", c.InitialClusterState != ClusterStateNew},
+		{"--wal-dir", c.WALDir != ""},
+		{"--heartbeat-interval", c.HeartbeatInterval != clusterspec.DefaultHeartbeatInterval},
+		{"--election-timeout", c.ElectionTimeout != clusterspec.DefaultElectionTimeout},
+		{"--snapshot-count", c.SnapshotCount != clusterspec.DefaultSnapshotCount},
+		{"--corrupt-check-time", c.CorruptCheckTime != 0},
+		{"--strict-reconfig-check", c.AnyReconfig},
+		{"--peer-cert-file", c.PeerTLS.CertFile != ""},
+		{"--peer-key-file", c.PeerTLS.KeyFile != ""},
+		{"--peer-trusted-ca-file", c.PeerTLS.TrustedCAFile != ""},
+		{"--peer-client-cert-auth", c.PeerTLS.ClientCertAuth},
+		{"--peer-cert-allowed-hostname", len(c.PeerTLS.AllowedHostnames) > 0},
+		{"--peer-cert-allowed-cn", len(c.PeerTLS.AllowedCNs) > 0},
+		{"--peer-crl-file", c.PeerTLS.CRLFile != ""},
+		{"--peer-auto-tls", c.PeerTLS.Auto},
+	} {
+		if f.set {
+			flags = append(flags, f.name)
+		}
+	}
+	return flags
+}
+
+// CheckShared refuses the settings of a cluster node for a shared database, which needs
+// no cluster. name is the kind of the database.
+func (c *ClusterConfig) CheckShared(name string) error {
+	switch flags := c.FlagsForNodes(); {
+	case c.ForceNewCluster:
+		return errors.New("--force-new-cluster is for a surviving node of a cluster, and a shared database has no nodes: remove the flag")
+	case c.InitialCluster != "":
+		return fmt.Errorf("--initial-cluster is for SQLite: several keelson servers on one %s database need no cluster of their own: remove the flag", name)
+	case len(flags) > 0:
+		return fmt.Errorf("%s is for a cluster node: several keelson servers on one %s database need no cluster of their own: remove the flag", flags[0], name)
+	}
+	return nil
+}

@@ -1,0 +1,258 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+const (
+	// RowOverhead is about the size of a row without header, key and value: the numbers, the
+	// batch id, the database's row header, and the index entries.
+	RowOverhead = 96
+
+	guardTries     = 3       // how often an Append adopts a new guard before it gives up
+	slowestNetwork = 4 << 20 // bytes per second; gives large batches more time
+)
+
+// ErrRefused means that the head is not the one that an append is based on.
+var ErrRefused = errors.New("the head has moved")
+
+// Retry is the reason to send a refused append again.
+type Retry string
+
+func (r Retry) Error() string { return string(r) }
+
+// Append is an encoded batch.
+type Append struct {
+	Base, Place sharedlog.Place // the head before and after
+	Guard       int64
+	Records     []eventlog.Record
+	Rows        []eventlog.Row // of Records; the first has the batch id
+	Bytes       int64          // counted against the quota
+	InTurn      bool           // the connection has begun a turn, which the append commits
+}
+
+func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
+	a := &Append{Base: base, Place: sharedlog.PlaceOf(batch), Records: batch.Records, Rows: make([]eventlog.Row, len(batch.Records))}
+	headers := make([]byte, 0, 64*len(a.Rows))
+	id := &batch.ID
+	for i := range a.Rows {
+		a.Rows[i], headers = eventlog.AppendRow(headers, &a.Records[i], id)
+		a.Bytes += RowOverhead + a.Rows[i].Bytes()
+		id = nil
+	}
+	return a
+}
+
+// Append implements eventlog.Log.
+func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
+	return l.write(ctx, func() error {
+		a, err := l.prepare(ctx, batch)
+		if err != nil {
+			return err
+		}
+		return l.compareAndAppend(ctx, a)
+	})
+}
+
+// write runs fn, which appends, and reports its result.
+func (l *Log) write(ctx context.Context, fn func() error) error {
+	err := l.Ready(ctx)
+	if err == nil {
+		// Without this, each unanswered append would leave another connection waiting on the server.
+		err = l.settle(ctx)
+	}
+	if err == nil {
+		err = fn()
+	}
+	if errors.Is(err, l.ErrUnavailable) {
+		l.suspectLocks()
+	}
+	// Reads and probes pass while a database refuses only writes, so nothing else would show it.
+	if !errors.Is(err, eventlog.ErrStale) {
+		l.reportJob(ctx, jobs.Write, err)
+	}
+	return err
+}
+
+// compareAndAppend sends a, and adopts the guard if only that has changed.
+func (l *Log) compareAndAppend(ctx context.Context, a *Append) error {
+	var reason Retry
+	for range guardTries {
+		total, err := l.send(ctx, a)
+		if errors.Is(err, ErrRefused) {
+			var h Head
+			if h, err = l.queryHead(ctx); err != nil {
+				return err
+			}
+			if err = l.Commits.Refused(ctx, a, h); errors.As(err, &reason) {
+				a.Guard = h.Guard
+				continue
+			}
+		}
+		if err == nil {
+			l.appended(a, total)
+		}
+		return err
+	}
+	return fmt.Errorf("%w: %s", l.ErrUnavailable, string(reason))
+}
+
+// prepare encodes a batch, which must be based on the head.
+func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, error) {
+	base := l.Seen().Seen
+	if base.Position < batch.Base {
+		h, err := l.queryHead(ctx)
+		if err != nil {
+			return nil, err
+		}
+		base = h.Place // even a provisional one: the append compares it, and makes it durable
+	}
+	return l.prepareAt(batch, base)
+}
+
+func (l *Log) prepareAt(batch *eventlog.Batch, base sharedlog.Place) (*Append, error) {
+	l.mu.Lock()
+	guard := l.guard
+	l.mu.Unlock()
+	if base.Position != batch.Base {
+		return nil, Stale(base.Position, batch.Base)
+	}
+	if err := batch.Check(base.Seq); err != nil {
+		return nil, err
+	}
+	a := encode(batch, base)
+	a.Guard = guard
+	return a, l.failIfRetired(guard) // RaiseGuard may have adopted it
+}
+
+// send retries a for as long as it is certain that no attempt had an effect.
+func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
+	reconnected := false
+	err = l.Retry(ctx, l.appendTimeout(a), func(ctx context.Context) error {
+		var sent time.Time
+		err := l.Pool.With(ctx, func(c Conn) (err error) {
+			if err := l.checkEmptied(ctx, c); err != nil {
+				return err
+			}
+			sent = time.Now()
+			total, err = l.sendOn(ctx, c, a)
+			return err
+		})
+		if err == nil || sent.IsZero() {
+			return err
+		}
+		switch class := l.Errors.Class(err); {
+		case errors.Is(err, l.ErrNotDurable):
+			l.Pool.Reset() // new sessions may have corrected settings
+			if reconnected {
+				return err
+			}
+			reconnected = true
+			return errors.New(err.Error())
+		case class.Final || errors.Is(err, l.ErrUnavailable) || errors.Is(err, eventlog.ErrRejected):
+			return err
+		case class.NotDone:
+			// If the timeout interrupted the next attempt, its outcome would be unknown.
+			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < sharedlog.LastPause+4*time.Since(sent) {
+				return l.Errors.Unavailable(err)
+			}
+			return err
+		}
+		l.doubt()
+		return Unknown(err)
+	})
+	return total, err
+}
+
+func (l *Log) appendTimeout(a *Append) time.Duration {
+	return l.Timeout + time.Duration(a.Bytes)*time.Second/slowestNetwork
+}
+
+// sendOn sends a once.
+func (l *Log) sendOn(ctx context.Context, c Conn, a *Append) (total int64, err error) {
+	send := func() (err error) {
+		total, err = c.Append(ctx, a)
+		return err
+	}
+	if l.onAppend != nil {
+		err = l.onAppend(send)
+	} else {
+		err = send()
+	}
+	if err != nil {
+		if class := l.Errors.Class(err); class.NotDone && !class.Transient && !class.Final {
+			err = Rejected(err)
+		}
+	}
+	return total, err
+}
+
+func (l *Log) doubt() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.inDoubt = true
+}
+
+// appended records that a is in the log. total is the result of Conn.Append.
+func (l *Log) appended(a *Append, total int64) {
+	l.mu.Lock()
+	l.seen.Learn(a.Place, true)
+	l.guard = a.Guard // a failover may have lowered it
+	if total == 0 && l.counted == a.Base.Position {
+		total = l.size.Appended.Load() + a.Bytes
+	}
+	if total > 0 { // else a query for the head was faster, or the next one counts it
+		l.counted = a.Place.Position
+		l.size.Appended.Store(total)
+	}
+	l.mu.Unlock()
+	l.Commits.Appended(a.Place.Position)
+}
+
+// Stale returns an eventlog.ErrStale.
+func Stale(head, base eventlog.Position) error {
+	return fmt.Errorf("%w: it is at %d, the batch is based on %d", eventlog.ErrStale, head, base)
+}
+
+// Rejected marks err as an eventlog.ErrRejected, and keeps its text.
+func Rejected(err error) error {
+	return eventlog.Sentinel(err.Error(), errors.Join(err, eventlog.ErrRejected))
+}
+
+// Unknown returns an eventlog.ErrUnknown. It does not wrap cause, which may be a deadline
+// that the caller did not set.
+func Unknown(cause error) error { return fmt.Errorf("%w: %s", eventlog.ErrUnknown, cause.Error()) }
+
+// FailAppend is for tests. It fails the next Append, after committing it if persisted is set.
+func (l *Log) FailAppend(persisted bool) {
+	l.onAppend = func(send func() error) error {
+		l.onAppend = nil
+		if persisted {
+			if err := send(); err != nil {
+				return err
+			}
+		}
+		return errors.New("injected fault")
+	}
+}
+
+// DelayAppend is for tests. It is an Append whose connection breaks before the statement
+// reaches the server; deliver lets the statement arrive.
+func (l *Log) DelayAppend(batch *eventlog.Batch) (deliver func() (appended bool, err error), err error) {
+	a, err := l.prepare(context.Background(), batch)
+	l.doubt()
+	return func() (bool, error) {
+		_, err := l.send(context.Background(), a)
+		if errors.Is(err, ErrRefused) {
+			return false, nil
+		}
+		return err == nil, err
+	}, err
+}

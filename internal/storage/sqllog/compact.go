@@ -1,0 +1,105 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// Compact implements eventlog.Log.
+func (l *Log) Compact(ctx context.Context, seqs []int64) error {
+	if err := l.Ready(ctx); err != nil {
+		return err
+	}
+	// In order, so that two instances that delete the same rows do not deadlock.
+	for part := range slices.Chunk(slices.Sorted(slices.Values(seqs)), l.DeleteRows) {
+		if err := l.WaitForReaders(ctx, part[len(part)-1], l.Behind, l.Pool.RequestReports); err != nil {
+			return err
+		}
+		if err := l.try(ctx, func(ctx context.Context, c Conn) error {
+			freed, err := c.Delete(ctx, part)
+			if err == nil && freed > 0 {
+				l.size.Freed.Store(freed)
+			}
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Behind returns how far all other instances have read. A report dated in the future comes
+// from the clock of a server before a failover. It counts while patient is set, so that a
+// running instance has time to report again, and is deleted otherwise.
+func (l *Log) Behind(ctx context.Context, patient bool) (seq int64, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) error {
+		if !patient {
+			if err := c.Exec(ctx, l.SQL.DeleteFuture, l.Instance, sharedlog.ReaderTerm.Seconds()); err != nil {
+				return err
+			}
+		}
+		return c.QueryRow(ctx, l.SQL.Behind, l.Instance, sharedlog.ReaderTerm.Seconds()).Scan(&seq)
+	})
+	return seq, err
+}
+
+// Report stores how far this instance has read.
+func (l *Log) Report(ctx context.Context, durable bool) error {
+	seq := l.Seen().Given.Seq
+	return l.try(ctx, func(ctx context.Context, c Conn) error {
+		others, err := c.Report(ctx, seq, durable)
+		if err == nil {
+			l.Others.Store(others > 0)
+			l.presence.report()
+		}
+		return err
+	})
+}
+
+// ReportNow triggers a report without waiting for it.
+func (l *Log) ReportNow() {
+	select {
+	case l.reportNow <- struct{}{}:
+	default:
+	}
+}
+
+// idleReportInterval applies while an instance is alone and has nothing new to report.
+const idleReportInterval = sharedlog.ReaderTerm / 3
+
+// reportLoop reports regularly until Close. It also ends dead sessions that block only the
+// database's own cleanup, which no call notices.
+func (l *Log) reportLoop(ctx context.Context) {
+	if l.SQL.Prune != "" {
+		l.bestEffort(ctx, l.SQL.Prune) // else the next instance does it
+	}
+	var reported time.Time
+	var reportedSeq int64
+	l.KeepReporting(l.reportNow, func() {
+		defer l.lockPeriodic()()
+		defer l.endDeadSessions(ctx, heartbeat.ReaderLimit())
+		if err := l.sizeErr.Swap(nil); err != nil {
+			l.reportJob(ctx, jobs.Size, *err)
+		}
+		if err := l.sweepErr.Swap(nil); err != nil {
+			l.reportJob(ctx, jobs.DeadSessions, *err)
+		}
+		seq := l.Seen().Given.Seq
+		if seq == reportedSeq && !l.Others.Load() && time.Since(reported) < idleReportInterval {
+			return
+		}
+		err := l.Report(ctx, false)
+		l.reportJob(ctx, jobs.Progress, err)
+		if err == nil {
+			reported, reportedSeq = time.Now(), seq
+		} else if l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
+			l.Logger.WithError(err).Warn("cannot publish this instance's read position to other instances")
+		}
+	}, func() { l.bestEffort(ctx, l.SQL.Leave, l.Instance) }) // else the report soon expires
+}

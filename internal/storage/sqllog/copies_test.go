@@ -1,0 +1,116 @@
+package sqllog_test
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// withRecord creates the tables, with one record.
+func withRecord(t *testing.T, d database, url string) {
+	t.Helper()
+	log := d.load(t, url, sharedtest.Quiet())
+	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
+	must(t, log.Close())
+}
+
+// TestMissingIndexes: Check reports each missing index, with the statement that creates it.
+func TestMissingIndexes(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d database) {
+		at := d.url(d.name)
+		withRecord(t, d, at)
+		drops := []string{pick(d, "DROP INDEX NAME.log_position", "ALTER TABLE NAME.keelson_log DROP INDEX keelson_begins")}
+		for _, table := range strings.Fields("log kept lessor renewal reader deadline name version history" + pick(d, " head", "")) {
+			drops = append(drops, fmt.Sprintf(pick(d, "ALTER TABLE NAME.%[1]s DROP CONSTRAINT %[1]s_pkey", "ALTER TABLE NAME.keelson_%s DROP PRIMARY KEY"), table))
+		}
+		d.exec(t, drops...)
+		for _, want := range []int{len(drops), 0} {
+			report, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil)
+			must(t, err)
+			if len(report.Findings) != want {
+				t.Fatalf("want %d findings: %+v", want, report.Findings)
+			}
+			for _, f := range report.Findings {
+				d.exec(t, strings.TrimPrefix(f.Advice, "run "))
+			}
+		}
+		d.load(t, at, sharedtest.Quiet())
+	})
+}
+
+// TestMissingVersion: records without a version are not reported as an empty database, and an
+// import can still replace them.
+func TestMissingVersion(t *testing.T) {
+	server := sharedServer(t, "mysql")
+	d := server.fresh()
+	at := d.url(d.name)
+	withRecord(t, d, at)
+	d.exec(t, "DROP TABLE NAME.keelson_version")
+	if _, err := mysql.Place(at).Check(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "keelson_version is missing") {
+		t.Errorf("Check: %v", err)
+	}
+	d.exec(t, "DELETE FROM NAME.keelson_log WHERE seq > 0")
+	if _, err := mysql.Place(at).Check(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "incomplete restore") {
+		t.Errorf("with only the head: %v", err)
+	}
+	target, err := mysql.Place(at).Target(&driver.Config{}, true)
+	must(t, err)
+	must(t, target.Check(t.Context()))
+}
+
+// TestMissingLog: the first tables of a MySQL dump are not served as an empty store.
+func TestMissingLog(t *testing.T) {
+	server := sharedServer(t, "mysql")
+	d := server.fresh()
+	at := d.url(d.name)
+	withRecord(t, d, at)
+	d.exec(t, "DROP TABLE NAME.keelson_log, NAME.keelson_version")
+	if _, err := mysql.Open(t.Context(), mysql.Options{URL: at, Timeout: time.Minute, Logger: sharedtest.Quiet()}); !errors.Is(err, mysql.ErrUnsuited) {
+		t.Fatalf("Open: %v", err)
+	}
+	d.exec(t, "DROP DATABASE NAME")
+	withRecord(t, d, at)
+}
+
+// TestLogicalSubscriber: a host is not written to until its subscription is disabled.
+func TestLogicalSubscriber(t *testing.T) {
+	shared := sharedServer(t, "postgres")
+	subscriber, source := shared.fresh(), pgtest.ForTest(t, "wal_level=logical")
+	publisher := subscriber
+	admin, err := sql.Open("pgx", source.URL("postgres"))
+	must(t, err)
+	publisher.admin = admin
+	defer publisher.admin.Close()
+	schema := "schema=" + subscriber.name
+	for _, at := range []string{subscriber.url(subscriber.name), source.URL("postgres", schema)} {
+		must(t, subscriber.load(t, at, sharedtest.Quiet()).Close())
+	}
+	// No rows are published, so the subscriber has only what is written to it directly.
+	publisher.exec(t, "CREATE PUBLICATION NAME FOR TABLE NAME.log WITH (publish = 'truncate')")
+	subscriber.exec(t, fmt.Sprintf("CREATE SUBSCRIPTION NAME CONNECTION 'host=%s port=%s dbname=postgres user=%s password=%s' PUBLICATION NAME WITH (copy_data = false)",
+		source.Dir(), source.Port(), pgtest.User, pgtest.Password))
+	both := source.URL("postgres", schema, "host="+shared.pg.Dir()+","+source.Dir(), "port="+shared.pg.Port()+","+source.Port())
+	writeTo := func(d database) {
+		t.Helper()
+		withRecord(t, d, both)
+		var records int
+		must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.log")).Scan(&records))
+		if records != 1 {
+			t.Fatalf("the expected host has %d records", records)
+		}
+	}
+	writeTo(publisher)
+	must(t, source.Stop())
+	subscriber.exec(t, "ALTER SUBSCRIPTION NAME DISABLE")
+	writeTo(subscriber)
+}

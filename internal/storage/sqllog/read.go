@@ -1,0 +1,165 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Tail implements eventlog.Log. It returns fewer batches than requested if they have
+// several megabytes.
+func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
+	if err := l.AcquireReader(ctx); err != nil {
+		return nil, err
+	}
+	defer l.ReleaseReader()
+	if err := l.settle(ctx); err != nil {
+		l.reportJob(ctx, jobs.Write, err) // the store does not call Append until it knows the outcome
+		return nil, err
+	}
+	provisional := false
+	t := sharedlog.Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
+	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, err error) {
+		p, provisional, err = l.TailPage(ctx, t)
+		if err == nil {
+			err = l.checkContinuity(ctx, t, p)
+		}
+		return p, err
+	})
+	if lost := new(sharedlog.LostError); errors.As(err, &lost) {
+		err = l.failIfLost(lost.Cause)
+	}
+	if err != nil || len(batches) == 0 {
+		return nil, l.unlessHidden(ctx, err)
+	}
+	newest := sharedlog.PlaceOf(&batches[len(batches)-1])
+	if provisional {
+		if err := l.Commits.AwaitDurable(ctx, newest); err != nil {
+			return nil, err
+		}
+	}
+	l.delivered(newest)
+	return batches, nil
+}
+
+// CommitAfter makes the visible batch p durable: a commit is durable only after all earlier
+// ones. It then reads again, because after a crash or a failover the server may lack p.
+func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
+	if err := l.Report(ctx, true); err != nil {
+		return err
+	}
+	now, _, err := l.TailPage(ctx, &sharedlog.Tail{After: p.Position})
+	if err != nil {
+		return err
+	}
+	if now.Head < p.Position || (&sharedlog.Past{Given: p}).Other(now.Previous, now.Epoch) != nil {
+		return fmt.Errorf("%w: a crash or a failover has lost batch %d", l.ErrUnavailable, p.Position)
+	}
+	return nil
+}
+
+// TailPage is Conn.Tail with retries.
+func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
+		p, provisional, err = c.Tail(ctx, t)
+		return err
+	})
+	return p, provisional, err
+}
+
+// ReadPage runs the query for t's next page, which starts at seq from.
+func ReadPage(ctx context.Context, q Querier, sql string, t *sharedlog.Tail, from any) (p *sharedlog.Page, provisional bool, err error) {
+	p = &sharedlog.Page{}
+	var seq *int64 // NULL in the only row of an empty page
+	var r eventlog.Row
+	err = q.Each(ctx, sql, []any{int64(t.After), from, t.Rows(), int64(eventlog.ReadBytes)}, []any{
+		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
+	}, func() error {
+		if seq != nil {
+			r.Seq = *seq
+			p.Rows = append(p.Rows, r)
+		}
+		return nil
+	})
+	return p, provisional, err
+}
+
+// Values implements eventlog.Log.
+func (l *Log) Values(ctx context.Context, seqs []int64, _ *eventlog.Loan) ([][]byte, error) {
+	return l.values.Read(ctx, seqs)
+}
+
+// Records implements eventlog.Log.
+func (l *Log) Records(ctx context.Context, seqs []int64) (records []eventlog.Record, rest []int64, err error) {
+	if err := l.AcquireReader(ctx); err != nil {
+		return nil, nil, err
+	}
+	defer l.ReleaseReader()
+	f := sharedlog.Fetch{Seqs: seqs, Limit: eventlog.ScanBytes, Gaps: true}
+	if err := l.fetch(ctx, &f); err != nil {
+		return nil, nil, err
+	}
+	return f.Records, f.Rest(), nil
+}
+
+func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
+	seen := l.Seen()
+	lineage := Lineage{Position: int64(seen.Given.Position)}
+	err := l.try(ctx, func(ctx context.Context, c Conn) error {
+		f.Begin()
+		err := c.Fetch(ctx, f, &lineage)
+		if err == nil {
+			err = f.End()
+		}
+		if err == nil && len(f.Records)+len(f.Rest()) < len(f.Seqs) {
+			return l.hiddenRecords(ctx, c)
+		}
+		if !errors.Is(err, sharedlog.ErrGap) {
+			return err
+		}
+		if hidden := l.hiddenRecords(ctx, c); hidden != nil {
+			return hidden
+		}
+		var floor, newest, found int64
+		if err := c.QueryRow(ctx, l.SQL.Missing, c.List(f.Missing())...).Scan(&floor, &newest, &found); err != nil {
+			return err
+		}
+		return sharedlog.Missing(f.Missing(), floor, newest, found > 0)
+	})
+	l.noteRead(ctx, err)
+	if lineage.Epoch != 0 { // 0: there were no rows
+		// If the log has lost batches, a record may belong to another key.
+		if lost := l.failIfLost(seen.Other(lineage.Batch, lineage.Epoch)); lost != nil {
+			return lost
+		}
+	}
+	return err
+}
+
+// noteRead keeps and logs the error of a read of values. Clients only see Unavailable, and
+// health checks read no values.
+func (l *Log) noteRead(ctx context.Context, err error) {
+	if err == nil {
+		// Other errors may concern only some values, so this read does not disprove them.
+		if last := l.failedRead.Load(); last != nil && errors.Is(last.err, l.ErrUnavailable) {
+			l.failedRead.CompareAndSwap(last, nil)
+		}
+		return
+	}
+	if ctx.Err() != nil || IsFinal(err) { // the store handles these
+		return
+	}
+	const failed = "cannot read values from the database"
+	now := time.Now()
+	if l.Monitor.isNew(failed, now) {
+		l.Logger.WithError(err).Warn(failed)
+	}
+	if _, ok := l.Answers(); ok { // an outage is reported as such
+		l.failedRead.Store(&failedAttempt{err, now})
+	}
+}
