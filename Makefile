@@ -191,6 +191,10 @@ reference: ## generate docs/settings.md and docs/metrics.md from the code
 	go test ./pkg/cmd -run '^TestReference$$' -update
 	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
 
+.PHONY: transcripts
+transcripts: ## regenerate the expected output of commands in testdata; review the diff afterwards
+	KEELSON_UPDATE=1 go test -count=1 -parallel 4 $$(grep -rl 'testaid.Transcript(' --include='*_test.go' ./pkg ./internal | xargs -n 1 dirname | sort -u)
+
 .PHONY: proto
 proto: ## regenerate the code of keelson's own gRPC service; needs protoc
 	mkdir -p $(KEELSON_CACHE)/bin

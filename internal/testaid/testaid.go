@@ -1,5 +1,5 @@
 // Package testaid has the helpers that tests of several packages share: waiting for a
-// condition, repeatable random numbers, and quiet logs.
+// condition, repeatable random numbers, quiet logs, and checks of wording.
 package testaid
 
 import (
@@ -59,5 +59,13 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 			t.Fatalf("timed out: %s", what)
 		}
 		time.Sleep(pause)
+	}
+}
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -263,7 +263,7 @@ func TestJoin(t *testing.T) {
 	a.start()
 	c.join(b).start()
 	before := oneCluster("k", all...)
-	if strings.Contains(a.said(), "act as a node") {
+	if testaid.Says(t, a.said(), "act as a node") {
 		t.Error("a warning says that the peer port is open")
 	}
 

@@ -25,8 +25,10 @@ func (m *machine) shows(texts ...string) (status string) {
 		r, err := p.Report(m.t.Context())
 		status = r.Text()
 		return err == nil && !slices.ContainsFunc(texts, func(text string) bool {
-			text, absent := strings.CutPrefix(text, "!")
-			return regexp.MustCompile(text).MatchString(status) == absent
+			if phrase, absent := strings.CutPrefix(text, "!"); absent {
+				return testaid.Says(m.t, status, phrase)
+			}
+			return !regexp.MustCompile(text).MatchString(status)
 		})
 	})
 	return status
@@ -250,7 +252,7 @@ func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
 	b.start().serves()
 	close(answer)
 	testaid.Eventually(t, "a node joins or founds", func() bool { return a.running.Load() != nil || closed(a.ended) })
-	if strings.Contains(a.said(), "no node has a cluster") {
+	if testaid.Says(t, a.said(), "no node has a cluster") {
 		t.Fatal("the empty node has founded a second cluster")
 	}
 	oneCluster("k", a, b)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestVolumeAdvice: test/apiserver applies the patch to a real API server.
@@ -155,7 +156,7 @@ func TestVersionAfterEmptyValue(t *testing.T) {
 	s.object(key, "v1", "ConfigMap", "", "")
 	file := s.save(dir, 3, 6)
 	for _, from := range []string{s.endpoint, file, file + " --from=" + s.endpoint} {
-		if out := prints(t, exitOK, "log cm/a -n shop --from="+from); strings.Contains(out, "oldest stored") {
+		if out := prints(t, exitOK, "log cm/a -n shop --from="+from); testaid.Says(t, out, "oldest stored") {
 			t.Errorf("%s:\n%s", from, out)
 		}
 	}

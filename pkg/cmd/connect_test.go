@@ -15,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -206,7 +207,7 @@ func TestUserWithPrefix(t *testing.T) {
 	prints(t, exitFailed, "get /app/k /other/k"+password, "/other/k: etcdserver: permission denied: this user may read only")
 	prints(t, exitOK, "diff / --to="+backup+password, leftOut)
 	prints(t, exitOK, "diff / --user=app:secret --from="+backup+" --to="+p.endpoint(0), leftOut)
-	if out := prints(t, exitOK, "log / --from="+backup+password, leftOut); strings.Contains(out, "was left out") {
+	if out := prints(t, exitOK, "log / --from="+backup+password, leftOut); testaid.Says(t, out, "was left out") {
 		t.Errorf("the server's own backup is not used:\n%s", out)
 	}
 

@@ -87,10 +87,8 @@ func (s *shippedStore) expect(args string, wantCode int, texts ...string) {
 	s.t.Helper()
 	out, errs, code := keelson(s.t, nil, append(strings.Fields(args), "--from="+s.location, s.identity)...)
 	all := strings.Join(strings.Fields(out+errs), " ")
-	for _, text := range texts {
-		if text, absent := strings.CutPrefix(text, "!"); code != wantCode || strings.Contains(all, text) == absent {
-			s.t.Errorf("keelson %s: want exit code %d and %q (absent: %t), got %d\n%s%s", args, wantCode, text, absent, code, out, errs)
-		}
+	if code != wantCode || !testaid.Shows(s.t, all, texts...) {
+		s.t.Errorf("keelson %s: want exit code %d and %q, got %d\n%s%s", args, wantCode, texts, code, out, errs)
 	}
 }
 
@@ -118,12 +116,12 @@ func TestContinuousBackupIsHistory(t *testing.T) {
 	s := newShippedStore(t, "s3://backups/site-17")
 	s.twoDays()
 	s.expect("log cm/a --from="+s.endpoint, exitOK, "2 2026-01-01T09:00:00Z", "7 2026-01-03T10:00:00Z", "!left out")
-	s.expect("diff --summary --to="+s.endpoint, exitOK, "!configmap")
+	s.expect("diff --summary --to="+s.endpoint, exitOK, "~configmap")
 	s.stop()
 
 	s.expect("log", exitOK, `3 2026-01-01T10:00:00Z unknown configmap/a -n default data.k: "one" → "two"`,
 		"5 2026-01-01T12:00:00Z unknown configmap/b -n default deleted", `"three" → "four"`, "!compacted")
-	s.expect("ls -o name", exitOK, "configmap/a", "!configmap/b")
+	s.expect("ls -o name", exitOK, "configmap/a", "~configmap/b")
 	s.expect("get cm/a", exitOK, "k: four")
 	s.expect("get cm/a --revision=2", exitOK, "k: one")
 	s.expect("get cm/a --at=2026-01-01T10:00:00Z", exitOK, "k: two")
@@ -158,7 +156,7 @@ func TestContinuousBackupIsFetchedInPart(t *testing.T) {
 	s.expect("log", exitOK, "the backup is damaged", "earlier changes were left out")
 	s.expect("log --since=2026-01-03T08:30:00Z", exitOK, `"one" → "two"`, "!compacted", "!damaged")
 	s.expect("undelete cm/b --since=2026-01-03T08:30:00Z", exitOK, "k: brief")
-	s.expect("diff --revision=3 --summary", exitOK, "!configmap")
+	s.expect("diff --revision=3 --summary", exitOK, "~configmap")
 	s.expect("get cm/a", exitOK, "k: two")
 	logs, err := filepath.Glob(filepath.Join(s.location, "t*1-[lm]*"))
 	must(t, err)
@@ -191,7 +189,7 @@ func TestContinuousBackupTimelinesAreHistory(t *testing.T) {
 		}
 	}
 	s.expect("undelete cm/b", exitOK, "k: brief")
-	s.expect("diff --revision=3 --to-at=2026-01-02T08:30:00Z --summary", 1, "configmap/b", "!configmap/a")
+	s.expect("diff --revision=3 --to-at=2026-01-02T08:30:00Z --summary", 1, "configmap/b", "~configmap/a")
 	s.expect("diff --revision=500", 2, "outside the restorable window")
 	s.expect("diff --revision=500 --from="+s.endpoint, 1, "warning", "outside the restorable window")
 	s.expect("diff --at=2026-01-01T20:00:00Z", 1, "between timelines 1 and 2", "+ k: two")
@@ -226,7 +224,7 @@ func TestHistoryFollowsRollback(t *testing.T) {
 			`!"undone"`, "the part after revision 4 of timeline 1")
 		s.expect("undelete cm/b", exitOK, "k: brief")
 	}
-	s.expect("log --since=2026-01-01T10:30:00Z", exitOK, "configmap/b -n default deleted", "!day2")
+	s.expect("log --since=2026-01-01T10:30:00Z", exitOK, "configmap/b -n default deleted", "~day2")
 	s.expect("diff --at=2026-01-01T12:30:00Z", 1, "- k: undone", "+ k: day3")
 	s.expect("diff --at=2026-01-01T12:30:00Z --from="+s.endpoint, 2, "no revision known")
 }

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 	_ "time/tzdata"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // says runs a command, and expects each text on stderr, or not if it begins with "!".
 func (p *continuousPage) says(args string, texts ...string) {
 	p.Helper()
 	_, errs, _ := keelson(p.T, nil, strings.Fields(args)...)
-	for _, text := range texts {
-		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(errs, text) == absent {
-			p.Errorf("keelson %s: want %q (absent: %t), got %s", args, text, absent, errs)
-		}
+	if !testaid.Shows(p.T, errs, texts...) {
+		p.Errorf("keelson %s: want %q, got %s", args, texts, errs)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestRestoreIntoNodeGivesNoAdviceOnIt(t *testing.T) {
 	// Only a dry run is early enough for advice on a rescue.
 	must(t, os.RemoveAll(p.dir+"/node/raft/wal"))
 	p.says(restore+" --dry-run", "!would save", "keep no copy", "copy the whole directory first")
-	p.says(restore, "cannot be saved: the old data is damaged", "!copy keelson.db")
+	p.says(restore, "cannot be saved: the old data is damaged", "!copy the whole directory first")
 }
 
 func TestMistakesWithContinuousBackup(t *testing.T) {

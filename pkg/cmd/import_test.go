@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -266,7 +267,7 @@ func TestMovePasswords(t *testing.T) {
 		cmd := command(t.TempDir(), "import", "--dry-run")
 		cmd.Env = append(cmd.Env, "KEELSON_FROM="+endpoint)
 		out, err := cmd.CombinedOutput()
-		if text := string(out); err == nil || strings.Contains(text, "secret") || strings.Contains(text, "every user") || !strings.Contains(text, "127.0.0.1") {
+		if text := string(out); err == nil || strings.Contains(text, "secret") || testaid.Says(t, text, "every user") || !strings.Contains(text, "127.0.0.1") {
 			t.Errorf("KEELSON_FROM=%s: %v: %s", endpoint, err, text)
 		}
 	}

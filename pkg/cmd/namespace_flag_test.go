@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestApplyWithNamespaceInContext: kubectl and undelete without --apply would select different objects.
@@ -47,7 +49,7 @@ func TestNamespaceHintOnlyWhereItHelps(t *testing.T) {
 			}
 		}
 	}
-	if out := prints(t, exitFailed, "log ns/none --from="+s.endpoint); strings.Contains(out, "-n or -A") {
+	if out := prints(t, exitFailed, "log ns/none --from="+s.endpoint); testaid.Says(t, out, "-n or -A") {
 		t.Error(out)
 	}
 }

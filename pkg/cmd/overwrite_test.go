@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -23,7 +24,7 @@ func TestSnapshotNeverReplacesDatabase(t *testing.T) {
 			{"export", "--from", from, "--to", file, "--force"},
 		} {
 			_, stderr, code := keelson(t, nil, args...)
-			if code == exitOK || strings.Contains(stderr, "--force") {
+			if code == exitOK || testaid.Says(t, stderr, "--force") {
 				t.Errorf("%v: %d, %s", args, code, stderr)
 			}
 		}

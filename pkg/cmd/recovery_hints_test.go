@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -64,7 +65,7 @@ func TestUndeleteNamesClaimsOfStatefulSet(t *testing.T) {
 	s.remove(claims + "data-db-other-0")
 	s.undeletes("sts/db -n shop", "db", exitOK, "name them in the same command: pvc/data-db-0\n")
 	_, stderr, code := keelson(t, nil, "undelete", "sts/db", "pvc/data-db-0", "-n", "shop", "--from="+s.endpoint)
-	if code != exitOK || !strings.Contains(stderr, "objects printed: 2") || strings.Contains(stderr, "name them in the same command") {
+	if code != exitOK || !strings.Contains(stderr, "objects printed: 2") || testaid.Says(t, stderr, "name them in the same command") {
 		t.Errorf("with its claim: exit code %d:\n%s", code, stderr)
 	}
 }
@@ -253,7 +254,7 @@ func TestMisleadingSelections(t *testing.T) {
 	prints(t, exitUsage, "diff boats"+sides, `no resource type "boats"`)
 	prints(t, exitUsage, "diff --to-at=noon"+from, `--to-at "noon"`)
 	prints(t, exitOK, "undelete cm/app -n other -A"+from, "-n is ignored, since -A is set")
-	if out := prints(t, exitOK, "undelete cm/app -A"+from); strings.Contains(out, "is ignored") {
+	if out := prints(t, exitOK, "undelete cm/app -A"+from); testaid.Says(t, out, "is ignored") {
 		t.Errorf("without -n:\n%s", out)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -23,8 +23,8 @@ import (
 
 const allWell = "All is well."
 
-// settles repeats a command until it has the exit code and prints all texts. A text that begins
-// with ! must be missing. Runs of spaces count as one.
+// settles repeats a command until it has the exit code and prints all texts,
+// as for testaid.Shows. Runs of spaces count as one.
 func settles(t *testing.T, code int, line string, texts ...string) string {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -34,10 +34,7 @@ func settles(t *testing.T, code int, line string, texts ...string) string {
 		}
 		stdout, stderr, got := keelson(t, nil, args...)
 		flat := strings.Join(strings.Fields(stdout+stderr), " ")
-		if got == code && !slices.ContainsFunc(texts, func(text string) bool {
-			text, absent := strings.CutPrefix(text, "!")
-			return strings.Contains(flat, text) == absent
-		}) {
+		if got == code && testaid.Shows(t, flat, texts...) {
 			return stdout
 		}
 		if time.Since(began) > 3*time.Minute {
@@ -228,7 +225,7 @@ func TestStatusChecksRights(t *testing.T) {
 	addUsers(t, c)
 	settles(t, exitUnchecked, w.status, "requires a login", "Set --user", "!single")
 	settles(t, exitUnchecked, w.status+" --user=root:wrong", "authentication failed", "!single")
-	settles(t, exitOK, w.status+" -o json --user=app:secret", "/app/", "!neighbor", "!hidden")
+	settles(t, exitOK, w.status+" -o json --user=app:secret", "/app/", "~neighbor", "!hidden")
 	settles(t, exitFailed, w.status+" -o json --user=neighbor:secret", "neighbor has filled", "!/app/")
 	settles(t, exitFailed, w.status+" -o json --user=root:secret", "neighbor has filled", "/app/", "higher --quota-user-bytes")
 	w.start(t, "--quota-user-bytes=8MiB")

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 const ownedByArgo = `"ownerReferences":[{"apiVersion":"test.io/v1","kind":"Ship","name":"argo","uid":"argo"}],`
@@ -42,7 +44,7 @@ func TestUndeleteDependentsNotYetDeleted(t *testing.T) {
 	defer api.Close()
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	must(t, os.WriteFile(file, []byte(`{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: "`+api.URL+`"}}]}`), 0o600))
-	if out := prints(t, exitFailed, "undelete "+ship+" --apply --kubeconfig="+file+" --from="+s.endpoint, "writing to"); strings.Contains(out, "already being deleted") {
+	if out := prints(t, exitFailed, "undelete "+ship+" --apply --kubeconfig="+file+" --from="+s.endpoint, "writing to"); testaid.Says(t, out, "already being deleted") {
 		t.Errorf("a warning about a version that is not restored:\n%s", out)
 	}
 	s.remove(claim)

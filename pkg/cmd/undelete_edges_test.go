@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestMistakenSelections(t *testing.T) {
@@ -66,7 +68,7 @@ func TestReplaceAdviceKeepsData(t *testing.T) {
 	s.deleted("configmaps/shop/app", "v1", "ConfigMap", "", "")
 	twice("namespaces/shop", "v1", "Namespace")
 	apply := applyFlagsFor(t, s) // this API server serves no namespaces or claims
-	if out := prints(t, exitFailed, "undelete all"+apply, "deleted more than once", "1 created"); strings.Contains(out, "first delete") {
+	if out := prints(t, exitFailed, "undelete all"+apply, "deleted more than once", "1 created"); testaid.Says(t, out, "first delete") {
 		t.Error(out)
 	}
 	twice("persistentvolumeclaims/shop/data", "v1", "PersistentVolumeClaim")
@@ -107,7 +109,7 @@ func TestUndeleteReplacedInBackup(t *testing.T) {
 	from := " -n shop --from=" + s.save(t.TempDir(), 6, 1)
 	prints(t, exitOK, "undelete cm/app"+from, "v: regenerated", "for the deleted one, use --revision=2")
 	prints(t, exitOK, "undelete cm/app --revision=2"+from, "v: original")
-	if out := prints(t, exitOK, "undelete cm/other"+from); strings.Contains(out, "created again") {
+	if out := prints(t, exitOK, "undelete cm/other"+from); testaid.Says(t, out, "created again") {
 		t.Error(out)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // applyFlagsFor returns the flags that apply to an empty API server, which accepts everything
@@ -145,7 +147,7 @@ func TestPastVersionKeepsRestoredOwner(t *testing.T) {
 		s.object("/registry/configmaps/shop/app", "v1", "ConfigMap", `"ownerReferences":[{"apiVersion":"apps/v1","kind":"Deployment","name":"web","uid":"`+uid+`"}],`, "")
 	}
 	command := "undelete cm/app -n shop --revision=3 --from=" + s.endpoint
-	if out := prints(t, exitOK, command, "uid: new"); strings.Contains(out, "without references") {
+	if out := prints(t, exitOK, command, "uid: new"); testaid.Says(t, out, "without references") {
 		t.Errorf("a needless warning:\n%s", out)
 	}
 	s.remove(owner)

@@ -3,6 +3,8 @@ package cmd
 import (
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestUndeleteChangesDuringDeletion: an object can be written while a finalizer holds it.
@@ -33,7 +35,7 @@ func TestUndeleteChangesDuringDeletion(t *testing.T) {
 	if out := prints(t, exitOK, "undelete secret/db"+from); strings.Contains(out, "bmV3") {
 		t.Errorf("the later value is not masked:\n%s", out)
 	}
-	if out := prints(t, exitOK, "undelete pod/web"+from); strings.Contains(out, "was changed") {
+	if out := prints(t, exitOK, "undelete pod/web"+from); testaid.Says(t, out, "was changed") {
 		t.Errorf("a warning about an ordinary deletion:\n%s", out)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestUndeleteWhatNothingRecreates: these objects only resemble those that the control plane makes.
@@ -197,7 +199,7 @@ func TestCheckNamesOtherClusters(t *testing.T) {
 	}
 	s.put("/tenant/configmaps/shop/a", "damaged")
 	prints(t, exitOK, check, note, "such as /tenant")
-	if out := prints(t, exitFailed, check+" --etcd-prefix=/tenant"); strings.Contains(out, "was checked") {
+	if out := prints(t, exitFailed, check+" --etcd-prefix=/tenant"); testaid.Says(t, out, "was checked") {
 		t.Errorf("with a chosen prefix, got\n%s", out)
 	}
 }

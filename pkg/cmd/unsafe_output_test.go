@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestPastVersionOfTerminatingObject: kubectl replace would drop the finalizer, and so delete the object.
@@ -15,7 +17,7 @@ func TestPastVersionOfTerminatingObject(t *testing.T) {
 	s.object(key, "v1", "ConfigMap", "", "") // 2
 	s.object(key, "v1", "ConfigMap", `"finalizers":["test.io/a"],"deletionTimestamp":"2026-01-01T00:00:00Z",`, "")
 	prints(t, exitOK, "undelete cm/a -n shop --revision=2 --from="+s.endpoint, "can remove its finalizers")
-	if page := visit(t, s.endpoint).get("/object?key=" + key + "&revision=2"); strings.Contains(page, "kubectl replace") {
+	if page := visit(t, s.endpoint).get("/object?key=" + key + "&revision=2"); testaid.Says(t, page, "kubectl replace") {
 		t.Errorf("the page offers kubectl replace:\n%s", page)
 	}
 }

@@ -3,11 +3,12 @@ package embed
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestHandOver: when the leader is stopped, another node leads before it
@@ -65,7 +66,7 @@ func TestHandOver(t *testing.T) {
 			continue
 		}
 		for _, e := range hooks[n.Server].AllEntries() {
-			if strings.Contains(e.Message, "the leader has stopped") || strings.Contains(e.Message, "handing over the leadership failed") {
+			if testaid.Says(t, e.Message, "the leader has stopped") || testaid.Says(t, e.Message, "handing over the leadership failed") {
 				t.Errorf("the old or the new leader says %q", e.Message)
 			}
 		}

@@ -3,12 +3,12 @@ package embed
 import (
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // awaitProblem asks the servers for their status until it has a problem with the code.
@@ -46,7 +46,7 @@ func TestStatusOfOtherHistory(t *testing.T) {
 	}
 	nodes = readyNodes(t, configs[1:]...)
 	start(t, configs[0])
-	if text := awaitProblem(t, "other-history", nodes[0].Server).Text(); strings.Contains(text, "caught up") {
+	if text := awaitProblem(t, "other-history", nodes[0].Server).Text(); testaid.Says(t, text, "caught up") {
 		t.Errorf("the status advises waiting:\n%s", text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -74,7 +75,7 @@ func TestRunningServerAdvisesNoRestore(t *testing.T) {
 	m.objects[m.names("-log-")[0]] = nil
 	s.clock.Add(day)
 	err := s.keeper.round(t.Context())
-	if expectError(t, err, "test restore"); strings.Contains(err.Error(), "--revision") {
+	if expectError(t, err, "test restore"); testaid.Says(t, err.Error(), "--revision") {
 		t.Error(err)
 	}
 	s.expect(Query{}, s.live())

@@ -2,8 +2,9 @@ package continuous
 
 import (
 	"errors"
-	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // repair runs a round, whose test restore may meet the damage.
@@ -54,7 +55,7 @@ func TestDamageBeforeTheNewestCopy(t *testing.T) {
 		}
 		must(t, src.Close())
 		_, err = read(t, m, s.Keys, Query{History: true, Since: Moment{Revision: 2}})
-		if expectError(t, err, "the history is intact from revision 8"); strings.Contains(err.Error(), "snapshot restore") {
+		if expectError(t, err, "the history is intact from revision 8"); testaid.Says(t, err.Error(), "snapshot restore") {
 			t.Errorf("the advice discards intact changes: %v", err)
 		}
 	}

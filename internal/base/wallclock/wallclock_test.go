@@ -8,22 +8,23 @@ import (
 
 func TestAges(t *testing.T) {
 	const day, epoch = 24 * time.Hour, -20000
-	for name, c := range map[string]struct{ dates, want []time.Duration }{ // in days; the last date is now
-		"steady":            {[]time.Duration{100, 101, 150}, []time.Duration{50, 49, 0}},
-		"was behind":        {[]time.Duration{100, 70, 71, 103, 104}, []time.Duration{4, 2, 1, 1, 0}},
-		"two wrong boots":   {[]time.Duration{100, 10, 70, 101, 102}, []time.Duration{2, 2, 1, 1, 0}},
-		"is behind":         {[]time.Duration{100, epoch, 70}, []time.Duration{0, 0, 0}},
-		"first boot":        {[]time.Duration{epoch, 100, 101}, []time.Duration{1, 1, 0}},
-		"never set":         {[]time.Duration{epoch, epoch + 2, epoch, epoch + 1}, []time.Duration{3, 1, 1, 0}},
-		"was ahead":         {[]time.Duration{100, 900, 102, 105}, []time.Duration{5, 3, 3, 0}},
-		"unset, and behind": {[]time.Duration{100, epoch, 70, 101}, []time.Duration{1, 0, 0, 0}},
+	for name, c := range map[string]struct{ dates, want []int }{ // in days; the last date is now
+		"steady":            {[]int{100, 101, 150}, []int{50, 49, 0}},
+		"was behind":        {[]int{100, 70, 71, 103, 104}, []int{4, 2, 1, 1, 0}},
+		"two wrong boots":   {[]int{100, 10, 70, 101, 102}, []int{2, 2, 1, 1, 0}},
+		"is behind":         {[]int{100, epoch, 70}, []int{0, 0, 0}},
+		"first boot":        {[]int{epoch, 100, 101}, []int{1, 1, 0}},
+		"never set":         {[]int{epoch, epoch + 2, epoch, epoch + 1}, []int{3, 1, 1, 0}},
+		"was ahead":         {[]int{100, 900, 102, 105}, []int{5, 3, 3, 0}},
+		"unset, and behind": {[]int{100, epoch, 70, 101}, []int{1, 0, 0, 0}},
 	} {
 		var dates []time.Time
+		var want []time.Duration
 		for i, d := range c.dates {
-			dates, c.want[i] = append(dates, Earliest.AddDate(0, 0, int(d))), c.want[i]*day
+			dates, want = append(dates, Earliest.AddDate(0, 0, d)), append(want, time.Duration(c.want[i])*day)
 		}
-		if got := ages(dates); !slices.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+		if got := ages(dates); !slices.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
 }

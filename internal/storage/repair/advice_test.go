@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -61,7 +62,7 @@ func TestCheckAdvisesNoHopelessRepair(t *testing.T) {
 		dir := stopped(t)
 		write(t, dir, db, damage(read(t, dir, db)))
 		contains(t, fails(t, "repair", "--data-dir="+dir), "cannot be repaired")
-		if out := fails(t, "check", "--data-dir="+dir); strings.Contains(out, "keelson repair") || !strings.Contains(out, "restore a backup") {
+		if out := fails(t, "check", "--data-dir="+dir); testaid.Says(t, out, "keelson repair") || !strings.Contains(out, "restore a backup") {
 			t.Errorf("%s:\n%s", name, out)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -325,7 +326,7 @@ func TestNode(t *testing.T) {
 	}
 	out = succeeds(t, advised(t, out)...)
 	contains(t, out, "unknown: whether writes after revision 5 are lost", "Raft log")
-	if strings.Contains(out, "nothing is lost") {
+	if testaid.Says(t, out, "nothing is lost") {
 		t.Errorf("the copy cannot show what only the Raft log had:\n%s", out)
 	}
 	serves(t, filepath.Join(dir, "alone"), 4, true)

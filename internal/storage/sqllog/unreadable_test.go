@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -117,7 +118,7 @@ func TestWrongEncryptionKey(t *testing.T) {
 	for _, table := range tables {
 		_, checked := mysql.Place(s.URL(table)).Check(t.Context(), nil)
 		for _, err := range []error{checked, load(table)} {
-			if !errors.Is(err, mysql.ErrUnavailable) || !strings.Contains(err.Error(), "encryption key") || strings.Contains(err.Error(), "Please drop") {
+			if !errors.Is(err, mysql.ErrUnavailable) || !strings.Contains(err.Error(), "encryption key") || testaid.Says(t, err.Error(), "Please drop") {
 				t.Errorf("%s: %v", table, err)
 			}
 		}
