@@ -253,7 +253,7 @@ soak-cluster: ## repeat these faults for hours
 
 .PHONY: soak-postgres
 soak-postgres: ## kill and pause the instances that expire leases, and check the tables after an hour of updates
-	KEELSON_POSTGRES=all go test -count=1 -v -run Lessor ./pkg/cmd
+	KEELSON_POSTGRES=all go test -count=1 -v -run Lessor ./internal/cli/serve
 	KEELSON_BLOAT=1h go test -count=1 -timeout 2h -v -run TestBloat ./pkg/drivers/postgres
 
 .PHONY: soak-crash

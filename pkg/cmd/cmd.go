@@ -3,6 +3,7 @@
 package cmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -38,9 +39,16 @@ const (
 // Execute runs the command and returns its exit code.
 func Execute(args []string) int {
 	serve.LimitGC()
-	root := newRoot(args, os.Environ())
+	return Run(context.Background(), args, os.Environ(), nil, nil)
+}
+
+// Run is like Execute, with the given environment and output. A nil writer stands for that of the process.
+func Run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
+	root := newRoot(args, environ)
 	root.SetArgs(commandLine(args, root.Flags()))
-	return report(root.Execute(), root.ErrOrStderr())
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+	return report(root.ExecuteContext(ctx), root.ErrOrStderr())
 }
 
 // report prints the error once and returns the exit code.

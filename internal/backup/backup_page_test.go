@@ -1,0 +1,141 @@
+package backup_test
+
+import (
+	"bytes"
+	"encoding/pem"
+	"io"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+// backupPage is the environment for the commands of docs/backup.md and damage.md: their
+// directories, and an S3 server.
+type backupPage struct {
+	*testing.T
+	data, backups string
+	storage       *s3mem.Backend
+	here          *strings.Replacer // replaces names on the page by those in the test
+	env           []string          // exported variables
+}
+
+// The places of the page's backups in S3.
+const (
+	pageBucket = "backups"
+	pagePrefix = "production/"
+)
+
+func newBackupPage(t *testing.T) *backupPage {
+	t.Helper()
+	p := &backupPage{T: t, backups: clitest.ShortDir(t), storage: s3mem.New()}
+	p.data, _ = clitest.NewData(t)
+	testaid.Must(t, p.storage.CreateBucket(pageBucket))
+	s3 := httptest.NewTLSServer(gofakes3.New(p.storage, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
+	t.Cleanup(s3.Close)
+	t.Cleanup(s3.CloseClientConnections)
+	ca := filepath.Join(t.TempDir(), "ca.crt")
+	testaid.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s3.Certificate().Raw}), 0o600))
+	p.here = strings.NewReplacer("/var/lib/keelson", p.data, "/backup/", p.backups+"/", "=/backup ", "="+p.backups+" ",
+		"/etc/keelson/s3-ca.crt", ca, "https://s3.example.com:9000", s3.URL)
+	return p
+}
+
+// serve runs a server until it has made a backup. The backup is due sooner than on the
+// page, and the server listens on a socket.
+func (p *backupPage) serve(args []string) {
+	p.Helper()
+	dir := clitest.ShortDir(p.T)
+	server := clitest.StartProcess(p.T, dir, p.env, append(slices.Clone(args), "--snapshot-schedule=@every 1s", "--listen-client-urls=unix://"+dir+"/k.sock")...)
+	server.Says(clitest.Ready)
+	server.Says("backup done")
+	server.Signal(syscall.SIGTERM)
+	if code := server.Ends(); code != clitest.ExitOK {
+		p.Errorf("%q: exit code %d", args, code)
+	}
+}
+
+// fetch copies a backup from S3 to the local ones.
+func (p *backupPage) fetch(as string) {
+	p.Helper()
+	list, err := p.storage.ListBucket(pageBucket, &gofakes3.Prefix{HasPrefix: true, Prefix: pagePrefix + "keelson-"}, gofakes3.ListBucketPage{})
+	testaid.Must(p.T, err)
+	i := slices.IndexFunc(list.Contents, func(c *gofakes3.Content) bool { return strings.HasSuffix(c.Key, ".db") })
+	if i < 0 {
+		p.Fatal("there is no backup in S3")
+	}
+	object, err := p.storage.GetObject(pageBucket, list.Contents[i].Key, nil)
+	testaid.Must(p.T, err)
+	content, err := io.ReadAll(object.Contents)
+	testaid.Must(p.T, err)
+	testaid.Must(p.T, os.WriteFile(filepath.Join(p.backups, as), content, 0o600))
+}
+
+// TestBackupPage runs the commands of docs/backup.md and damage.md in order, except those
+// for copies by hand, which package test/docs runs.
+func TestBackupPage(t *testing.T) {
+	var page []byte
+	for _, name := range []string{"backup.md", "damage.md"} {
+		text, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
+		testaid.Must(t, err)
+		page = append(page, text...)
+	}
+	_, page, found := bytes.Cut(page, []byte("\n## On a schedule\n"))
+	if !found {
+		t.Fatal("the page has no backups on a schedule")
+	}
+	p := newBackupPage(t)
+	served, ran := 0, 0
+	for line := range strings.Lines(strings.ReplaceAll(string(page), "\\\n", " ")) {
+		command, ok := strings.CutPrefix(line, "    ")
+		if !ok {
+			continue
+		}
+		fields := clitest.Words(p.here.Replace(strings.TrimSpace(command)))
+		switch {
+		case fields[0] == "export":
+			p.env = append(p.env, fields[1:]...)
+		case strings.HasPrefix(fields[0], "KEELSON_DATASTORE="):
+			ran++
+			t.Run("PostgreSQL", func(t *testing.T) { checkInPostgres(t, filepath.Join(p.backups, "keelson-….db"), fields[2:]) })
+		case fields[0] != "keelson":
+			t.Errorf("what is %q?", fields)
+		case strings.HasPrefix(fields[1], "-"):
+			served++
+			p.serve(fields[1:])
+		default:
+			if ran++; ran == 1 {
+				p.fetch("keelson-….db")
+			}
+			clitest.MustRun(t, fields[1:]...)
+		}
+	}
+	if served != 2 || ran != 7 {
+		t.Errorf("the pages have %d commands that serve, and %d others", served, ran)
+	}
+	made, err := filepath.Glob(filepath.Join(p.backups, "keelson-*-*.db"))
+	if err != nil || len(made) == 0 {
+		t.Errorf("backups in the directory: %q, %v", made, err)
+	}
+}
+
+// checkInPostgres runs a command on PostgreSQL data that was restored from a file.
+func checkInPostgres(t *testing.T, file string, args []string) {
+	db := []string{"KEELSON_DATASTORE=" + pgtest.ForTest(t).URL("postgres")}
+	if out, errs, code := clitest.Run(t, db, "snapshot", "restore", file); code != clitest.ExitOK {
+		t.Fatalf("restore: exit code %d, %s%s", code, out, errs)
+	}
+	if out, errs, code := clitest.Run(t, db, args...); code != clitest.ExitOK {
+		t.Errorf("%q: exit code %d, %s%s", args, code, out, errs)
+	}
+}

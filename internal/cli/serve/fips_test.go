@@ -1,0 +1,18 @@
+package serve_test
+
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+)
+
+func TestNativePasswordInFIPSMode(t *testing.T) {
+	t.Parallel()
+	db, dir := mytest.ForTest(t), clitest.ShortDir(t)
+	want := clitest.Ready
+	if db.IsMariaDB() {
+		want = "GODEBUG=fips140=only forbids"
+	}
+	clitest.StartProcess(t, dir, []string{"GODEBUG=fips140=only"}, "--datastore="+db.URL("keelson"), "--listen-client-urls=unix://"+dir+"/k.sock").Says(want)
+}

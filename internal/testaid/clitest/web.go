@@ -1,0 +1,84 @@
+package clitest
+
+import (
+	"bufio"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// Visitor is a browser on the page of keelson web.
+type Visitor struct {
+	*http.Client
+	t    *testing.T
+	page string // URL of the page
+}
+
+// Shows waits until the overview has text, or with has=false, until it does not.
+func (v *Visitor) Shows(text string, has bool) {
+	v.t.Helper()
+	for deadline := time.Now().Add(time.Minute); strings.Contains(v.Get("/"), text) != has; time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			v.t.Fatalf("the page has %q: %t, want %t:\n%s", text, !has, has, v.Get("/"))
+		}
+	}
+}
+
+// Matches checks the text of a page against patterns. One that begins with ! must not match.
+func (v *Visitor) Matches(path string, patterns ...string) {
+	v.t.Helper()
+	text := v.Get(path)
+	for _, pattern := range patterns {
+		expr, negated := strings.CutPrefix(pattern, "!")
+		if regexp.MustCompile(expr).MatchString(text) == negated {
+			v.t.Errorf("%s fails %q:\n%s", path, pattern, text)
+		}
+	}
+}
+
+// Get returns the text of a page.
+func (v *Visitor) Get(path string) string {
+	v.t.Helper()
+	resp, err := v.Client.Get(v.page + path)
+	testaid.Must(v.t, err)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	testaid.Must(v.t, err)
+	if resp.StatusCode != http.StatusOK {
+		v.t.Errorf("%s: %s: %s", path, resp.Status, body)
+	}
+	return html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(string(body), ""))
+}
+
+// Visit starts keelson web, which ends with the test, and uses the address that it prints.
+func Visit(t *testing.T, from string, args ...string) *Visitor {
+	t.Helper()
+	cmd := Command(t.TempDir(), append([]string{"web", "--from=" + from, "--listen=127.0.0.1:0"}, args...)...)
+	out, err := cmd.StdoutPipe()
+	testaid.Must(t, err)
+	testaid.Must(t, cmd.Start())
+	t.Cleanup(func() {
+		testaid.Must(t, cmd.Process.Signal(syscall.SIGINT))
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("keelson web ends with %v", err)
+		}
+	})
+	line, err := bufio.NewReader(out).ReadString('\n')
+	testaid.Must(t, err)
+	address, err := url.Parse(strings.TrimSpace(line))
+	testaid.Must(t, err)
+	jar, err := cookiejar.New(nil)
+	testaid.Must(t, err)
+	v := &Visitor{Client: &http.Client{Jar: jar, Timeout: time.Minute}, t: t, page: "http://" + address.Host}
+	v.Get("/?" + address.RawQuery)
+	return v
+}
