@@ -134,8 +134,8 @@ $(KEELSON_CACHE)/helm-%/bin/helm:
 	micromamba create -y -q -p $(KEELSON_CACHE)/helm-$* -c conda-forge 'kubernetes-helm=$*'
 
 .PHONY: race
-race: ## run the other packages with the race detector
-	go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
+race: ## run the other packages with the race detector, including their slow scenarios
+	KEELSON_SLOW=1 go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
 .PHONY: lint
 lint: $(GOLANGCI) ## check formatting and run the linters, on all modules

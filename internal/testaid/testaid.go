@@ -69,3 +69,11 @@ func Must(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// Slow leaves a test out of make test. make race and make test-databases run it.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() && os.Getenv("KEELSON_SLOW") == "" {
+		t.Skip("a slow scenario: run without -short, or with KEELSON_SLOW=1")
+	}
+}
