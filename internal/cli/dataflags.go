@@ -3,11 +3,11 @@ package cli
 import (
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -48,7 +48,7 @@ func (d *DataFlags) Location(cmd *cobra.Command, environ []string) (Location, er
 	}
 	dir, database, err := d.Config.Server.Data()
 	if err != nil {
-		return Location{}, config.Usagef("%s", strings.TrimPrefix(err.Error(), embed.ErrConfig.Error()+": "))
+		return Location{}, config.Usagef("%s", advice.Detail(err, embed.ErrConfig))
 	}
 	if directory && !typed && d.Config.Server.DataDir == "" {
 		return Location{}, config.Usagef("--data-dir is empty: name the directory")

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"regexp"
-	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -102,7 +102,7 @@ func (rs *records) skip(from, to int64) {
 
 // problem returns the text of an error without its sentinel.
 func problem(err error) string {
-	return strings.TrimPrefix(err.Error(), eventlog.ErrCorrupt.Error()+": ")
+	return advice.Detail(err, eventlog.ErrCorrupt)
 }
 
 var passwordHash = regexp.MustCompile(`\$2[a-z]?\$`) // bcrypt

@@ -39,6 +39,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -149,7 +150,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	if err := c.Server.Validate(); err != nil {
-		return Usagef("%s", strings.TrimPrefix(err.Error(), embed.ErrConfig.Error()+": "))
+		return Usagef("%s", advice.Detail(err, embed.ErrConfig))
 	}
 	return nil
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -66,14 +67,14 @@ func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 
 // adviseRepair adds the repair command to damage, unless the driver has said what to run.
 func (a *alone) adviseRepair(err error) error {
-	if !errors.Is(err, eventlog.ErrCorrupt) || strings.Contains(err.Error(), " run: ") || strings.Contains(err.Error(), "run it again") {
+	if !errors.Is(err, eventlog.ErrCorrupt) || advice.HasHint(err) {
 		return err
 	}
 	path := filepath.Join(a.dir, sqlite.FileName)
 	if emptied(path) {
 		return fmt.Errorf("%w; %s", err, restoreAdvice)
 	}
-	return fmt.Errorf("%w; %s", err, sqlitefile.RepairAdvice(path))
+	return fmt.Errorf("%w; %s", err, remedy.RepairAdvice(path))
 }
 
 // Run implements driver.Backend.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -114,7 +115,7 @@ type checker struct {
 // advice returns what to do about a finding. It covers cluster nodes, whose data other
 // nodes also have, and what keelson repair handles.
 func (c *checker) advice(kind check.Kind) string {
-	repair := sqlitefile.RepairCommand(c.path)
+	repair := remedy.RepairCommand(c.path)
 	switch {
 	case kind == check.KindAlarm, c.node && kind == check.KindColumn:
 		return ""
@@ -130,7 +131,7 @@ func (c *checker) advice(kind check.Kind) string {
 	case kind == check.KindHeader:
 		return "if only one bit or a login is damaged, this recovers the data: " + repair + "; if it fails, restore a backup"
 	case kind == KindWAL, kind == KindJournal:
-		return sqlitefile.RepairAdvice(c.path)
+		return remedy.RepairAdvice(c.path)
 	case kind == KindFile, kind == check.KindColumn, kind == check.KindBatch:
 		return "to recover what is intact, run: " + repair
 	}
@@ -172,7 +173,7 @@ func (c *checker) withdrawRepair(opened bool) {
 		return
 	}
 	for i, f := range c.Findings {
-		if strings.Contains(f.Advice, sqlitefile.RepairCommand(c.path)) {
+		if strings.Contains(f.Advice, remedy.RepairCommand(c.path)) {
 			c.Findings[i].Advice = restoreAdvice
 		}
 	}
@@ -253,7 +254,7 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 	}
 	if j.Torn {
 		c.Note("the newest entry of %s is incomplete, and the next start drops it. After a crash or a power cut it was never acknowledged. Otherwise a write may be lost; so that its revision is not used again, run: %s",
-			sqlite.JournalName, sqlitefile.BumpCommand(c.path))
+			sqlite.JournalName, remedy.BumpCommand(c.path))
 	}
 	return nil
 }

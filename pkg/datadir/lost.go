@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -36,7 +36,7 @@ func checkLost(ctx context.Context, dir string) error {
 	// A power cut can leave an empty file without any loss, so that only causes a warning.
 	if file, err := missingFile(dir); err != nil && absent(file) {
 		return fmt.Errorf("%w: a start could lose the newest writes and reuse their revisions: put the file back; if it is lost, run: %s",
-			err, sqlitefile.RepairCommand(path))
+			err, remedy.RepairCommand(path))
 	}
 	return nil
 }

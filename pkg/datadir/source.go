@@ -13,6 +13,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -32,7 +33,7 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	if _, err := missingFile(dir); err != nil {
 		// Opening the directory would remove the evidence, and the server would not notice.
 		path := filepath.Join(dir, sqlite.FileName)
-		logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, sqlitefile.RepairCommand(path))
+		logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, remedy.RepairCommand(path))
 		return databaseCopy(path).Source(ctx, aside, logger)
 	}
 	log, err := open(ctx, dir, logger)

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 )
 
@@ -24,23 +25,17 @@ func Explain(err error, dir string) error {
 		return err
 	}
 	switch {
-	case errors.As(err, new(explainedError)):
+	case errors.Is(err, errExplained):
 	case errors.Is(refused, syscall.EROFS):
-		return explainedError{err, "mount the file system for writing, or choose another directory"}
+		return advice.Hint(advice.Tag(err, errExplained), ": mount the file system for writing, or choose another directory")
 	case errors.Is(refused, fs.ErrPermission):
-		return explainedError{err, whyRefused(refused.Path, dir)}
+		return advice.Hint(advice.Tag(err, errExplained), ": %s", whyRefused(refused.Path, dir))
 	}
 	return err
 }
 
-// explainedError is an error that has its advice already, so that a caller adds none.
-type explainedError struct {
-	err    error
-	advice string
-}
-
-func (e explainedError) Error() string { return e.err.Error() + ": " + e.advice }
-func (e explainedError) Unwrap() error { return e.err }
+// errExplained marks an error that has this advice already.
+const errExplained advice.Code = "access-refused"
 
 // contains reports whether path is dir or below it.
 func contains(dir, path string) bool {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -86,7 +87,7 @@ func Run(ctx context.Context, opt Options) (*Report, error) {
 }
 
 func (r *repair) command() string {
-	return sqlitefile.RepairCommand(filepath.Join(r.Dir, sqlite.FileName))
+	return remedy.RepairCommand(filepath.Join(r.Dir, sqlite.FileName))
 }
 
 // restoreAdvice has a bump that exceeds the current revision, however old the backup is. If
@@ -208,7 +209,7 @@ For that, or if no node is undamaged, stop this node and repair a copy of its da
     mkdir -m 700 %[2]s && cp -a %[1]s/%[3]s* %[2]s && %[4]s
 If this node is ahead, or no node is undamaged, start keelson with --data-dir=%[2]s, as the owner of that directory, and without --join, --cluster-size and the --initial-cluster flags. Point any --wal-dir at an empty directory. It begins a new cluster, without the history and without the last writes if only the Raft log has them.
 Make these settings permanent, and never start this or another old node with its data again: it would serve the old data`,
-		shellquote.Word(r.Dir), shellquote.Word(alone), sqlite.FileName, sqlitefile.BumpCommand(filepath.Join(alone, sqlite.FileName)))
+		shellquote.Word(r.Dir), shellquote.Word(alone), sqlite.FileName, remedy.BumpCommand(filepath.Join(alone, sqlite.FileName)))
 }
 
 // raise decides on the new revision: above all that clients can have seen, if anything is or

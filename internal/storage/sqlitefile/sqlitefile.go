@@ -3,12 +3,8 @@ package sqlitefile
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 )
 
 const (
@@ -57,22 +53,6 @@ const (
 // ErrMissing means that a file with acknowledged writes is gone. The driver still opens the
 // database, because a copy of the database alone looks the same.
 var ErrMissing = errors.New("the file is missing")
-
-// RepairCommand returns the command that repairs the database at path.
-func RepairCommand(path string) string {
-	return "keelson repair --data-dir=" + shellquote.Word(filepath.Dir(path))
-}
-
-// RepairAdvice is for files that do not fit together. A copy whose files were read at different
-// moments looks exactly like a disk that has lost acknowledged writes, so neither may just start.
-func RepairAdvice(path string) string {
-	return "either the directory was copied while keelson was running, as by tar or rsync, or its files are damaged; to recover what is intact, run: " + RepairCommand(path)
-}
-
-// BumpCommand is RepairCommand for a loss that has left no trace in the files.
-func BumpCommand(path string) string {
-	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), DefaultBump)
-}
 
 // PageFormat returns the page size of a database, and how many bytes of each page are reserved.
 // They are PageSize and 0 unless another program has rebuilt the file.

@@ -6,6 +6,8 @@ import (
 
 	codes "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -35,15 +37,15 @@ func (l *Log) advise(err error, copied bool) error {
 	switch {
 	case errors.Is(err, sqlitefile.ErrMissing):
 		if !copied {
-			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, sqlitefile.BumpCommand(l.path))
+			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, remedy.BumpCommand(l.path))
 		}
 		return nil
 	case !errors.Is(err, eventlog.ErrCorrupt):
 		return err
 	case copied: // l.path is temporary
-		return fmt.Errorf("%w; to recover this copy, put its files into a directory under their original names, and run keelson repair on that directory", err)
+		return advice.Hint(err, "; to recover this copy, put its files into a directory under their original names, and run keelson repair on that directory")
 	}
-	return fmt.Errorf("%w; %s", err, sqlitefile.RepairAdvice(l.path))
+	return advice.Hint(err, "; %s", remedy.RepairAdvice(l.path))
 }
 
 // full returns the error of a write that has found no space.

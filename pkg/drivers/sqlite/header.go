@@ -9,6 +9,8 @@ import (
 	"os"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -38,9 +40,9 @@ func checkFile(path string) error {
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return err
 	case string(header[:n]) == cutOff, string(header[:n]) == begun:
-		return fmt.Errorf("%w: an import or restore into this directory was cut off: run it again", eventlog.ErrCorrupt)
+		return advice.Hint(fmt.Errorf("%w: an import or restore into this directory was cut off", eventlog.ErrCorrupt), ": run it again")
 	case strings.HasPrefix(string(header[:n]), sqlitefile.Repairing):
-		return fmt.Errorf("%w: a repair was interrupted; to finish it, run: %s", eventlog.ErrCorrupt, sqlitefile.RepairCommand(path))
+		return advice.Hint(fmt.Errorf("%w: a repair was interrupted", eventlog.ErrCorrupt), "; to finish it, run: %s", remedy.RepairCommand(path))
 	case header == [100]byte{}:
 		return fmt.Errorf("%w: it has only zeros", errHeader)
 	case !isSQLite && id != applicationID:

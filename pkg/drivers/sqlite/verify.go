@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -19,8 +21,9 @@ func (l *Log) CheckPages() error {
 	if err != nil || size == pageSize && reserved == 0 {
 		return err
 	}
-	return fmt.Errorf("%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes; to rebuild them, stop keelson and run: %s",
-		ErrForeign, size, reserved, pageSize, sqlitefile.RepairCommand(l.path))
+	err = fmt.Errorf("%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes",
+		ErrForeign, size, reserved, pageSize)
+	return advice.Hint(err, "; to rebuild them, stop keelson and run: %s", remedy.RepairCommand(l.path))
 }
 
 const selectRoot = "SELECT rootpage FROM sqlite_schema WHERE name = 'log'"
