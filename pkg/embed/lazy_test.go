@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -50,12 +50,12 @@ func TestLazySyncPowerCut(t *testing.T) {
 	cfg.LazySync = 0
 	s, _ = start(t, cfg)
 	c = clientOf(t, s)
-	expectKeys(t, c, lazy.Jump, "/registry/events/shipped", "a")
+	expectKeys(t, c, bump.Lazy, "/registry/events/shipped", "a")
 	if resp := <-c.Watch(timeout(t), "a", clientv3.WithRev(seen+1)); !errors.Is(resp.Err(), rpctypes.ErrCompacted) {
 		t.Errorf("a watch from before the power cut: %v", resp.Err())
 	}
 	data, versions := s.backend.newest().store, map[int64]bool{}
-	noError(t, data.Deleted(timeout(t), lazy.Jump))
+	noError(t, data.Deleted(timeout(t), bump.Lazy))
 	noError(t, data.Versions(timeout(t), []store.Keys{{Key: []byte("a")}}, func(store.Past) error { return nil }, func(records []eventlog.Record) error {
 		for _, r := range records {
 			versions[r.Revision.Main] = true

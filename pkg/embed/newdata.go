@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -121,10 +121,10 @@ func (s *settings) restoreCommand(file string) string {
 		add("--datastore", s.Datastore)
 	}
 	// The time exceeds the bump of an earlier restore of the same backup, and the writes since.
-	bump := strconv.FormatInt(wallclock.Bump(), 10)
+	by := strconv.FormatInt(bump.ByClock(), 10)
 	if c := s.Cluster; c.InitialCluster != "" {
 		if members, _ := c.Members(); len(members) > 1 { // nodes with different revisions refuse each other
-			bump = `"${BUMP:?set it to the same number on every node, such as ` + bump + `}"`
+			by = `"${BUMP:?set it to the same number on every node, such as ` + by + `}"`
 		}
 		walDir = absolute(c.WALDir)
 		add("--name", s.Name)
@@ -134,7 +134,7 @@ func (s *settings) restoreCommand(file string) string {
 			add("--initial-cluster-token", c.InitialClusterToken)
 		}
 	}
-	command := strings.Join(words, " ") + " --force --bump-revision=" + bump + " --mark-compacted"
+	command := strings.Join(words, " ") + " --force --bump-revision=" + by + " --mark-compacted"
 	for _, path := range []string{dir, walDir} {
 		if path != "" && os.Getuid() > 0 { // root may run the command, after the directory was moved away
 			command += fmt.Sprintf(" && chown -R %d:%d %s", os.Getuid(), os.Getgid(), shellquote.Word(path+"/"))

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -34,7 +34,7 @@ func (st *state) intact(since int64) bool {
 		return whole
 	})
 	missing := st.compacted - max(since, 1) - int64(len(revisions)) // revision 1 has no record
-	return whole && (missing <= 0 || missing%lazy.Jump == 0)
+	return whole && (missing <= 0 || missing%bump.Lazy == 0)
 }
 
 // Oldest returns the revision and time of the oldest version of any key that the log has. The

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // errConflict: the bucket belongs to another server's data, or needs encryption.
@@ -149,7 +151,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	sameData := newest.tip.Data == s.name
 	s.fenced = s.fenced || s.writer != 0 && b.writer > s.writer
 	revision, _ := s.Store.Revision()
-	restored := revision >= newest.Newest.Revision+restoreJump/2
+	restored := bump.IsRestore(newest.Newest.Revision, revision)
 	if restored && !sameData {
 		if restored, err = s.related(ctx, b); err != nil {
 			return newest, "", err

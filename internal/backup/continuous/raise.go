@@ -9,23 +9,12 @@ import (
 	"io/fs"
 	"slices"
 	"time"
-)
 
-const (
-	// restoreJump is the least that a restore adds to the newest revision in the backup. The jump
-	// also shows a server that its data was restored, so that it may succeed the previous writer.
-	restoreJump = 1_000_000_000
-
-	// clusterJump is the unit of a cluster's jump. It is so coarse that nodes that restore
-	// separate copies of a backup agree, too.
-	clusterJump = 1000 * restoreJump
-
-	writesPerMillisecond = 100
+	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // ceiling returns the highest revision that the backup knows of, and a jump that exceeds the
-// writes that can have followed without being shipped. The jump grows with time, so a second
-// restore also exceeds the first.
+// writes that can have followed without being shipped.
 func (b *Backup) ceiling(ctx context.Context) (shipped, known, jump int64, err error) {
 	all, err := b.Timelines(ctx)
 	if err != nil || len(all) == 0 {
@@ -36,7 +25,7 @@ func (b *Backup) ceiling(ctx context.Context) (shipped, known, jump int64, err e
 	for _, r := range b.restores {
 		known = max(known, r.revision)
 	}
-	return highest.Revision, known, restoreJump + writesPerMillisecond*max(time.Since(highest.Time).Milliseconds(), 0), nil
+	return highest.Revision, known, bump.ForAge(time.Since(highest.Time)), nil
 }
 
 // RaisedRevision returns a revision above all that clients can have seen, including writes that
@@ -48,7 +37,7 @@ func (b *Backup) RaisedRevision(ctx context.Context, replaced int64, dryRun bool
 	shipped, known, jump, err := b.ceiling(ctx)
 	raised := known + jump
 	if replaced >= raised {
-		raised = replaced + restoreJump
+		raised = replaced + bump.Restore
 	}
 	if known > shipped && !dryRun {
 		_ = mark(ctx, b.bucket, restoreNote{revision: raised}.name()) // a single server needs no right to write
@@ -66,7 +55,7 @@ func (b *Backup) Unshipped(ctx context.Context, revision, compacted int64) (coun
 			shipped = t.Newest.Revision
 		}
 	}
-	if revision-shipped >= restoreJump/2 {
+	if bump.IsRestore(shipped, revision) {
 		return revision - max(compacted, shipped), false, err
 	}
 	return max(revision-shipped, 0), true, err
@@ -95,22 +84,20 @@ type ClusterRestore struct {
 }
 
 // PlanCluster chooses the revision for a node. cluster describes all that the nodes have in common,
-// and bump is the operator's addition. It changes nothing.
-func (b *Backup) PlanCluster(ctx context.Context, cluster, node string, bump int64) (*ClusterRestore, error) {
+// and extra is the operator's addition. It changes nothing.
+func (b *Backup) PlanCluster(ctx context.Context, cluster, node string, extra int64) (*ClusterRestore, error) {
 	shipped, known, jump, err := b.ceiling(ctx)
 	if err != nil {
 		return nil, err
 	}
 	hash := func(text string) int64 { return int64(crc32.Checksum([]byte(text), castagnoli)) + 1 }
-	note := restoreNote{known, hash(fmt.Sprint(bump, " ", cluster)), hash(node)}
+	note := restoreNote{known, hash(fmt.Sprint(extra, " ", cluster)), hash(node)}
 	begun := known > shipped && slices.Contains(b.restores, restoreNote{known, note.cluster, 0})
 	repeated := begun && slices.Contains(b.restores, note)
 	if !begun || repeated {
-		note.revision += (jump/clusterJump + 1) * clusterJump
-		if bump > 1<<62-note.revision {
-			return nil, fmt.Errorf("revision %d cannot be raised by %d", note.revision, bump)
+		if note.revision, err = bump.Add(known+bump.ForCluster(jump), extra); err != nil {
+			return nil, err
 		}
-		note.revision += bump
 	}
 	return &ClusterRestore{Revision: note.revision, Repeated: repeated, bucket: b.bucket, note: note}, nil
 }

@@ -14,6 +14,7 @@ import (
 	logtest "github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -70,7 +71,7 @@ func (s *server) replacement(q Query) *server {
 	must(s.T, err)
 	log := &memTarget{Log: new(memlog.Disk).Open(func(eventlog.Position) {})}
 	target := src.Seeding(log, name, &opt.Seed)
-	_, err = snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{BumpRevision: restoreJump}), src, nil)
+	_, err = snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{BumpRevision: bump.Restore}), src, nil)
 	must(s.T, errors.Join(err, src.Close()))
 	opt.Name = func(context.Context) (string, error) { return name, nil }
 	opt.Tap = NewTap(log, 8<<10)

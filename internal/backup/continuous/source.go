@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -240,7 +241,7 @@ func (s *Source) add(p *replay, r *eventlog.Record, written, shipped int64) erro
 		return errReached
 	}
 	// A repair that loses only values keeps all batches, so its timeline continues.
-	if r.Kind == eventlog.KindDelete && r.Revision.Main-p.state.Revision >= restoreJump {
+	if r.Kind == eventlog.KindDelete && r.Revision.Main-p.state.Revision >= bump.Restore {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("a repair deleted damaged keys that the backup has: "+
 			"to restore them, without the changes since the repair, use keelson snapshot restore with --timeline=%d --revision=%d", s.Timeline, p.state.Revision))
 	}

@@ -3,6 +3,8 @@ package continuous
 import (
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // Without a data directory, only a running server can tell.
@@ -35,7 +37,7 @@ func TestDataLeavesBackupToCopyElsewhere(t *testing.T) {
 	s.sync()
 	for writer, dir := range []string{t.TempDir(), s.DataDir} {
 		for _, h := range []header{
-			{Name: "timeline-00000002", ID: "copy", Data: RestoredName("a"), Fresh: true, Revision: restoreJump},
+			{Name: "timeline-00000002", ID: "copy", Data: RestoredName("a"), Fresh: true, Revision: bump.Restore},
 			{Name: []string{"writer-00000002", "writer-00000003"}[writer], Home: homeOf(dir)},
 		} {
 			m.objects[h.Name] = frame{header: h}.encode()

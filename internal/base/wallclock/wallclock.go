@@ -89,7 +89,3 @@ func ages(dates []time.Time) []time.Duration {
 	}
 	return ages
 }
-
-// Bump returns a number of revisions that exceeds a store's writes and, if the clock is right, every
-// earlier result.
-func Bump() int64 { return max(time.Now().UnixMilli(), Earliest.UnixMilli()) }

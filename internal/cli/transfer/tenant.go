@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/internal/migrate/tenant"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -68,7 +69,7 @@ func newTenant(environ []string) *cobra.Command {
 	add("list", "List the tenants", "", (*tenantCommand).list)
 	add("backup NAME FILE", "Save a tenant's keys, leases and settings as a snapshot", "replace an existing file", (*tenantCommand).backup)
 	restore := add("restore NAME FILE", "Restore a tenant from its backup, or from a snapshot of a whole server", "replace the tenant's keys", (*tenantCommand).restore).cmd.Flags()
-	restore.Int64("bump-revision", 1_000_000_000, "raise the revision to that of the backup plus this `number`, and at least to the Unix time in milliseconds, so that clients list again; automatic if the tenant is disabled or has no keys here, or the backup is ahead of the server")
+	restore.Int64("bump-revision", bump.Restore, "raise the revision to that of the backup plus this `number`, and at least to the Unix time in milliseconds, so that clients list again; automatic if the tenant is disabled or has no keys here, or the backup is ahead of the server")
 	restore.String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
 	move := add("move NAME", "Move a tenant to another server", "", (*tenantCommand).move)
 	move.cmd.Flags().String("to", "", "`URL` of the destination server")

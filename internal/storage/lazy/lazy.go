@@ -10,12 +10,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// Jump is added to the revision when --lazy-sync may have lost writes. It exceeds the number of
-// writes that can be unsynced: 8 MiB of records with more than 8 bytes each. A larger one would soon
-// outrun the bump of a restore. It is no round decimal number, so that the history can tell it
-// from the jump of a restore or a repair.
-const Jump = 1 << 20
-
 // All reports whether none of the records is ordinary.
 func All(records []eventlog.Record) bool {
 	for i := range records {

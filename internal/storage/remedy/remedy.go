@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // RepairCommand returns the command that repairs the database at path.
@@ -22,5 +22,5 @@ func RepairAdvice(path string) string {
 
 // BumpCommand is RepairCommand for a loss that has left no trace in the files.
 func BumpCommand(path string) string {
-	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), sqlitefile.DefaultBump)
+	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), bump.Restore)
 }

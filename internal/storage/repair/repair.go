@@ -17,7 +17,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
@@ -93,13 +93,13 @@ func (r *repair) command() string {
 // restoreAdvice has a bump that exceeds the current revision, however old the backup is. If
 // that revision cannot be read, the time in milliseconds exceeds it and every earlier bump.
 func (r *repair) restoreAdvice() string {
-	bump := r.report.Kept + sqlitefile.DefaultBump
+	by := r.report.Kept + bump.Restore
 	if r.report.Kept <= 1 {
-		bump = wallclock.Bump()
+		by = bump.ByClock()
 	}
 	return fmt.Sprintf("Restore a backup (docs/restore.md). This replaces the damaged data and its history, so copy the directory first if you want to keep them:\n"+
 		"    keelson snapshot restore BACKUP --data-dir=%s --force --bump-revision=%d --mark-compacted",
-		shellquote.Word(r.Dir), bump)
+		shellquote.Word(r.Dir), by)
 }
 
 func (r *repair) run(ctx context.Context) (err error) {
@@ -214,18 +214,15 @@ Make these settings permanent, and never start this or another old node with its
 
 // raise decides on the new revision: above all that clients can have seen, if anything is or
 // may be lost.
-func (r *repair) raise() error {
+func (r *repair) raise() (err error) {
 	p := &r.report
 	if !p.loses() && r.Bump == 0 {
 		return nil
 	}
-	seen, bump := max(p.Kept, p.LostThrough), cmp.Or(r.Bump, sqlitefile.DefaultBump)
+	seen, by := max(p.Kept, p.LostThrough), cmp.Or(r.Bump, bump.Restore)
 	if p.loses() {
-		bump = max(bump, sqlitefile.DefaultBump)
+		by = max(by, bump.Restore)
 	}
-	if bump > 1<<62-seen {
-		return fmt.Errorf("revision %d cannot be raised by %d", seen, bump)
-	}
-	p.Raised = seen + bump
-	return nil
+	p.Raised, err = bump.Add(seen, by)
+	return err
 }

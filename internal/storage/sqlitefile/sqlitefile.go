@@ -21,9 +21,6 @@ const (
 	// without --lazy-sync then refuse the database, instead of reusing revisions.
 	LazyVersion = 50
 
-	// DefaultBump exceeds the number of revisions that a server can have lost.
-	DefaultBump = 1_000_000_000
-
 	// RepairDir is where a repair keeps its copies of the database while it runs.
 	RepairDir = "repair.partial"
 

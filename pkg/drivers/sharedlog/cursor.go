@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -84,10 +85,6 @@ func (p *Past) Other(previous []byte, epoch int64) error {
 	return nil
 }
 
-// revisionJump is added to the newest known revision, since other instances may have
-// acknowledged later ones.
-const revisionJump = 1_000_000
-
 // Restart returns a batch with a compaction mark that raises the revision above
 // everything that p knows, so that clients list again. It returns nil if this is not
 // needed: the log still has the history that p has seen, or another instance has already
@@ -118,6 +115,6 @@ func (p *Past) Restart(
 	}
 	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position, Records: []eventlog.Record{{
 		Seq: head.Seq + 1, Position: head.Position + 1, Kind: eventlog.KindCompact,
-		Revision: eventlog.Revision{Main: max(head.Revision, p.Revision) + revisionJump},
+		Revision: eventlog.Revision{Main: max(head.Revision, p.Revision) + bump.Failover},
 	}}}, nil
 }

@@ -14,7 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -127,7 +127,7 @@ func (p promise) keptBy(ctx context.Context, dir string, powerCut bool) error {
 	}
 	revision, compacted := s.Revision()
 	if all.Count != newest-1 || newest < p.ordinary ||
-		powerCut && (revision != newest+lazy.Jump || compacted != revision) ||
+		powerCut && (revision != newest+bump.Lazy || compacted != revision) ||
 		!powerCut && (newest < p.seen || revision != newest) {
 		return fmt.Errorf("%d keys up to revision %d, at revision %d, compacted at %d; promised %+v", all.Count, newest, revision, compacted, p)
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -187,7 +187,7 @@ func (l *Log) insertJump() (*eventlog.Batch, error) {
 	if err != nil && !errors.Is(err, errLimitReached) {
 		return nil, err
 	}
-	k.revision = max(k.revision, 1) + lazy.Jump
+	k.revision = max(k.revision, 1) + bump.Lazy
 	head := l.head.now()
 	jump := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position, Records: []eventlog.Record{{
 		Seq: head.Seq + 1, Position: head.Position + 1, Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: k.revision},
