@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/testaid/clitest"
-
 	"filippo.io/age"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -44,7 +44,7 @@ func (s *shippedStore) Start(day int) {
 }
 
 func (s *shippedStore) await(done func(last continuous.Timeline) bool) {
-	bucket, err := continuous.NewBucket(s.Location, backup.S3Options{})
+	bucket, err := objstore.Open(s.Location, backup.S3Options{})
 	testaid.Must(s.T, err)
 	testaid.Eventually(s.T, "the backup is current", func() bool {
 		b, err := continuous.Open(s.T.Context(), bucket, agekey.Keys{})

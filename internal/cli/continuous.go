@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -48,7 +49,7 @@ func S3Options(ctx context.Context) backup.S3Options {
 // s3FromEnvironment lets AWS_CA_BUNDLE add to the system's CAs, as it does for the server. An
 // unreadable file stays in CAFile, so that it is reported.
 func s3FromEnvironment() backup.S3Options {
-	opt := continuous.S3FromEnvironment()
+	opt := objstore.S3FromEnvironment()
 	if _, err := os.ReadFile(opt.CAFile); err == nil {
 		opt.CAFile = ""
 	}
@@ -65,11 +66,11 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 	if !isS3 {
 		location = strings.TrimPrefix(location, "file://")
 		info, err := os.Stat(location)
-		if mistyped := err != nil && continuous.ResemblesS3(location); !mistyped && (err != nil || !info.IsDir()) {
+		if mistyped := err != nil && objstore.ResemblesS3(location); !mistyped && (err != nil || !info.IsDir()) {
 			return found, nil // opening the file reports it
 		}
 	}
-	bucket, err := continuous.NewBucket(location, S3Options(ctx))
+	bucket, err := objstore.Open(location, S3Options(ctx))
 	if err != nil {
 		return found, config.Usagef("%s", err)
 	}

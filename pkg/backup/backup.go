@@ -27,22 +27,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
-var (
-	// ErrUsage: a setting cannot be understood; the message says why.
-	ErrUsage = errors.New("backup")
-
-	// ErrMismatch: the data read back differs from the data written.
-	ErrMismatch = errors.New("the data read back differs from the data written")
-
-	// ErrNotRemoved: the place takes backups, and removes none.
-	ErrNotRemoved = errors.New("backups can be written, but not removed")
-
-	// ErrNotReplaced is an ErrNotRemoved after which it is unknown whether the place takes backups.
-	ErrNotReplaced = fmt.Errorf("%w", ErrNotRemoved)
-
-	// errSlow: the snapshot was not written in the time that its size allows.
-	errSlow = errors.New("it took too long")
-)
+// errSlow: the snapshot was not written in the time that its size allows.
+var errSlow = errors.New("it took too long")
 
 // Contents describes a snapshot.
 type Contents struct {

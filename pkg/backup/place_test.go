@@ -3,8 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -112,37 +110,4 @@ func TestFailedStays(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 	})
-}
-
-// TestDirectoryKeep: a file that is not durable under its name does not stay there.
-func TestDirectoryKeep(t *testing.T) {
-	path := file(t, 8)
-	t.Chdir(t.TempDir())
-	// Names in "" are in the working directory, but "" itself cannot be synced.
-	if err := Directory("").Keep(t.Context(), path, "backup"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Keep: %v", err)
-	}
-	if _, err := os.Stat("backup"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("it is there: %v", err)
-	}
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("it was not renamed, so that nothing was tested: %v", err)
-	}
-}
-
-// TestDirectoryTry: Try leaves no file, and removes that of an earlier Try that was
-// killed.
-func TestDirectoryTry(t *testing.T) {
-	dir := Directory(t.TempDir())
-	for range 2 {
-		if err := dir.Try(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if entries, err := os.ReadDir(string(dir)); err != nil || len(entries) != 0 {
-			t.Errorf("%q is there, %v", entries, err)
-		}
-		if err := os.WriteFile(filepath.Join(string(dir), tryFile), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

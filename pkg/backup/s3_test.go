@@ -2,9 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"context"
-	"encoding/pem"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -18,7 +15,8 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 const (
@@ -36,7 +34,7 @@ type storage struct {
 	fault atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
 }
 
-func newStorage(t *testing.T, secure bool, options ...gofakes3.Option) *storage {
+func newStorage(t *testing.T) *storage {
 	t.Helper()
 	t.Setenv("AWS_ACCESS_KEY_ID", accessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)
@@ -44,22 +42,13 @@ func newStorage(t *testing.T, secure bool, options ...gofakes3.Option) *storage 
 	if err := s.backend.CreateBucket(bucket); err != nil {
 		t.Fatal(err)
 	}
-	inner := gofakes3.New(s.backend, append(options, gofakes3.WithLogger(gofakes3.DiscardLog()))...).Server()
+	inner := gofakes3.New(s.backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// The server does not check credentials.
-		if !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/") {
-			refuse(w, "InvalidAccessKeyId")
-			return
-		}
 		if fault := s.fault.Load(); fault == nil || !(*fault)(w, r) {
 			inner.ServeHTTP(w, r)
 		}
 	})
-	if secure {
-		s.Server = httptest.NewTLSServer(handler)
-	} else {
-		s.Server = httptest.NewServer(handler)
-	}
+	s.Server = httptest.NewServer(handler)
 	t.Cleanup(func() {
 		s.CloseClientConnections()
 		s.Close()
@@ -77,23 +66,10 @@ func (s *storage) setFault(fault func(http.ResponseWriter, *http.Request) bool) 
 	s.fault.Store(&fault)
 }
 
-func (s *storage) place(t *testing.T, opt S3Options) *S3 {
+func (s *storage) place(t *testing.T) *S3 {
 	t.Helper()
-	if opt.URL == "" {
-		opt.URL = "s3://" + bucket + "/some/prefix"
-	}
-	opt.Endpoint = s.URL
-	if ca := s.Certificate(); ca != nil {
-		opt.CAFile = filepath.Join(t.TempDir(), "ca.pem")
-		block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw})
-		if err := os.WriteFile(opt.CAFile, block, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	place, err := NewS3(opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	place, err := NewS3(S3Options{URL: S3Scheme + bucket + "/some/prefix", Endpoint: s.URL, PathStyle: true})
+	testaid.Must(t, err)
 	return place
 }
 
@@ -121,9 +97,9 @@ func file(t *testing.T, size int) string {
 
 // TestS3 keeps two backups, and does not touch other objects.
 func TestS3(t *testing.T) {
-	s := newStorage(t, true)
+	s := newStorage(t)
 	f := newFixture(t, "@every 1h", "2")
-	place := s.place(t, S3Options{PathStyle: true})
+	place := s.place(t)
 	f.opt.Place = place
 	others := []string{name(otherID, 1, time.Unix(0, 0)), "x/" + name(ourID, 1, time.Unix(0, 0)), "keelson-" + ourID + "-"}
 	for _, other := range others {
@@ -156,176 +132,10 @@ func TestS3(t *testing.T) {
 	}
 }
 
-// TestS3InParts uploads more than one request can carry. Without TLS, the server would
-// not understand how minio signs the parts.
-func TestS3InParts(t *testing.T) {
-	s := newStorage(t, true)
-	path := file(t, 40<<20)
-	if err := s.place(t, S3Options{}).Keep(t.Context(), path, "large"); err != nil {
-		t.Fatal(err)
-	}
-	object, err := s.backend.GetObject(bucket, "some/prefix/large", nil)
-	if err != nil || object.Size != 40<<20 {
-		t.Errorf("%+v, %v", object, err)
-	}
-}
-
-// TestS3Fails: after each failure nothing of the backup remains, and the error says what
-// has failed and where.
-func TestS3Fails(t *testing.T) {
-	put := func(r *http.Request) bool { return r.Method == http.MethodPut || r.Method == http.MethodPost }
-	for name, tt := range map[string]struct {
-		size  int
-		fault func(s *storage) func(http.ResponseWriter, *http.Request) bool
-		want  string
-	}{
-		"500": {8, func(*storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(w http.ResponseWriter, r *http.Request) bool {
-				if put(r) {
-					w.WriteHeader(http.StatusInternalServerError)
-				}
-				return put(r)
-			}
-		}, "500 Internal Server Error"},
-		"slow": {8, func(*storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(_ http.ResponseWriter, r *http.Request) bool {
-				if put(r) {
-					_, _ = io.Copy(io.Discard, r.Body) // notices when the client closes the connection
-					<-r.Context().Done()
-				}
-				return put(r)
-			}
-		}, "timeout"},
-		"does not read": {12 << 20, func(*storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(_ http.ResponseWriter, r *http.Request) bool {
-				if put(r) {
-					time.Sleep(1500 * time.Millisecond)
-				}
-				return put(r)
-			}
-		}, "upload: Put"},
-		"cut off": {40 << 20, func(*storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(_ http.ResponseWriter, r *http.Request) bool {
-				if put(r) && r.URL.Query().Get("partNumber") == "2" {
-					_, _ = io.CopyN(io.Discard, r.Body, 1<<20)
-					panic(http.ErrAbortHandler)
-				}
-				return false
-			}
-		}, "upload: Put"},
-		"other content": {8, func(s *storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(_ http.ResponseWriter, r *http.Request) bool {
-				if r.Method == http.MethodGet {
-					_, _ = s.backend.PutObject(bucket, "some/prefix/backup", map[string]string{}, strings.NewReader("Keelson\n"), 8, nil)
-				}
-				return false
-			}
-		}, ErrMismatch.Error()},
-		"gone": {8, func(s *storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(_ http.ResponseWriter, r *http.Request) bool {
-				if r.Method == http.MethodGet {
-					_, _ = s.backend.DeleteObject(bucket, "some/prefix/backup")
-				}
-				return false
-			}
-		}, "read back"},
-		"refused": {8, func(*storage) func(http.ResponseWriter, *http.Request) bool {
-			return func(w http.ResponseWriter, r *http.Request) bool {
-				if put(r) {
-					refuse(w, "AccessDenied")
-				}
-				return put(r)
-			}
-		}, "check the credentials and their permissions"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newStorage(t, name == "cut off")
-			s.setFault(tt.fault(s))
-			opt := S3Options{}
-			if name == "slow" || name == "does not read" {
-				opt.Patience = 300 * time.Millisecond
-			}
-			start := time.Now()
-			err := s.place(t, opt).Keep(t.Context(), file(t, tt.size), "backup")
-			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "s3://backups/some/prefix") || strings.Contains(err.Error(), secretKey) {
-				t.Errorf("%v, want %q", err, tt.want)
-			}
-			if took := time.Since(start); took > 15*time.Second {
-				t.Errorf("it took %v", took)
-			}
-			if objects := s.objects(t); len(objects) != 0 {
-				t.Errorf("%q is there", objects)
-			}
-		})
-	}
-}
-
-// TestS3Recovers: single errors of the server do not make a backup fail.
-func TestS3Recovers(t *testing.T) {
-	s := newStorage(t, false)
-	var n atomic.Int64
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
-		fails := n.Add(1)%2 == 1
-		if fails {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		return fails
-	})
-	if err := s.place(t, S3Options{}).Keep(t.Context(), file(t, 8), "backup"); err != nil {
-		t.Fatal(err)
-	}
-	if len(s.objects(t)) != 1 {
-		t.Error("it is not there")
-	}
-}
-
-func TestS3Refuses(t *testing.T) {
-	s := newStorage(t, false, gofakes3.WithTimeSource(gofakes3.FixedTimeSource(time.Now().Add(-time.Hour))))
-	err := s.place(t, S3Options{}).Keep(t.Context(), file(t, 8), "backup")
-	if err == nil || !strings.Contains(err.Error(), "correct the clock") {
-		t.Errorf("clock: %v", err)
-	}
-
-	s = newStorage(t, false)
-	err = s.place(t, S3Options{URL: "s3://nowhere"}).Keep(t.Context(), file(t, 8), "backup")
-	if err == nil || !strings.Contains(err.Error(), "create the bucket first") {
-		t.Errorf("bucket: %v", err)
-	}
-	if _, err = s.place(t, S3Options{URL: "s3://nowhere"}).List(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
-		t.Errorf("bucket: %v", err)
-	}
-
-	place := s.place(t, S3Options{})
-	t.Setenv("AWS_ACCESS_KEY_ID", "AKIAOTHER")
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "check the credentials") {
-		t.Errorf("credentials: %v", err)
-	}
-	t.Setenv("AWS_ACCESS_KEY_ID", "")
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
-	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "no credentials found") {
-		t.Errorf("no credentials: %v", err)
-	}
-	shared := filepath.Join(t.TempDir(), "credentials")
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", shared)
-	t.Setenv("AWS_PROFILE", "backup")
-	if err := os.WriteFile(shared, []byte("[backup]\naws_access_key_id="+accessKey+"\naws_secret_access_key="+secretKey+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err != nil {
-		t.Errorf("credentials in a file: %v", err)
-	}
-
-	s.Close()
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "connection refused") {
-		t.Errorf("down: %v", err)
-	}
-}
-
 // TestS3DeletesRefused: without the right to delete, new backups are made, and old ones
 // stay.
 func TestS3DeletesRefused(t *testing.T) {
-	s := newStorage(t, false)
+	s := newStorage(t)
 	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodDelete {
 			refuse(w, "AccessDenied")
@@ -333,7 +143,7 @@ func TestS3DeletesRefused(t *testing.T) {
 		return r.Method == http.MethodDelete
 	})
 	f := newFixture(t, "@every 1h", "1")
-	f.opt.Place = s.place(t, S3Options{})
+	f.opt.Place = s.place(t)
 	b := New(f.opt)
 	b.try(t.Context())
 	if f.metric(t, "failures_total") != 0 || f.logged("old backups cannot be removed from --snapshot-dir") != 1 {
@@ -349,10 +159,10 @@ func TestS3DeletesRefused(t *testing.T) {
 // TestS3Unverified: an object that can be neither read back nor removed is not a backup.
 // Another one is made, no backup is removed for it, and the object is removed later.
 func TestS3Unverified(t *testing.T) {
-	s := newStorage(t, false)
+	s := newStorage(t)
 	f := newFixture(t, "@every 1h", "2")
 	f.opt.FirstPause = time.Millisecond
-	place := s.place(t, S3Options{})
+	place := s.place(t)
 	f.opt.Place = place
 	good := name(ourID, 1, time.Now().Add(-time.Hour))
 	if err := place.Keep(t.Context(), file(t, 8), good); err != nil {
@@ -381,173 +191,5 @@ func TestS3Unverified(t *testing.T) {
 	b.due(t.Context(), time.Now(), time.Now().Add(time.Hour))
 	if objects := s.objects(t); len(objects) != 2 || !strings.Contains(objects[0], "-12-") || !strings.Contains(objects[1], "-13-") {
 		t.Errorf("then %q", objects)
-	}
-}
-
-// TestS3Stop: a stop does not wait for a server that hangs, either in the first request
-// or in the removal of the upload.
-func TestS3Stop(t *testing.T) {
-	for name, size := range map[string]int{"one request": 8, "in parts": 20 << 20} {
-		t.Run(name, func(t *testing.T) {
-			s := newStorage(t, true)
-			hangs := make(chan struct{}, 10)
-			s.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
-				if r.Method == http.MethodPost && size > 8 { // the upload begins or is completed
-					return false
-				}
-				_, _ = io.Copy(io.Discard, r.Body)
-				hangs <- struct{}{}
-				<-r.Context().Done()
-				return true
-			})
-			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan error)
-			go func() { done <- s.place(t, S3Options{}).Keep(ctx, file(t, size), "backup") }()
-			<-hangs
-			start := time.Now()
-			cancel()
-			if err := <-done; !errors.Is(err, context.Canceled) || time.Since(start) > abortTimeout+3*time.Second {
-				t.Errorf("%v after %v", err, time.Since(start))
-			}
-		})
-	}
-}
-
-// TestS3Try: Try finds problems that would make a backup fail, and leaves no objects.
-func TestS3Try(t *testing.T) {
-	s := newStorage(t, false)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err != nil || len(s.objects(t)) != 0 {
-		t.Errorf("%v, %q", err, s.objects(t))
-	}
-	if err := s.place(t, S3Options{URL: "s3://nowhere"}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
-		t.Errorf("bucket: %v", err)
-	}
-	refuses := func(methods ...string) {
-		s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
-			refused := slices.Contains(methods, r.Method)
-			if refused {
-				refuse(w, "AccessDenied")
-			}
-			return refused
-		})
-	}
-	refuses(http.MethodPut)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
-		t.Errorf("put: %v", err)
-	}
-	refuses(http.MethodDelete)
-	for range 2 {
-		err := s.place(t, S3Options{}).Try(t.Context())
-		if !errors.Is(err, ErrNotRemoved) || !strings.Contains(err.Error(), "remove: ") || len(s.objects(t)) != 1 {
-			t.Errorf("delete: %v, %q", err, s.objects(t))
-		}
-	}
-	refuses(http.MethodDelete, http.MethodPut) // like a place where objects cannot be replaced
-	if err := s.place(t, S3Options{}).Try(t.Context()); !errors.Is(err, ErrNotRemoved) {
-		t.Errorf("replace: %v", err)
-	}
-	refuses(http.MethodDelete, http.MethodPut, http.MethodHead)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
-		t.Errorf("all: %v", err)
-	}
-}
-
-// TestS3Tidy: Tidy aborts old uploads of this data.
-func TestS3Tidy(t *testing.T) {
-	old := time.Now().Add(-2 * abandonedAfter).UTC().Format(time.RFC3339)
-	now := time.Now().UTC().Format(time.RFC3339)
-	s := newStorage(t, false)
-	var aborted []string
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
-		switch {
-		case r.Method == http.MethodGet && r.URL.Query().Has("uploads"):
-			if got := r.URL.Query().Get("prefix"); got != "some/prefix/keelson-"+ourID+"-" {
-				t.Errorf("prefix %q", got)
-			}
-			w.Header().Set("Content-Type", "application/xml")
-			upload := func(key, id, at string) string {
-				return "<Upload><Key>some/prefix/" + key + "</Key><UploadId>" + id + "</UploadId><Initiated>" + at + "</Initiated></Upload>"
-			}
-			_, _ = io.WriteString(w, "<ListMultipartUploadsResult><Bucket>"+bucket+"</Bucket><IsTruncated>false</IsTruncated>"+
-				upload("keelson-"+ourID+"-1-x.db", "old", old)+upload("keelson-"+ourID+"-2-x.db", "new", now)+"</ListMultipartUploadsResult>")
-			return true
-		case r.Method == http.MethodDelete && r.URL.Query().Has("uploadId"):
-			aborted = append(aborted, r.URL.Query().Get("uploadId"))
-			w.WriteHeader(http.StatusNoContent)
-			return true
-		}
-		return false
-	})
-	if err := s.place(t, S3Options{}).Tidy(t.Context(), namePrefix+ourID+"-"); err != nil || !slices.Equal(aborted, []string{"old"}) {
-		t.Errorf("%v, aborted %q", err, aborted)
-	}
-}
-
-// TestS3Role: an error of the metadata service says where it comes from.
-func TestS3Role(t *testing.T) {
-	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, "AccessDenied") }))
-	t.Cleanup(role.Close)
-	s := newStorage(t, false)
-	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} {
-		t.Setenv(name, "")
-	}
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
-	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "the metadata service of the machine, container or service account: ") {
-		t.Error(err)
-	}
-}
-
-func TestS3Options(t *testing.T) {
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, []byte("nothing"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, opt := range []S3Options{
-		{}, {URL: "s3://"}, {URL: "s3:///prefix"}, {URL: "s3://key:" + secretKey + "@bucket"}, {URL: "s3://bucket?x=y"}, {URL: "http://bucket/x"}, {URL: "s3://b/x"},
-		{URL: "s3://bucket", Endpoint: "ftp://x"}, {URL: "s3://bucket", Endpoint: "https://u:" + secretKey + "@x"}, {URL: "s3://bucket", Endpoint: "https://x/path"},
-		{URL: "s3://bucket", CAFile: ca}, {URL: "s3://bucket", CAFile: "/nowhere"}, {URL: "s3://bucket", Endpoint: "http://x", CAFile: ca},
-	} {
-		if _, err := NewS3(opt); !errors.Is(err, ErrUsage) || strings.Contains(err.Error(), secretKey) {
-			t.Errorf("%+v: %v", opt, err)
-		}
-	}
-	for host, aws := range map[string]bool{"s3.cn-north-1.amazonaws.com.cn": true, "s3.eu-west-1.amazonaws.com": true, "s3.amazonaws.com.example.com": false} {
-		if s, err := NewS3(S3Options{URL: "s3://bucket", Endpoint: "https://" + host}); err != nil || s.aws != aws {
-			t.Errorf("%s: %+v, %v", host, s, err)
-		}
-	}
-	for _, opt := range []S3Options{{URL: "s3://bucket"}, {URL: "s3://bucket/a/b/"}, {URL: "s3://bucket/a", Endpoint: "minio:9000", Region: "eu"}} {
-		s, err := NewS3(opt)
-		if err != nil || !s.Secure() || s.String() != strings.TrimSuffix(opt.URL, "/") {
-			t.Errorf("%+v: %v, %v", opt, s, err)
-		}
-	}
-}
-
-// TestS3MetadataDisabled checks which sources of credentials would be asked, and asks
-// none.
-func TestS3MetadataDisabled(t *testing.T) {
-	for _, name := range []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"} {
-		t.Setenv(name, "")
-	}
-	s, err := NewS3(S3Options{URL: "s3://bucket"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	asked := func() bool {
-		return slices.ContainsFunc(s.providers(), func(p credentials.Provider) bool { _, is := p.(*credentials.IAM); return is })
-	}
-	for value, want := range map[string]bool{"": true, "false": true, "true": false, "TRUE": false} {
-		t.Setenv("AWS_EC2_METADATA_DISABLED", value)
-		if asked() != want {
-			t.Errorf("AWS_EC2_METADATA_DISABLED=%s: the machine's metadata service is asked: %v", value, !want)
-		}
-	}
-	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "/token")
-	if !asked() {
-		t.Error("the service account's role is left out, too")
 	}
 }

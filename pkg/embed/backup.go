@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -99,7 +99,7 @@ func (s *settings) resolveBackup() error {
 				return fmt.Errorf("--snapshot-dir: %w", err)
 			}
 		}
-		b.destination.Place, b.destination.bucket = backup.Directory(b.dir), continuous.Directory(b.dir)
+		b.destination.Place, b.destination.bucket = backup.Directory(b.dir), objstore.Directory(b.dir)
 	}
 	b.destination.keys, b.destination.dir, b.destination.encrypted = s.backupKeys, b.dir, make(map[string]bool)
 	if s.backupKeys.Encrypts() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -24,9 +25,9 @@ import (
 type encryptingPlace struct {
 	backup.Place
 	keys      agekey.Keys
-	bucket    continuous.Bucket // the same location, which may also have a continuous backup
-	dir       string            // for the encrypted file before it is kept
-	encrypted map[string]bool   // by the name without the suffix
+	bucket    objstore.Bucket // the same location, which may also have a continuous backup
+	dir       string          // for the encrypted file before it is kept
+	encrypted map[string]bool // by the name without the suffix
 }
 
 func (p encryptingPlace) stored(name string) string {
@@ -50,7 +51,7 @@ func (p encryptingPlace) List(ctx context.Context, prefix string) ([]string, err
 // backupLocation is --snapshot-dir or --continuous-backup, for a server without --backup-encrypt-to.
 type backupLocation struct {
 	place  backup.Place // only List is called, which is safe for concurrent use
-	bucket continuous.Bucket
+	bucket objstore.Bucket
 
 	plain, encrypted atomic.Bool // the result of the last complete check; neither before the first one
 	checking         singleflight.Group
@@ -109,7 +110,7 @@ func (s *settings) newPlainGuard() plainGuard {
 	switch bucket := s.continuous.bucket.(type) {
 	case *backup.S3:
 		g[continuousFlag] = &backupLocation{place: bucket, bucket: bucket}
-	case continuous.Directory:
+	case objstore.Directory:
 		g[continuousFlag] = &backupLocation{place: backup.Directory(bucket), bucket: bucket}
 	}
 	return g

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -31,7 +32,7 @@ const (
 )
 
 type continuousSettings struct {
-	bucket  continuous.Bucket // nil without a continuous backup
+	bucket  objstore.Bucket // nil without a continuous backup
 	metrics *continuous.Metrics
 	seed    continuous.Seed // written before the server starts
 }
@@ -70,7 +71,7 @@ func (s *settings) resolveContinuous() (err error) {
 	case c.RestoreIfEmpty && s.backupKeys.Encrypts() && !s.backupKeys.CanDecrypt():
 		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")
 	}
-	bucket, err := continuous.NewBucket(c.Continuous, c.s3Options(""))
+	bucket, err := objstore.Open(c.Continuous, c.s3Options(""))
 	if err != nil {
 		return flagError("--continuous-backup", err)
 	}
@@ -158,7 +159,7 @@ func (s *settings) warnOfSnapshotDir(ctx context.Context, src *continuous.Source
 	if dir == "" || dir == s.Backup.Continuous {
 		return nil
 	}
-	bucket, err := continuous.NewBucket(dir, s.Backup.s3Options(""))
+	bucket, err := objstore.Open(dir, s.Backup.s3Options(""))
 	if err != nil {
 		return err
 	}
@@ -286,7 +287,7 @@ func (s *shipping) start(g *generation) {
 		if !bucket.Secure() && !set.backupKeys.Encrypts() {
 			b.log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
 		}
-	case continuous.Directory:
+	case objstore.Directory:
 		checking.Go(func() { // the share may hang
 			if rel, err := filepath.Rel(realPath(set.DataDir), realPath(string(bucket))); err == nil && filepath.IsLocal(rel) {
 				b.log.Warn("the continuous backup is inside the data directory, and would be lost with it")

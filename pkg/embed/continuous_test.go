@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -20,7 +21,7 @@ import (
 func awaitShipped(t *testing.T, dir string, revision int64) (timelines []continuous.Timeline) {
 	t.Helper()
 	testaid.Eventually(t, fmt.Sprint("revision ", revision, " is shipped"), func() bool {
-		b, err := continuous.Open(t.Context(), continuous.Directory(dir), agekey.Keys{})
+		b, err := continuous.Open(t.Context(), objstore.Directory(dir), agekey.Keys{})
 		if err == nil {
 			timelines, err = b.Timelines(t.Context())
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -24,8 +25,7 @@ func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) er
 		}
 	}
 	for name := range b.sizes {
-		var began int64
-		if _, err := fmt.Sscanf(name, tempName, &began); err == nil && time.Since(time.Unix(began, 0)).Abs() > time.Hour {
+		if objstore.IsAbandoned(name) {
 			names = append(names, name)
 		}
 	}

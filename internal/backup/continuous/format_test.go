@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // The release that wrote this backup knew neither usedName nor origins.
 func TestBackupOfEarlierRelease(t *testing.T) {
-	src, err := read(t, Directory("testdata/format1"), agekey.Keys{}, Query{})
+	src, err := read(t, objstore.Directory("testdata/format1"), agekey.Keys{}, Query{})
 	must(t, err)
 	if got := dump(t, src); !strings.Contains(got, "\na=v 2.0 ") {
 		t.Errorf("restored %s", got)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // errHidden: MinIO leaves the objects that it cannot read out of a successful listing, and also
@@ -44,7 +46,7 @@ func ConfirmEmpty(ctx context.Context, bucket Bucket) error {
 	}
 	err := probe(ctx, bucket)
 	if err == nil || errors.Is(err, errUnconditional) { // the shipper reports that
-		_, err = bucket.Get(ctx, probeName)
+		_, err = bucket.Get(ctx, objstore.ProbeName)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errHidden, err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -75,7 +75,7 @@ func (k *keeper) round(ctx context.Context) error {
 	if err == nil && due {
 		if err = k.copyAll(ctx, p); err == nil {
 			k.setRestorable(p)
-		} else if backup.IsFull(err) {
+		} else if objstore.IsFull(err) {
 			err = errors.Join(err, k.abandonCopy(ctx, b, p))
 		}
 	} else if err == nil {

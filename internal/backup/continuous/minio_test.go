@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // startMinIO runs the program in KEELSON_MINIO, with the bucket "backups", and returns its URL.
@@ -50,7 +50,7 @@ func TestMinIO(t *testing.T) {
 	endpoint, prefixes := startMinIO(t), 0
 	open := func(bucket, sse string) Bucket {
 		prefixes++
-		b, err := NewBucket(fmt.Sprintf("s3://%s/%d", bucket, prefixes), backup.S3Options{Endpoint: endpoint, SSE: sse})
+		b, err := objstore.Open(fmt.Sprintf("s3://%s/%d", bucket, prefixes), objstore.S3Options{Endpoint: endpoint, SSE: sse})
 		must(t, err)
 		return b
 	}

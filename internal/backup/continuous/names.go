@@ -13,7 +13,6 @@ import (
 
 // The names of objects. A log object is named by its start alone, so that two writers collide.
 const (
-	probeName    = "keelson-probe"
 	usedName     = "not-empty"       // a change was shipped, so the location must never pass for a new one
 	vanishedName = "backup-vanished" // this backup has replaced one that is gone; the operator deletes it
 	pendingName  = "pending-%08d"    // the timeline has not had its first full copy yet

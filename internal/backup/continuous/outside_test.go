@@ -12,15 +12,16 @@ import (
 	"filippo.io/age"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 func TestVolumeMountedLate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backup")
-	s := newServer(t, Directory(dir), "a")
+	s := newServer(t, objstore.Directory(dir), "a")
 	s.put("a", "1")
 	s.sync()
 	must(t, os.Rename(dir, dir+".volume"))
-	s.Bucket = Directory(dir)
+	s.Bucket = objstore.Directory(dir)
 	s.restart(s.Options)
 	s.put("a", "2")
 	s.sync()

@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -22,7 +23,7 @@ import (
 const day = 24 * 60 * 60
 
 func TestEveryStateCanBeRestored(t *testing.T) {
-	s := newServer(t, Directory(t.TempDir()), "a")
+	s := newServer(t, objstore.Directory(t.TempDir()), "a")
 	s.put("before", "the backup")
 	s.sync()
 	times := make(map[int64]string)

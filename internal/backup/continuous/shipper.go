@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -108,7 +108,7 @@ type Shipper struct {
 func NewShipper(opt Options) *Shipper {
 	opt.Log = opt.Log.WithField("backup", opt.Bucket.String())
 	opt.takeSeed()
-	_, local := opt.Bucket.(Directory)
+	_, local := opt.Bucket.(objstore.Directory)
 	opt.Bucket = counted{opt.Bucket, opt.Metrics, func() {
 		if local { // S3 has timeouts
 			opt.Log.Error("the continuous backup fails: its file system does not answer; check the mount")
@@ -229,7 +229,7 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	if err == nil && s.restorable.Load() == s.progress.Load().timeline { // a full copy may be all that was uploaded
 		s.Metrics.revision.Set(float64(s.tip.Revision))
 	}
-	if s.attached = err == nil; backup.IsFull(err) {
+	if s.attached = err == nil; objstore.IsFull(err) {
 		err = errors.Join(err, s.makeRoom(ctx))
 	}
 	return true, err

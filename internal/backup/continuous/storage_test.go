@@ -2,10 +2,7 @@ package continuous
 
 import (
 	"context"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -115,16 +112,4 @@ func TestFullCopyThatDoesNotFit(t *testing.T) {
 		t.Errorf("want the parts of the two newest complete copies, got %q", parts)
 	}
 	s.expect(Query{}, s.live())
-}
-
-func TestDirectoryIsListedDuringMerge(t *testing.T) {
-	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "log"), nil, 0o600))
-	sizes, err := fileSizes(dir, func(path string) (fs.FileInfo, error) {
-		_ = os.Rename(filepath.Join(dir, "log"), filepath.Join(dir, "merged")) // only the first one works
-		return os.Stat(path)
-	})
-	if _, ok := sizes["merged"]; !ok || err != nil {
-		t.Errorf("%v, %v", sizes, err)
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // rereads is how often a failed read is repeated before the object is blamed for it.
@@ -61,7 +63,7 @@ func (b *Backup) get(ctx context.Context, name string) ([]byte, error) {
 
 // answers reports whether the storage can read one of the small objects that every backup has.
 func (b *Backup) answers(ctx context.Context) bool {
-	return slices.ContainsFunc([]string{probeName, usedName}, func(name string) bool {
+	return slices.ContainsFunc([]string{objstore.ProbeName, usedName}, func(name string) bool {
 		_, err := b.bucket.Get(ctx, name)
 		return err == nil
 	})

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // An unmounted volume looks like a new, empty directory. So each volume describes the other: the
@@ -74,7 +76,7 @@ func (b *Backup) CheckVanished() error {
 // and no volume is there now, or if the backup's own volume seems to be missing. The data is then
 // probably not lost.
 func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
-	_, local := b.bucket.(Directory)
+	_, local := b.bucket.(objstore.Directory)
 	if err := b.CheckVanished(); err != nil && local {
 		return err
 	}

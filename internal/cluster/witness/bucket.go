@@ -21,7 +21,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 )
 
@@ -43,11 +43,11 @@ func ParseLocation(text string) (string, error) {
 	if text == "" || text == None {
 		return text, nil
 	}
-	b, err := continuous.NewBucket(text, continuous.S3FromEnvironment())
+	b, err := objstore.Open(text, objstore.S3FromEnvironment())
 	if err != nil {
 		return "", errors.New(strings.TrimPrefix(err.Error(), backup.ErrUsage.Error()+": "))
 	}
-	if _, isDir := b.(continuous.Directory); isDir && !filepath.IsAbs(text) {
+	if _, isDir := b.(objstore.Directory); isDir && !filepath.IsAbs(text) {
 		return "", fmt.Errorf("use s3://bucket/prefix, the absolute path of a directory, or %s", None)
 	}
 	return b.String(), nil
@@ -79,7 +79,7 @@ func IsLoopback(location string) bool {
 
 // storage is a Bucket in a directory or in S3.
 type storage struct {
-	bucket continuous.Bucket
+	bucket objstore.Bucket
 	err    error // why there is no bucket
 	slots  slots
 
@@ -95,12 +95,12 @@ func Open(location string) Bucket { return open(location) }
 
 func open(location string) *storage {
 	s := &storage{slots: slots{mounts: func() string { return mountsOf(location) }}}
-	s.bucket, s.err = continuous.NewBucket(location, continuous.S3FromEnvironment())
+	s.bucket, s.err = objstore.Open(location, objstore.S3FromEnvironment())
 	if s3, ok := s.bucket.(*backup.S3); ok && s.err == nil {
 		hasten(s3.Transport())
 	}
-	if dir, ok := s.bucket.(continuous.Directory); ok { // it may vanish after the check
-		s.bucket = continuous.Existing{Directory: dir}
+	if dir, ok := s.bucket.(objstore.Directory); ok { // it may vanish after the check
+		s.bucket = objstore.Existing{Directory: dir}
 	}
 	return s
 }
@@ -268,7 +268,7 @@ func (s *storage) check(ctx context.Context) error {
 		return s.err
 	}
 	// A directory that is missing must not be created on the local disk, nor count as a missing object.
-	if dir, ok := s.bucket.(continuous.Existing); ok {
+	if dir, ok := s.bucket.(objstore.Existing); ok {
 		if _, err := os.Stat(dir.String()); errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s does not exist: mount the share, or create the directory on it", dir)
 		}
@@ -281,7 +281,7 @@ func (s *storage) check(ctx context.Context) error {
 	if at := s.probed.Load(); at != nil && time.Since(*at) < probeLifetime {
 		return nil
 	}
-	err := continuous.Probe(ctx, s.bucket, errUnconditional)
+	err := objstore.Probe(ctx, s.bucket, errUnconditional)
 	if err == nil {
 		s.probed.Store(new(time.Now()))
 	}

@@ -10,10 +10,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
-type readOnly struct{ continuous.Bucket }
+type readOnly struct{ objstore.Bucket }
 
 func (readOnly) Create(context.Context, string, []byte) error { return syscall.EROFS }
 
@@ -30,7 +30,7 @@ func TestCheckTrustsNoEarlierProbe(t *testing.T) {
 }
 
 // linkless is a share without hard links. The kernel reports a taken name before it asks the share.
-type linkless struct{ continuous.Bucket }
+type linkless struct{ objstore.Bucket }
 
 func (b linkless) Create(ctx context.Context, name string, _ []byte) error {
 	if _, err := b.Get(ctx, name); err == nil {

@@ -1,4 +1,4 @@
-package backup
+package objstore
 
 import (
 	"encoding/pem"
@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 )
@@ -133,5 +134,81 @@ func TestS3TrustsCABundle(t *testing.T) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestS3NamesCauses(t *testing.T) {
+	s := newStorage(t, false)
+	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+		w.WriteHeader(http.StatusNotImplemented)
+		return true
+	})
+	place := s.place(t, S3Options{})
+	if err := place.Create(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), "If-None-Match") {
+		t.Error(err)
+	}
+	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+		refuse(w, "InvalidObjectState")
+		return true
+	})
+	if _, err := place.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "is archived") {
+		t.Error(err)
+	}
+	config := filepath.Join(t.TempDir(), "config")
+	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": config, "AWS_SHARED_CREDENTIALS_FILE": config + ".none"} {
+		t.Setenv(name, value)
+	}
+	if err := os.WriteFile(config, []byte("[default]\ncredential_process = \"/bin/true\" x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := place.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "run the credential_process") {
+		t.Error(err)
+	}
+}
+
+func TestS3CreateIsRepeatedAfterAConflict(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	var refused atomic.Bool
+	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodPut || refused.Swap(true) {
+			return false
+		}
+		w.WriteHeader(http.StatusConflict)
+		_, _ = io.WriteString(w, "<Error><Code>ConditionalRequestConflict</Code></Error>")
+		return true
+	})
+	if err := place.Create(t.Context(), "a", []byte("a")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestS3PageIsNoUpload(t *testing.T) {
+	s := newStorage(t, false)
+	place := s.place(t, S3Options{})
+	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodPut {
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = io.WriteString(w, "<html><body>Back soon</body></html>")
+		}
+		return r.Method == http.MethodPut
+	})
+	if err := place.Create(t.Context(), "a", []byte("data")); !errors.Is(err, errNotS3) {
+		t.Errorf("Create: %v", err)
+	}
+}
+
+// MinIO denies access to an object whose file it cannot read, and does not list it.
+func TestS3UnlistedIsNotMissing(t *testing.T) {
+	s := newStorage(t, false)
+	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		hidden := strings.HasSuffix(r.URL.Path, "/hidden")
+		if hidden {
+			refuse(w, "AccessDenied")
+		}
+		return hidden
+	})
+	if _, err := s.place(t, S3Options{}).Get(t.Context(), "hidden"); !isDenied(err) || errors.Is(err, fs.ErrNotExist) {
+		t.Error(err)
 	}
 }

@@ -1,10 +1,9 @@
-package backup
+package objstore
 
 import (
 	"encoding/pem"
 	"errors"
 	"io"
-	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -14,21 +13,6 @@ import (
 	"testing"
 	"time"
 )
-
-// MinIO denies access to an object whose file it cannot read, and does not list it.
-func TestS3UnlistedIsNotMissing(t *testing.T) {
-	s := newStorage(t, false)
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
-		hidden := strings.HasSuffix(r.URL.Path, "/hidden")
-		if hidden {
-			refuse(w, "AccessDenied")
-		}
-		return hidden
-	})
-	if _, err := s.place(t, S3Options{}).Get(t.Context(), "hidden"); !isDenied(err) || errors.Is(err, fs.ErrNotExist) {
-		t.Error(err)
-	}
-}
 
 func TestS3HungCredentialProcess(t *testing.T) {
 	place, dir := newStorage(t, false).place(t, S3Options{Patience: 100 * time.Millisecond}), t.TempDir()

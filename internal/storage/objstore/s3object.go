@@ -1,4 +1,4 @@
-package backup
+package objstore
 
 import (
 	"bytes"
@@ -8,20 +8,15 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
 // clientLifetime is how long the calls in this file reuse credentials. They are too frequent to
 // ask a metadata service each time.
 const clientLifetime = 5 * time.Minute
-
-var errNotS3 = errors.New("the response is not from S3: check the endpoint and any proxy in front of it")
 
 type cachedClient struct {
 	*minio.Client
@@ -98,11 +93,6 @@ func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
 	return data, err
 }
 
-func isDenied(err error) bool {
-	var response minio.ErrorResponse
-	return errors.As(err, &response) && response.Code == "AccessDenied"
-}
-
 func (s *S3) get(ctx context.Context, name string) ([]byte, error) {
 	var data bytes.Buffer
 	err := s.call(ctx, "read "+name, func(c *minio.Client) (err error) {
@@ -127,60 +117,9 @@ func (s *S3) get(ctx context.Context, name string) ([]byte, error) {
 	return data.Bytes(), err
 }
 
-// lacks reports whether a listing shows that an object does not exist.
-func (s *S3) lacks(ctx context.Context, name string) bool {
-	names, err := s.List(ctx, name)
-	return err == nil && !slices.Contains(names, name)
-}
-
-// Sizes returns the size of each object by name, without those in subdirectories.
-func (s *S3) Sizes(ctx context.Context) (map[string]int64, error) {
-	sizes := make(map[string]int64)
-	return sizes, s.call(ctx, "list", func(c *minio.Client) error {
-		for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.start("")}) {
-			if object.Err != nil {
-				return object.Err
-			}
-			if name := strings.TrimPrefix(object.Key, s.start("")); !strings.Contains(name, "/") {
-				sizes[name] = object.Size
-			}
-		}
-		return ctx.Err()
-	})
-}
-
 // Delete is Remove for frequent calls.
 func (s *S3) Delete(ctx context.Context, name string) error {
 	return s.call(ctx, "remove "+name, func(c *minio.Client) error {
 		return c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{})
 	})
-}
-
-// IsDenied reports whether err says that a file system or a bucket does not permit the call.
-func IsDenied(err error) bool { return isDenied(err) || errors.Is(err, fs.ErrPermission) }
-
-// IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.
-func IsFull(err error) bool {
-	var response minio.ErrorResponse
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-		errors.As(err, &response) && (response.StatusCode == http.StatusInsufficientStorage || strings.HasSuffix(response.Code, "QuotaExceeded"))
-}
-
-func (s *S3) putOptions() minio.PutObjectOptions {
-	return minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, ServerSideEncryption: s.sse}
-}
-
-// parseSSE parses S3Options.SSE.
-func parseSSE(text string) (encrypt.ServerSide, error) {
-	switch key, withKey := strings.CutPrefix(text, "aws:kms:"); {
-	case text == "":
-		return nil, nil
-	case strings.EqualFold(text, "AES256"):
-		return encrypt.NewSSE(), nil
-	case text == "aws:kms":
-		return encrypt.NewSSEKMS("", nil)
-	case withKey && key != "" && key != "dsse": // aws:kms:dsse is another kind, which minio lacks
-		return encrypt.NewSSEKMS(key, nil)
-	}
-	return nil, fmt.Errorf("%w: server-side encryption %q is unknown: use AES256, aws:kms or aws:kms:KEY-ID", ErrUsage, text)
 }

@@ -1,0 +1,174 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+// Directory is a Place in the file system. Keep renames files, so they must be on the
+// same file system.
+type Directory string
+
+func (d Directory) String() string { return string(d) }
+
+// tryFile is the file that Try writes. It always has the same name, so that no more
+// than one is ever left.
+const tryFile = ".keelson.try"
+
+// Try implements Place: it makes the directory, and a file in it.
+func (d Directory) Try(ctx context.Context) error {
+	err := os.MkdirAll(string(d), 0o700)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(string(d), tryFile), nil, 0o600)
+	}
+	if err != nil {
+		return durable.Explain(err, string(d))
+	}
+	if err := d.Remove(ctx, tryFile); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotRemoved, err)
+	}
+	return nil
+}
+
+// List implements Place.
+func (d Directory) List(_ context.Context, prefix string) ([]string, error) {
+	entries, err := os.ReadDir(string(d))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var names []string
+	for _, e := range entries {
+		if e.Type().IsRegular() && strings.HasPrefix(e.Name(), prefix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+// Keep implements Place.
+func (d Directory) Keep(ctx context.Context, path, name string) error {
+	if err := errors.Join(ctx.Err(), durable.Sync(path)); err != nil {
+		return err
+	}
+	if err := os.Rename(path, filepath.Join(string(d), name)); err != nil {
+		return err
+	}
+	if err := durable.Sync(string(d)); err != nil {
+		return errors.Join(err, d.Remove(ctx, name))
+	}
+	return nil
+}
+
+// Remove implements Place.
+func (d Directory) Remove(_ context.Context, name string) error {
+	err := os.Remove(filepath.Join(string(d), name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Tidy implements Place: Keep leaves nothing.
+func (d Directory) Tidy(context.Context, string) error { return nil }
+
+// tempName is the name of a file that Create is writing, with the time in Unix seconds.
+const tempName = ".keelson-upload-%d-"
+
+// Create implements Bucket. Unlike a rename, a link never replaces a file.
+func (d Directory) Create(ctx context.Context, name string, data []byte) error {
+	if err := errors.Join(ctx.Err(), os.MkdirAll(string(d), 0o700)); err != nil {
+		return durable.Explain(err, string(d))
+	}
+	return d.create(name, data)
+}
+
+// Existing is a Directory that Create does not make if it is missing, as while its share is not mounted.
+type Existing struct{ Directory }
+
+// Create implements Bucket.
+func (d Existing) Create(ctx context.Context, name string, data []byte) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return d.create(name, data)
+}
+
+func (d Directory) create(name string, data []byte) error {
+	file, err := os.CreateTemp(string(d), fmt.Sprintf(tempName, time.Now().Unix()))
+	if err != nil {
+		return durable.Explain(err, string(d))
+	}
+	_, err = file.Write(data)
+	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
+		err = explainLink(os.Link(file.Name(), filepath.Join(string(d), name)))
+	}
+	_ = os.Remove(file.Name()) // otherwise the keeper removes it
+	if syncErr := durable.Sync(string(d)); syncErr != nil {
+		return syncErr
+	}
+	return err
+}
+
+// explainLink adds advice to the errors of file systems without hard links, such as exFAT and rclone.
+func explainLink(err error) error {
+	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EIO) || errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("%w: check that the file system supports hard links", err)
+	}
+	return err
+}
+
+// Get implements Bucket.
+func (d Directory) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(filepath.Join(string(d), name))
+}
+
+// Sizes implements Bucket. A missing directory is an error: its volume may not be mounted.
+func (d Directory) Sizes(context.Context) (map[string]int64, error) {
+	return fileSizes(string(d), os.Stat)
+}
+
+// fileSizes lists dir again if a file vanishes meanwhile. Its replacement was stored first, but
+// perhaps after the names were read, and a chain without both would seem to end early.
+func fileSizes(dir string, stat func(string) (fs.FileInfo, error)) (map[string]int64, error) {
+	for try := 1; ; try++ {
+		entries, err := os.ReadDir(dir)
+		sizes, vanished := make(map[string]int64, len(entries)), false
+		for _, e := range entries {
+			switch info, err := stat(filepath.Join(dir, e.Name())); {
+			case errors.Is(err, fs.ErrNotExist):
+				vanished = true
+			case err != nil:
+				return nil, err
+			case info.Mode().IsRegular():
+				sizes[e.Name()] = info.Size()
+			}
+		}
+		if err != nil || !vanished || try == 3 {
+			return sizes, err
+		}
+	}
+}
+
+// Delete implements Bucket.
+func (d Directory) Delete(ctx context.Context, name string) error {
+	return d.Remove(ctx, name)
+}
+
+// IsAbandoned reports whether name is a temporary file that a crash during Create has left.
+func IsAbandoned(name string) bool {
+	var began int64
+	_, err := fmt.Sscanf(name, tempName, &began)
+	return err == nil && time.Since(time.Unix(began, 0)).Abs() > time.Hour
+}

@@ -1,0 +1,222 @@
+package objstore
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+// S3Options say where in S3-compatible storage backups are kept. The credentials come
+// from the environment (AWS_ACCESS_KEY_ID and so on), from AWS's files or from the
+// machine's role, and are read again each time.
+type S3Options struct {
+	URL       string        // s3://bucket/prefix
+	Endpoint  string        // URL of the server; empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or AWS
+	Region    string        // empty: AWS_REGION, AWS_DEFAULT_REGION or what the server says
+	CAFile    string        // for the server's certificate; empty: the system's CAs and AWS_CA_BUNDLE
+	PathStyle bool          // the bucket is in the path, not in the host's name
+	Patience  time.Duration // how long to wait for a server that does nothing; 0: a minute
+	SSE       string        // server-side encryption: AES256, aws:kms or aws:kms:KEY-ID; empty: the bucket's default
+}
+
+const (
+	// S3Scheme begins the URL of a bucket.
+	S3Scheme = "s3://"
+
+	defaultPatience = time.Minute
+	defaultRegion   = "us-east-1" // for servers without regions
+	s3Tries         = 3           // tries of one request; the whole backup is also retried
+
+	// undoTimeout limits the removal of a failed backup. It is only abortTimeout when the
+	// server stops.
+	undoTimeout  = time.Minute
+	abortTimeout = 2 * time.Second
+
+	// tryObject is the object that Try writes. It always has the same name, so that no
+	// more than one is ever left.
+	tryObject = "keelson.try"
+
+	// abandonedAfter is the age at which nobody works on an unfinished upload any more.
+	abandonedAfter = 24 * time.Hour
+)
+
+// S3 is a Place in S3-compatible storage.
+type S3 struct {
+	bucket, prefix string
+	host           string
+	secure         bool
+	aws            bool
+	region         string
+	lookup         minio.BucketLookupType
+	transport      *http.Transport
+	sse            encrypt.ServerSide
+	cached         *atomic.Pointer[cachedClient]
+}
+
+// NewS3 checks opt without asking the server. The error is ErrUsage.
+func NewS3(opt S3Options) (*S3, error) {
+	u, err := url.Parse(opt.URL)
+	if err != nil || u.Scheme+"://" != S3Scheme || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		// Do not repeat the URL: it may contain a secret.
+		return nil, fmt.Errorf("%w: write s3://bucket/prefix, with nothing after it; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's files", ErrUsage)
+	}
+	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
+	}
+	s := &S3{bucket: u.Host, prefix: path.Clean("/" + u.Path)[1:], cached: new(atomic.Pointer[cachedClient])}
+	if s.sse, err = parseSSE(opt.SSE); err != nil {
+		return nil, err
+	}
+	s.region = cmp.Or(opt.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	if opt.PathStyle {
+		s.lookup = minio.BucketLookupPath
+	}
+	if err := s.setEndpoint(cmp.Or(opt.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))); err != nil {
+		return nil, err
+	}
+	if err := s.setTransport(opt); err != nil {
+		return nil, err
+	}
+	if _, err := s.connect(credentials.NewStaticV4("none", "none", ""), s.transport); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
+	}
+	return s, nil
+}
+
+func (s *S3) setEndpoint(endpoint string) error {
+	if endpoint == "" {
+		s.host, s.secure, s.aws = "s3.amazonaws.com", true, true
+		return nil
+	}
+	if !strings.Contains(endpoint, "://") {
+		endpoint = "https://" + endpoint
+	}
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Host == "" || u.User != nil || u.Path != "" && u.Path != "/" || u.Scheme != "http" && u.Scheme != "https" {
+		return fmt.Errorf("%w: the endpoint is not a URL such as https://s3.example.com:9000", ErrUsage)
+	}
+	s.host, s.secure = u.Host, u.Scheme == "https"
+	s.aws = strings.HasSuffix(u.Hostname(), ".amazonaws.com") || strings.HasSuffix(u.Hostname(), ".amazonaws.com.cn")
+	if !s.aws {
+		s.region = cmp.Or(s.region, defaultRegion)
+	}
+	return nil
+}
+
+func (s *S3) setTransport(opt S3Options) error {
+	transport, err := minio.DefaultTransport(s.secure)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrUsage, err)
+	}
+	patience := cmp.Or(opt.Patience, defaultPatience)
+	dialer := &net.Dialer{Timeout: min(patience, 10*time.Second)}
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := dialer.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return &patientConn{c, patience}, nil
+	}
+	transport.ResponseHeaderTimeout = patience
+	if opt.CAFile != "" {
+		if !s.secure {
+			return fmt.Errorf("%w: a CA file needs an https endpoint", ErrUsage)
+		}
+		pem, err := os.ReadFile(opt.CAFile)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrUsage, err)
+		}
+		pool := x509.NewCertPool()
+		if !pool.AppendCertsFromPEM(pem) {
+			return fmt.Errorf("%w: %s has no certificate", ErrUsage, opt.CAFile)
+		}
+		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
+	} else if pem, err := os.ReadFile(os.Getenv("AWS_CA_BUNDLE")); err == nil && s.secure {
+		// The variable may be set for other programs, so it only adds trust.
+		if pool, err := x509.SystemCertPool(); err == nil && pool.AppendCertsFromPEM(pem) {
+			transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
+		}
+	}
+	s.transport = transport
+	return nil
+}
+
+// patientConn is a connection that fails if nothing happens on it for some time.
+type patientConn struct {
+	net.Conn
+	patience time.Duration
+}
+
+func (c *patientConn) Read(p []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(c.patience)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
+}
+
+// Write also extends the time of a concurrent Read, which may wait for the response to a
+// long request.
+func (c *patientConn) Write(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(c.patience)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+// Secure reports whether the connection is encrypted.
+func (s *S3) Secure() bool { return s.secure }
+
+// Transport returns the transport of all requests, which may be adjusted before the first one.
+func (s *S3) Transport() *http.Transport { return s.transport }
+
+// urlSyntax matches the characters that NewS3 does not read as themselves.
+var urlSyntax = regexp.MustCompile(`[%#?[:cntrl:]]`)
+
+// String returns a URL from which NewS3 makes the same location.
+func (s *S3) String() string {
+	return S3Scheme + path.Join(s.bucket, urlSyntax.ReplaceAllStringFunc(s.prefix, url.PathEscape))
+}
+
+func (s *S3) object(name string) string { return path.Join(s.prefix, name) }
+
+func (s *S3) connect(c *credentials.Credentials, transport http.RoundTripper) (*minio.Client, error) {
+	return minio.New(s.host, &minio.Options{
+		Creds: c, Secure: s.secure, Transport: checkedListings{transport}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
+		CustomMD5: newContentMD5,
+	})
+}
+
+func (s *S3) putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, ServerSideEncryption: s.sse}
+}
+
+// parseSSE parses S3Options.SSE.
+func parseSSE(text string) (encrypt.ServerSide, error) {
+	switch key, withKey := strings.CutPrefix(text, "aws:kms:"); {
+	case text == "":
+		return nil, nil
+	case strings.EqualFold(text, "AES256"):
+		return encrypt.NewSSE(), nil
+	case text == "aws:kms":
+		return encrypt.NewSSEKMS("", nil)
+	case withKey && key != "" && key != "dsse": // aws:kms:dsse is another kind, which minio lacks
+		return encrypt.NewSSEKMS(key, nil)
+	}
+	return nil, fmt.Errorf("%w: server-side encryption %q is unknown: use AES256, aws:kms or aws:kms:KEY-ID", ErrUsage, text)
+}
