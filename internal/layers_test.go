@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,6 +38,34 @@ func TestLayers(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestS3Client: only objstore imports it, and neither the API nor Raft links it.
+func TestS3Client(t *testing.T) {
+	t.Chdir("..")
+	const owner = "internal/storage/objstore"
+	imports := packages(t)
+	for pkg, paths := range imports {
+		uses := slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path, "github.com/minio/") })
+		if uses != (pkg == owner) {
+			t.Errorf("%s imports minio: %t", pkg, uses)
+		}
+	}
+	seen := map[string]bool{}
+	var visit func(pkg, chain string)
+	visit = func(pkg, chain string) {
+		if pkg == owner {
+			t.Errorf("S3 is linked: %s", chain)
+		}
+		seen[pkg] = true
+		for _, path := range imports[pkg] {
+			if next := strings.TrimPrefix(path, "github.com/keelson-io/keelson/"); !seen[next] {
+				visit(next, chain+" -> "+next)
+			}
+		}
+	}
+	visit("pkg/server", "pkg/server")
+	visit("pkg/raftlog", "pkg/raftlog")
 }
 
 // pictured returns the layer of each package in the picture, counted from 1 at the top.

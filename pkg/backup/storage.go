@@ -2,8 +2,10 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"io"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -39,7 +41,11 @@ func NewS3(opt S3Options) (*S3, error) { return objstore.NewS3(opt) }
 // url names the object, as s3://bucket/prefix/name; the URL in opt is ignored. report, if
 // not nil, gets the number of bytes received, and the total.
 func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64) (io.Writer, error), report func(done, total int64)) error {
-	return objstore.Fetch(ctx, url, opt, open, report)
+	err := objstore.Fetch(ctx, url, opt, open, report)
+	if errors.Is(err, objstore.ErrPrefix) {
+		return advice.Hint(err, ": name one snapshot in it; a continuous backup must first be restored with keelson snapshot restore")
+	}
+	return err
 }
 
 // List returns the objects in url, as s3://bucket/prefix, but not those in subdirectories.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -54,7 +54,7 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 			return nil, err
 		}
 	}
-	if c.Witness, err = witness.ParseLocation(c.Witness); err != nil {
+	if c.Witness, err = witnessbucket.ParseLocation(c.Witness); err != nil {
 		return nil, fmt.Errorf("--witness: %w", err)
 	}
 	if err := c.check(); err != nil {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -159,7 +159,7 @@ func (n *Node) checkWitnessUnused(ctx context.Context) error {
 // is enough to found a cluster if the witness cannot be read.
 func (n *Node) checkNotAllWiped(ctx context.Context) error {
 	switch used, err := n.witnessUsed(ctx); {
-	case errors.Is(err, witness.ErrHidden):
+	case errors.Is(err, witnessbucket.ErrHidden):
 		return fmt.Errorf("all nodes are empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
 	case err != nil:
 		n.log.WithError(err).Warn("all nodes are empty, and --witness cannot be checked for an existing cluster, so a new one may be created. " +
@@ -179,7 +179,7 @@ func (n *Node) witnessUsed(ctx context.Context) (bool, error) {
 	defer slow.Stop()
 	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
 	defer cancel()
-	return witness.Used(ctx, n.set.Witness)
+	return witnessbucket.Open(n.set.Witness).HasRecords(ctx)
 }
 
 // Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -42,9 +43,9 @@ const (
 
 // witnessKeeper is the state of keepWitness.
 type witnessKeeper struct {
-	bucket  func() witness.Bucket  // at --witness
-	problem atomic.Pointer[string] // why the leader cannot make the change that --witness asks for
-	late    atomic.Bool            // keelson status could not wait for the witness, so keepWitness reads it
+	bucket  func() *witnessbucket.Bucket // at --witness
+	problem atomic.Pointer[string]       // why the leader cannot make the change that --witness asks for
+	late    atomic.Bool                  // keelson status could not wait for the witness, so keepWitness reads it
 
 	// The following belong to keepWitness.
 	checked   uint64         // the witness that this process has read
@@ -60,7 +61,7 @@ type witnessQuestion struct {
 
 // serveWitness answers the leader. This node accesses no location but that of its own flag.
 func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
-	n.witness.bucket = sync.OnceValue(func() witness.Bucket { return witness.Open(n.set.Witness) })
+	n.witness.bucket = sync.OnceValue(func() *witnessbucket.Bucket { return witnessbucket.Open(n.set.Witness) })
 	agree := func(ctx context.Context, q witnessQuestion) (_ struct{}, err error) {
 		switch {
 		case n.set.Witness == "":
@@ -137,7 +138,7 @@ func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State 
 		if n.set.Witness != state.Location {
 			logger.WithField("flag", n.set.Witness).Warn("this node uses the cluster's witness, although --witness does not name it: the witness changes only when both nodes have the same new value")
 		}
-		if witness.IsLocal(ctx, state.Location) {
+		if witnessbucket.IsLocal(ctx, state.Location) {
 			logger.Warn("the witness is on this machine's own disk, which is only good for trying it out: use a bucket, or a share on a third machine")
 		}
 	}
@@ -198,7 +199,7 @@ func (n *Node) nextWitness(ctx context.Context, log *raftlog.Log) (witness.Membe
 			return m, err
 		}
 	}
-	if err := witness.CheckAtomic(ctx, n.witness.bucket()); err != nil {
+	if err := n.witness.bucket().CheckAtomic(ctx); err != nil {
 		return witness.Member{}, err
 	}
 	m, err := log.CreateWitness(ctx, n.set.Witness)
@@ -254,7 +255,7 @@ func (n *Node) probeWitness(ctx context.Context) error {
 	if !n.set.namesWitness() {
 		return nil
 	}
-	return witness.Probe(ctx, n.witness.bucket())
+	return n.witness.bucket().Probe(ctx)
 }
 
 // CheckWitness reads the witness's record, for keelson status. If the cluster lacks the witness
@@ -267,8 +268,8 @@ func (n *Node) CheckWitness(ctx context.Context) witness.State {
 		known := n.newest().WitnessState(ctx, false).Err
 		s.Late, s.Err = known == nil, cmp.Or(known, s.Err)
 	}
-	s.OwnDisk = s.ID != 0 && s.Err == nil && witness.IsLocal(ctx, s.Location)
-	s.Loopback = witness.IsLoopback(s.Location)
+	s.OwnDisk = s.ID != 0 && s.Err == nil && witnessbucket.IsLocal(ctx, s.Location)
+	s.Loopback = witnessbucket.IsLoopback(s.Location)
 	if s.ID != 0 && n.set.Witness != s.Location {
 		s.Wanted = n.set.Witness
 		if problem := n.witness.problem.Load(); problem != nil {

@@ -89,6 +89,10 @@ type mount struct{ *host }
 
 var errShareDown = errors.New("the share is down")
 
+func (mount) Flush(context.Context) error { return nil }
+
+func (mount) CheckWrites(_ context.Context, meanwhile func()) error { meanwhile(); return nil }
+
 func (m mount) Create(_ context.Context, name string, data []byte) error {
 	w, s := m.w, &m.w.share
 	switch {

@@ -17,6 +17,10 @@ type slowBucket struct {
 	latency time.Duration
 }
 
+func (slowBucket) Flush(context.Context) error { return nil }
+
+func (slowBucket) CheckWrites(_ context.Context, meanwhile func()) error { meanwhile(); return nil }
+
 func (b slowBucket) Create(ctx context.Context, name string, data []byte) error {
 	time.Sleep(3 * b.latency)
 	b.objects[name] = data

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -36,6 +37,10 @@ func createVerified(ctx context.Context, b Bucket, name string, data []byte) err
 	return err
 }
 
-var errUnconditional = errors.New("the storage ignores conditional writes (If-None-Match), so two servers could overwrite each other's backup: use other storage, or --snapshot-schedule")
-
-func probe(ctx context.Context, b Bucket) error { return objstore.Probe(ctx, b, errUnconditional) }
+func probe(ctx context.Context, b Bucket) error {
+	err := objstore.CheckConditional(ctx, b)
+	if errors.Is(err, objstore.ErrUnconditional) {
+		return advice.Hint(err, ", so two servers could overwrite each other's backup: use other storage, or --snapshot-schedule")
+	}
+	return err
+}

@@ -45,7 +45,7 @@ func ConfirmEmpty(ctx context.Context, bucket Bucket) error {
 		return nil // Open has judged the other answers
 	}
 	err := probe(ctx, bucket)
-	if err == nil || errors.Is(err, errUnconditional) { // the shipper reports that
+	if err == nil || errors.Is(err, objstore.ErrUnconditional) { // the shipper reports that
 		_, err = bucket.Get(ctx, objstore.ProbeName)
 	}
 	if err != nil {

@@ -333,7 +333,7 @@ func TestStaleLeader(t *testing.T) {
 func TestUnconditionalStorageIsRefused(t *testing.T) {
 	m := newMemBucket()
 	m.unconditional = true
-	if err := newServer(t, m, "a").flush(); !errors.Is(err, errUnconditional) || len(m.objects) != 1 {
+	if err := newServer(t, m, "a").flush(); !errors.Is(err, objstore.ErrUnconditional) || len(m.objects) != 1 {
 		t.Errorf("%v, %q", err, m.names(""))
 	}
 }

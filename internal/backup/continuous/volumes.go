@@ -47,7 +47,8 @@ func homeOf(dataDir string) (h home) {
 
 func (h home) is(o home) bool { return h.Dir != "" && h.Dir == o.Dir && h.Host == o.Host }
 
-// isMount does not recognize a bind mount within one file system.
+// isMount compares devices, and so ignores a bind mount within one file system. The mount table would
+// not do: systemd binds a service's data directory onto itself, even while its volume is missing.
 func isMount(dir string) bool {
 	var own, parent syscall.Stat_t
 	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev

@@ -1,5 +1,5 @@
 // Package witness gives a cluster of two nodes a third vote that is only a record in a bucket
-// or on a file share.
+// or on a file share. This package is the protocol; witnessbucket is the storage.
 //
 // Raft sees three voters. In each node a [Proxy] answers Raft's messages to the witness, by
 // reading the [Record] and replacing it with a compare-and-swap. While both nodes are well,

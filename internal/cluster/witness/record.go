@@ -7,6 +7,9 @@ import (
 	"hash/crc32"
 )
 
+// None is the location that removes the witness.
+const None = "none"
+
 // Member is the witness in a cluster's configuration.
 type Member struct {
 	ID       uint64 `json:"id"`       // as a voter; never used again

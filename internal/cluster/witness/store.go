@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"regexp"
 	"sync"
 )
 
@@ -25,13 +26,34 @@ var (
 
 // Bucket stores immutable objects. It is safe for concurrent use.
 type Bucket interface {
-	// Create stores an object whole and durably, unless the name is taken. After an error the
+	// Create stores an object whole, unless the name is taken. After an error the
 	// object may exist, or appear later.
 	Create(ctx context.Context, name string, data []byte) error
 
 	// Get returns an object, or fs.ErrNotExist. It may overlook recent objects.
 	Get(ctx context.Context, name string) ([]byte, error)
+
+	// Flush makes the objects that have been created durable.
+	Flush(ctx context.Context) error
+
+	// CheckWrites returns why the storage would refuse a new object. It runs meanwhile concurrently,
+	// and waits for it.
+	CheckWrites(ctx context.Context, meanwhile func()) error
 }
+
+// Open returns the bucket at a location, without accessing it. Package witnessbucket sets it during
+// initialization, so that importing the protocol does not link an S3 client.
+var Open = func(string) Bucket { return unlinked{} }
+
+// unlinked is a witness that is always down.
+type unlinked struct{}
+
+var errUnlinked = errors.New("this program has no storage for a witness: import keelson's pkg/cluster")
+
+func (unlinked) Create(context.Context, string, []byte) error { return errUnlinked }
+func (unlinked) Get(context.Context, string) ([]byte, error)  { return nil, errUnlinked }
+func (unlinked) Flush(context.Context) error                  { return errUnlinked }
+func (unlinked) CheckWrites(context.Context, func()) error    { return errUnlinked }
 
 // Store keeps each version of a record in an object named after its serial number. Only one
 // writer can create the next object, which makes that a compare-and-swap. Versions are never
@@ -48,6 +70,9 @@ type Store struct {
 func NewStore(bucket Bucket, cluster, witness uint64) *Store {
 	return &Store{bucket: bucket, cluster: cluster, witness: witness}
 }
+
+// RecordName matches the name of a version of any record.
+var RecordName = regexp.MustCompile(`^witness-[0-9a-f]{16}-[0-9a-f]{16}-\d+`)
 
 func (s *Store) name(serial uint64) string {
 	return fmt.Sprintf("witness-%016x-%016x-%010d", s.cluster, s.witness, serial)
@@ -99,6 +124,15 @@ func (s *Store) Read(ctx context.Context) (Record, error) {
 	return r, nil
 }
 
+// Check is Read that also fails if the record is fenced, or the storage takes no writes.
+func (s *Store) Check(ctx context.Context) (r Record, err error) {
+	refusal := s.bucket.CheckWrites(ctx, func() { r, err = s.Read(ctx) })
+	if fenced := r.Fenced(); fenced != nil {
+		return Record{}, fenced // its pin does not mean that a node ran alone
+	}
+	return r, cmp.Or(err, refusal)
+}
+
 func (s *Store) note(r Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +178,7 @@ func (s *Store) Swap(ctx context.Context, r Record) error {
 		return err
 	}
 	flushed := make(chan error, 1) // concurrent, so a failover takes no longer
-	go func() { flushed <- flush(ctx, s.bucket) }()
+	go func() { flushed <- s.bucket.Flush(ctx) }()
 	err := s.confirm(ctx, r)
 	return cmp.Or(err, <-flushed)
 }

@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 )
 
 func must(t *testing.T, err error) {
@@ -129,142 +126,6 @@ func TestDamagedRecord(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, s.name(2)), damage(s.seen), 0o600))
 		if r, err := s.Read(t.Context()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %+v, %v", name, r, err)
-		}
-	}
-}
-
-func TestUnconditionalStorageIsRefused(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("ETag", `"1"`)
-		if !strings.HasSuffix(r.URL.Path, "/keelson-probe") {
-			t.Errorf("%s %s, although the storage replaces objects", r.Method, r.URL.Path)
-		}
-	}))
-	defer server.Close()
-	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
-	t.Setenv("AWS_ACCESS_KEY_ID", "test")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := NewStore(Open("s3://bucket/prefix"), 1, 2)
-	_, err := s.Read(t.Context())
-	if !errors.Is(err, errUnconditional) || !errors.Is(s.Swap(t.Context(), Record{}), errUnconditional) {
-		t.Errorf("got %v", err)
-	}
-}
-
-// Storage can change after the start. Reads must then fail, because the status relies on them.
-func TestStorageThatChanges(t *testing.T) {
-	var mode atomic.Value
-	var objects sync.Map
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("ETag", `"1"`)
-		_, exists := objects.Load(r.URL.Path)
-		switch {
-		case r.Method == http.MethodGet:
-			w.WriteHeader(http.StatusNotFound)
-			_, _ = w.Write([]byte("<Error><Code>NoSuchKey</Code></Error>"))
-		case mode.Load() == "unconditional":
-		case exists && mode.Load() != "read-only":
-			w.WriteHeader(http.StatusPreconditionFailed)
-		case mode.Load() != "sound":
-			w.WriteHeader(http.StatusForbidden)
-		default:
-			objects.Store(r.URL.Path, true)
-		}
-	}))
-	defer server.Close()
-	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
-	t.Setenv("AWS_ACCESS_KEY_ID", "test")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := Open("s3://bucket/prefix").(*storage)
-	for _, change := range []string{"sound", "read-only", "sound", "unconditional", "sound", "full", "sound"} {
-		mode.Store(change)
-		if change == "full" { // only a new object reveals it
-			if s.Create(t.Context(), "record", nil) == nil {
-				t.Fatal("the full storage has accepted an object")
-			}
-		} else {
-			s.probed.Store(new(time.Now().Add(-probeLifetime)))
-		}
-		if _, err := s.Get(t.Context(), "record"); errors.Is(err, fs.ErrNotExist) != (change == "sound") {
-			t.Errorf("%s: %v", change, err)
-		}
-	}
-}
-
-// MinIO tests a condition before its free space, so the probe passes when it is full.
-func TestCheckFindsUnwritableStorage(t *testing.T) {
-	var refusal, newObjects atomic.Int64 // statuses of unconditional and of conditional writes
-	var leftOver atomic.Bool             // keelson.try exists
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("ETag", `"1"`)
-		switch {
-		case strings.HasSuffix(r.URL.Path, "/keelson-probe"):
-			w.WriteHeader(http.StatusPreconditionFailed)
-		case r.Header.Get("If-None-Match") != "":
-			w.WriteHeader(int(newObjects.Load()))
-		case r.Method == http.MethodHead && leftOver.Load():
-			w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
-		case r.Method != http.MethodGet:
-			w.WriteHeader(int(refusal.Load()))
-		case strings.HasSuffix(r.URL.Path, "1"):
-			w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
-			_, _ = w.Write(Record{Cluster: 1, Witness: 2, Serial: 1}.encode())
-		default:
-			w.WriteHeader(http.StatusNotFound)
-			_, _ = w.Write([]byte("<Error><Code>NoSuchKey</Code></Error>"))
-		}
-	}))
-	defer server.Close()
-	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
-	t.Setenv("AWS_ACCESS_KEY_ID", "test")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := NewStore(Open("s3://bucket/prefix"), 1, 2)
-	for _, c := range [][2]int64{
-		{http.StatusInsufficientStorage, http.StatusInsufficientStorage},
-		{http.StatusForbidden, http.StatusOK},                          // a policy requires the condition
-		{http.StatusServiceUnavailable, http.StatusServiceUnavailable}, // MinIO without a write quorum
-		{http.StatusServiceUnavailable, http.StatusOK},                 // a limit on writes to one key
-		{http.StatusForbidden, http.StatusForbidden},
-		{http.StatusBadRequest, http.StatusBadRequest},
-		{http.StatusOK, http.StatusOK},
-	} {
-		refusal.Store(c[0])
-		newObjects.Store(c[1])
-		if r, err := s.Check(t.Context()); r.Serial != 1 || (err == nil) != (c[1] == http.StatusOK) {
-			t.Errorf("statuses %d: %+v, %v", c, r, err)
-		}
-	}
-	leftOver.Store(true)
-	refusal.Store(http.StatusForbidden)
-	newObjects.Store(http.StatusForbidden)
-	if _, err := s.Check(t.Context()); err == nil {
-		t.Error("a leftover test object hides the refusal")
-	}
-}
-
-func TestCallThatHangs(t *testing.T) {
-	s := Open(t.TempDir()).(*storage)
-	hang := make(chan struct{})
-	defer close(hang)
-	ctx, cancel := context.WithCancel(t.Context())
-	if _, err := s.call(ctx, func() ([]byte, error) { cancel(); <-hang; return nil, nil }); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
-	}
-}
-
-func TestParseLocation(t *testing.T) {
-	t.Setenv("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:1")
-	for text, want := range map[string]string{
-		"": "", "none": "none", "/mnt/share/": "/mnt/share", "s3://bucket/prefix/": "s3://bucket/prefix",
-		"s3://bucket/a%231%3f%2541%0a": "s3://bucket/a%231%3F%2541%0A", "s3://bucket/a%20ü": "s3://bucket/a ü",
-		"share": "error", "~/share": "error", "off": "error", "nfs://host/share": "error", "S3://bucket": "error", "s3://key:secret@bucket": "error",
-	} {
-		got, err := ParseLocation(text)
-		if err != nil && !strings.Contains(err.Error(), "secret") && !strings.HasPrefix(err.Error(), "backup") {
-			got = "error"
-		}
-		if got != want {
-			t.Errorf("%q: %q, %v; want %q", text, got, err, want)
 		}
 	}
 }

@@ -11,11 +11,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
-// Directory is a Place in the file system. Keep renames files, so they must be on the
-// same file system.
+// Directory is a Store in the file system. Create needs hard links. Keep renames files, so they
+// must be on the same file system.
 type Directory string
 
 func (d Directory) String() string { return string(d) }
@@ -24,7 +25,7 @@ func (d Directory) String() string { return string(d) }
 // than one is ever left.
 const tryFile = ".keelson.try"
 
-// Try implements Place: it makes the directory, and a file in it.
+// Try implements Store: it makes the directory, and a file in it.
 func (d Directory) Try(ctx context.Context) error {
 	err := os.MkdirAll(string(d), 0o700)
 	if err == nil {
@@ -39,7 +40,7 @@ func (d Directory) Try(ctx context.Context) error {
 	return nil
 }
 
-// List implements Place.
+// List implements Store.
 func (d Directory) List(_ context.Context, prefix string) ([]string, error) {
 	entries, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -54,7 +55,7 @@ func (d Directory) List(_ context.Context, prefix string) ([]string, error) {
 	return names, err
 }
 
-// Keep implements Place.
+// Keep implements Store.
 func (d Directory) Keep(ctx context.Context, path, name string) error {
 	if err := errors.Join(ctx.Err(), durable.Sync(path)); err != nil {
 		return err
@@ -68,7 +69,7 @@ func (d Directory) Keep(ctx context.Context, path, name string) error {
 	return nil
 }
 
-// Remove implements Place.
+// Remove implements Store.
 func (d Directory) Remove(_ context.Context, name string) error {
 	err := os.Remove(filepath.Join(string(d), name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -77,7 +78,7 @@ func (d Directory) Remove(_ context.Context, name string) error {
 	return err
 }
 
-// Tidy implements Place: Keep leaves nothing.
+// Tidy implements Store: Keep leaves nothing.
 func (d Directory) Tidy(context.Context, string) error { return nil }
 
 // tempName is the name of a file that Create is writing, with the time in Unix seconds.
@@ -88,7 +89,7 @@ func (d Directory) Create(ctx context.Context, name string, data []byte) error {
 	if err := errors.Join(ctx.Err(), os.MkdirAll(string(d), 0o700)); err != nil {
 		return durable.Explain(err, string(d))
 	}
-	return d.create(name, data)
+	return Existing{d}.Create(ctx, name, data)
 }
 
 // Existing is a Directory that Create does not make if it is missing, as while its share is not mounted.
@@ -99,20 +100,17 @@ func (d Existing) Create(ctx context.Context, name string, data []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return d.create(name, data)
-}
-
-func (d Directory) create(name string, data []byte) error {
-	file, err := os.CreateTemp(string(d), fmt.Sprintf(tempName, time.Now().Unix()))
+	dir := d.String()
+	file, err := os.CreateTemp(dir, fmt.Sprintf(tempName, time.Now().Unix()))
 	if err != nil {
-		return durable.Explain(err, string(d))
+		return durable.Explain(err, dir)
 	}
 	_, err = file.Write(data)
 	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
-		err = explainLink(os.Link(file.Name(), filepath.Join(string(d), name)))
+		err = explainLink(os.Link(file.Name(), filepath.Join(dir, name)))
 	}
-	_ = os.Remove(file.Name()) // otherwise the keeper removes it
-	if syncErr := durable.Sync(string(d)); syncErr != nil {
+	_ = os.Remove(file.Name()) // otherwise IsAbandoned finds it
+	if syncErr := durable.Sync(dir); syncErr != nil {
 		return syncErr
 	}
 	return err
@@ -121,7 +119,7 @@ func (d Directory) create(name string, data []byte) error {
 // explainLink adds advice to the errors of file systems without hard links, such as exFAT and rclone.
 func explainLink(err error) error {
 	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EIO) || errors.Is(err, errors.ErrUnsupported) {
-		return fmt.Errorf("%w: check that the file system supports hard links", err)
+		return advice.Hint(err, ": check that the file system supports hard links")
 	}
 	return err
 }
@@ -162,9 +160,7 @@ func fileSizes(dir string, stat func(string) (fs.FileInfo, error)) (map[string]i
 }
 
 // Delete implements Bucket.
-func (d Directory) Delete(ctx context.Context, name string) error {
-	return d.Remove(ctx, name)
-}
+func (d Directory) Delete(ctx context.Context, name string) error { return d.Remove(ctx, name) }
 
 // IsAbandoned reports whether name is a temporary file that a crash during Create has left.
 func IsAbandoned(name string) bool {

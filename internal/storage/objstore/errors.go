@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 var (
@@ -23,23 +25,40 @@ var (
 
 	// ErrNotReplaced is an ErrNotRemoved after which it is unknown whether the place takes backups.
 	ErrNotReplaced = fmt.Errorf("%w", ErrNotRemoved)
+
+	// ErrUnconditional is the verdict of CheckConditional.
+	ErrUnconditional = errors.New("the storage ignores conditional writes (If-None-Match)")
+
+	// ErrNotAtomic is the verdict of CheckAtomic.
+	ErrNotAtomic = errors.New("the storage lets two simultaneous conditional writes succeed, as MinIO does with several server pools")
+
+	// ErrPrefix: the URL for Fetch names no object, but there are objects below it.
+	ErrPrefix = errors.New("is a prefix, not a snapshot")
+
+	// ErrAbandoned: Await has stopped waiting, and the call may still run.
+	ErrAbandoned = errors.New("the call was abandoned")
+
+	errNotS3 = errors.New("the response is not from S3: check the endpoint and any proxy in front of it")
 )
 
-var errNotS3 = errors.New("the response is not from S3: check the endpoint and any proxy in front of it")
-
-func isDenied(err error) bool {
-	var response minio.ErrorResponse
-	return errors.As(err, &response) && response.Code == "AccessDenied"
+// response returns the server's answer in err. It is zero if there is none.
+func response(err error) minio.ErrorResponse {
+	r, _ := errors.AsType[minio.ErrorResponse](err)
+	return r
 }
+
+// Status returns the HTTP status with which a server has refused a call, or 0.
+func Status(err error) int { return response(err).StatusCode }
+
+func isDenied(err error) bool { return response(err).Code == "AccessDenied" }
 
 // IsDenied reports whether err says that a file system or a bucket does not permit the call.
 func IsDenied(err error) bool { return isDenied(err) || errors.Is(err, fs.ErrPermission) }
 
 // IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.
 func IsFull(err error) bool {
-	var response minio.ErrorResponse
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-		errors.As(err, &response) && (response.StatusCode == http.StatusInsufficientStorage || strings.HasSuffix(response.Code, "QuotaExceeded"))
+		Status(err) == http.StatusInsufficientStorage || strings.HasSuffix(response(err).Code, "QuotaExceeded")
 }
 
 // explain adds to an error what was tried and where, and what to do about it.
@@ -47,23 +66,20 @@ func (s *S3) explain(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	advice := ""
-	var response minio.ErrorResponse
-	if errors.As(err, &response) {
-		switch response.Code {
-		case "NoSuchBucket":
-			advice = ": check the bucket's name and the endpoint; for a new backup, create the bucket first"
-		case "NoSuchKey":
-			if strings.HasPrefix(what, "list") {
-				advice = ": the server took the bucket's name for that of an object: remove the bucket's name from the endpoint"
-			}
-		case "InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied", "InvalidTokenId", "ExpiredToken":
-			advice = ": check the credentials and their permissions"
-		case "InvalidObjectState":
-			advice = ": the object is archived: retrieve it with the storage's tools, and exclude the backups from archiving"
-		case "RequestTimeTooSkewed":
-			advice = ": correct the clock of this machine or of the server"
+	err = fmt.Errorf("%s: %s: %w", s, what, err)
+	switch response(err).Code {
+	case "NoSuchBucket":
+		return advice.Hint(err, ": check the bucket's name and the endpoint; for a new backup, create the bucket first")
+	case "NoSuchKey":
+		if strings.HasPrefix(what, "list") {
+			return advice.Hint(err, ": the server took the bucket's name for that of an object: remove the bucket's name from the endpoint")
 		}
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied", "InvalidTokenId", "ExpiredToken":
+		return advice.Hint(err, ": check the credentials and their permissions")
+	case "InvalidObjectState":
+		return advice.Hint(err, ": the object is archived: retrieve it with the storage's tools, and exclude the backups from archiving")
+	case "RequestTimeTooSkewed":
+		return advice.Hint(err, ": correct the clock of this machine or of the server")
 	}
-	return fmt.Errorf("%s: %s: %w%s", s, what, err, advice)
+	return err
 }

@@ -1,4 +1,6 @@
-// Package objstore stores objects.
+// Package objstore stores objects in a directory or in S3-compatible storage, for scheduled
+// snapshots, the continuous backup and the witness. It has the probes that test what a storage
+// really does, and all workarounds for its vendors. No other package imports the S3 client.
 package objstore
 
 import (
@@ -8,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // Bucket stores immutable objects under flat names. It is safe for concurrent use.
@@ -29,10 +33,21 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
-// Open returns the bucket at a directory or an s3:// URL. It does not access it.
-func Open(location string, s3 S3Options) (Bucket, error) {
+// Store is a Bucket that also takes files of any size. Its further methods are those of backup.Place,
+// which documents them. Unlike Sizes, List treats a missing directory as empty.
+type Store interface {
+	Bucket
+	Try(ctx context.Context) error
+	List(ctx context.Context, prefix string) ([]string, error)
+	Keep(ctx context.Context, path, name string) error
+	Remove(ctx context.Context, name string) error
+	Tidy(ctx context.Context, prefix string) error
+}
+
+// Open returns the store at a directory or an s3:// URL. It does not access it.
+func Open(location string, s3 S3Options) (Store, error) {
 	switch {
-	case strings.HasPrefix(location, S3Scheme):
+	case IsS3(location):
 		s3.URL = location
 		return NewS3(s3)
 	case strings.Contains(location, "://"), ResemblesS3(location):
@@ -42,6 +57,9 @@ func Open(location string, s3 S3Options) (Bucket, error) {
 	return Directory(dir), err
 }
 
+// IsS3 reports whether a location is an s3:// URL.
+func IsS3(location string) bool { return strings.HasPrefix(location, S3Scheme) }
+
 // ResemblesS3 reports whether a location is an s3:// URL, possibly a mistyped one.
 func ResemblesS3(location string) bool {
 	return strings.HasPrefix(strings.ToLower(location), "s3:") || strings.HasPrefix(location, "s3//")
@@ -50,8 +68,31 @@ func ResemblesS3(location string) bool {
 // S3FromEnvironment returns the options of the storage that the AWS variables describe. A server
 // without TLS needs no AWS_CA_BUNDLE, which may be set for others.
 func S3FromEnvironment() S3Options {
-	if strings.HasPrefix(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")), "http://") {
+	if strings.HasPrefix(EndpointFromEnvironment(), "http://") {
 		return S3Options{}
 	}
 	return S3Options{CAFile: os.Getenv("AWS_CA_BUNDLE")}
+}
+
+// EndpointFromEnvironment returns the server that the AWS variables name, or "".
+func EndpointFromEnvironment() string {
+	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+}
+
+// Await returns the result of fn, or abandons it when ctx ends: a call to a network share can block
+// forever, and cannot be canceled. The error is then both the cause of ctx and ErrAbandoned.
+func Await[T any](ctx context.Context, fn func() (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = fn()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, advice.Tag(context.Cause(ctx), ErrAbandoned)
+	}
 }

@@ -56,7 +56,7 @@ const (
 	abandonedAfter = 24 * time.Hour
 )
 
-// S3 is a Place in S3-compatible storage.
+// S3 is a Store in S3-compatible storage.
 type S3 struct {
 	bucket, prefix string
 	host           string
@@ -87,7 +87,7 @@ func NewS3(opt S3Options) (*S3, error) {
 	if opt.PathStyle {
 		s.lookup = minio.BucketLookupPath
 	}
-	if err := s.setEndpoint(cmp.Or(opt.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))); err != nil {
+	if err := s.setEndpoint(cmp.Or(opt.Endpoint, EndpointFromEnvironment())); err != nil {
 		return nil, err
 	}
 	if err := s.setTransport(opt); err != nil {

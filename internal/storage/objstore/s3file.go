@@ -6,11 +6,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"net/http"
 	"os"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -28,24 +28,21 @@ func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64)
 	if s.prefix == "" {
 		return fmt.Errorf("%w: %s is a bucket: name a backup in it", ErrUsage, s)
 	}
-	name := path.Base(s.prefix)
-	if s.prefix = path.Dir(s.prefix); s.prefix == "." {
-		s.prefix = ""
-	}
-	c, end, err := s.client(ctx)
+	dir, name := path.Split(s.prefix)
+	s.prefix = strings.TrimSuffix(dir, "/")
+	c, err := s.login(ctx, s.transport)
 	if err != nil {
 		return err
 	}
-	defer end()
 	object, err := c.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
 	if err != nil {
 		return s.explain("read "+name, err)
 	}
 	defer object.Close()
 	info, err := object.Stat()
-	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+	if response(err).Code == "NoSuchKey" {
 		if below, _ := List(ctx, url, opt); len(below) > 0 { // listing may be forbidden
-			return fmt.Errorf("%s is a prefix, not a snapshot: name one snapshot in it; a continuous backup must first be restored with keelson snapshot restore", url)
+			return fmt.Errorf("%s %w", url, ErrPrefix)
 		}
 		return fmt.Errorf("%s: %w Check the endpoint, and the spelling of the prefix or the name", url, err)
 	}
@@ -78,15 +75,15 @@ func (r *reporting) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Keep implements Place. It reads the uploaded object back and compares it.
+// Keep implements Store. It reads the uploaded object back and compares it.
 func (s *S3) Keep(ctx context.Context, file, name string) error {
-	c, end, err := s.client(ctx)
+	longer, end := context.WithCancel(context.WithoutCancel(ctx)) // outlasts ctx by abortTimeout
+	defer end()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, end) })()
+	c, err := s.login(ctx, &ending{s.transport, longer})
 	if err != nil {
 		return err
 	}
-	defer end()
-	longer, stop := outlast(ctx)
-	defer stop()
 	sent, err := s.upload(ctx, c, file, name)
 	if err == nil {
 		if err = s.compare(ctx, c, name, sent); err == nil {
@@ -98,7 +95,7 @@ func (s *S3) Keep(ctx context.Context, file, name string) error {
 	undoing, cancel := context.WithTimeout(longer, undoTimeout)
 	defer cancel()
 	_ = c.RemoveIncompleteUpload(undoing, s.bucket, s.object(name))
-	removeErr := c.RemoveObject(undoing, s.bucket, s.object(name), minio.RemoveObjectOptions{})
+	removeErr := s.remove(undoing, c, name)
 	if removeErr != nil && sent != nil { // else nothing is there, or a complete backup
 		err = errors.Join(err, s.explain("remove "+name+", which is not a backup", removeErr))
 	}
@@ -117,24 +114,12 @@ func (s *S3) upload(ctx context.Context, c *minio.Client, file, name string) ([]
 		return nil, err
 	}
 	sum := sha256.New()
-	_, err = c.PutObject(ctx, s.bucket, s.object(name), &hashing{f, sum}, info.Size(), s.putOptions())
+	// The reader cannot seek, so nothing is hashed twice.
+	_, err = c.PutObject(ctx, s.bucket, s.object(name), io.TeeReader(f, sum), info.Size(), s.putOptions())
 	if err != nil {
 		return nil, s.explain("upload", err)
 	}
 	return sum.Sum(nil), nil
-}
-
-// hashing reads and hashes a file. It can only read in order, so that nothing is hashed
-// twice.
-type hashing struct {
-	f   *os.File
-	sum hash.Hash
-}
-
-func (h *hashing) Read(p []byte) (int, error) {
-	n, err := h.f.Read(p)
-	h.sum.Write(p[:n])
-	return n, err
 }
 
 // compare reads an object and compares its checksum.
@@ -168,52 +153,26 @@ func (e *ending) RoundTrip(r *http.Request) (*http.Response, error) {
 	return e.Transport.RoundTrip(r.WithContext(ctx))
 }
 
-// outlast returns a context that ends when end is called, or abortTimeout after ctx has
-// ended.
-func outlast(ctx context.Context) (longer context.Context, end context.CancelFunc) {
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, cancel) })
-	return longer, func() { stop(); cancel() }
-}
-
-// client returns a client with the present credentials. Its requests end when end is
-// called, or soon after ctx has ended.
-func (s *S3) client(ctx context.Context) (c *minio.Client, end context.CancelFunc, err error) {
-	requests, end := outlast(ctx)
-	if c, err = s.login(ctx, &ending{s.transport, requests}); err != nil {
-		end()
-	}
-	return c, end, err
-}
-
-// Remove implements Place.
+// Remove implements Store.
 func (s *S3) Remove(ctx context.Context, name string) error {
-	c, end, err := s.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer end()
-	return s.explain("remove", c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{}))
+	return s.callFresh(ctx, "remove", func(c *minio.Client) error { return s.remove(ctx, c, name) })
 }
 
-// Tidy implements Place: it aborts old unfinished multipart uploads. Another process may
+// Tidy implements Store: it aborts old unfinished multipart uploads. Another process may
 // still work on recent ones.
 func (s *S3) Tidy(ctx context.Context, prefix string) error {
-	c, end, err := s.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer end()
-	listing, stop := context.WithCancel(ctx)
-	defer stop() // ends the listing
-	for upload := range c.ListIncompleteUploads(listing, s.bucket, s.start(prefix), true) {
-		err := upload.Err
-		if err == nil && time.Since(upload.Initiated) > abandonedAfter {
-			err = minio.Core{Client: c}.AbortMultipartUpload(ctx, s.bucket, upload.Key, upload.UploadID)
+	return s.callFresh(ctx, "abort unfinished uploads", func(c *minio.Client) error {
+		listing, stop := context.WithCancel(ctx)
+		defer stop() // ends the listing
+		for upload := range c.ListIncompleteUploads(listing, s.bucket, s.start(prefix), true) {
+			err := upload.Err
+			if err == nil && time.Since(upload.Initiated) > abandonedAfter {
+				err = minio.Core{Client: c}.AbortMultipartUpload(ctx, s.bucket, upload.Key, upload.UploadID)
+			}
+			if err != nil && response(err).Code != "NoSuchUpload" { // else the upload has ended meanwhile
+				return err
+			}
 		}
-		if err != nil && minio.ToErrorResponse(err).Code != "NoSuchUpload" { // else the upload has ended meanwhile
-			return s.explain("abort unfinished uploads", err)
-		}
-	}
-	return ctx.Err()
+		return ctx.Err()
+	})
 }

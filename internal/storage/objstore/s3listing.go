@@ -72,8 +72,52 @@ type Object struct {
 	Modified time.Time
 }
 
-// List returns the objects in url, as s3://bucket/prefix, but not those in
-// subdirectories.
+// start returns the prefix of the keys of objects whose names begin with prefix.
+func (s *S3) start(prefix string) string {
+	if s.prefix == "" {
+		return prefix
+	}
+	return s.prefix + "/" + prefix
+}
+
+// lacks reports whether a listing shows that an object does not exist.
+func (s *S3) lacks(ctx context.Context, name string) bool {
+	names, err := s.List(ctx, name)
+	return err == nil && !slices.Contains(names, name)
+}
+
+// each visits the objects whose names begin with prefix, but not those in subdirectories.
+// recursive only selects the form of the request, which a bucket's policy may restrict.
+func (s *S3) each(ctx context.Context, c *minio.Client, prefix string, recursive bool, visit func(string, minio.ObjectInfo)) error {
+	for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.start(prefix), Recursive: recursive}) {
+		if object.Err != nil {
+			return object.Err
+		}
+		if name := strings.TrimPrefix(object.Key, s.start("")); !strings.Contains(name, "/") {
+			visit(name, object)
+		}
+	}
+	return ctx.Err()
+}
+
+// Sizes implements Bucket.
+func (s *S3) Sizes(ctx context.Context) (map[string]int64, error) {
+	sizes := make(map[string]int64)
+	return sizes, s.call(ctx, "list", func(c *minio.Client) error {
+		return s.each(ctx, c, "", false, func(name string, o minio.ObjectInfo) { sizes[name] = o.Size })
+	})
+}
+
+// List implements Store.
+func (s *S3) List(ctx context.Context, prefix string) (names []string, _ error) {
+	found, err := s.objects(ctx, prefix)
+	for _, object := range found {
+		names = append(names, object.Name)
+	}
+	return names, err
+}
+
+// List returns the objects in url, as s3://bucket/prefix, but not those in subdirectories.
 func List(ctx context.Context, url string, opt S3Options) ([]Object, error) {
 	opt.URL = url
 	s, err := NewS3(opt)
@@ -83,65 +127,10 @@ func List(ctx context.Context, url string, opt S3Options) ([]Object, error) {
 	return s.objects(ctx, "")
 }
 
-// List implements Place.
-func (s *S3) List(ctx context.Context, prefix string) ([]string, error) {
-	found, err := s.objects(ctx, prefix)
-	if err != nil {
+func (s *S3) objects(ctx context.Context, prefix string) (found []Object, _ error) {
+	add := func(name string, o minio.ObjectInfo) { found = append(found, Object{name, o.LastModified}) }
+	if err := s.callFresh(ctx, "list the backups", func(c *minio.Client) error { return s.each(ctx, c, prefix, true, add) }); err != nil {
 		return nil, err
 	}
-	var names []string
-	for _, object := range found {
-		names = append(names, object.Name)
-	}
-	return names, nil
-}
-
-func (s *S3) objects(ctx context.Context, prefix string) ([]Object, error) {
-	c, end, err := s.client(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer end()
-	start := s.start(prefix)
-	var found []Object
-	for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: start, Recursive: true}) {
-		if object.Err != nil {
-			return nil, s.explain("list the backups", object.Err)
-		}
-		// Objects in subdirectories are not backups.
-		if name := object.Key[len(start)-len(prefix):]; !strings.Contains(name, "/") {
-			found = append(found, Object{name, object.LastModified})
-		}
-	}
-	return found, ctx.Err()
-}
-
-// start returns the prefix of the keys of objects whose names begin with prefix.
-func (s *S3) start(prefix string) string {
-	if s.prefix == "" {
-		return prefix
-	}
-	return s.prefix + "/" + prefix
-}
-
-// Sizes returns the size of each object by name, without those in subdirectories.
-func (s *S3) Sizes(ctx context.Context) (map[string]int64, error) {
-	sizes := make(map[string]int64)
-	return sizes, s.call(ctx, "list", func(c *minio.Client) error {
-		for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.start("")}) {
-			if object.Err != nil {
-				return object.Err
-			}
-			if name := strings.TrimPrefix(object.Key, s.start("")); !strings.Contains(name, "/") {
-				sizes[name] = object.Size
-			}
-		}
-		return ctx.Err()
-	})
-}
-
-// lacks reports whether a listing shows that an object does not exist.
-func (s *S3) lacks(ctx context.Context, name string) bool {
-	names, err := s.List(ctx, name)
-	return err == nil && !slices.Contains(names, name)
+	return found, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// clientLifetime is how long the calls in this file reuse credentials. They are too frequent to
+// clientLifetime is how long the methods of Bucket reuse credentials. They are too frequent to
 // ask a metadata service each time.
 const clientLifetime = 5 * time.Minute
 
@@ -52,6 +52,15 @@ func (s *S3) call(ctx context.Context, what string, f func(*minio.Client) error)
 	return s.explain(what, err)
 }
 
+// callFresh runs f with credentials that were read just now.
+func (s *S3) callFresh(ctx context.Context, what string, f func(*minio.Client) error) error {
+	c, err := s.login(ctx, s.transport)
+	if err != nil {
+		return err
+	}
+	return s.explain(what, f(c))
+}
+
 // Create stores an object with If-None-Match. The error is fs.ErrExist if the server refuses to
 // replace one. Create, Get, Sizes and Delete are safe for concurrent use.
 func (s *S3) Create(ctx context.Context, name string, data []byte) error {
@@ -66,10 +75,10 @@ func (s *S3) Create(ctx context.Context, name string, data []byte) error {
 					return errNotS3
 				}
 			}
-			if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented {
+			if Status(err) == http.StatusNotImplemented {
 				return fmt.Errorf("%w: check that the storage supports If-None-Match, and any server-side encryption that is requested", err)
 			}
-			if try == s3Tries || minio.ToErrorResponse(err).Code != "ConditionalRequestConflict" {
+			if try == s3Tries || response(err).Code != "ConditionalRequestConflict" {
 				return err
 			}
 		}
@@ -117,9 +126,11 @@ func (s *S3) get(ctx context.Context, name string) ([]byte, error) {
 	return data.Bytes(), err
 }
 
-// Delete is Remove for frequent calls.
+// Delete implements Bucket. It is Remove for frequent calls.
 func (s *S3) Delete(ctx context.Context, name string) error {
-	return s.call(ctx, "remove "+name, func(c *minio.Client) error {
-		return c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{})
-	})
+	return s.call(ctx, "remove "+name, func(c *minio.Client) error { return s.remove(ctx, c, name) })
+}
+
+func (s *S3) remove(ctx context.Context, c *minio.Client, name string) error {
+	return c.RemoveObject(ctx, s.bucket, s.object(name), minio.RemoveObjectOptions{})
 }

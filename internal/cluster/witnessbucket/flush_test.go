@@ -1,4 +1,4 @@
-package witness
+package witnessbucket
 
 import (
 	"errors"
@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // lazyS3 is like MinIO: an object survives a power cut only once a later one has been written.
@@ -56,23 +59,23 @@ func (s *lazyS3) serve(t *testing.T) {
 
 func TestSwapWithRetransmittedWrites(t *testing.T) {
 	(&lazyS3{objects: map[string][]byte{}, repeats: true}).serve(t)
-	must(t, NewStore(Open("s3://bucket/prefix"), 1, 2).Swap(t.Context(), Record{}))
+	testaid.Must(t, witness.NewStore(Open("s3://bucket/prefix"), 1, 2).Swap(t.Context(), witness.Record{}))
 }
 
 func TestSwapSurvivesPowerCutOfBucket(t *testing.T) {
 	s3 := &lazyS3{objects: map[string][]byte{}}
 	s3.serve(t)
-	s := NewStore(Open("s3://bucket/prefix"), 1, 2)
-	must(t, errors.Join(s.Swap(t.Context(), Record{}), s.Swap(t.Context(), Record{Serial: 1, Pin: 3})))
+	s := witness.NewStore(Open("s3://bucket/prefix"), 1, 2)
+	testaid.Must(t, errors.Join(s.Swap(t.Context(), witness.Record{}), s.Swap(t.Context(), witness.Record{Serial: 1, Pin: 3})))
 
 	s3.mu.Lock()
 	delete(s3.objects, s3.newest)
 	s3.full = true
 	s3.mu.Unlock()
-	if r, err := NewStore(Open("s3://bucket/prefix"), 1, 2).Read(t.Context()); err != nil || r.Pin != 3 {
+	if r, err := witness.NewStore(Open("s3://bucket/prefix"), 1, 2).Read(t.Context()); err != nil || r.Pin != 3 {
 		t.Fatalf("after the power cut: %+v, %v", r, err)
 	}
-	if err := s.Swap(t.Context(), Record{Serial: 2}); err == nil || errors.Is(err, ErrConflict) {
+	if err := s.Swap(t.Context(), witness.Record{Serial: 2}); err == nil || errors.Is(err, witness.ErrConflict) {
 		t.Errorf("a swap that may not be durable: %v", err)
 	}
 }

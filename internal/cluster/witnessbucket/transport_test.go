@@ -1,4 +1,4 @@
-package witness
+package witnessbucket
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // serveEmptyBucket returns the number of open connections to a bucket that has only the probe.
@@ -39,13 +39,13 @@ func serveEmptyBucket(t *testing.T) *atomic.Int64 {
 
 func TestNoConnectionWaitsForFailover(t *testing.T) {
 	connections := serveEmptyBucket(t)
-	s := open("s3://bucket/prefix")
-	transport := s.bucket.(*backup.S3).Transport()
+	s := Open("s3://bucket/prefix")
+	transport := s.s3.Transport()
 	if transport.IdleConnTimeout != idleTimeout {
 		t.Errorf("idle connections stay for %v", transport.IdleConnTimeout)
 	}
 	transport.IdleConnTimeout = 0 // so only Check can close them
-	if _, err := NewStore(s, 1, 2).Check(t.Context()); !errors.Is(err, ErrMissing) {
+	if _, err := witness.NewStore(s, 1, 2).Check(t.Context()); !errors.Is(err, witness.ErrMissing) {
 		t.Fatal(err)
 	}
 	testaid.Eventually(t, "the connections close", func() bool { return connections.Load() == 0 })
@@ -67,8 +67,8 @@ func TestIsLoopbackByName(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
 	}}
 	conn, err := d.connect(t.Context(), "tcp", "own.test:443")
-	must(t, err)
-	must(t, conn.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, conn.Close())
 	for endpoint, want := range map[string]bool{"https://own.test": true, "https://other.test": false} {
 		if t.Setenv("AWS_ENDPOINT_URL_S3", endpoint); IsLoopback("s3://bucket") != want {
 			t.Errorf("%s: want %v", endpoint, want)

@@ -1,4 +1,4 @@
-package witness
+package witnessbucket
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 )
 
 func TestHungCallsDoNotBlockANewMount(t *testing.T) {
-	s, mounts := open(t.TempDir()), ""
+	s, mounts := Open(t.TempDir()), ""
 	s.slots.mounts = func() string { return mounts }
 	hang := make(chan struct{})
 	defer close(hang)
@@ -25,14 +25,5 @@ func TestHungCallsDoNotBlockANewMount(t *testing.T) {
 	}
 	if err := s.Create(t.Context(), "record", nil); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestMountsIn(t *testing.T) {
-	const table = "1 0 8:1 / / rw\n2 1 0:2 / /mnt/a\\040b rw\n3 1 0:3 / /mnt/a rw\n4 2 0:4 / /mnt/a\\040b/c/d rw\n"
-	for location, want := range map[string]string{"/mnt/a b": "1 8:1,2 0:2", "/mnt/a b/c": "1 8:1,2 0:2", "/srv": "1 8:1", "s3://bucket": ""} {
-		if got := mountsIn(table, location); got != want {
-			t.Errorf("%s: %q, want %q", location, got, want)
-		}
 	}
 }

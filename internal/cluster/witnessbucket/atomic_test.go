@@ -1,4 +1,4 @@
-package witness
+package witnessbucket
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 func TestStorageThatIsNotAtomic(t *testing.T) {
@@ -31,16 +33,16 @@ func TestStorageThatIsNotAtomic(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	for status, want := range map[int64]error{http.StatusOK: errNotAtomic, http.StatusPreconditionFailed: nil, http.StatusConflict: nil} {
+	for status, want := range map[int64]error{http.StatusOK: objstore.ErrNotAtomic, http.StatusPreconditionFailed: nil, http.StatusConflict: nil} {
 		b := Open("s3://bucket/prefix")
 		full.Store(true)
-		if err := CheckAtomic(t.Context(), b); err == nil || errors.Is(err, errNotAtomic) {
+		if err := b.CheckAtomic(t.Context()); err == nil || errors.Is(err, objstore.ErrNotAtomic) {
 			t.Errorf("while the storage is full: %v", err)
 		}
 		full.Store(false)
 		for _, now := range []int64{status, http.StatusPreconditionFailed} { // luck does not change the verdict
 			losers.Store(now)
-			if err := CheckAtomic(t.Context(), b); !errors.Is(err, want) {
+			if err := b.CheckAtomic(t.Context()); !errors.Is(err, want) {
 				t.Errorf("losers get %d, now %d: %v, want %v", status, now, err, want)
 			}
 		}

@@ -1,8 +1,6 @@
-package witness
+package witnessbucket
 
 import (
-	"os"
-	"strings"
 	"sync"
 )
 
@@ -32,24 +30,4 @@ func (s *slots) current() chan struct{} {
 		s.tokens = make(chan struct{}, maxCalls)
 	}
 	return s.tokens
-}
-
-// mountsOf returns the mounts on the path to location, without accessing any of them.
-func mountsOf(location string) string {
-	table, _ := os.ReadFile("/proc/self/mountinfo") // without it, the error advises a restart
-	return mountsIn(string(table), location)
-}
-
-// mountsIn leaves out all other mounts: on a Kubernetes node, they change with every pod.
-func mountsIn(table, location string) string {
-	var found []string
-	for line := range strings.Lines(table) {
-		if fields := strings.Fields(line); len(fields) > 4 {
-			point := strings.ReplaceAll(strings.TrimSuffix(fields[4], "/"), `\040`, " ")
-			if strings.HasPrefix(location+"/", point+"/") {
-				found = append(found, fields[0]+" "+fields[2]) // the IDs of the mount and of its device
-			}
-		}
-	}
-	return strings.Join(found, ",")
 }

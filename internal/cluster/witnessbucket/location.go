@@ -1,0 +1,55 @@
+package witnessbucket
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+)
+
+// ParseLocation returns the form of --witness in which nodes compare it. It accesses no storage.
+func ParseLocation(text string) (string, error) {
+	if text == "" || text == witness.None {
+		return text, nil
+	}
+	b, err := objstore.Open(text, objstore.S3FromEnvironment())
+	if err != nil {
+		return "", errors.New(advice.Detail(err, objstore.ErrUsage))
+	}
+	if !objstore.IsS3(text) && !filepath.IsAbs(text) {
+		return "", fmt.Errorf("use s3://bucket/prefix, the absolute path of a directory, or %s", witness.None)
+	}
+	return b.String(), nil
+}
+
+// IsLoopback reports whether location is a bucket whose endpoint is an address of this machine,
+// its host name, or a name that has led to it. It makes no DNS lookup, which could hang.
+func IsLoopback(location string) bool {
+	endpoint := objstore.EndpointFromEnvironment()
+	if !strings.Contains(endpoint, "://") {
+		endpoint = "//" + endpoint
+	}
+	u, err := url.Parse(endpoint)
+	if !objstore.IsS3(location) || err != nil {
+		return false
+	}
+	ip := net.ParseIP(u.Hostname())
+	if last, ok := resolved.Load(u.Hostname()); ok {
+		ip, _ = last.(net.IP)
+	}
+	own, _ := net.InterfaceAddrs() // without them, only a note is missing
+	host, _ := os.Hostname()       // likewise
+	named := strings.EqualFold(u.Hostname(), "localhost") || host != "" && strings.EqualFold(u.Hostname(), host)
+	return named || ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		subnet, ok := a.(*net.IPNet)
+		return ok && subnet.IP.Equal(ip)
+	})
+}
