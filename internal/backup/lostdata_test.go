@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	_ "time/tzdata"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/johannesboyne/gofakes3"
@@ -153,14 +154,4 @@ func runLogged(t *testing.T, dir string, env []string, logged string) {
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", logged, err, out)
 	}
-}
-
-// TestEmptyBackupIsNotTheNewest: older releases made regular backups of an empty store.
-func TestEmptyBackupIsNotTheNewest(t *testing.T) {
-	t.Parallel()
-	s, dir := clitest.NewStore(t), t.TempDir()
-	s.Save(dir, 1, 12)
-	s.Set("/k", "precious")
-	s.Save(dir, 2, 6)
-	clitest.Finds(t, dir, "precious", "get", "/k")
 }

@@ -3,6 +3,7 @@ package backup_test
 import (
 	"bytes"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"net/http/httptest"
 	"os"
@@ -11,7 +12,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+	_ "time/tzdata"
 
+	"filippo.io/age"
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
@@ -137,5 +141,70 @@ func checkInPostgres(t *testing.T, file string, args []string) {
 	}
 	if out, errs, code := clitest.Run(t, db, args...); code != clitest.ExitOK {
 		t.Errorf("%q: exit code %d, %s%s", args, code, out, errs)
+	}
+}
+
+func TestContinuousBackupPage(t *testing.T) {
+	const bucket = "s3://backups/site-17"
+	p := newContinuousPage(t)
+	start, data := p.next(), p.dir+"/keelson"
+	server, c := p.serve(append(start, "--snapshot-s3-sse=AES256")...)
+	first := p.put(c, bucket, "a")
+	p.put(c, bucket, "b")
+	kill(server)
+	testaid.Must(t, os.RemoveAll(data))
+	server, c = p.serve(start...)
+	p.expect(c, "ab")
+	p.put(c, bucket, "c")
+	kill(server)
+	if out := clitest.MustRun(t, p.next()...); strings.Count(out, "\n") != 3 || !strings.Contains(out, "restored data") || p.withSSE.Load() == 0 {
+		t.Errorf("%d requests for encryption; the status is\n%s", p.withSSE.Load(), out)
+	}
+	clitest.MustRun(t, p.next()...)
+
+	// Without the flag, a server that has lost its data stays out, and its advice brings the data back.
+	testaid.Must(t, os.RemoveAll(data))
+	server, _ = p.serve(start[:2:2]...)
+	server.Says("run keelson snapshot restore with --force")
+	kill(server)
+	restore := p.next()
+	if _, errs, code := clitest.Run(t, nil, append(restore, "--at=10m")...); code != clitest.ExitFailed || !strings.Contains(errs, "outside the restorable window") {
+		t.Errorf("before the first backup: exit code %d, %s", code, errs)
+	}
+	for _, step := range [][2]string{{"--at=" + time.Now().Format(time.RFC3339), "abc"}, {"", "abc"}, {fmt.Sprint("--revision=", first), "a"}} {
+		clitest.MustRun(t, append(restore, strings.Fields(step[0])...)...)
+		server, c = p.serve(start...)
+		p.expect(c, step[1])
+		p.put(c, bucket, "a")
+		kill(server)
+	}
+
+	server, c = p.serve(append(p.next(), "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)
+	p.put(c, p.dir+"/log", "z")
+	server.Says(`"removed":1`)
+	server.Signal(syscall.SIGTERM)
+	server.Ends()
+	restore = p.next()
+	if _, errs, code := clitest.Run(t, nil, restore[:len(restore)-1]...); code != clitest.ExitFailed || !strings.Contains(errs, "set --backup-identity-file") {
+		t.Errorf("without the key: exit code %d, %s", code, errs)
+	}
+	clitest.MustRun(t, restore...)
+	clitest.MustRun(t, p.next()...)
+	clitest.MustRun(t, "snapshot", "restore", p.dir+"/daily", "--data-dir="+p.dir+"/from-snapshot", restore[len(restore)-1])
+	_, c = p.serve("--data-dir=" + p.dir + "/restored")
+	p.expect(c, "az")
+
+	files, err := filepath.Glob(p.dir + "/daily/keelson-*")
+	testaid.Must(t, err)
+	for _, file := range files {
+		sealed, err := os.ReadFile(file)
+		testaid.Must(t, err)
+		plain, err := age.Decrypt(bytes.NewReader(sealed), p.identity)
+		testaid.Must(t, err)
+		_, err = io.Copy(io.Discard, plain)
+		testaid.Must(t, err)
+	}
+	if len(files) == 0 || len(p.commands) > 0 {
+		t.Errorf("snapshots: %q; commands that were not run: %q", files, p.commands)
 	}
 }

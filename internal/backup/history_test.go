@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	_ "time/tzdata"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -213,4 +214,85 @@ func TestContinuousBackupAheadOfServer(t *testing.T) {
 	s.Expect("undelete cm/a --from="+restored.Endpoint, clitest.ExitOK, "k: one", "was left out: it has a higher revision", "!exist again")
 	s.Expect("undelete cm/b --from="+restored.Endpoint, clitest.ExitFailed, "use it alone with --from", "!was not deleted")
 	s.Expect("undelete cm/b", clitest.ExitOK, "k: undone")
+}
+
+// The restore abandons the end of the first timeline, so the two timelines are not one history.
+func TestDiffAcrossRestoreToEarlierState(t *testing.T) {
+	p := newContinuousPage(t)
+	location, dataDir := p.dir+"/log", "--data-dir="+p.dir+"/data"
+	server, c := p.serve(dataDir, "--continuous-backup="+location)
+	kept := p.put(c, location, "a")
+	p.put(c, location, "a")
+	abandoned := p.put(c, location, "b")
+	kill(server)
+	if _, errs, code := clitest.Run(t, nil, "snapshot", "restore", location, dataDir, "--force", fmt.Sprint("--revision=", kept)); code != 0 {
+		t.Fatal(errs)
+	}
+	server, c = p.serve(dataDir, "--continuous-backup="+location)
+	p.put(c, location, "c")
+	kill(server)
+
+	for revision, want := range map[int64]string{kept: "created c", abandoned: "created c deleted b"} {
+		out, errs, code := clitest.Run(t, nil, "diff", "--raw", "*", "--summary", "--from="+location, fmt.Sprint("--revision=", revision))
+		if code != 1 || strings.Join(strings.Fields(out), " ") != want {
+			t.Errorf("since revision %d: exit code %d, want %q: %s%s", revision, code, want, out, errs)
+		}
+	}
+	for _, args := range [][]string{{"ls", "--at="}, {"get", "--at="}, {"diff", "--to-at="}} {
+		_, errs, _ := clitest.Run(t, nil, append(args, "--raw", "a", "--from="+location)...)
+		if want := strings.TrimSuffix(args[1], "=") + " is ignored, since it is empty"; !strings.Contains(errs, want) {
+			t.Errorf("%v does not say %q: %s", args, want, errs)
+		}
+	}
+}
+
+// A key that the restore removed does not contradict the restored data: it looks like a deletion.
+func TestLogLeavesOutUndoneCreation(t *testing.T) {
+	p := newContinuousPage(t)
+	location, dataDir := p.dir+"/log", "--data-dir="+p.dir+"/data"
+	server, c := p.serve(dataDir, "--continuous-backup="+location)
+	kept := p.put(c, location, "earlier-key")
+	p.put(c, location, "discarded-key")
+	kill(server)
+	if _, errs, code := clitest.Run(t, nil, "snapshot", "restore", location, dataDir, "--force", fmt.Sprint("--revision=", kept)); code != 0 {
+		t.Fatal(errs)
+	}
+	server, c = p.serve(dataDir, "--continuous-backup="+location)
+	p.put(c, location, "later-key")
+	kill(server)
+
+	out, errs, code := clitest.Run(t, nil, "log", "--raw", "*", "--from="+location)
+	if code != 0 || !strings.Contains(out, "earlier-key") || strings.Contains(out, "discarded-key") || !strings.Contains(errs, "--timeline=1") {
+		t.Errorf("exit code %d: %s%s", code, out, errs)
+	}
+}
+
+// TestUndeleteFromPartOfContinuousBackup: undelete says so if it has not fetched what it would need.
+func TestUndeleteFromPartOfContinuousBackup(t *testing.T) {
+	t.Parallel()
+	s := newShippedStore(t, t.TempDir())
+	s.Start(1)
+	s.Object("/registry/persistentvolumes/disk", "v1", "PersistentVolume", "", `,"spec":{"claimRef":{"namespace":"shop","name":"former"}}`)
+	s.Object("/registry/persistentvolumes/disk", "v1", "PersistentVolume", "", `,"spec":{"claimRef":{"namespace":"shop","name":"last"}}`)
+	s.Set("a", "brief")
+	s.Set("a", "")
+	s.Set("b", "stays")
+	_, err := s.Compact(t.Context(), 6)
+	testaid.Must(t, err)
+	s.Stop()
+	s.Start(3)
+	s.Set("b", "changed")
+	s.Expect("undelete pv/disk --revision=2", clitest.ExitOK, "may have been bound differently later")
+	s.Expect("undelete cm/a --since=2026-01-03T08:30:00Z", clitest.ExitFailed, "may have it if you omit --since")
+	s.Expect("undelete cm/a", clitest.ExitOK, "k: brief")
+}
+
+// TestEmptyBackupIsNotTheNewest: older releases made regular backups of an empty store.
+func TestEmptyBackupIsNotTheNewest(t *testing.T) {
+	t.Parallel()
+	s, dir := clitest.NewStore(t), t.TempDir()
+	s.Save(dir, 1, 12)
+	s.Set("/k", "precious")
+	s.Save(dir, 2, 6)
+	clitest.Finds(t, dir, "precious", "get", "/k")
 }

@@ -3,7 +3,6 @@ package backup_test
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -113,25 +112,6 @@ func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
 	clitest.MustRun(t, "snapshot", "restore", location, "--force", "--data-dir="+dir)
 	_, c = p.serve(flags...)
 	p.expect(c, "abc")
-}
-
-func TestSnapshotStatusFailsWithoutFullCopy(t *testing.T) {
-	p := newContinuousPage(t)
-	location := t.TempDir()
-	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
-	p.put(c, location, "a")
-	kill(server)
-	fulls, err := filepath.Glob(location + "/*-full-*")
-	for _, file := range fulls {
-		err = errors.Join(err, os.Remove(file))
-	}
-	testaid.Must(t, errors.Join(err, os.RemoveAll(location+"/pending-00000001")))
-	for _, want := range []string{"it has no complete full copy", "until its server has uploaded the first full copy"} {
-		if _, errs, code := clitest.Run(t, nil, "snapshot", "status", location); code != clitest.ExitFailed || !strings.Contains(errs, want) {
-			t.Errorf("exit code %d, %s, want %q", code, errs, want)
-		}
-		testaid.Must(t, os.WriteFile(location+"/pending-00000001", nil, 0o600))
-	}
 }
 
 // A short unmount leaves a second backup below the mount point, which grows stale there.

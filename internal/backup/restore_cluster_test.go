@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	_ "time/tzdata"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"

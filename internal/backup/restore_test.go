@@ -1,0 +1,136 @@
+package backup_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+	_ "time/tzdata"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/cmd"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+func TestContinuousRestoreKeepsOwner(t *testing.T) {
+	_, location := stoppedBackup(t)
+	dir, uid := t.TempDir(), os.Geteuid()
+	if uid == 0 {
+		uid = 4321
+	}
+	testaid.Must(t, os.Chown(dir, uid, -1))
+	clitest.MustRun(t, "snapshot", "restore", location, "--data-dir", dir)
+	clitest.BelongTo(t, uid, dir)
+}
+
+func TestNewerSnapshotIsMentioned(t *testing.T) {
+	p, location := stoppedBackup(t)
+	for _, revision := range []string{"2", "3"} {
+		name := "keelson-0123456789abcdef-" + revision + "-" + time.Now().Add(time.Hour).UTC().Format("20060102T150405Z") + ".db"
+		testaid.Must(t, os.WriteFile(location+"/"+name, nil, 0o600))
+		if _, errs, code := clitest.Run(t, nil, "snapshot", "restore", location, "--dry-run"); code != 0 || strings.Contains(errs, name) != (revision == "3") {
+			t.Errorf("with %s: exit code %d, %s", name, code, errs)
+		}
+	}
+	server := clitest.StartProcess(t, p.dir, p.env, "--data-dir=new", "--continuous-backup="+location, "--restore-if-empty", "--listen-client-urls=unix://"+p.dir+"/k.sock")
+	server.Says("is newer than the restored state")
+}
+
+func TestRestoreUsesEndpointOfConfigFile(t *testing.T) {
+	p, location := newContinuousPage(t), "s3://backups/a"
+	server, c := p.serve("--data-dir="+p.dir+"/old", "--continuous-backup="+location)
+	p.put(c, location, "a")
+	kill(server)
+	testaid.Must(t, os.WriteFile(p.dir+"/c.yaml", []byte("snapshot-s3-endpoint: "+os.Getenv("AWS_ENDPOINT_URL_S3")), 0o600))
+	newContinuousPage(t) // the variable now names an empty server
+	clitest.MustRun(t, "snapshot", "restore", location, "--config-file="+p.dir+"/c.yaml", "--data-dir="+p.dir+"/new")
+}
+
+// TestRestoreIntoUnnamedDatabase: keelson kine has another default database than the other commands.
+func TestRestoreIntoUnnamedDatabase(t *testing.T) {
+	p := newContinuousPage(t)
+	location := p.dir + "/log"
+	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
+	p.put(c, location, "a")
+	kill(server)
+	my, pg := mytest.ForTest(t), pgtest.ForTest(t)
+	admin, err := pgx.Connect(t.Context(), pg.URL("postgres"))
+	testaid.Must(t, err)
+	_, err = admin.Exec(t.Context(), "CREATE DATABASE "+pgtest.User)
+	testaid.Must(t, errors.Join(err, admin.Close(t.Context())))
+	for url, warns := range map[string]bool{my.URL(""): true, my.URL("kubernetes"): false, pg.URL(""): true, pg.URL(pgtest.User, "schema=named"): false} {
+		_, errs, code := clitest.Run(t, []string{"KEELSON_DATASTORE=" + url}, "snapshot", "restore", location)
+		if code != 0 || strings.Contains(errs, "the URL names no database") != warns {
+			t.Errorf("%s: exit code %d: %s", url, code, errs)
+		}
+	}
+}
+
+func TestTimeOfDayNamesYesterday(t *testing.T) {
+	dir, now := t.TempDir(), time.Now().UTC()
+	zone := fmt.Sprintf("Etc/GMT%+d", now.Hour()-12) // there it is noon; the sign of these names is reversed
+	want := "means yesterday: " + now.AddDate(0, 0, -1).Format(time.DateOnly) + "T23:59:00"
+	check := func(args string, yesterday bool) {
+		cmd := clitest.Command(dir, strings.Fields(args)...)
+		cmd.Env = append(cmd.Env, "TZ="+zone)
+		out, _ := cmd.CombinedOutput() // the directory has no data
+		if strings.Contains(string(out), want) != yesterday || strings.Contains(string(out), "means yesterday") != yesterday {
+			t.Errorf("keelson %s: want %q (%t), got %s", args, want, yesterday, out)
+		}
+	}
+	check("snapshot restore --at=23:59 --data-dir="+dir+" "+dir, true)
+	for _, command := range []string{"get cm --at", "diff --to-at", "log --since"} {
+		check(command+"=23:59 --from="+dir, true)
+		check(command+"=00:00 --from="+dir, false)
+		check(command+"=24h --from="+dir, false)
+	}
+}
+
+func TestInterruptBlamesNoStorage(t *testing.T) {
+	p, location := stoppedBackup(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, command := range []string{"snapshot restore --data-dir=" + p.dir + "/new ", "snapshot status ", "get cm --from=", "undelete cm --from="} {
+		var out strings.Builder
+		if code := cmd.Run(ctx, strings.Fields(command+location), nil, &out, &out); code == clitest.ExitOK || !strings.Contains(out.String(), "keelson: interrupted") {
+			t.Errorf("%s: exit code %d: %s", command, code, &out)
+		}
+	}
+}
+
+func TestMistakesWithContinuousBackup(t *testing.T) {
+	p, location := stoppedBackup(t)
+	restore := "snapshot restore --dry-run --data-dir=" + p.dir + "/new "
+	p.says(restore+location+" --timeline=7", "there is no timeline 7")
+	p.says("log --raw * --timeline=7 --from="+location, "there is no timeline 7")
+	p.says("undelete cm/none --from="+location, "not found", "!(--from)")
+	p.says(restore+location+" --at=2999-01-01", "is in the future", "!it is now")
+	p.says(restore+location+"/timeline-00000001", "name its directory")
+	for _, command := range []string{restore, "snapshot status "} {
+		p.says(command+"S3://bucket/x", "use a directory or s3://")
+	}
+}
+
+// The manual advises the time in milliseconds as the bump of a second restore. That fails if the
+// first restore has added its own jump to such a bump.
+func TestLargeBumpIncludesTheJump(t *testing.T) {
+	p := newContinuousPage(t)
+	location := p.dir + "/log"
+	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
+	p.put(c, location, "a") // revision 2
+	kill(server)
+	server, c = p.serve(p.restored(location, "--bump-revision=1800000000000", "--mark-compacted"))
+	defer kill(server)
+	resp, err := c.Get(t.Context(), "a")
+	testaid.Must(t, err)
+	if got, want := resp.Header.Revision, int64(1_800_000_000_002); got != want {
+		t.Errorf("the revision is %d, want %d", got, want)
+	}
+}
