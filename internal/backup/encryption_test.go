@@ -16,7 +16,8 @@ import (
 )
 
 func TestIdentityThatDoesNotFit(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	other, err := age.GenerateX25519Identity()
 	testaid.Must(t, err)
 	server := clitest.StartProcess(t, p.dir, p.env, "--data-dir=data", "--continuous-backup=log", "--listen-client-urls=unix://"+p.dir+"/k.sock",
@@ -25,7 +26,8 @@ func TestIdentityThatDoesNotFit(t *testing.T) {
 }
 
 func TestEncryptedSnapshotNameAndArmor(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	server, _ := p.serve("--data-dir=d", "--snapshot-schedule=@every 1s", "--snapshot-retention=1000", "--snapshot-dir="+p.dir+"/s",
 		"--backup-encrypt-to="+p.dir+"/backup.pub")
 	var files []string

@@ -27,18 +27,28 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// continuousPage runs the commands of docs/continuous-backup.md.
-type continuousPage struct {
+// site is a machine that runs servers as processes. Its directory has a pair of age keys.
+type site struct {
 	*testing.T
 	dir      string
-	commands [][]string // those that are left
 	env      []string
 	identity *age.X25519Identity
 	withSSE  atomic.Int64 // requests
 }
 
-func newContinuousPage(t *testing.T) *continuousPage {
-	p := &continuousPage{T: t, dir: clitest.ShortDir(t)}
+func newSite(t *testing.T) *site {
+	p := newSite(t)
+	var err error
+	p.identity, err = age.GenerateX25519Identity()
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(p.dir+"/backup.key", []byte(p.identity.String()), 0o600))
+	testaid.Must(t, os.WriteFile(p.dir+"/backup.pub", []byte(p.identity.Recipient().String()), 0o600))
+	return p
+}
+
+// newSiteWithS3 also has the bucket "backups". It sets variables, so its test cannot be parallel.
+func newSiteWithS3(t *testing.T) *site {
+	p := newSite(t)
 	storage := s3mem.New()
 	testaid.Must(t, storage.CreateBucket("backups"))
 	handler := gofakes3.New(storage, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
@@ -53,28 +63,10 @@ func newContinuousPage(t *testing.T) *continuousPage {
 		t.Setenv(name, value)
 		p.env = append(p.env, name+"="+value)
 	}
-	var err error
-	p.identity, err = age.GenerateX25519Identity()
-	testaid.Must(t, err)
-	testaid.Must(t, os.WriteFile(p.dir+"/backup.key", []byte(p.identity.String()), 0o600))
-	testaid.Must(t, os.WriteFile(p.dir+"/backup.pub", []byte(p.identity.Recipient().String()), 0o600))
-	page, err := os.ReadFile("../../docs/continuous-backup.md")
-	testaid.Must(t, err)
-	here := strings.NewReplacer("\\\n", "", "/var/lib/", p.dir+"/", "/etc/keelson/", p.dir+"/", "/backup/", p.dir+"/")
-	for line := range strings.Lines(here.Replace(string(page))) {
-		if command, ok := strings.CutPrefix(line, "    keelson "); ok {
-			p.commands = append(p.commands, strings.Fields(command))
-		}
-	}
 	return p
 }
 
-func (p *continuousPage) next() (args []string) {
-	args, p.commands = p.commands[0], p.commands[1:]
-	return args
-}
-
-func (p *continuousPage) serve(args ...string) (*clitest.Process, *clientv3.Client) {
+func (p *site) serve(args ...string) (*clitest.Process, *clientv3.Client) {
 	socket := "unix://" + clitest.ShortDir(p.T) + "/k.sock"
 	server := clitest.StartProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls="+socket, "--continuous-backup-interval=20ms")...)
 	server.Says(clitest.Ready)
@@ -82,7 +74,7 @@ func (p *continuousPage) serve(args ...string) (*clitest.Process, *clientv3.Clie
 }
 
 // put returns once the key can be restored from location.
-func (p *continuousPage) put(c *clientv3.Client, location, key string) int64 {
+func (p *site) put(c *clientv3.Client, location, key string) int64 {
 	resp, err := c.Put(p.Context(), key, "")
 	testaid.Must(p.T, err)
 	testaid.Eventually(p.T, key+" is shipped", func() bool {
@@ -93,7 +85,7 @@ func (p *continuousPage) put(c *clientv3.Client, location, key string) int64 {
 	return resp.Header.Revision
 }
 
-func (p *continuousPage) expect(c *clientv3.Client, want string) {
+func (p *site) expect(c *clientv3.Client, want string) {
 	p.Helper()
 	resp, err := c.Get(p.Context(), "", clientv3.WithFromKey())
 	testaid.Must(p.T, err)
@@ -112,7 +104,7 @@ func kill(server *clitest.Process) {
 }
 
 // says runs a command, and expects each text on stderr, or not if it begins with "!".
-func (p *continuousPage) says(args string, texts ...string) {
+func (p *site) says(args string, texts ...string) {
 	p.Helper()
 	_, errs, _ := clitest.Run(p.T, nil, strings.Fields(args)...)
 	if !testaid.Shows(p.T, errs, texts...) {
@@ -121,13 +113,13 @@ func (p *continuousPage) says(args string, texts ...string) {
 }
 
 // restored returns the flag for a new data directory with the data of from.
-func (p *continuousPage) restored(from string, flags ...string) string {
+func (p *site) restored(from string, flags ...string) string {
 	data := "--data-dir=" + clitest.ShortDir(p.T)
 	clitest.MustRun(p.T, append([]string{"snapshot", "restore", from, data}, flags...)...)
 	return data
 }
 
-func (p *continuousPage) expectBackup(location, want string, flags ...string) {
+func (p *site) expectBackup(location, want string, flags ...string) {
 	p.Helper()
 	server, c := p.serve(p.restored(location, flags...))
 	p.expect(c, want)
@@ -135,8 +127,8 @@ func (p *continuousPage) expectBackup(location, want string, flags ...string) {
 }
 
 // stoppedBackup returns the directory of a continuous backup whose server has died.
-func stoppedBackup(t *testing.T) (p *continuousPage, location string) {
-	p = newContinuousPage(t)
+func stoppedBackup(t *testing.T) (p *site, location string) {
+	p = newSite(t)
 	location = p.dir + "/log"
 	server, c := p.serve("--data-dir="+p.dir+"/old", "--continuous-backup="+location)
 	p.put(c, location, "a")

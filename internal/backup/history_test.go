@@ -2,15 +2,11 @@ package backup_test
 
 import (
 	"fmt"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	_ "time/tzdata"
-
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -18,13 +14,7 @@ import (
 )
 
 func TestContinuousBackupIsHistory(t *testing.T) {
-	storage := s3mem.New()
-	testaid.Must(t, storage.CreateBucket("backups"))
-	s3 := httptest.NewServer(gofakes3.New(storage, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
-	t.Cleanup(s3.Close)
-	for name, value := range map[string]string{"AWS_ENDPOINT_URL_S3": s3.URL, "AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"} {
-		t.Setenv(name, value)
-	}
+	newSiteWithS3(t)
 	s := newShippedStore(t, "s3://backups/site-17")
 	s.TwoDays()
 	s.Expect("log cm/a --from="+s.Endpoint, clitest.ExitOK, "2 2026-01-01T09:00:00Z", "7 2026-01-03T10:00:00Z", "!left out")
@@ -133,7 +123,7 @@ func TestHistoryFollowsRollback(t *testing.T) {
 		s.Start(day)
 		s.Set("a", fmt.Sprint("day", day))
 		s.Expect("log", clitest.ExitOK, "4 2026-01-01T11:00:00Z unknown configmap/b -n default deleted", fmt.Sprintf(`"one" → "day%d"`, day),
-			`!"undone"`, "the part after revision 4 of timeline 1")
+			`~"undone"`, "the part after revision 4 of timeline 1")
 		s.Expect("undelete cm/b", clitest.ExitOK, "k: brief")
 	}
 	s.Expect("log --since=2026-01-01T10:30:00Z", clitest.ExitOK, "configmap/b -n default deleted", "~day2")
@@ -218,7 +208,8 @@ func TestContinuousBackupAheadOfServer(t *testing.T) {
 
 // The restore abandons the end of the first timeline, so the two timelines are not one history.
 func TestDiffAcrossRestoreToEarlierState(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	location, dataDir := p.dir+"/log", "--data-dir="+p.dir+"/data"
 	server, c := p.serve(dataDir, "--continuous-backup="+location)
 	kept := p.put(c, location, "a")
@@ -248,7 +239,8 @@ func TestDiffAcrossRestoreToEarlierState(t *testing.T) {
 
 // A key that the restore removed does not contradict the restored data: it looks like a deletion.
 func TestLogLeavesOutUndoneCreation(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	location, dataDir := p.dir+"/log", "--data-dir="+p.dir+"/data"
 	server, c := p.serve(dataDir, "--continuous-backup="+location)
 	kept := p.put(c, location, "earlier-key")

@@ -26,6 +26,7 @@ import (
 
 // TestLostDataBesideBackups loses a server's data, and runs the restore command that it prints.
 func TestLostDataBesideBackups(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	t.Run("directory", func(t *testing.T) {
 		t.Parallel()
@@ -110,11 +111,12 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 
 // TestLostDataBesideBothBackups: the logged command restores whichever backup has the later write.
 func TestLostDataBesideBothBackups(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	for _, newer := range []string{"continuous", "snapshots"} {
 		t.Run(newer, func(t *testing.T) {
 			t.Parallel()
-			p := &continuousPage{T: t, dir: clitest.ShortDir(t)}
+			p := newSite(t)
 			data, log := "--data-dir="+p.dir+"/data", p.dir+"/log"
 			ships, snapshots := []string{data, "--continuous-backup=" + log}, []string{data, "--snapshot-dir=daily", "--snapshot-schedule=@every 1s"}
 			both := append(ships, snapshots[1:]...)

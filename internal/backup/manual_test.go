@@ -88,6 +88,8 @@ func (p *backupPage) fetch(as string) {
 // TestBackupPage runs the commands of docs/backup.md and damage.md in order, except those
 // for copies by hand, which package test/docs runs.
 func TestBackupPage(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
 	var page []byte
 	for _, name := range []string{"backup.md", "damage.md"} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
@@ -145,9 +147,23 @@ func checkInPostgres(t *testing.T, file string, args []string) {
 }
 
 func TestContinuousBackupPage(t *testing.T) {
+	testaid.Slow(t)
 	const bucket = "s3://backups/site-17"
-	p := newContinuousPage(t)
-	start, data := p.next(), p.dir+"/keelson"
+	p := newSiteWithS3(t)
+	var commands [][]string // those that are left
+	page, err := os.ReadFile("../../docs/continuous-backup.md")
+	testaid.Must(t, err)
+	here := strings.NewReplacer("\\\n", "", "/var/lib/", p.dir+"/", "/etc/keelson/", p.dir+"/", "/backup/", p.dir+"/")
+	for line := range strings.Lines(here.Replace(string(page))) {
+		if command, ok := strings.CutPrefix(line, "    keelson "); ok {
+			commands = append(commands, strings.Fields(command))
+		}
+	}
+	next := func() (args []string) {
+		args, commands = commands[0], commands[1:]
+		return args
+	}
+	start, data := next(), p.dir+"/keelson"
 	server, c := p.serve(append(start, "--snapshot-s3-sse=AES256")...)
 	first := p.put(c, bucket, "a")
 	p.put(c, bucket, "b")
@@ -157,17 +173,17 @@ func TestContinuousBackupPage(t *testing.T) {
 	p.expect(c, "ab")
 	p.put(c, bucket, "c")
 	kill(server)
-	if out := clitest.MustRun(t, p.next()...); strings.Count(out, "\n") != 3 || !strings.Contains(out, "restored data") || p.withSSE.Load() == 0 {
+	if out := clitest.MustRun(t, next()...); strings.Count(out, "\n") != 3 || !strings.Contains(out, "restored data") || p.withSSE.Load() == 0 {
 		t.Errorf("%d requests for encryption; the status is\n%s", p.withSSE.Load(), out)
 	}
-	clitest.MustRun(t, p.next()...)
+	clitest.MustRun(t, next()...)
 
 	// Without the flag, a server that has lost its data stays out, and its advice brings the data back.
 	testaid.Must(t, os.RemoveAll(data))
 	server, _ = p.serve(start[:2:2]...)
 	server.Says("run keelson snapshot restore with --force")
 	kill(server)
-	restore := p.next()
+	restore := next()
 	if _, errs, code := clitest.Run(t, nil, append(restore, "--at=10m")...); code != clitest.ExitFailed || !strings.Contains(errs, "outside the restorable window") {
 		t.Errorf("before the first backup: exit code %d, %s", code, errs)
 	}
@@ -179,17 +195,17 @@ func TestContinuousBackupPage(t *testing.T) {
 		kill(server)
 	}
 
-	server, c = p.serve(append(p.next(), "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)
+	server, c = p.serve(append(next(), "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)
 	p.put(c, p.dir+"/log", "z")
 	server.Says(`"removed":1`)
 	server.Signal(syscall.SIGTERM)
 	server.Ends()
-	restore = p.next()
+	restore = next()
 	if _, errs, code := clitest.Run(t, nil, restore[:len(restore)-1]...); code != clitest.ExitFailed || !strings.Contains(errs, "set --backup-identity-file") {
 		t.Errorf("without the key: exit code %d, %s", code, errs)
 	}
 	clitest.MustRun(t, restore...)
-	clitest.MustRun(t, p.next()...)
+	clitest.MustRun(t, next()...)
 	clitest.MustRun(t, "snapshot", "restore", p.dir+"/daily", "--data-dir="+p.dir+"/from-snapshot", restore[len(restore)-1])
 	_, c = p.serve("--data-dir=" + p.dir + "/restored")
 	p.expect(c, "az")
@@ -204,7 +220,7 @@ func TestContinuousBackupPage(t *testing.T) {
 		_, err = io.Copy(io.Discard, plain)
 		testaid.Must(t, err)
 	}
-	if len(files) == 0 || len(p.commands) > 0 {
-		t.Errorf("snapshots: %q; commands that were not run: %q", files, p.commands)
+	if len(files) == 0 || len(commands) > 0 {
+		t.Errorf("snapshots: %q; commands that were not run: %q", files, commands)
 	}
 }

@@ -33,7 +33,8 @@ func restoreRevision(t *testing.T, location string, flags ...string) (revision i
 
 // No restored cluster ships anything, so the backup's newest revision stays the same.
 func TestSecondRestoreOfCluster(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	location := p.dir + "/log"
 	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
 	seen := p.put(c, location, "a")
@@ -58,11 +59,8 @@ func TestSecondRestoreOfCluster(t *testing.T) {
 }
 
 func TestRestoreOfClusterAtRelativeTime(t *testing.T) {
-	p := newContinuousPage(t)
-	location := p.dir + "/log"
-	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
-	p.put(c, location, "a")
-	kill(server)
+	t.Parallel()
+	_, location := stoppedBackup(t)
 	revision, output := restoreNode(t, location, "a", "--at=0s")
 	advice := regexp.MustCompile(`--at=\S+`).FindString(output)
 	if revision != 0 || advice == "" {
@@ -76,7 +74,7 @@ func TestRestoreOfClusterAtRelativeTime(t *testing.T) {
 
 func TestRestoreOfClusterFromReadOnlyBackup(t *testing.T) {
 	const bucket = "s3://backups/site-17"
-	p := newContinuousPage(t)
+	p := newSiteWithS3(t)
 	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+bucket)
 	p.put(c, bucket, "a")
 	kill(server)

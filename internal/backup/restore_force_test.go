@@ -12,6 +12,7 @@ import (
 )
 
 func TestForcedRestoreExceedsReplacedRevision(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	const high = 1_000_000_000_000_000
 	restore := []string{"snapshot", "restore", location, "--force", "--data-dir=" + p.dir + "/new"}
@@ -22,6 +23,7 @@ func TestForcedRestoreExceedsReplacedRevision(t *testing.T) {
 }
 
 func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	dir := p.dir + "/old"
 	restore, saved := "snapshot restore --force --data-dir="+dir+" "+location, dir+"/before-restore-4.db"
@@ -57,6 +59,7 @@ func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
 }
 
 func TestRestoreIntoNodeGivesNoAdviceOnIt(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	dir := "--data-dir=" + p.dir + "/node"
 	restore := "snapshot restore " + location + " --force --name=a --initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2 " + dir

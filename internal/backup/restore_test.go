@@ -20,6 +20,7 @@ import (
 )
 
 func TestContinuousRestoreKeepsOwner(t *testing.T) {
+	t.Parallel()
 	_, location := stoppedBackup(t)
 	dir, uid := t.TempDir(), os.Geteuid()
 	if uid == 0 {
@@ -31,6 +32,7 @@ func TestContinuousRestoreKeepsOwner(t *testing.T) {
 }
 
 func TestNewerSnapshotIsMentioned(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	for _, revision := range []string{"2", "3"} {
 		name := "keelson-0123456789abcdef-" + revision + "-" + time.Now().Add(time.Hour).UTC().Format("20060102T150405Z") + ".db"
@@ -44,22 +46,19 @@ func TestNewerSnapshotIsMentioned(t *testing.T) {
 }
 
 func TestRestoreUsesEndpointOfConfigFile(t *testing.T) {
-	p, location := newContinuousPage(t), "s3://backups/a"
+	p, location := newSiteWithS3(t), "s3://backups/a"
 	server, c := p.serve("--data-dir="+p.dir+"/old", "--continuous-backup="+location)
 	p.put(c, location, "a")
 	kill(server)
 	testaid.Must(t, os.WriteFile(p.dir+"/c.yaml", []byte("snapshot-s3-endpoint: "+os.Getenv("AWS_ENDPOINT_URL_S3")), 0o600))
-	newContinuousPage(t) // the variable now names an empty server
+	newSiteWithS3(t) // the variable now names an empty server
 	clitest.MustRun(t, "snapshot", "restore", location, "--config-file="+p.dir+"/c.yaml", "--data-dir="+p.dir+"/new")
 }
 
 // TestRestoreIntoUnnamedDatabase: keelson kine has another default database than the other commands.
 func TestRestoreIntoUnnamedDatabase(t *testing.T) {
-	p := newContinuousPage(t)
-	location := p.dir + "/log"
-	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
-	p.put(c, location, "a")
-	kill(server)
+	t.Parallel()
+	_, location := stoppedBackup(t)
 	my, pg := mytest.ForTest(t), pgtest.ForTest(t)
 	admin, err := pgx.Connect(t.Context(), pg.URL("postgres"))
 	testaid.Must(t, err)
@@ -74,6 +73,7 @@ func TestRestoreIntoUnnamedDatabase(t *testing.T) {
 }
 
 func TestTimeOfDayNamesYesterday(t *testing.T) {
+	t.Parallel()
 	dir, now := t.TempDir(), time.Now().UTC()
 	zone := fmt.Sprintf("Etc/GMT%+d", now.Hour()-12) // there it is noon; the sign of these names is reversed
 	want := "means yesterday: " + now.AddDate(0, 0, -1).Format(time.DateOnly) + "T23:59:00"
@@ -94,6 +94,7 @@ func TestTimeOfDayNamesYesterday(t *testing.T) {
 }
 
 func TestInterruptBlamesNoStorage(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -106,6 +107,7 @@ func TestInterruptBlamesNoStorage(t *testing.T) {
 }
 
 func TestMistakesWithContinuousBackup(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	restore := "snapshot restore --dry-run --data-dir=" + p.dir + "/new "
 	p.says(restore+location+" --timeline=7", "there is no timeline 7")
@@ -121,7 +123,8 @@ func TestMistakesWithContinuousBackup(t *testing.T) {
 // The manual advises the time in milliseconds as the bump of a second restore. That fails if the
 // first restore has added its own jump to such a bump.
 func TestLargeBumpIncludesTheJump(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	location := p.dir + "/log"
 	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
 	p.put(c, location, "a") // revision 2

@@ -9,6 +9,7 @@ import (
 	"time"
 	_ "time/tzdata"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -17,6 +18,8 @@ import (
 // TestKilledInABackup kills the server while it writes a backup: no incomplete file may
 // have the name of a backup, and the next start must delete the remains.
 func TestKilledInABackup(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
 	dir := clitest.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
 	args := []string{"--data-dir=" + dir, "--listen-client-urls=unix://" + dir + "/k.sock", "--snapshot-schedule=@every 1s", "--snapshot-retention=2"}
@@ -90,6 +93,8 @@ func whole(t *testing.T, place string) int {
 // TestSaveOfNode: snapshot save reads the directory of a node only if its database has
 // everything that is in its Raft log. After a crash, it may lack some.
 func TestSaveOfNode(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
 	dir := clitest.ShortDir(t)
 	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "snapshot.db")
 	run := func(keys ...string) {

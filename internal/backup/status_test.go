@@ -13,6 +13,7 @@ import (
 )
 
 func TestStatusOfBackupWithOnlyBookkeeping(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "not-empty"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -38,11 +39,8 @@ func TestStatusDoesNotVouchForKey(t *testing.T) {
 }
 
 func TestSnapshotStatusFailsWithoutFullCopy(t *testing.T) {
-	p := newContinuousPage(t)
-	location := t.TempDir()
-	server, c := p.serve("--data-dir="+p.dir+"/data", "--continuous-backup="+location)
-	p.put(c, location, "a")
-	kill(server)
+	t.Parallel()
+	_, location := stoppedBackup(t)
 	fulls, err := filepath.Glob(location + "/*-full-*")
 	for _, file := range fulls {
 		err = errors.Join(err, os.Remove(file))

@@ -15,18 +15,18 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
 
-// site is a server with both kinds of backup.
-type site struct {
+// stopped is a server with both kinds of backup.
+type stopped struct {
 	*clitest.Process
 	client         *clientv3.Client
 	data, location string
 	snapshots      string
 }
 
-// stoppedSite has one key, which is in its continuous backup and in its scheduled snapshots.
-func stoppedSite(p *continuousPage, key string) site {
+// stoppedWithBoth has one key, which is in its continuous backup and in its scheduled snapshots.
+func stoppedWithBoth(p *site, key string) stopped {
 	dir := filepath.Join(p.dir, key)
-	s := site{data: "--data-dir=" + dir + "/data", location: dir + "/log", snapshots: dir + "/snapshots"}
+	s := stopped{data: "--data-dir=" + dir + "/data", location: dir + "/log", snapshots: dir + "/snapshots"}
 	s.Process, s.client = p.serve(s.data, "--continuous-backup="+s.location)
 	p.put(s.client, s.location, key)
 	kill(s.Process)
@@ -38,8 +38,10 @@ func stoppedSite(p *continuousPage, key string) site {
 }
 
 func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
-	p := newContinuousPage(t)
-	a, b := stoppedSite(p, "a"), stoppedSite(p, "b")
+	testaid.Slow(t)
+	t.Parallel()
+	p := newSite(t)
+	a, b := stoppedWithBoth(p, "a"), stoppedWithBoth(p, "b")
 	bump := []string{"--bump-revision=1000000000", "--mark-compacted"}
 	for _, data := range []string{p.restored(b.location), p.restored(b.snapshots, bump...)} {
 		server, _ := p.serve(data, "--continuous-backup="+a.location)
@@ -60,7 +62,9 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 
 // This follows the manual's section on taking over a backup.
 func TestTakeoverByTestRestore(t *testing.T) {
-	p := newContinuousPage(t)
+	testaid.Slow(t)
+	t.Parallel()
+	p := newSite(t)
 	location, data := p.dir+"/log", "--data-dir="+p.dir+"/data"
 	production, c := p.serve(data, "--continuous-backup="+location)
 	p.put(c, location, "a")
@@ -86,6 +90,7 @@ func TestTakeoverByTestRestore(t *testing.T) {
 }
 
 func TestUnreadableNameIsNotOtherData(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	dir, peer := p.dir+"/node", "unix://"+p.dir+"/peer"
 	node := []string{"--data-dir=" + dir, "--name=a", "--initial-cluster=a=" + peer}
@@ -97,6 +102,7 @@ func TestUnreadableNameIsNotOtherData(t *testing.T) {
 }
 
 func TestRestoredDataIsProtectedBeforeFullCopy(t *testing.T) {
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	clitest.MustRun(t, "snapshot", "restore", location, "--data-dir="+p.dir+"/second")
 	server, c := p.serve("--data-dir="+p.dir+"/second", "--continuous-backup="+location)
@@ -113,6 +119,8 @@ func TestRestoredDataIsProtectedBeforeFullCopy(t *testing.T) {
 }
 
 func TestBackupHasWhatRepairLost(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
 	p, location := stoppedBackup(t)
 	ship, short := "--continuous-backup="+location, "--data-dir="+p.dir+"/short"
 	restore := "snapshot restore --dry-run --data-dir=" + p.dir + "/new " + location

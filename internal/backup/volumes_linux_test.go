@@ -19,13 +19,14 @@ func unmount(t *testing.T, dir string) (mount func()) {
 }
 
 // logs runs a server until it has logged text.
-func (p *continuousPage) logs(text string, args ...string) {
+func (p *site) logs(text string, args ...string) {
 	server := clitest.StartProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls=unix://"+clitest.ShortDir(p.T)+"/k.sock", "--continuous-backup-interval=20ms")...)
 	server.Says(text)
 	kill(server)
 }
 
 func TestStatusOfUnmountedBackupVolume(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t) + "/backup"
 	flags := []string{"--continuous-backup=" + dir, "--continuous-backup-interval=10ms"}
@@ -50,7 +51,8 @@ func TestStatusOfUnmountedBackupVolume(t *testing.T) {
 
 // A link into another file system passes for a mount point, and needs no privileges.
 func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	volume, err := os.MkdirTemp("/dev/shm", "keelson")
 	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(volume) })
@@ -75,7 +77,9 @@ func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
 }
 
 func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
-	p := newContinuousPage(t)
+	testaid.Slow(t)
+	t.Parallel()
+	p := newSite(t)
 	location, dir := t.TempDir(), p.dir+"/data"
 	flags := []string{"--data-dir=" + dir, "--continuous-backup=" + location, "--restore-if-empty"}
 	awaitCopy := func(n int) {
@@ -116,7 +120,8 @@ func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
 
 // A short unmount leaves a second backup below the mount point, which grows stale there.
 func TestBackupBelowMountPointIsNotRestoredSilently(t *testing.T) {
-	p := newContinuousPage(t)
+	t.Parallel()
+	p := newSite(t)
 	location, dir := p.dir+"/backup", p.dir+"/data"
 	testaid.Must(t, os.Mkdir(location, 0o700))
 	flags := []string{"--data-dir=" + dir, "--continuous-backup=" + location, "--restore-if-empty"}
