@@ -3,12 +3,15 @@ package health
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -23,8 +26,10 @@ func soundCluster() *Report {
 	return r
 }
 
-// TestJudge covers what takes hours or a broken network to happen. pkg/cmd tests the rest on real servers.
+// TestJudge covers what takes hours or a broken network to happen. Package status tests the rest on real servers.
 func TestJudge(t *testing.T) {
+	var all strings.Builder
+	defer func() { testaid.Transcript(t, all.String()) }()
 	shipping := func(c Continuous) func(a, _ *Node) { return func(a, _ *Node) { a.Continuous = &c } }
 	for _, c := range []struct {
 		change        func(a, b *Node)
@@ -73,6 +78,7 @@ func TestJudge(t *testing.T) {
 		r := soundCluster()
 		c.change(&r.Nodes[0], &r.Nodes[1])
 		r.Judge()
+		fmt.Fprintf(&all, "## %s\n%s\n", c.text, r.Text())
 		if text := r.Text(); r.Verdict != c.verdict || !strings.Contains(strings.Join(strings.Fields(text), " "), c.text) || strings.Contains(text, "\x1b") {
 			t.Errorf("the verdict is %s, want %s and %q:\n%s", r.Verdict, c.verdict, c.text, text)
 		}
