@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -216,31 +215,28 @@ func (r *Report) adviceForLearner(n *Node) string {
 	return promote
 }
 
-// WaitingToJoin is the error with which an empty node answers its peers.
-const WaitingToJoin = "this node has no data, and is waiting to join"
-
 func (r *Report) judgeDown(n *Node) {
 	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
-	switch {
+	switch cause := n.cause(); {
 	case n.Role == Instance:
 		next = "Start it, or check its connection to the database. If it is gone for good, or came from a restored dump, it leaves this list after an hour."
-	case n.Error == WaitingToJoin:
+	case cause == causeEmpty:
 		next = "If it should have data, stop it, and check its --data-dir and that its disk is mounted. Otherwise its log says what it is waiting for."
-	case n.Error == errSwapped.Error():
+	case cause == causeSwapped:
 		next = "Start each node with its own data directory at its own peer URL, which keelson member list shows."
 		if r.Serving() && r.count(func(o *Node) bool { return o.Role == Learner && o.State == Up }) > 0 {
 			next += " If its data is lost and the learner is its replacement, run: keelson member remove " + n.ID
 		}
 		r.add("down", n, text, next)
 		return
-	case n.Error == errStranger.Error():
+	case cause == causeStranger:
 		// No advice to remove it: it may be the only node with the data.
 		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
 			`and see "Nodes that started empty" in docs/cluster.md. Otherwise start it at its own address. If its address has changed, see its log.`)
 		return
-	case strings.HasSuffix(n.Error, "handshake failed: "+context.DeadlineExceeded.Error()):
+	case cause == causeSlowHandshake:
 		next = "Check that it is not paused or overloaded, and that the network to it passes large packets (MTU)."
-	case strings.Contains(n.Error, "handshake failed"), strings.Contains(n.Error, "cannot act as a node"):
+	case cause == causeRejected:
 		r.add("down", n, text, "Correct the tokens or peer certificates, if the error names them. The node may be running as part of a healthy majority: ask it for its status.")
 		return
 	case r.Datastore == Cluster && n.Name == "":

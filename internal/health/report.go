@@ -17,6 +17,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // Cluster is the Datastore of a Raft cluster. Others are named by their URL scheme.
@@ -75,6 +77,8 @@ type Node struct {
 	Role       string   `json:"role,omitempty"`
 	State      string   `json:"state"`
 	Error      string   `json:"error,omitempty"` // why it is not up, or not serving
+
+	Cause advice.Code `json:"cause,omitempty"` // the kind of Error, for a peer that is down
 
 	Serving     bool    `json:"serving"` // a linearizable read has succeeded
 	ReadSeconds float64 `json:"read_seconds,omitempty"`

@@ -257,14 +257,9 @@ func askPeer(ctx context.Context, conn *grpc.ClientConn, n *Node, members []*pb.
 		*n = facts
 	}
 	if err != nil {
-		n.State, n.Error = Down, describe(err)
+		n.State, n.Error, n.Cause = Down, describe(err), causeOf(err)
 	}
 }
-
-var (
-	errStranger = errors.New("another server answers at its address")
-	errSwapped  = errors.New("another member of this cluster answers at its address")
-)
 
 func askOlderPeer(ctx context.Context, conn *grpc.ClientConn, n *Node) error {
 	s, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})

@@ -49,12 +49,6 @@ import (
 // ErrUsage marks an invalid configuration. The message gives the cause and the fix.
 var ErrUsage = errors.New("usage")
 
-// usageError is an ErrUsage whose text is the message alone.
-type usageError struct{ msg string }
-
-func (e *usageError) Error() string        { return e.msg }
-func (e *usageError) Is(target error) bool { return target == ErrUsage }
-
 // Usagef returns a one-line ErrUsage.
 func Usagef(format string, args ...any) error {
 	return usageLines([]string{fmt.Sprintf(format, args...)})
@@ -75,7 +69,7 @@ func usageLines(messages []string) error {
 		}
 		lines[i] = line.String()
 	}
-	return &usageError{strings.Join(lines, "\n")}
+	return advice.Tag(errors.New(strings.Join(lines, "\n")), ErrUsage)
 }
 
 // Config holds all settings of the server command.

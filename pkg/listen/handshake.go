@@ -9,6 +9,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // The alerts of RFC 8446, 6, by which one side lets the other know why it
@@ -20,16 +22,6 @@ const (
 	alertNoCertificate      tls.AlertError = 116
 )
 
-// handshakeError is an ErrHandshake. Its text does not change with the time, so that a
-// caller can log the same problem only once.
-type handshakeError struct {
-	problem string // with what to do
-	cause   error
-}
-
-func (e *handshakeError) Error() string   { return ErrHandshake.Error() + ": " + e.problem }
-func (e *handshakeError) Unwrap() []error { return []error{ErrHandshake, e.cause} }
-
 // explain turns err, of a failed handshake, into an ErrHandshake that says what to do.
 // It returns err itself if that is not about certificates or TLS. dialled says that
 // this side made the connection.
@@ -38,7 +30,8 @@ func (c *Certs) explain(err error, dialled bool) error {
 	if problem == "" {
 		return err
 	}
-	return &handshakeError{problem, err}
+	// The message omits err, which may include the time, so that a caller can log each problem once.
+	return advice.Tag(fmt.Errorf("%w: %s", ErrHandshake, problem), err)
 }
 
 // localRejection explains why this side rejected the other.

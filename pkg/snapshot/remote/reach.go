@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
@@ -61,7 +62,7 @@ func (c Config) firstAnswer(ctx context.Context, kv pb.KVClient) (revision int64
 		case status.Code(err) == codes.Unavailable:
 			var passes bool
 			passes, last = c.explain(status.Convert(err).Message())
-			if (!passes || strings.HasSuffix(last.Error(), c.withPrefix(ended))) && c.onlyPeerPorts(ctx) {
+			if (!passes || errors.Is(last, errClosed)) && c.onlyPeerPorts(ctx) {
 				return 0, errPeerPort
 			}
 			if !passes {
@@ -111,6 +112,8 @@ var obstacles = []struct {
 	{"ALPN", "the server does not use gRPC at this address", false},
 }
 
+const errClosed advice.Code = "closed-by-server"
+
 const ended = "the server closes the connection: it may require TLS (https:// or unixs://), or a client certificate (--cert and --key)"
 
 func (c Config) withPrefix(advice string) string {
@@ -149,7 +152,10 @@ func (c Config) explain(message string) (passes bool, err error) {
 	}
 	for _, o := range obstacles {
 		if strings.Contains(cause, o.sign) {
-			return o.passes, fmt.Errorf("cannot be reached: %s: %s", cause, c.withPrefix(o.advice))
+			if err = fmt.Errorf("cannot be reached: %s", cause); o.advice == ended {
+				err = advice.Tag(err, errClosed)
+			}
+			return o.passes, advice.Hint(err, ": %s", c.withPrefix(o.advice))
 		}
 	}
 	if !connecting { // the server has sent this error

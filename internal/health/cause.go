@@ -1,0 +1,65 @@
+package health
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/pkg/listen"
+)
+
+// The causes of a peer that is down. They are part of the report, so they never change.
+const (
+	causeEmpty         advice.Code = "waiting-to-join"
+	causeSwapped       advice.Code = "other-member"
+	causeStranger      advice.Code = "other-server"
+	causeSlowHandshake advice.Code = "handshake-timeout"
+	causeRejected      advice.Code = "rejected"
+	causeUnreachable   advice.Code = "unreachable"
+)
+
+// WaitingToJoin is the message with which an empty node answers its peers.
+const WaitingToJoin = "this node has no data, and is waiting to join"
+
+var (
+	errStranger = causeStranger.Errorf("another server answers at its address")
+	errSwapped  = causeSwapped.Errorf("another member of this cluster answers at its address")
+)
+
+// causeOf classifies a failed call to a peer.
+func causeOf(err error) advice.Code {
+	const handshake = "authentication handshake failed: " // gRPC reports a failed connection only as text
+	switch text := describe(err); {
+	case advice.CodeOf(err) != "":
+		return advice.CodeOf(err)
+	case status.Code(err) == codes.NotFound:
+		return causeEmpty
+	case strings.HasSuffix(text, handshake+context.DeadlineExceeded.Error()):
+		return causeSlowHandshake
+	case status.Code(err) == codes.PermissionDenied, strings.Contains(text, handshake), strings.Contains(text, listen.ErrHandshake.Error()):
+		return causeRejected
+	}
+	return causeUnreachable
+}
+
+// cause returns why n is down. Older servers report only a message, in these words.
+func (n *Node) cause() advice.Code {
+	switch {
+	case n.Cause != "":
+		return n.Cause
+	case n.Error == "this node has no data, and is waiting to join":
+		return causeEmpty
+	case n.Error == "another member of this cluster answers at its address":
+		return causeSwapped
+	case n.Error == "another server answers at its address":
+		return causeStranger
+	case strings.HasSuffix(n.Error, "handshake failed: context deadline exceeded"):
+		return causeSlowHandshake
+	case strings.Contains(n.Error, "handshake failed"), strings.Contains(n.Error, "cannot act as a node"):
+		return causeRejected
+	}
+	return causeUnreachable
+}
