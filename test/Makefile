@@ -179,12 +179,8 @@ soak-postgres: ## repeat the faults of several instances (10 minutes), or KEELSO
 	$(GOTEST) -timeout 3h -v ./postgres -run Instances
 
 .PHONY: upgrade
-upgrade: OLD := $(KEELSON_CACHE)/previous
-upgrade: ## upgrade instances on one PostgreSQL, and the nodes of a cluster, one by one, from PREVIOUS=tag-or-commit to the checkout
-	@test -n "$(PREVIOUS)" || { echo "say PREVIOUS=tag or commit" >&2; exit 1; }
-	rm -rf $(OLD) && mkdir -p $(OLD) && git -C .. archive $(PREVIOUS) | tar x -C $(OLD)
-	cd $(OLD) && go build -buildvcs=false -o keelson .
-	KEELSON_PREVIOUS=$(OLD)/keelson $(GOTEST) -v ./postgres ./cluster -run RollingUpgrade
+upgrade: ## open the stores of the latest release, or of PREVIOUS=tag-or-commit, and upgrade its servers one by one
+	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster -run 'RollingUpgrade|Released'
 
 # etcd also passes this: KEELSON_TEST_BACKEND=etcd make apiserver.
 .PHONY: apiserver

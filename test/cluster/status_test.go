@@ -2,21 +2,16 @@ package cluster
 
 import (
 	"encoding/json"
-	"os"
 	"os/exec"
 	"testing"
 
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// TestStatusDuringRollingUpgrade asks through old and new nodes. KEELSON_PREVIOUS names the old
-// program; without it, old and new are the same.
+// TestStatusDuringRollingUpgrade asks through old and new nodes.
 func TestStatusDuringRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	current, previous := harness.KeelsonBinary(t), os.Getenv("KEELSON_PREVIOUS")
-	if previous == "" {
-		previous = current
-	}
+	current, previous := harness.KeelsonBinary(t), harness.PreviousBinary(t)
 	c := startClusterOf(t, 3, func(int) string { return previous })
 	type report struct {
 		Verdict string

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -210,3 +211,43 @@ func Root() (string, error) {
 		dir = parent
 	}
 }
+
+// released is the latest release, whose stores and peers the checkout must work with.
+const released = "49be52a4f520eacc8312339b56c0f04a8286fd1b"
+
+// PreviousBinary returns the path of the latest release, or of the tag or commit in
+// KEELSON_PREVIOUS_COMMIT, which is built once. KEELSON_PREVIOUS names a program instead.
+func PreviousBinary(t testing.TB) string {
+	t.Helper()
+	path, err := previous()
+	if err != nil {
+		t.Fatalf("building the previous keelson: %v", err)
+	}
+	return path
+}
+
+var previous = sync.OnceValues(func() (string, error) {
+	if path := os.Getenv("KEELSON_PREVIOUS"); path != "" {
+		return filepath.Abs(path)
+	}
+	const build = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
+		program="$1/keelson-$(git rev-parse "$0^{commit}")"
+		printf %s "$program"
+		[ ! -e "$program" ] || exit 0
+		source=$(mktemp -d "$program.XXXXXX")
+		trap 'rm -rf "$source"' EXIT
+		git archive "$0" | tar x -C "$source"
+		CGO_ENABLED=0 GOWORK=off go build -C "$source" -trimpath -buildvcs=false -o keelson .
+		mv "$source/keelson" "$program"`
+	bin, err := binDir()
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.Command("sh", "-ec", build, cmp.Or(os.Getenv("KEELSON_PREVIOUS_COMMIT"), released), bin)
+	cmd.Stderr = os.Stderr
+	if cmd.Dir, err = Root(); err != nil {
+		return "", err
+	}
+	path, err := cmd.Output()
+	return string(path), err
+})

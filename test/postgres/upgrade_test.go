@@ -107,14 +107,10 @@ func TestNewerSchema(t *testing.T) {
 }
 
 // TestRollingUpgrade replaces one instance after the other while clients write, read and
-// watch through any of them. KEELSON_PREVIOUS names the old program, with which the
-// instances begin; without it, old and new are the same.
+// watch through any of them.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	previous := os.Getenv("KEELSON_PREVIOUS")
-	if previous == "" {
-		previous = harness.KeelsonBinary(t)
-	}
+	previous := harness.PreviousBinary(t)
 	c := &cluster{t: t, db: harness.StartPostgres(t)}
 	for _, name := range []string{"a", "b"} {
 		c.instances = append(c.instances, &instance{name: name, Server: harness.StartProgram(t, harness.Keelson, previous,
