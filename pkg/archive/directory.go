@@ -8,12 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // directoryName is that of the directory of segments in a data directory.
-const directoryName = "history"
+const directoryName = layout.History
 
 // directory has a file for each segment.
 type directory struct {

@@ -20,25 +20,19 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-const (
-	// forceConfirmedFile is the operator's word that the members who accept connections
-	// without answering are gone, and only their proxies are left. It counts for one start.
-	forceConfirmedFile = "raft/force-new-cluster.confirmed"
-
-	// probeTimeout is how long a member has to answer before a cluster is forced.
-	probeTimeout = 3 * time.Second
-)
+// probeTimeout is how long a member has to answer before a cluster is forced.
+const probeTimeout = 3 * time.Second
 
 // force obeys --force-new-cluster, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
-	used := filepath.Join(n.dir, filepath.FromSlash(nodefile.ForceUsed))
-	confirmation := filepath.Join(n.dir, filepath.FromSlash(forceConfirmedFile))
+	used := filepath.Join(n.dir, layout.ForceUsed)
+	confirmation := filepath.Join(n.dir, layout.ForceConfirmed)
 	confirmed := os.Remove(confirmation) == nil
 	_, err := os.Stat(used)
 	switch {

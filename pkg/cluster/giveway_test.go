@@ -5,12 +5,14 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // Each node of the other cluster calls on several streams at once.
 func TestGiveWayToConcurrentCallers(t *testing.T) {
 	n := &Node{dir: t.TempDir()}
-	if err := os.Mkdir(filepath.Join(n.dir, filepath.Dir(claimedFile)), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(n.dir, filepath.Dir(layout.Claimed)), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	want := n.errClaimed("claimed").Error()

@@ -22,7 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -441,7 +441,7 @@ func TestClusterSize(t *testing.T) {
 		if closed(c.ready) || tries == 5 {
 			break
 		}
-		must(t, os.Remove(filepath.Join(c.cfg.DataDir, nodefile.ForceUsed)))
+		must(t, os.Remove(filepath.Join(c.cfg.DataDir, layout.ForceUsed)))
 	}
 	c.serves()
 	resolves(all...)

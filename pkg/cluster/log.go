@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -122,7 +122,7 @@ func (l *nodeLog) Close() error {
 	}
 	l.mu.Unlock()
 	if errors.Is(l.Err(), raftlog.ErrRemoved) {
-		if err := durable.Write(filepath.Join(l.node.dir, nodefile.Removed), nil); err != nil {
+		if err := durable.Write(filepath.Join(l.node.dir, layout.Removed), nil); err != nil {
 			l.node.log.WithError(err).Warn("keelson check will not know that this node was removed")
 		}
 	}

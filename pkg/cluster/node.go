@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -79,7 +79,7 @@ type Node struct {
 
 	movedFrom atomic.Pointer[[]string] // this member's peer URLs at the start, if it was not found there
 
-	claiming sync.Mutex // held while claimedFile is written
+	claiming sync.Mutex // held while layout.Claimed is written
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
@@ -136,7 +136,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
 	}
 	if set.makes {
-		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, "fixtures", "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
+		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, layout.Certificates, "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
 			return nil, durable.Explain(err, dir)
 		}
 	}
@@ -262,9 +262,9 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 func (n *Node) connect(ms raftlog.Members) {
 	var err error
 	if known := len(ms.Members) + len(ms.Removed); known > 1 {
-		err = nodefile.Share(n.dir)
+		err = layout.Shared.Write(n.dir)
 	} else if known == 1 {
-		err = nodefile.Solo(n.dir)
+		err = layout.Solo.Write(n.dir)
 	}
 	if err != nil {
 		n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")

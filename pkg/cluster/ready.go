@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -39,7 +39,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {
-		_ = os.Remove(filepath.Join(n.dir, nodefile.Removed)) // only a node that was forced has it
+		_ = os.Remove(filepath.Join(n.dir, layout.Removed)) // only a node that was forced has it
 		n.waitsFor.Store(new(string))
 		ready()
 	}

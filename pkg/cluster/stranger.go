@@ -17,15 +17,12 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 const (
-	// claimedFile, in the data directory, keeps a supervisor from restarting a node that
-	// giveWay has stopped.
-	claimedFile = "raft/claimed"
-
 	// foundingTime is how long a cluster of one that began empty is not yet established.
 	foundingTime = 10 * time.Minute
 
@@ -117,17 +114,17 @@ func (n *Node) noteStray() bool {
 func (n *Node) giveWay(what string) error {
 	n.claiming.Lock()
 	defer n.claiming.Unlock()
-	return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, claimedFile), []byte(what)))
+	return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, layout.Claimed), []byte(what)))
 }
 
 func (n *Node) errClaimed(what string) error {
 	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued it and an old node has started again. Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
-		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, claimedFile), wayBack)
+		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, layout.Claimed), wayBack)
 }
 
 // checkClaimed refuses a start after giveWay has stopped the node, and notes an empty start.
 func (n *Node) checkClaimed() error {
-	if what, err := os.ReadFile(filepath.Join(n.dir, claimedFile)); err == nil {
+	if what, err := os.ReadFile(filepath.Join(n.dir, layout.Claimed)); err == nil {
 		return n.errClaimed(string(what))
 	}
 	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
@@ -60,9 +60,9 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	}
 	c.node = node || idErr != nil
 	c.Advice = c.advice
-	if errors.Is(idErr, nodefile.ErrRestoring) {
+	if errors.Is(idErr, layout.ErrRestoring) {
 		c.Advice = func(check.Kind) string { return "run the restore again" }
-		c.Found(KindFile, nodefile.Name, "a restore into this directory was interrupted")
+		c.Found(KindFile, layout.NodeMarker, "a restore into this directory was interrupted")
 		return &c.Report, nil
 	}
 	defer c.distrustCounts()
@@ -82,7 +82,7 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	}
 	err = errors.Join(err, in.Close(), ctx.Err())
 	c.withdrawRepair(true)
-	for _, pattern := range []string{sqlitefile.RepairDir, "before-repair-*.partial"} {
+	for _, pattern := range []string{layout.Repair, layout.BeforeRepair + "*.partial"} {
 		left, _ := durable.Match(dir, pattern) // the data does not depend on them
 		for _, path := range left {
 			c.Note("an interrupted repair has left %s, which may contain all Secrets; keelson does not need it, so you can delete it", path)
@@ -231,7 +231,7 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 // journal checks the batches that the database does not have yet. The next start checks
 // their content.
 func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) error {
-	if _, err := os.Stat(filepath.Join(filepath.Dir(c.path), sqlitefile.LazyName)); err == nil {
+	if _, err := os.Stat(filepath.Join(filepath.Dir(c.path), layout.Lazy)); err == nil {
 		c.Note("the server ran with --lazy-sync and did not stop normally: the next start recovers the unsynced writes, or else raises the revision")
 	}
 	batches, err := in.Journal(position)
@@ -283,7 +283,7 @@ func (database) Damage(err error) bool { return sqlite.Damage(err) }
 // raft checks the Raft log in dir. position is that of the newest record in the database, and
 // stored is its cluster ID, which clients and status see in place of the Raft log's.
 func (c *checker) raft(dir string, position eventlog.Position, stored uint64) error {
-	if c.Removed = nodefile.IsRemoved(dir); c.Removed {
+	if c.Removed = layout.Inspect(dir).Removed; c.Removed {
 		c.Note("the cluster has removed this node: do not start it again with this data directory. It lacks the cluster's later writes. If --force-new-cluster removed it, it may also have the only copy of earlier ones: keep the directory, and compare its last entry as in %q in docs/cluster.md", "When the majority is lost for good")
 	}
 	in, err := raftlog.Inspect(dir)

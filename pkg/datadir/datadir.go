@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/cluster"
 )
 
@@ -65,7 +65,7 @@ func (p Place) Directory() string { return string(p) }
 // Validate implements driver.Location.
 func (p Place) Validate(cfg *driver.Config) error {
 	_, err := p.isNode(cfg)
-	if errors.Is(err, nodefile.ErrRestoring) {
+	if errors.Is(err, layout.ErrRestoring) {
 		return nil // an import of etcd's data resumes before Open, which reports any other case
 	}
 	return err
@@ -92,7 +92,7 @@ func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Serve
 			return nil, err
 		}
 	}
-	if err := nodefile.RemoveStale(string(p)); err != nil {
+	if err := layout.UnmarkStale(string(p)); err != nil {
 		return nil, err
 	}
 	if node {

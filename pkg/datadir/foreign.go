@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
@@ -26,7 +26,7 @@ func checkForeign(flag, dir string) error {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
 		return fmt.Errorf("%s: %s is a file: name the directory that the database is in", flag, dir)
 	}
-	if _, err := os.Stat(filepath.Join(dir, sqlite.FileName)); err == nil {
+	if layout.Inspect(dir).Database {
 		return nil
 	}
 	if err := CheckEtcd(flag, dir, etcdPlaces...); err != nil {
@@ -56,7 +56,7 @@ func CheckEtcd(flag, dir string, places ...string) error {
 // CheckBeside refuses dir, keelson's default directory, if it has no data, but beside,
 // the default directory of etcd, has some.
 func CheckBeside(dir, beside string) error {
-	if _, err := os.Stat(filepath.Join(dir, sqlite.FileName)); err == nil || !etcddir.Is(beside) {
+	if layout.Inspect(dir).Database || !etcddir.Is(beside) {
 		return nil
 	}
 	return fmt.Errorf("--data-dir is not set, and %s has the data of an etcd: stop that etcd, and import its data with: keelson import --from=%s --to=%s; or start keelson with --import-etcd; to begin without that data, set --data-dir",

@@ -8,13 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"hash"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -35,7 +34,7 @@ type target struct {
 
 // Target implements driver.Offline.
 func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
-	unfinished := errors.Is(nodefile.Check(string(p), true), nodefile.ErrRestoring) // there is no data to protect
+	unfinished := layout.Inspect(string(p)).Marker == layout.Restoring // there is no data to protect
 	t := &target{dir: string(p), replace: replace || unfinished, name: cfg.ImportName}
 	if cfg.Cluster.InitialCluster == "" {
 		t.clusterID = cfg.ImportClusterID()
@@ -69,7 +68,7 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 	if err := cmp.Or(t.explain(nil), t.checkWALDir()); err != nil {
 		return nil, err
 	}
-	if err := nodefile.RemoveStale(t.dir); err != nil {
+	if err := layout.UnmarkStale(t.dir); err != nil {
 		return nil, err
 	}
 	im := &importer{target: t}
@@ -77,12 +76,11 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 	opt.ClusterID = t.clusterID
 	if t.cluster != nil {
 		im.digest = sha256.New()
-		used := filepath.Join(t.dir, filepath.FromSlash(nodefile.ForceUsed))
-		_, unused := os.Stat(used)
+		before := layout.Inspect(t.dir)
 		opt.OnInstalled = func() error {
 			err := t.cluster.begin(t.dir, im.head.Position, binary.BigEndian.AppendUint64(im.digest.Sum(nil), uint64(im.head.Revision)))
-			if err == nil && unused == nil { // a leftover flag stays harmless
-				err = durable.Write(used, nil)
+			if err == nil && before.ForceUsed { // a leftover flag stays harmless
+				err = durable.Write(filepath.Join(t.dir, layout.ForceUsed), nil)
 			}
 			return err
 		}
@@ -96,9 +94,9 @@ func (t *target) Begin(context.Context) (datalog.Import, error) {
 
 // forget removes what belongs to the replaced database.
 func (t *target) forget() error {
-	mark := nodefile.Remove
+	mark := layout.Unmark
 	if t.cluster != nil {
-		mark = nodefile.BeginRestore
+		mark = layout.Restoring.Write
 	}
 	return errors.Join(mark(t.dir), raftlog.Forget(t.dir), archive.Forget(t.dir))
 }
@@ -147,7 +145,7 @@ func (im *importer) Add(_ context.Context, r *eventlog.Record, id *eventlog.Batc
 func (im *importer) Finish(_ context.Context, head eventlog.Head) error {
 	im.head = head
 	if t := im.target; t.cluster != nil && !t.replace { // else not before the old data is gone: see forget
-		if err := nodefile.BeginRestore(t.dir); err != nil {
+		if err := layout.Restoring.Write(t.dir); err != nil {
 			return errors.Join(err, im.Abort())
 		}
 	}
@@ -183,7 +181,7 @@ func resolveNew(cfg *driver.Config) (*newCluster, error) {
 }
 
 // begin makes dir, which already has the data, the data directory of the node. Until
-// then a server refuses it: see nodefile.BeginRestore.
+// then a server refuses it: see layout.Restoring.
 func (c *newCluster) begin(dir string, position eventlog.Position, digest []byte) error {
 	cluster, members := raftlog.NewMembers(fmt.Sprintf("%s %x", c.token, digest), c.members)
 	at := slices.IndexFunc(members, func(m raftlog.Member) bool { return m.Name == c.name })
@@ -192,7 +190,7 @@ func (c *newCluster) begin(dir string, position eventlog.Position, digest []byte
 		return fmt.Errorf("the data is restored, but making it a cluster node's has failed; run the restore again: %w", err)
 	}
 	if len(members) == 1 {
-		return nodefile.Remove(dir)
+		return layout.Unmark(dir)
 	}
-	return nodefile.Share(dir)
+	return layout.Shared.Write(dir)
 }

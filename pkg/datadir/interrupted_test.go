@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -27,7 +27,7 @@ func TestRestoreEndsBeforeRaftLog(t *testing.T) {
 		if err := restore(t, dir, "a", failing, src, replace); err == nil {
 			t.Fatal("restored without a Raft log")
 		}
-		if _, err := Place(dir).Open(t.Context(), &datastore.Config{}, nil); !errors.Is(err, nodefile.ErrRestoring) {
+		if _, err := Place(dir).Open(t.Context(), &datastore.Config{}, nil); !errors.Is(err, layout.ErrRestoring) {
 			t.Errorf("a start: %v", err)
 		}
 		if report, err := Place(dir).Check(t.Context(), func(int64, int64) {}); err != nil || report.Count() == 0 {
@@ -60,7 +60,7 @@ func TestRestoreEndsBeforeRaftLog(t *testing.T) {
 // a rollback journal, which SQLite would play into the new database.
 func TestRestoreOverLeftovers(t *testing.T) {
 	dir, src := t.TempDir(), keys{3, "v"}
-	used, journal := filepath.Join(dir, nodefile.ForceUsed), filepath.Join(dir, "keelson.db-journal")
+	used, journal := filepath.Join(dir, layout.ForceUsed), filepath.Join(dir, "keelson.db-journal")
 	if err := errors.Join(restore(t, dir, "a", twoNodes, src, false), os.WriteFile(used, nil, 0o600), os.WriteFile(journal, []byte("hot"), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -44,7 +45,7 @@ func checkLost(ctx context.Context, dir string) error {
 // served reports whether a server has used dir. Removing keelson.db* on purpose also removes the
 // lock file, and a first start that fails early leaves no marker for etcd.
 func served(dir string) bool {
-	return !absent(filepath.Join(dir, sqlite.FileName+".lock")) && !absent(filepath.Join(dir, etcddir.Database)) && !etcddir.Is(dir)
+	return !absent(filepath.Join(dir, layout.Lock)) && !absent(filepath.Join(dir, etcddir.Database)) && !etcddir.Is(dir)
 }
 
 func absent(path string) bool {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -115,11 +115,11 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)
-	case to > at && in.Members == 1 && !nodefile.IsShared(dir) && in.OnlyLazyAfter(at):
+	case to > at && in.Members == 1 && layout.Inspect(dir).Marker != layout.Shared && in.OnlyLazyAfter(at):
 		logger.Warnf("%s was not stopped normally, so its newest %d writes are omitted; they are only lease renewals, Events and similar bookkeeping. To include them, start the node and stop it again", dir, to-at)
 	case to > at:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its Raft log has %d writes that its database lacks; only the cluster knows which of them were committed: save a snapshot of a running server of the cluster; or, if the majority is lost or you cannot log in, stop all nodes, choose the one with the newest data (docs/cluster.md#when-the-majority-is-lost-for-good), start it once with --force-new-cluster, stop it normally when it is ready, and save again with --data-dir, after which the other nodes must not start with their old data; %s", dir, to-at, without)
-	case in.Members > 1 || nodefile.IsShared(dir): // members may have joined since the mark
+	case in.Members > 1 || layout.Inspect(dir).Marker == layout.Shared: // members may have joined since the mark
 		logger.Warnf("%s belongs to one node of a cluster, and other nodes may have later writes. Before you restore from it, stop all nodes, run keelson check on each, and use the one whose last entry has the largest term and then the largest number; here it is entry %d of term %d", dir, in.Last, in.LastTerm)
 		if in.Forced {
 			logger.Warn(forcedNote(in))

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -42,7 +43,7 @@ func (s *Server) makeCertificate() (err error) {
 			urls = append(urls, u)
 		}
 	}
-	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(s.set.DataDir, "fixtures", "client"), urls, s.set.SelfSignedCertValidity)
+	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(s.set.DataDir, layout.Certificates, "client"), urls, s.set.SelfSignedCertValidity)
 	return durable.Explain(err, s.set.DataDir)
 }
 

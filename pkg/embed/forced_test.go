@@ -10,7 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -78,7 +78,7 @@ func TestRemovedByForce(t *testing.T) {
 	closeNodes(t, nodes[:2]...)
 	survivor := readyNodes(t, forced(configs[2]))[0]
 	lost := startNode(t, configs[0])
-	testaid.Eventually(t, "the lost node is removed", func() bool { return nodefile.IsRemoved(configs[0].DataDir) })
+	testaid.Eventually(t, "the lost node is removed", func() bool { return layout.Inspect(configs[0].DataDir).Removed })
 	_ = lost.Close() // reports the removal
 	closeNodes(t, survivor)
 

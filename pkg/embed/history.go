@@ -1,10 +1,7 @@
 package embed
 
 import (
-	"os"
-	"path/filepath"
-
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 
@@ -29,6 +26,5 @@ func (b *backend) newHistory() *archive.Archive {
 // aboutToForce reports whether opening the data will obey --force-new-cluster, or else fail.
 // A leftover flag is ignored.
 func (b *backend) aboutToForce() bool {
-	_, err := os.Stat(filepath.Join(b.set.place.Directory(), filepath.FromSlash(nodefile.ForceUsed)))
-	return b.set.Cluster.ForceNewCluster && err != nil
+	return b.set.Cluster.ForceNewCluster && !layout.Inspect(b.set.place.Directory()).ForceUsed
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -17,23 +18,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-// importMarker is a file that exists in the data directory while etcd's data is imported.
-// If the server is killed meanwhile, the next start repeats the import: etcd's files are
-// moved aside only at the end.
-const importMarker = "import-etcd.unfinished"
-
-func (s *settings) importInterrupted() bool {
-	_, err := os.Stat(filepath.Join(s.DataDir, importMarker))
-	return err == nil
-}
-
 // findEtcd returns the directory with the data of an etcd that this server is to take
 // over; empty if there is none.
 func (s *settings) findEtcd() (string, error) {
 	switch {
 	case s.Datastore != DefaultDatastore:
 		return "", nil
-	case !s.ImportEtcd && s.importInterrupted():
+	case !s.ImportEtcd && layout.Inspect(s.DataDir).EtcdImport:
 		return "", fmt.Errorf("--data-dir: the import of an etcd's data into %s was interrupted: start keelson with --import-etcd again to repeat it", s.DataDir)
 	case !s.ImportEtcd:
 		return "", nil
@@ -46,12 +37,13 @@ func (s *settings) findEtcd() (string, error) {
 }
 
 // maybeImportEtcd imports the data of the etcd that used the directory before. It runs only
-// once: it requires a directory without keelson data, and moves etcd's files aside.
+// once: it requires a directory without keelson data, and moves etcd's files aside. That comes last,
+// so if the server is killed meanwhile, the next start repeats the import.
 func (s *settings) maybeImportEtcd(ctx context.Context) error {
 	if !s.ImportEtcd {
 		return nil
 	}
-	unfinished := filepath.Join(s.DataDir, importMarker)
+	unfinished := filepath.Join(s.DataDir, layout.EtcdImport)
 	if s.etcd != "" {
 		if err := s.importEtcd(ctx, unfinished); err != nil {
 			return fmt.Errorf("--import-etcd: %s: %w", s.etcd, err)
@@ -64,7 +56,7 @@ func (s *settings) maybeImportEtcd(ctx context.Context) error {
 }
 
 func (s *settings) importEtcd(ctx context.Context, unfinished string) (err error) {
-	began, again := time.Now(), s.importInterrupted()
+	began, again := time.Now(), layout.Inspect(s.DataDir).EtcdImport
 	target, err := s.place.Target(&s.data, again)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)

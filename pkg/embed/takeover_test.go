@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -85,7 +86,7 @@ func TestImportEtcd(t *testing.T) {
 		}
 		touch := func() {
 			t.Helper()
-			if err := os.WriteFile(filepath.Join(data, importMarker), nil, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(data, layout.EtcdImport), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}

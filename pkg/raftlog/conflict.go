@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -18,15 +19,12 @@ import (
 // lacks acknowledged writes. The checks here stop a node only on proof of such a loss: two
 // different committed entries at one index, or an acknowledged entry that is gone.
 
-// retiredFile says why the node has stopped for good. After a restart the proof may be gone,
-// and a snapshot could replace the only copy of acknowledged writes.
-const retiredFile = "retired"
-
 const onlyCopy = `This node may hold the only copy of acknowledged writes, and its data directory must be kept: see "Conflicting histories" in docs/cluster.md`
 
-// retire keeps the node from starting again, and returns why as an error.
+// retire keeps the node from starting again, and returns why as an error. After a restart the proof
+// may be gone, and a snapshot could replace the only copy of acknowledged writes.
 func (n *node) retire(why string) error {
-	if err := durable.Write(filepath.Join(n.disk.dir, retiredFile), []byte(why)); err != nil {
+	if err := durable.Write(filepath.Join(n.disk.dir, layout.Retired), []byte(why)); err != nil {
 		n.logger.WithError(err).Error("cannot record that this node must not start again: keep it stopped")
 	}
 	return errors.New(why)
@@ -34,7 +32,7 @@ func (n *node) retire(why string) error {
 
 // checkRetired refuses data directory dir if its node has stopped for good.
 func checkRetired(dir string) error {
-	why, err := os.ReadFile(filepath.Join(dir, raftDir, retiredFile))
+	why, err := os.ReadFile(filepath.Join(dir, layout.Raft, layout.Retired))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

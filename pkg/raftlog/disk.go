@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -28,9 +29,6 @@ import (
 // The state of a new cluster, the same on all of its first nodes, is a mark at
 // this index and term: the entries begin after it.
 const firstIndex, firstTerm = 1, 1
-
-// raftDir is where the Raft log is in a data directory.
-const raftDir = "raft"
 
 // segmentBytes is the size of a file of the WAL, which is allocated whole, and
 // written anew at each start: a few times what is kept of the Raft log.
@@ -66,7 +64,7 @@ type disk struct {
 }
 
 // walDir is where the WAL is found; it may be a link (waldir.go).
-func (d *disk) walDir() string { return filepath.Join(d.dir, "wal") }
+func (d *disk) walDir() string { return filepath.Join(d.dir, layout.WAL) }
 
 // DiskBytes returns how much room the Raft log takes on the disk. What it will be
 // written to next is counted: WAL files have their size from the beginning.

@@ -15,19 +15,20 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/writebehind"
 )
 
-// forcedFile has the index and term of the last entry that a forced node had from its old cluster.
+// forcedFormat stores the index and term of the last entry that a forced node had from its old cluster.
 // Its later terms say nothing about the writes of that cluster.
-const forcedFile, forcedFormat = "forced", "%d/%d"
+const forcedFormat = "%d/%d"
 
 // readForced fills in what dir, that of the Raft log, knows about forcing.
 func (in *Inspection) readForced(dir string) {
-	if _, err := fmt.Sscanf(readValue(filepath.Join(dir, forcedFile)), forcedFormat, &in.ForcedEntry, &in.ForcedTerm); err != nil {
+	if _, err := fmt.Sscanf(readValue(filepath.Join(dir, layout.Forced)), forcedFormat, &in.ForcedEntry, &in.ForcedTerm); err != nil {
 		in.ForcedEntry, in.ForcedTerm = 0, 0
 	}
 	in.Forced = in.ForcedEntry > 0 || strings.Contains(readOrigin(dir), forkMark)
@@ -55,7 +56,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	if err != nil {
 		return err
 	}
-	if r := findRagged(filepath.Join(s.disk.dir, "wal")); r.truncated { // renewWAL removes the evidence
+	if r := findRagged(filepath.Join(s.disk.dir, layout.WAL)); r.truncated { // renewWAL removes the evidence
 		opt.Logger.Warnf("%v. If other nodes have them, keep those nodes' data directories", r)
 	}
 	id, members, last := s.id, s.members, s.last
@@ -86,7 +87,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 		return err
 	}
 	if len(left) > 0 { // forcing the only member again must not hide where it left the old cluster
-		if err := durable.Write(filepath.Join(s.disk.dir, forcedFile), []byte(valueLine(fmt.Sprintf(forcedFormat, last, term)))); err != nil {
+		if err := durable.Write(filepath.Join(s.disk.dir, layout.Forced), []byte(valueLine(fmt.Sprintf(forcedFormat, last, term)))); err != nil {
 			return err
 		}
 	}
@@ -95,7 +96,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 		return err
 	}
 	// No member is left that it could conflict with.
-	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, retiredFile)), durable.Sync(s.disk.dir))
+	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, layout.Retired)), durable.Sync(s.disk.dir))
 }
 
 // fenceTimeout limits how long forcing waits for the witness.
@@ -149,7 +150,7 @@ func readStored(opt Options) (s stored, err error) {
 	if err := installSnapshot(opt.Dir, s.id); err != nil {
 		return s, err
 	}
-	if s.disk, err = openDisk(filepath.Join(opt.Dir, raftDir), s.id, Members{}); err != nil {
+	if s.disk, err = openDisk(filepath.Join(opt.Dir, layout.Raft), s.id, Members{}); err != nil {
 		return s, err
 	}
 	s.state, s.entries, s.last, err = s.disk.everything()

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -24,15 +24,13 @@ type Identity struct {
 	Node    uint64 `json:"node"`
 }
 
-const identityFile = "node.json"
-
 // Identify returns who the node in data directory dir is; false if it has not
 // been part of a cluster. An eventlog.ErrCorrupt means that it is a node's, but
 // the identity is damaged or lost.
 func Identify(dir string) (Identity, bool, error) {
-	id, known, err := identifyIn(filepath.Join(dir, raftDir))
+	id, known, err := identifyIn(filepath.Join(dir, layout.Raft))
 	if err == nil {
-		err = nodefile.Check(dir, known)
+		err = layout.Check(dir, known)
 	}
 	return id, known && err == nil, err
 }
@@ -40,7 +38,7 @@ func Identify(dir string) (Identity, bool, error) {
 // identifyIn is Identify for dir, that of the Raft log.
 func identifyIn(dir string) (Identity, bool, error) {
 	var id Identity
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, layout.Identity)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, false, nil
@@ -69,7 +67,7 @@ func (id Identity) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Write(filepath.Join(dir, identityFile), append(data, '\n'))
+	return durable.Write(filepath.Join(dir, layout.Identity), append(data, '\n'))
 }
 
 // NewMembers gives the members of a new cluster, whose names and peer URLs are

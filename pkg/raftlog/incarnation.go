@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -21,7 +22,7 @@ import (
 
 // incarnationFile has the incarnation of node id, which is this node or a peer.
 func incarnationFile(dir string, id uint64) string {
-	return filepath.Join(dir, "incarnation-"+formatID(id))
+	return filepath.Join(dir, layout.Incarnation+formatID(id))
 }
 
 // incarnations returns what node from, whose Raft log is in dir, tells node to.
@@ -43,7 +44,7 @@ func createIncarnation(dir string, id uint64) error {
 func needsIncarnation(dir string, id uint64) (bool, error) {
 	path := incarnationFile(dir, id)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		met, err := durable.Match(dir, "incarnation-*")
+		met, err := durable.Match(dir, layout.Incarnation+"*")
 		if err != nil {
 			return false, err
 		}

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -111,7 +112,7 @@ func Inspect(dir string) (_ *Inspection, err error) {
 		return nil, fmt.Errorf("%s is not the data directory of a node of a cluster", dir)
 	}
 	in := &Inspection{Node: id}
-	d := disk{dir: filepath.Join(dir, raftDir)}
+	d := disk{dir: filepath.Join(dir, layout.Raft)}
 	at, _ := walOf(d.dir)
 	if !wal.Exist(at) {
 		return nil, damaged(lostWAL(at))

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -55,11 +55,11 @@ func (in *Inspection) beginsEmpty() bool {
 func (l *Log) releaseDatabase() error {
 	dir := filepath.Dir(l.node.disk.dir)
 	applied, _ := l.applied.index.now()
-	if last, _ := l.node.disk.mem.LastIndex(); applied < last || !nodefile.IsSolo(dir) {
+	if last, _ := l.node.disk.mem.LastIndex(); applied < last || layout.Inspect(dir).Marker != layout.Solo {
 		return nil
 	}
 	if err := l.local.Checkpoint(context.Background()); err != nil {
 		return err
 	}
-	return nodefile.Remove(dir)
+	return layout.Unmark(dir)
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -26,6 +27,8 @@ import (
 //
 // Forcing appends forkMark and a random value to the origin. That shuts out all nodes of the old
 // cluster, including members that the forced node has never heard of.
+//
+// The origin is stored apart from the marks, whose checksum older versions must still verify.
 
 const forkMark = "+"
 
@@ -37,7 +40,7 @@ func founding(origin string) string {
 
 // forkOrigin gives the closed Raft log in dir a new origin.
 func forkOrigin(dir string) error {
-	return durable.Write(filepath.Join(dir, originFile), []byte(valueLine(readOrigin(dir)+forkMark+rand.Text())))
+	return durable.Write(filepath.Join(dir, layout.Origin), []byte(valueLine(readOrigin(dir)+forkMark+rand.Text())))
 }
 
 // forkedFrom reports whether forcing has made origin own out of other. A node that was forced
@@ -45,9 +48,6 @@ func forkOrigin(dir string) error {
 func forkedFrom(own, other string) bool {
 	return strings.HasPrefix(own, other+forkMark) || strings.HasPrefix(own, forkMark) && other == founding(other)
 }
-
-// originFile is separate from the marks, whose checksum older versions must still verify.
-const originFile = "origin"
 
 // requestTag is the top 24 bits of this version's request IDs. An origin without it belongs to
 // a cluster that an older version founded, whose nodes may never all learn it.
@@ -97,7 +97,7 @@ func valueLine(value string) string {
 
 // readOrigin returns the origin in dir, that of the Raft log. It is empty if the file is
 // missing or damaged, which must not cut a node off from its cluster.
-func readOrigin(dir string) string { return readValue(filepath.Join(dir, originFile)) }
+func readOrigin(dir string) string { return readValue(filepath.Join(dir, layout.Origin)) }
 
 // readValue returns the value in a file with a valueLine; "" if it is missing or damaged.
 func readValue(path string) string {
@@ -114,7 +114,7 @@ func (l *Log) setOrigin(value string) {
 	if !l.origin.value.CompareAndSwap(nil, &value) {
 		return
 	}
-	if err := durable.Write(filepath.Join(l.node.disk.dir, originFile), []byte(valueLine(value))); err != nil {
+	if err := durable.Write(filepath.Join(l.node.disk.dir, layout.Origin), []byte(valueLine(value))); err != nil {
 		l.logger.WithError(err).Warn("cannot record the cluster's origin; trying again at the next start")
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // Peers is the gRPC Transport. A message that cannot be sent is dropped, and Raft is told
@@ -35,7 +36,7 @@ func NewPeers(opt PeersOptions) *Peers {
 		if opt.Dir == "" {
 			return "", raftpeer.Incarnations{}
 		}
-		dir := filepath.Join(opt.Dir, raftDir)
+		dir := filepath.Join(opt.Dir, layout.Raft)
 		return readOrigin(dir), incarnations(dir, opt.ID, to)
 	})}
 }
@@ -73,7 +74,7 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 // known to have another history than the node in data directory dir.
 func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
 	info, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
-	own, origin := founding(readOrigin(filepath.Join(dir, raftDir))), founding(info.Origin)
+	own, origin := founding(readOrigin(filepath.Join(dir, layout.Raft))), founding(info.Origin)
 	return info.Cluster, members, own != "" && origin != "" && own != origin, err
 }
 

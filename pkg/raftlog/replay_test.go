@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // TestOverwrittenEntriesStayGone: a new leader replaces the end of the log with fewer
@@ -14,7 +16,7 @@ func TestOverwrittenEntriesStayGone(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
 	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
-	d, err := openDisk(filepath.Join(dir, raftDir), id, members)
+	d, err := openDisk(filepath.Join(dir, layout.Raft), id, members)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +38,7 @@ func TestOverwrittenEntriesStayGone(t *testing.T) {
 		if in, err := Inspect(dir); err != nil || in.Last != wantIndex || in.LastTerm != wantTerm {
 			t.Errorf("Inspect: %+v, %v, want the last entry %d/%d", in, err, wantTerm, wantIndex)
 		}
-		if d, err = openDisk(filepath.Join(dir, raftDir), id, members); err != nil {
+		if d, err = openDisk(filepath.Join(dir, layout.Raft), id, members); err != nil {
 			t.Fatal(err)
 		}
 		index, _ := d.mem.LastIndex() // it never fails

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -14,7 +15,7 @@ import (
 // Forget makes data directory dir that of no node any more. Its database, which
 // is not that of a node alone, must be gone, or be replaced before it is used.
 func Forget(dir string) error {
-	raft := filepath.Join(dir, raftDir)
+	raft := filepath.Join(dir, layout.Raft)
 	if err := removeWAL(raft); err != nil { // it is found by what is in raft
 		return err
 	}
@@ -27,7 +28,7 @@ func CheckWALDir(dir, walDir string) error {
 	if walDir == "" {
 		return nil
 	}
-	wanted := filepath.Join(walDir, "wal")
+	wanted := filepath.Join(walDir, layout.WAL)
 	entries, err := os.ReadDir(wanted)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("--wal-dir: %w", err)
@@ -35,7 +36,7 @@ func CheckWALDir(dir, walDir string) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	for _, raft := range []string{raftDir, raftDir + ".new"} {
+	for _, raft := range []string{layout.Raft, layout.NewRaft} {
 		if at, own, err := ownWAL(filepath.Join(dir, raft)); err != nil || own && sameFile(at, wanted) {
 			return err
 		}
@@ -49,8 +50,8 @@ func CheckWALDir(dir, walDir string) error {
 // that, so that nodes with other data are strangers to each other. walDir is
 // Options.WALDir.
 func Begin(dir, walDir string, position eventlog.Position, id Identity, members Members) error {
-	final := filepath.Join(dir, raftDir)
-	part := final + ".new"
+	final := filepath.Join(dir, layout.Raft)
+	part := filepath.Join(dir, layout.NewRaft)
 	if err := removeWAL(part); err != nil {
 		return err
 	}

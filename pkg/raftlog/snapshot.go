@@ -23,6 +23,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -260,7 +261,7 @@ func (l *Log) ReadSnapshot(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("receive a snapshot: %w", err), os.RemoveAll(dir))
 	}
-	final := filepath.Join(l.node.disk.dir, "snapshot")
+	final := filepath.Join(l.node.disk.dir, layout.Received)
 	if err := discard(final); err != nil {
 		return err
 	}
@@ -391,7 +392,7 @@ func (l *Log) replace(ctx context.Context, meta snapshotMeta) error {
 			return nil
 		}
 		l.logger.WithField("entry", meta.Index).Info("the snapshot is not needed: this node already has its entries")
-		return discard(filepath.Join(l.node.disk.dir, "snapshot"))
+		return discard(filepath.Join(l.node.disk.dir, layout.Received))
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-l.ended:
@@ -403,7 +404,7 @@ func (l *Log) replace(ctx context.Context, meta snapshotMeta) error {
 // of the one in dir, and begins the Raft log anew after it. The state of the
 // disk says after a crash how far that had come.
 func installSnapshot(dir string, id Identity) error {
-	raftDir := filepath.Join(dir, raftDir)
+	raftDir := filepath.Join(dir, layout.Raft)
 	parts, err := durable.Match(raftDir, receivingPrefix+"*")
 	for _, part := range parts {
 		err = errors.Join(err, os.RemoveAll(part))
@@ -411,7 +412,7 @@ func installSnapshot(dir string, id Identity) error {
 	if err != nil {
 		return err
 	}
-	from := filepath.Join(raftDir, "snapshot")
+	from := filepath.Join(raftDir, layout.Received)
 	data, err := os.ReadFile(filepath.Join(from, "snapshot.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return os.RemoveAll(from)

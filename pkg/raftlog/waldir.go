@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -30,9 +31,6 @@ import (
 // looks like the right one, and has forgotten votes and entries that the node has
 // promised to keep. So each start gives both directories a number (pairing).
 
-// pairFile has a pairing: in the directory of the WAL, and in "raft".
-const pairFile = "pairing.json"
-
 // pairing tells that a WAL on another disk and a data directory were last used
 // together. The WAL gets it first.
 type pairing struct {
@@ -42,7 +40,7 @@ type pairing struct {
 }
 
 func readPairing(dir string) (p pairing, err error) {
-	path := filepath.Join(dir, pairFile)
+	path := filepath.Join(dir, layout.Pairing)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
@@ -61,7 +59,7 @@ func (p pairing) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Write(filepath.Join(dir, pairFile), append(data, '\n'))
+	return durable.Write(filepath.Join(dir, layout.Pairing), append(data, '\n'))
 }
 
 // nextPairing is the one after that of number before.
@@ -73,7 +71,7 @@ func nextPairing(dir, before string) (pairing, error) {
 // walOf returns where the WAL is that belongs to dir, the directory "raft", and
 // whether that is elsewhere.
 func walOf(dir string) (at string, elsewhere bool) {
-	at = filepath.Join(dir, "wal")
+	at = filepath.Join(dir, layout.WAL)
 	target, err := os.Readlink(at)
 	if err != nil { // it is no link, or not there
 		return at, false
@@ -86,7 +84,7 @@ func walOf(dir string) (at string, elsewhere bool) {
 
 // findWAL makes sure where the WAL is, before it is opened.
 func findWAL(opt Options, id Identity) error {
-	dir := filepath.Join(opt.Dir, raftDir)
+	dir := filepath.Join(opt.Dir, layout.Raft)
 	if err := finishWAL(dir); err != nil {
 		return err
 	}
@@ -114,14 +112,14 @@ func placeWAL(dir, walDir string, id Identity) error {
 	at, elsewhere := walOf(dir)
 	if walDir == "" {
 		if elsewhere && !known { // the first start was cut off, and this one has no --wal-dir
-			if err := os.Remove(filepath.Join(dir, pairFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.Remove(filepath.Join(dir, layout.Pairing)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
-			return os.Remove(filepath.Join(dir, "wal"))
+			return os.Remove(filepath.Join(dir, layout.WAL))
 		}
 		return checkNotCopy(dir, at)
 	}
-	wanted, err := filepath.Abs(filepath.Join(walDir, "wal"))
+	wanted, err := filepath.Abs(filepath.Join(walDir, layout.WAL))
 	if err != nil || elsewhere && sameFile(at, wanted) {
 		return err
 	}
@@ -140,7 +138,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 		return fmt.Errorf("--wal-dir: %w", err)
 	}
 	// After a crash between these two it is found again as one that was moved.
-	link := filepath.Join(dir, "wal")
+	link := filepath.Join(dir, layout.WAL)
 	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -154,7 +152,7 @@ func checkNotCopy(dir, at string) error {
 	if err != nil || inLog.Data == "" {
 		return err
 	}
-	original := filepath.Join(inLog.Data, raftDir)
+	original := filepath.Join(inLog.Data, layout.Raft)
 	if its, elsewhere := walOf(original); !elsewhere || !sameFile(its, at) || sameFile(original, dir) {
 		return nil
 	}
@@ -162,7 +160,7 @@ func checkNotCopy(dir, at string) error {
 		return err
 	}
 	return fmt.Errorf("%s is a copy of %s, and links to the same Raft log, %s: copy that log too and name the copy with --wal-dir after you delete the link %s; or, to give up the original, set --wal-dir=%s",
-		filepath.Dir(dir), inLog.Data, at, filepath.Join(dir, "wal"), durable.ShellWord(filepath.Dir(at)))
+		filepath.Dir(dir), inLog.Data, at, filepath.Join(dir, layout.WAL), durable.ShellWord(filepath.Dir(at)))
 }
 
 func sameFile(a, b string) bool {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -102,8 +103,8 @@ func (r ragged) String() string {
 
 // openAndReport is openDisk for the node of opt. It logs what it drops at the end of the WAL.
 func openAndReport(opt Options, id Identity, members Members) (*disk, error) {
-	dir := filepath.Join(opt.Dir, raftDir)
-	r := findRagged(filepath.Join(dir, "wal"))
+	dir := filepath.Join(opt.Dir, layout.Raft)
+	r := findRagged(filepath.Join(dir, layout.WAL))
 	d, err := openDisk(dir, id, members)
 	switch {
 	case err != nil:

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -49,7 +50,7 @@ func SnapshotSeed(name string, revision int64) Seed {
 }
 
 // SeedFile, in a data directory, passes a Seed from a restore to the next server that ships.
-const SeedFile = "restored-from"
+const SeedFile = layout.RestoredFrom
 
 // Save writes SeedFile. Root may call it, so it follows no link that the owner of dir has put there.
 func (s Seed) Save(dir string) error {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -18,7 +19,7 @@ import (
 // data directory names the backup, and a writer's claim names the data directory.
 
 // locationFile, in the data directory, has the location that the data was last shipped to.
-const locationFile = "last-backup-location"
+const locationFile = layout.BackupLocation
 
 // lostSuffix ends locationFile while another server's data has taken over that location.
 const lostSuffix = "\ntaken over"

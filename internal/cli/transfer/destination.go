@@ -16,10 +16,8 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/storage/nodefile"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -94,7 +92,7 @@ func checkUnprotected(ctx context.Context, cmd *cobra.Command, to cli.Location) 
 // warnIfMember warns if the data in dir, which is about to become a single server's, belongs to
 // a node with other members. dir is empty for a shared database.
 func warnIfMember(cmd *cobra.Command, dir string) {
-	if dir == "" || !nodefile.IsShared(dir) {
+	if dir == "" || layout.Inspect(dir).Marker != layout.Shared {
 		return
 	}
 	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To keep a cluster, run keelson snapshot restore on every node with --force, --name and --initial-cluster before you start any of them, or move the data directories of the other nodes aside and let them join this one (docs/restore.md#a-cluster)", dir)
@@ -106,13 +104,13 @@ func checkWritable(walDir string) error {
 	if walDir == "" {
 		return nil
 	}
-	dir := filepath.Join(walDir, "wal")
+	dir := filepath.Join(walDir, layout.WAL)
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 	}
-	if dir == filepath.Join(walDir, "wal") { // a new log is made beside it
+	if dir == filepath.Join(walDir, layout.WAL) { // a new log is made beside it
 		dir = walDir
 	}
 	probe, err := os.MkdirTemp(dir, ".probe-")
@@ -133,10 +131,10 @@ func giveToOwner(to cli.Location, walDir string) error {
 	if owner.Uid == 0 {
 		return nil
 	}
-	err = chownEntries(to.Directory(), owner, sqlitefile.DatabaseName, sqlitefile.DatabaseName+".lock", sqlitefile.BackupIDName, continuous.SeedFile, nodefile.Name, "raft", "raft.new")
+	err = chownEntries(to.Directory(), owner, layout.Restored...)
 	if entries, readErr := os.ReadDir(walDir); readErr == nil {
-		err = errors.Join(err, chownEntries(walDir, owner, "wal"))
-		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "wal" && e.Name() != "lost+found" }) {
+		err = errors.Join(err, chownEntries(walDir, owner, layout.WAL))
+		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != layout.WAL && e.Name() != "lost+found" }) {
 			err = errors.Join(err, os.Chown(walDir, int(owner.Uid), int(owner.Gid)))
 		}
 	}
@@ -183,10 +181,10 @@ func isServerFile(file string) bool {
 		return err == nil
 	}
 	for name := filepath.Base(file); ; dir, name = filepath.Dir(dir), filepath.Base(dir) {
-		own := slices.Contains([]string{"raft", "history", "member", nodefile.Name, sqlitefile.BackupIDName, sqlitefile.JournalName, sqlitefile.LazyName}, name) || strings.HasPrefix(name, "before-repair-")
+		own := layout.Protected(name) || name == "member"
 		switch {
-		case own && (has(dir, sqlitefile.DatabaseName+".lock") || isDatabaseFile(filepath.Join(dir, sqlitefile.DatabaseName))),
-			name == "wal" && has(dir, "wal/pairing.json"), // --wal-dir
+		case own && (has(dir, layout.Lock) || isDatabaseFile(filepath.Join(dir, layout.Database))),
+			name == layout.WAL && has(dir, filepath.Join(layout.WAL, layout.Pairing)), // --wal-dir
 			name == "member" && has(dir, "member/wal"):
 			return true
 		case dir == filepath.Dir(dir): // only the name tells the files in etcd's --wal-dir

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -24,8 +25,8 @@ import (
 
 const (
 	workName     = sqlitefile.RepairDir
-	originalName = "before-repair-" // and the time
-	partial      = ".partial"       // after originalName, while the directory may still be discarded
+	originalName = layout.BeforeRepair // and the time
+	partial      = ".partial"          // after originalName, while the directory may still be discarded
 	reportName   = "report.txt"
 )
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"os"
+
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 	LazyVersion = 50
 
 	// RepairDir is where a repair keeps its copies of the database while it runs.
-	RepairDir = "repair.partial"
+	RepairDir = layout.Repair
 
 	// Repairing begins the file that takes the database's place while a repair installs its
 	// result. The name of the directory with the original files follows.
@@ -31,10 +33,10 @@ const (
 
 // The names of files in a data directory.
 const (
-	DatabaseName = "keelson.db"
-	BackupIDName = "snapshot-id"
-	JournalName  = DatabaseName + "-batches"
-	LazyName     = DatabaseName + "-lazy"
+	DatabaseName = layout.Database
+	BackupIDName = layout.BackupID
+	JournalName  = layout.Journal
+	LazyName     = layout.Lazy
 )
 
 // The header of the database. It has no checksum.

@@ -1,0 +1,107 @@
+// Package layout names the files of a data directory, and reports which of them a directory has.
+//
+// The marker files are separate on purpose: they have different lifetimes, some detect the loss of
+// others, and operators are told to delete them by name. Each is written with durable.Write, unless
+// its comment says otherwise. The packages space and etcddir name the reserve and etcd's files.
+package layout
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// The entries of a data directory. A restore replaces or removes these.
+const (
+	Database   = "keelson.db"
+	Journal    = Database + "-batches" // synced batches that the database does not have yet
+	History    = "history"             // the segments of package archive
+	Raft       = "raft"                // see below
+	NewRaft    = Raft + ".new"         // becomes Raft at the end of a restore
+	NodeMarker = "cluster-node"        // see Marker
+	BackupID   = "snapshot-id"         // tells this server's backups from those of others
+	Repair     = "repair.partial"      // the copies of a running repair
+)
+
+// A restore leaves these alone.
+const (
+	Lock           = Database + ".lock"       // never synced; it also shows that a server has used the directory
+	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
+	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
+	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
+	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
+	Certificates   = "fixtures"               // self-signed certificates, where etcd keeps them
+	Snapshots      = "snapshots"              // the default location of scheduled backups
+)
+
+// RestoredFrom is written by a restore from a continuous backup, and removed by the next server that ships.
+// It is not synced.
+const RestoredFrom = "restored-from"
+
+// The entries of Raft that belong to the replicated log. A restore removes them.
+const (
+	WAL         = "wal"          // a directory, or a link to one on another disk
+	Identity    = "node.json"    // the IDs of the node and its cluster
+	Pairing     = "pairing.json" // also in WAL: shows that the two were last used together
+	Origin      = "origin"       // tells apart clusters that were founded with the same IDs
+	Incarnation = "incarnation-" // followed by a node's ID: shows that the node has lost its Raft log
+	Retired     = "retired"      // why the node has stopped for good
+	Forced      = "forced"       // the last entry that a forced node had from its old cluster
+	Received    = "snapshot"     // a directory with the leader's snapshot, until it is installed
+)
+
+// The markers of a node, as paths in the data directory. A restore removes them, except that
+// one into a cluster keeps ForceUsed.
+const (
+	// Claimed says why the node gave way to another cluster. It keeps a supervisor from restarting the node.
+	Claimed = Raft + "/claimed"
+
+	// Removed says that the cluster has removed the node, whose Raft log often ends before that entry.
+	// Only keelson check reads it.
+	Removed = Raft + "/removed"
+
+	// ForceUsed says that --force-new-cluster has been in the settings ever since it was obeyed or refused.
+	// After a power cut no member answers, and nothing else tells a leftover flag from a lost majority.
+	ForceUsed = Raft + "/force-new-cluster.used"
+
+	// ForceConfirmed is created by the operator. It says that the members who accept connections without
+	// answering are gone, and only their proxies are left. It counts for one start.
+	ForceConfirmed = Raft + "/force-new-cluster.confirmed"
+)
+
+// Restored lists the entries that a restore may create.
+var Restored = []string{Database, Lock, BackupID, RestoredFrom, NodeMarker, Raft, NewRaft}
+
+// Protected reports whether a server reads the entry with this name beside its database.
+func Protected(name string) bool {
+	names := []string{Journal, Lazy, History, Raft, NodeMarker, BackupID}
+	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
+}
+
+// State is what the files of a data directory say about it. Without the directory's lock it may be out of date.
+type State struct {
+	Marker Marker
+
+	// Whether these entries exist.
+	Database, EtcdImport, ForceUsed, Removed bool
+}
+
+// Inspect returns the state of dir, and changes nothing. An entry that cannot be read counts as
+// missing: opening the data reports the error.
+func Inspect(dir string) State {
+	has := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	marker, _ := readMarker(dir)
+	return State{Marker: marker, Database: has(Database), EtcdImport: has(EtcdImport), ForceUsed: has(ForceUsed), Removed: has(Removed)}
+}
+
+// Lacks reports whether dir certainly has no such entry, not even a broken link.
+func Lacks(dir, name string) bool {
+	_, err := os.Lstat(filepath.Join(dir, name))
+	return errors.Is(err, fs.ErrNotExist)
+}

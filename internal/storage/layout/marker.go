@@ -1,0 +1,88 @@
+package layout
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Marker is the content of NodeMarker, which says that a database must not be used without its Raft log.
+// Without it, a node that has lost the directory Raft would look like a single server. Older versions ignore it.
+type Marker string
+
+// These sentences are a stored format.
+const (
+	// Shared means that the node has, or has had, other members.
+	Shared Marker = "This database belongs to a cluster. keelson does not use it without the directory raft.\n"
+
+	// Solo means that the only member of a cluster is running, so its database may lag behind its Raft log.
+	// The node removes the marker when it stops with a complete database.
+	Solo Marker = "This database may lack the newest writes. keelson does not use it without the directory raft.\n"
+
+	// Restoring makes Check fail until the marker is replaced or removed.
+	Restoring Marker = "The restore of this cluster node has not finished. Run it again.\n"
+)
+
+func readMarker(dir string) (Marker, error) {
+	text, err := os.ReadFile(filepath.Join(dir, NodeMarker))
+	return Marker(text), err
+}
+
+// Write puts the marker into dir. Solo never replaces Shared.
+func (m Marker) Write(dir string) error {
+	if old, _ := readMarker(dir); m != Restoring && (old == m || old == Shared) {
+		return nil
+	}
+	return durable.Write(filepath.Join(dir, NodeMarker), []byte(m))
+}
+
+// ErrRestoring means that the restore of a node was interrupted.
+var ErrRestoring = fmt.Errorf("%w: a restore into this directory was interrupted: run it again", eventlog.ErrCorrupt)
+
+// Check returns an eventlog.ErrCorrupt if the database in dir must not be used. hasRaft says
+// whether dir has a node's identity.
+func Check(dir string, hasRaft bool) error {
+	marker, err := readMarker(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case marker == Restoring:
+		return ErrRestoring
+	case hasRaft || lacksDatabase(dir):
+		return nil
+	case marker == Solo:
+		return fmt.Errorf(`%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing: put the directory raft back. If that is lost, keep this data directory, and follow "Rescue the only node" in docs/cluster.md`,
+			eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
+	}
+	return fmt.Errorf(`%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes: put the directory raft back. If that is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, rescue its database`,
+		eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
+}
+
+// Unmark removes the marker, if there is one.
+func Unmark(dir string) error {
+	err := os.Remove(filepath.Join(dir, NodeMarker))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, durable.Sync(dir))
+}
+
+// UnmarkStale removes a marker that has outlived its database, before a new database is made.
+func UnmarkStale(dir string) error {
+	if m, _ := readMarker(dir); m != Shared && m != Solo || !lacksDatabase(dir) {
+		return nil
+	}
+	return Unmark(dir)
+}
+
+func lacksDatabase(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, Database))
+	return errors.Is(err, fs.ErrNotExist)
+}
