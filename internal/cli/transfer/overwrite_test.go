@@ -134,3 +134,13 @@ func TestResetKeepsAuthRevision(t *testing.T) {
 		t.Errorf("got %v, %v; want auth revision 2 and no role", status, err)
 	}
 }
+
+func TestSnapshotNeverBecomesMarker(t *testing.T) {
+	dir, _ := clitest.NewData(t)
+	for _, name := range []string{"last-backup-location", "restored-from", "import-etcd.unfinished", "raft.new", "repair.partial"} {
+		_, stderr, code := clitest.Run(t, nil, "snapshot", "save", filepath.Join(dir, name), "--data-dir", dir, "--force")
+		if code == clitest.ExitOK || !strings.Contains(stderr, "a server's own files") {
+			t.Errorf("%s: %d, %s", name, code, stderr)
+		}
+	}
+}

@@ -77,7 +77,7 @@ var Restored = []string{Database, Lock, BackupID, RestoredFrom, NodeMarker, Raft
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
-	names := []string{Journal, Lazy, History, Raft, NodeMarker, BackupID}
+	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, EtcdImport}, Restored...)
 	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 
