@@ -53,6 +53,9 @@ const (
 	// transactions would save nothing more.
 	journalPages = 512
 
+	// journalStep is how many pages are allocated ahead of the entries.
+	journalStep = 32
+
 	// maxJournalBatch is the size of the largest batch that goes to the journal. Larger ones
 	// gain little, and would be written twice.
 	maxJournalBatch = 32 << 10
@@ -66,6 +69,8 @@ type journal struct {
 	salt uint64   // mu; that in the header; 0: not in use, and the database has everything
 	none bool     // mu; the file cannot be written
 	ring          // mu
+
+	allocated int64 // mu; no entry has been written at or after this page
 }
 
 // ring allocates the pages of a file to entries. Page 0 is the header.
@@ -117,16 +122,27 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 	if n == 0 && space.IsFull(err) { // the database has a reserve
 		return nil, nil
 	}
+	end := page + int64(len(entry))/pageSize
 	if err == nil {
+		j.allocate(end)
 		err = fileutil.Fdatasync(j.file)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", eventlog.ErrUnknown, l.fail(fmt.Errorf("%w: %w", eventlog.ErrFailed, err)))
 	}
 	j.pending = append(j.pending, entryRef{int64(batch.Position()), page})
-	j.next = page + int64(len(entry))/pageSize
+	j.next = end
 	l.writer.noteCommit(time.Now())
 	return data, nil
+}
+
+// allocate writes zeros after an entry that ends at page end, if the file is still sparse there. A
+// sync that allocates blocks also commits the file system's journal: on ext4, 24 KiB instead of 4.
+func (j *journal) allocate(end int64) {
+	if end > j.allocated {
+		j.allocated = min(end+journalStep, j.pages)
+		_, _ = j.file.WriteAt(make([]byte, (j.allocated-end)*pageSize), end*pageSize) // optional; the sync reports a bad disk
+	}
 }
 
 // wholePages returns n, rounded up to pages.
