@@ -37,7 +37,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	p := newSite(t)
+	p := &site{T: t, dir: clitest.ShortDir(t)}
 	var err error
 	p.identity, err = age.GenerateX25519Identity()
 	testaid.Must(t, err)
