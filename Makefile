@@ -34,6 +34,9 @@ BENCH_LARGE ?= -keys 5242880 -memory 3072
 BENCH_DIR ?= /var/tmp/keelson-bench
 BENCH_FLAGS ?= -dir $(BENCH_DIR) -rounds 3 -duration 1s
 
+# make lint vets all code. Tests mostly wait, so more of them run at once than there are cores.
+GOTEST := go test -vet=off -p 4 -parallel 4
+
 .DEFAULT_GOAL := help
 
 .PHONY: help
@@ -91,11 +94,11 @@ packages: $(NFPM) ## build the archive and the packages for this machine, into b
 
 .PHONY: test
 test: ## run the tests of this module that need only Go, with samples of the exhaustive ones (4 minutes)
-	go test -short -parallel 4 ./...
+	$(GOTEST) -short ./...
 
 .PHONY: test-exhaustive
 test-exhaustive: ## run the fault tests and simulations of SQLite and Raft in full
-	go test -parallel 4 -timeout 20m ./pkg/drivers/sqlite/... ./pkg/raftlog/...
+	$(GOTEST) -timeout 20m ./pkg/drivers/sqlite/... ./pkg/raftlog/...
 
 # The packages whose tests start PostgreSQL or MariaDB.
 DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/\/(pg|my)test[] ]/ { print $$1 }')
@@ -135,18 +138,18 @@ $(KEELSON_CACHE)/helm-%/bin/helm:
 
 .PHONY: race
 race: ## run the other packages with the race detector, including their slow scenarios
-	KEELSON_SLOW=1 go test -short -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
+	KEELSON_SLOW=1 $(GOTEST) -p 2 -short -race $(RACE_FLAGS) -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
 .PHONY: lint
 lint: $(GOLANGCI) ## check formatting and run the linters, on all modules
 	go mod tidy -diff
 	@status=0; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
-		echo "lint $$module"; (cd $$module && $(GOLANGCI) run ./...) || status=1; \
+		echo "lint $$module"; (cd $$module && GOGC=200 $(GOLANGCI) run ./...) || status=1; \
 	done; exit $$status
 
 $(GOLANGCI):
 	mkdir -p $(KEELSON_CACHE)/bin
-	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod GOGC=300 go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv $(KEELSON_CACHE)/bin/golangci-lint $@
 
 $(NFPM):
@@ -162,11 +165,12 @@ check: build lint test ## everything that a change must pass
 vulnerabilities: ## look for known vulnerabilities in keelson's dependencies (asks vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
+# Only keelson's own packages are instrumented, so the dependencies need no second build.
 .PHONY: fuzz-short
 fuzz-short: ## run each fuzz target for FUZZTIME
 	@set -e; binary=$$(mktemp); trap 'rm -f "$$binary"' EXIT; \
 	for dir in $$(grep -rl '^func Fuzz' --include='*_test.go' pkg internal | xargs -n 1 dirname | sort -u); do \
-		go test -c -fuzz . -o "$$binary" "./$$dir"; \
+		$(GOTEST) -c -gcflags='./...=-d=libfuzzer' -o "$$binary" "./$$dir"; \
 		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9]*' "$$dir"/*_test.go | cut -c 6-); do \
 			echo "$$dir $$target"; \
 			(cd "$$dir" && "$$binary" -test.run '^$$' -test.fuzz "^$$target$$" -test.fuzztime $(FUZZTIME) -test.fuzzminimizetime 2s \
@@ -176,11 +180,11 @@ fuzz-short: ## run each fuzz target for FUZZTIME
 
 .PHONY: test-api
 test-api: ## check that the Go API of the last release still holds
-	cd test/api && go vet . && go test -count=1 .
+	cd test/api && $(GOTEST) -count=1 .
 
 .PHONY: test-object
 test-object: ## test the output of keelson for all kinds of Kubernetes objects against kubectl's own code
-	cd pkg/object/generate && go vet . && go test -count=1 .
+	cd pkg/object/generate && $(GOTEST) -count=1 .
 
 .PHONY: kubernetes-table
 kubernetes-table: ## generate the table of Kubernetes' kinds again, for the version in pkg/object/generate/go.mod

@@ -13,7 +13,7 @@ export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 SEQUENCES ?= 300
 
 # The tests mostly wait: for restarts, elections, timeouts and the ends of leases.
-GOTEST := go test -count=1 -parallel 4
+GOTEST := go test -vet=off -count=1 -parallel 4
 
 .DEFAULT_GOAL := help
 
@@ -29,10 +29,8 @@ tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cach
 	cd harness && go run ./cmd/tools
 
 .PHONY: harness
-harness: ## check and vet the harness and the tests
-	cd harness && go vet ./... && go test .
-	go vet ./...
-	cd apiserver && go vet ./...
+harness: ## test the harness
+	cd harness && go test .
 
 .PHONY: contract
 contract: ## test each statement of the etcd contract on etcd and on keelson (2 minutes)

@@ -156,8 +156,8 @@ func goBuild(dir, out string, env []string, args ...string) error {
 	defer func() { _ = os.Remove(tmp) }()
 	cmd := exec.Command("go", append([]string{"build", "-o", tmp}, args...)...)
 	cmd.Dir = dir
-	// A go.work file of the caller must not choose the dependencies.
-	cmd.Env = append(append(os.Environ(), "GOWORK=off"), env...)
+	// A go.work file of the caller must not choose the dependencies. GOGC speeds up the compiler.
+	cmd.Env = append(append(os.Environ(), "GOWORK=off", "GOGC=300"), env...)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build in %s: %w\n%s", dir, err, output)
 	}
