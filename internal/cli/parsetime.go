@@ -36,6 +36,11 @@ func Ago(text string) (_ time.Duration, ok bool) {
 
 // ParseTime parses the value of --at. A time of day means its latest occurrence.
 func ParseTime(text string, now time.Time) (time.Time, error) {
+	return ParseTimeFlag("--at", text, now)
+}
+
+// ParseTimeFlag is ParseTime for the value of any flag.
+func ParseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 	text = strings.TrimSpace(text)
 	if ago, ok := Ago(text); ok {
 		return now.Add(-ago), nil
@@ -44,7 +49,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		return t, nil
 	}
 	if zone := os.Getenv("TZ"); (posixRule.MatchString(zone) || misspelled(zone)) && now.Location().String() == "UTC" {
-		return time.Time{}, config.Usagef("--at %q: keelson cannot use TZ=%s: write the time with its offset, as in 2026-01-02T10:15:00+01:00", text, zone)
+		return time.Time{}, config.Usagef("%s %q: keelson cannot use TZ=%s: write the time with its offset, as in 2026-01-02T10:15:00+01:00", flag, text, zone)
 	}
 	// Only UTC is accepted by name: other abbreviations are ambiguous.
 	dated := strings.Replace(utcSuffix.ReplaceAllString(text, "Z"), "T", " ", 1)
@@ -54,10 +59,10 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 			if first, _ := occurrences(t); first.After(now) {
 				t = t.AddDate(0, 0, -1)
 			}
-			return unambiguous(text, t, now)
+			return unambiguous(flag, text, t, now)
 		}
 		if t, err := time.ParseInLocation(time.DateOnly+" "+clock, dated, now.Location()); err == nil {
-			return unambiguous(text, t, now)
+			return unambiguous(flag, text, t, now)
 		}
 		for _, zone := range []string{"Z07:00", " Z07:00", " -0700", "-07"} {
 			if t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, dated, now.Location()); err == nil {
@@ -68,7 +73,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.ParseInLocation(time.DateOnly, text, now.Location()); err == nil {
 		return t, nil
 	}
-	return time.Time{}, config.Usagef("--at %q: write a time such as %s", text, TimeFormats)
+	return time.Time{}, config.Usagef("%s %q: write a time such as %s", flag, text, TimeFormats)
 }
 
 // timeOfDay matches a value of --at that has no date.
@@ -104,11 +109,11 @@ func occurrences(t time.Time) (first, last time.Time) {
 }
 
 // unambiguous refuses a local time that has passed twice.
-func unambiguous(text string, t, now time.Time) (time.Time, error) {
+func unambiguous(flag, text string, t, now time.Time) (time.Time, error) {
 	first, last := occurrences(t)
 	if first.Equal(last) || last.After(now) {
 		return first, nil
 	}
-	return time.Time{}, config.Usagef("--at %q: that time occurred twice, because the clocks went back: write %s or %s",
-		text, first.Format(time.RFC3339), last.Format(time.RFC3339))
+	return time.Time{}, config.Usagef("%s %q: that time occurred twice, because the clocks went back: write %s or %s",
+		flag, text, first.Format(time.RFC3339), last.Format(time.RFC3339))
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -78,79 +80,81 @@ func newLs(environ []string) *cobra.Command {
 // addPrintFlags adds the flags and the RunE that get and ls share. Without arguments, the
 // command prints all objects.
 func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
-	flags := addObjectFlags(cmd)
+	flags := source.AddObjectFlags(cmd, environ)
 	var (
 		format  string
 		managed bool
 	)
 	cmd.Flags().StringVarP(&format, "output", "o", "", "`format`: yaml, json, name or wide")
-	moment := addRevisionFlags(cmd)
+	flags.AddStateFlags()
 	cmd.Flags().BoolVar(&managed, "show-managed-fields", false, "print managedFields in YAML and JSON")
 	listing := cmd.Args == nil
-	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		if _, ok := objectFormats[format]; !ok {
 			return config.Usagef("--output %s: use yaml, json, name or wide", format)
 		}
-		all, err := moment.open(ctx, cmd, flags, environ, false)
+		all, err := flags.OpenState(ctx, false)
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, all.Close()) }()
-		revision, err := moment.resolve(ctx, cmd, all)
+		revision, err := all.SelectedRevision(ctx)
 		if err != nil {
 			return err
 		}
-		all.skipManaged = !managed
+		all.SkipManaged = !managed
 		if len(args) == 0 {
-			args = []string{allKinds}
-			if flags.raw {
+			args = []string{objects.AllKinds}
+			if flags.Raw {
 				args = []string{""}
 			}
 		}
-		what, err := all.find(ctx, args)
+		what, err := all.Targets(ctx, args)
 		if err != nil {
 			return err
 		}
-		if format == "" && what.single() && !listing {
+		if format == "" && what.Single() && !listing {
 			format = "one"
 		}
-		out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.single(), managed: managed, namespaces: flags.allNamespaces})
+		out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.Single(), managed: managed, namespaces: flags.AllNamespaces})
 		missing := make(map[string]string)
 		for _, t := range what {
-			if t.label != "" {
-				missing[t.From] = t.label
+			if t.Label != "" {
+				missing[t.From] = t.Label
 			}
 		}
 		n, unreadable, example := 0, 0, ""
-		err = all.Live(ctx, what.selection(), revision, func(v *past.Version) error {
+		err = all.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
 			for _, t := range what {
-				if t.matches(v.Key) {
+				if t.Matches(v.Key) {
 					delete(missing, t.From)
 				}
 			}
-			e := all.decodeEntry(v)
-			if !all.selects(e) {
+			e := all.DecodeEntry(v)
+			if !all.Selects(e) {
 				return nil
 			}
-			if n++; e.err != nil && e.resource.Name != "" {
-				unreadable, example = unreadable+1, fullTitle(e)+": "+escape(e.err.Error())
+			if n++; e.Err != nil && e.Resource.Name != "" {
+				unreadable, example = unreadable+1, e.FullTitle()+": "+escape(e.Err.Error())
 			}
 			return out.add(e)
 		})
 		if err = errors.Join(err, out.end()); err != nil {
 			return err
 		}
-		all.warnUnknownFields(cmd, "printed as stored, with numbers where the names are unknown")
+		if text := all.UnknownFields("printed as stored, with numbers where the names are unknown"); text != "" {
+			cli.Warnf(cmd, "%s", text)
+		}
 		if unreadable > 0 && slices.Contains([]string{"one", "yaml", "json"}, format) {
 			cli.Warnf(cmd, "%d objects cannot be read, such as %s; the output has no manifests for them", unreadable, example)
 		}
-		all.warnUnmatched(cmd)
+		warnUnmatched(cmd, all)
 		newest, _ := all.Revisions()
 		for _, from := range slices.Sorted(maps.Keys(missing)) {
-			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.location))
+			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.Location))
 		}
 		if n == 0 && err == nil {
-			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.location, namespaceHint(cmd, what))
+			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, namespaceHint(cmd, what))
 		}
 		return err
 	})
@@ -158,9 +162,15 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 }
 
 // namespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
-func namespaceHint(cmd *cobra.Command, what targets) string {
-	if !what.namespaced() || cmd.Flags().Changed("namespace") {
+func namespaceHint(cmd *cobra.Command, what objects.Targets) string {
+	if !what.Namespaced() || cmd.Flags().Changed("namespace") {
 		return ""
 	}
 	return "; to search namespaces other than default, use -n or -A"
+}
+
+func warnUnmatched(cmd *cobra.Command, o *source.Reader) {
+	if len(o.Unmatched) > 0 {
+		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.Unmatched))
+	}
 }

@@ -21,8 +21,8 @@ func (s *webSource) Nodes(ctx context.Context) []web.Node {
 	s.probing.Lock()
 	defer s.probing.Unlock()
 	if s.prober == nil {
-		s.prober = &probe.Prober{Config: s.flags.access.Config, Timeout: healthTimeout}
-		s.prober.Config.Endpoints = strings.Split(s.reader.location.Address, ",")
+		s.prober = &probe.Prober{Config: s.flags.Access.Config, Timeout: healthTimeout}
+		s.prober.Config.Endpoints = strings.Split(s.reader.Location.Address, ",")
 	}
 	r, _ := s.prober.Report(ctx) // the report includes the error
 	summary := web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK}

@@ -1,5 +1,5 @@
 // Package inspect implements the read-only commands for Kubernetes objects: get, ls, log,
-// diff, undelete, top, web and check --objects.
+// diff, undelete, top and web. They parse flags and print; the packages in internal/kube do the work.
 package inspect
 
 import "github.com/spf13/cobra"

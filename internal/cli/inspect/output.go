@@ -12,13 +12,15 @@ import (
 	"unicode/utf8"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // printer prints entries one at a time, as they arrive.
 type printer interface {
-	add(e *entry) error
+	add(e *objects.Entry) error
 	end() error
 }
 
@@ -79,11 +81,11 @@ type documentPrinter struct {
 	unreadable error // the single object was only described, which a script must not take for it
 }
 
-func (d *documentPrinter) add(e *entry) error {
-	if d.one && !d.lenient && e.object.Fields == nil && e.resource.Name != "" {
-		d.unreadable = fmt.Errorf("%s cannot be printed as an object: %w", fullTitle(e), e.err)
+func (d *documentPrinter) add(e *objects.Entry) error {
+	if d.one && !d.lenient && e.Object.Fields == nil && e.Resource.Name != "" {
+		d.unreadable = fmt.Errorf("%s cannot be printed as an object: %w", e.FullTitle(), e.Err)
 	}
-	o := object.Object{Fields: e.fields()}
+	o := object.Object{Fields: fieldsOf(e)}
 	if !d.one {
 		o = object.List([]object.Object{o})
 	}
@@ -92,7 +94,7 @@ func (d *documentPrinter) add(e *entry) error {
 		text, err = d.managedText(o.Fields)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", escape(e.key), err)
+		return fmt.Errorf("%s: %w", escape(e.Key), err)
 	}
 	printed := string(text)
 	if !d.one {
@@ -120,19 +122,19 @@ func (d *documentPrinter) end() error {
 	return errors.Join(err, d.out.Flush(), d.unreadable)
 }
 
-// fields returns the fields of the object, or, for a key without an object, what is known
+// fieldsOf returns the fields of the object, or, for a key without an object, what is known
 // about it.
-func (e *entry) fields() map[string]any {
-	if e.object.Fields != nil {
-		return e.object.Fields
+func fieldsOf(e *objects.Entry) map[string]any {
+	if e.Object.Fields != nil {
+		return e.Object.Fields
 	}
-	fields := map[string]any{"key": e.key, "revision": e.Revision, "created": e.Created}
+	fields := map[string]any{"key": e.Key, "revision": e.Revision, "created": e.Created}
 	if e.Lease != 0 {
 		fields["lease"] = fmt.Sprintf("%x", e.Lease)
 	}
 	switch {
-	case !errors.Is(e.err, object.ErrNotObject):
-		fields["problem"] = e.err.Error()
+	case !errors.Is(e.Err, object.ErrNotObject):
+		fields["problem"] = e.Err.Error()
 	case utf8.Valid(e.Value):
 		fields["value"] = string(e.Value)
 	default:
@@ -145,13 +147,13 @@ func (e *entry) fields() map[string]any {
 // terminal, control characters in the value are escaped.
 type valuePrinter struct{ *outputOptions }
 
-func (p *valuePrinter) add(e *entry) error {
-	if !errors.Is(e.err, object.ErrNotObject) {
+func (p *valuePrinter) add(e *objects.Entry) error {
+	if !errors.Is(e.Err, object.ErrNotObject) {
 		d := &documentPrinter{outputOptions: p.outputOptions, listFormat: yamlFormat, out: bufio.NewWriter(p.w), lenient: true}
 		return errors.Join(d.add(e), d.end())
 	}
 	value := e.Value
-	if _, ok := p.w.(*terminal); ok {
+	if _, ok := p.w.(*cli.Terminal); ok {
 		value = append(slices.Clip(value), '\n')
 	}
 	_, err := p.w.Write(value)
@@ -163,8 +165,8 @@ func (p *valuePrinter) end() error { return nil }
 // namePrinter prints names like kubectl get -o name.
 type namePrinter struct{ out *bufio.Writer }
 
-func (n *namePrinter) add(e *entry) error {
-	_, err := fmt.Fprintln(n.out, escape(e.title()))
+func (n *namePrinter) add(e *objects.Entry) error {
+	_, err := fmt.Fprintln(n.out, escape(e.Title()))
 	return err
 }
 
@@ -185,10 +187,10 @@ func newTablePrinter(o *outputOptions, wide bool) *tablePrinter {
 // newColumns aligns cells that end with a tab, like kubectl.
 func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
 
-func (t *tablePrinter) add(e *entry) error {
+func (t *tablePrinter) add(e *objects.Entry) error {
 	namespace, title, key := "", "", ""
 	if t.namespaces {
-		namespace, title = escape(e.namespace)+"\t", "NAMESPACE\t"
+		namespace, title = escape(e.Namespace)+"\t", "NAMESPACE\t"
 	}
 	if t.n++; t.n == 1 {
 		title += "NAME\tCREATED\tREVISION\tSIZE"
@@ -198,23 +200,23 @@ func (t *tablePrinter) add(e *entry) error {
 		fmt.Fprintln(t.out, title)
 	}
 	if t.wide {
-		key = "\t" + escape(e.key)
+		key = "\t" + escape(e.Key)
 	}
-	_, err := fmt.Fprintf(t.out, "%s%s\t%s\t%d\t%s%s\n", namespace, escape(e.title()), e.created(), e.Revision, printable.Bytes(int64(len(e.Value))), key)
+	_, err := fmt.Fprintf(t.out, "%s%s\t%s\t%d\t%s%s\n", namespace, escape(e.Title()), created(e), e.Revision, printable.Bytes(int64(len(e.Value))), key)
 	return err
 }
 
 func (t *tablePrinter) end() error { return t.out.Flush() }
 
 // created returns the creation time in the object's metadata, or why it is not known.
-func (e *entry) created() string {
-	at := nested.String(e.object.Fields, "metadata", "creationTimestamp")
+func created(e *objects.Entry) string {
+	at := nested.String(e.Object.Fields, "metadata", "creationTimestamp")
 	switch {
-	case errors.Is(e.err, object.ErrEncrypted):
+	case errors.Is(e.Err, object.ErrEncrypted):
 		return "encrypted"
-	case errors.Is(e.err, object.ErrUnsupported):
+	case errors.Is(e.Err, object.ErrUnsupported):
 		return "unreadable"
-	case e.err != nil && !errors.Is(e.err, object.ErrNotObject):
+	case e.Err != nil && !errors.Is(e.Err, object.ErrNotObject):
 		return "damaged"
 	case at == "":
 		return "unknown"
@@ -222,5 +224,5 @@ func (e *entry) created() string {
 	return escape(at)
 }
 
-// escape and escapeLines make stored text safe to print on a terminal.
-var escape, escapeLines = printable.Line, printable.Lines
+// escape makes stored text safe to print on a terminal.
+var escape = printable.Line

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -86,10 +88,10 @@ func newUndelete(environ []string) *cobra.Command {
 			return nil
 		},
 	}
-	flags := addObjectFlags(cmd)
-	moment := addRevisionFlags(cmd)
-	cmd.Flags().StringVar(&flags.since, "since", "", "when restoring by type, leave out objects that were deleted before this `time`; "+
-		"also fetch a continuous backup only from the last full copy before it: "+timeFormats)
+	flags := source.AddObjectFlags(cmd, environ)
+	flags.AddStateFlags()
+	cmd.Flags().StringVar(&flags.Since, "since", "", "when restoring by type, leave out objects that were deleted before this `time`; "+
+		"also fetch a continuous backup only from the last full copy before it: "+cli.TimeFormats)
 	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
 	noContents := cmd.Flags().Bool("no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
 	apply := addApplyFlags(cmd)
@@ -99,60 +101,60 @@ func newUndelete(environ []string) *cobra.Command {
 				return config.Usagef("--include=%s: use %s", name, includeChoices)
 			}
 		}
-		client, err := apply.open(cmd, environ)
+		api, err := apply.open(cmd, environ)
 		if err != nil {
 			return err
 		}
 		u := &undeleter{byKey: make(map[string]*candidate), definitions: make(map[string]object.Object), skipped: make(map[string]map[string][]string)}
 		u.Include = func(reason string) bool {
 			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all") ||
-				reason == manifest.Controlled && u.byKey[u.current.key].stranded
+				reason == manifest.Controlled && u.byKey[u.current.Key].stranded
 		}
-		u.applying, u.noContents = client != nil, *noContents
-		if u.since, err = flags.sinceTime(); err != nil {
+		u.applying, u.noContents = api != nil, *noContents
+		if u.since, err = flags.SinceTime(); err != nil {
 			return err
 		}
-		err = readOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-			if u.objectReader, err = moment.open(ctx, cmd, flags, environ, true); err != nil {
+		err = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+			if u.Reader, err = flags.OpenState(ctx, true); err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, u.Close()) }()
-			if flags.raw {
+			if flags.Raw {
 				return config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
 			}
-			revision, err := moment.resolve(ctx, cmd, u.objectReader)
+			revision, err := u.SelectedRevision(ctx)
 			if err != nil {
 				return err
 			}
-			what, err := u.find(ctx, args)
-			if err = cmp.Or(err, checkContextNamespace(cmd, client, what)); err != nil {
+			what, err := u.Targets(ctx, args)
+			if err = cmp.Or(err, checkContextNamespace(cmd, api, what)); err != nil {
 				return err
 			}
 			u.hint = namespaceHint(cmd, what)
 			u.warnUnlimited(cmd, what)
-			if err := u.collect(ctx, args, what, revision); err != nil || client != nil {
+			if err := u.collect(ctx, args, what, revision); err != nil || api != nil {
 				return err
 			}
 			return u.print(ctx, cmd)
 		})(cmd, args)
-		if err != nil || client == nil {
+		if err != nil || api == nil {
 			return err
 		}
-		return u.apply(cmd, client, apply.dryRun)
+		return u.apply(cmd, api, apply.dryRun)
 	}
 	return cmd
 }
 
 // undeleter finds deleted objects, makes their manifests, and lists what it leaves out.
 type undeleter struct {
-	*objectReader
+	*source.Reader
 	manifest.Maker
 
 	candidates  []*candidate
 	byKey       map[string]*candidate
 	owners      map[string]*candidate    // by UID, those whose dependents were collected
 	definitions map[string]object.Object // by key
-	current     *entry                   // the object whose manifest is being made
+	current     *objects.Entry           // the object whose manifest is being made
 	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
 	noContents  bool
 	pastVersion bool  // --revision or --at is set
@@ -175,21 +177,13 @@ func (u *undeleter) notef(format string, args ...any) {
 }
 
 // warnUnlimited warns if -n seems to select some of a definition's resources.
-func (u *undeleter) warnUnlimited(cmd *cobra.Command, what targets) {
+func (u *undeleter) warnUnlimited(cmd *cobra.Command, what objects.Targets) {
 	for _, t := range what {
-		if cmd.Flags().Changed("namespace") && u.contents(t) != nil && u.parseKey(&past.Version{Key: []byte(t.From)}).resource.Group != "" {
+		if cmd.Flags().Changed("namespace") && u.contents(t) != nil && u.ParseKey(&past.Version{Key: []byte(t.From)}).Resource.Group != "" {
 			cli.Warnf(cmd, "-n does not limit %s, which comes with its resources in all namespaces; "+
-				"for those of one namespace, restore it with --no-contents, and then undelete their type with -n", escape(t.label))
+				"for those of one namespace, restore it with --no-contents, and then undelete their type with -n", escape(t.Label))
 		}
 	}
-}
-
-// fullTitle returns the name of an object with its namespace, as arguments for kubectl.
-func fullTitle(e *entry) string {
-	if e.namespace == "" {
-		return escape(e.title())
-	}
-	return escape(e.title() + " -n " + e.namespace)
 }
 
 // checkFound fails if the arguments have selected nothing at all.
@@ -197,14 +191,14 @@ func (u *undeleter) checkFound(objects int) error {
 	if objects > 0 || len(u.skipped) > 0 || u.lost > 0 || len(u.unreadable) > 0 {
 		return nil
 	}
-	if len(u.candidates) > 0 && len(u.labels) > 0 {
+	if len(u.candidates) > 0 && len(u.Labels) > 0 {
 		return fmt.Errorf("%d objects found, but none matches the label selector", len(u.candidates))
 	}
 	if u.pastVersion {
 		return u.absentThen("no objects found")
 	}
 	newest, compacted := u.Revisions()
-	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, u.location, u.olderAdvice("them"), u.hint)
+	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, u.Location, u.OlderAdvice("them"), u.hint)
 }
 
 // listSkipped names the objects that are left out.
@@ -237,7 +231,9 @@ func (u *undeleter) warn(cmd *cobra.Command) {
 	if u.undated > 0 {
 		cli.Warnf(cmd, "--since does not apply to %d objects, because the time of their deletion is unknown", u.undated)
 	}
-	u.warnUnknownFields(cmd, "left out")
+	if text := u.UnknownFields("left out"); text != "" {
+		cli.Warnf(cmd, "%s", text)
+	}
 	for _, note := range u.notes {
 		cli.Warnf(cmd, "%s", note)
 	}

@@ -1,17 +1,20 @@
 package inspect
 
 import (
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -20,7 +23,7 @@ import (
 
 type applyFlags struct {
 	apply, dryRun bool
-	options       kube.Options
+	options       client.Options
 }
 
 func addApplyFlags(cmd *cobra.Command) *applyFlags {
@@ -33,7 +36,7 @@ func addApplyFlags(cmd *cobra.Command) *applyFlags {
 }
 
 // open returns a client of the API server, or nil without --apply.
-func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*kube.Client, error) {
+func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*client.Client, error) {
 	for _, name := range []string{"dry-run", "kubeconfig", "context"} {
 		switch flag := cmd.Flags().Lookup(name); {
 		case !flag.Changed:
@@ -50,26 +53,26 @@ func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*kube.Client, e
 	if in, ok := cmd.InOrStdin().(*os.File); ok && cli.IsTerminal(in) {
 		a.options.Terminal = in
 	}
-	client, err := kube.Open(a.options)
+	api, err := client.Open(a.options)
 	if err != nil {
 		return nil, config.Usagef("%s", err)
 	}
-	return client, nil
+	return api, nil
 }
 
 // checkContextNamespace refuses to guess a namespace. kubectl would use that of the context, but
 // the same command without --apply reads no kubeconfig, and shows the objects of default.
-func checkContextNamespace(cmd *cobra.Command, client *kube.Client, what targets) error {
-	if client == nil || client.Namespace == "default" || !what.namespaced() || cmd.Flags().Changed("namespace") {
+func checkContextNamespace(cmd *cobra.Command, api *client.Client, what objects.Targets) error {
+	if api == nil || api.Namespace == "default" || !what.Namespaced() || cmd.Flags().Changed("namespace") {
 		return nil
 	}
 	return config.Usagef("the context %s sets the namespace %s, but keelson does not use that setting; add -n %[2]s or -n default",
-		client.Context, client.Namespace)
+		api.Context, api.Namespace)
 }
 
 // apply creates the candidates through the API server, and reports each on stdout.
-func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) error {
-	defer client.Close()
+func (u *undeleter) apply(cmd *cobra.Command, api *client.Client, dryRun bool) error {
+	defer api.Close()
 	objects, unreadable := u.objectsToRestore()
 	if err := u.checkFound(len(objects)); err != nil {
 		return err
@@ -80,12 +83,12 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	if dryRun {
 		action = "dry run against"
 	}
-	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(client.Server), escape(client.Context))
+	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(api.Server), escape(api.Context))
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
 	secrets := make(map[string]map[string]any) // their data, by title
 	for _, o := range objects {
-		if !u.flags.showSecrets && (object.Object{Fields: o.Manifest}).IsSecret() {
+		if !u.ShowSecrets && (object.Object{Fields: o.Manifest}).IsSecret() {
 			secrets[o.Title] = nested.Map(o.Manifest, "data")
 		}
 	}
@@ -98,7 +101,7 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	for _, o := range unreadable {
 		report(o.Title, "failed: "+o.Err.Error())
 	}
-	sum, err := restore.Run(ctx, client, objects, dryRun, report)
+	sum, err := restore.Run(ctx, api, objects, dryRun, report)
 	for _, o := range objects {
 		for _, text := range o.Warnings {
 			cli.Warnf(cmd, "%s: the API server says: %s", o.Title, escape(maskQuoted(text, secrets[o.Title])))
@@ -118,7 +121,7 @@ func (u *undeleter) apply(cmd *cobra.Command, client *kube.Client, dryRun bool) 
 	if len(u.replaces) > 0 && sum.Created > 0 && !dryRun {
 		cli.Notef(cmd, "%s", u.replaceAdvice())
 	}
-	if (u.pastVersion || !u.live) && sum.Existing > 0 {
+	if (u.pastVersion || !u.InUse) && sum.Existing > 0 {
 		cli.Notef(cmd, "--apply does not roll back objects that exist")
 	}
 	switch {
@@ -185,22 +188,40 @@ func (u *undeleter) objectsToRestore() (objects, unreadable []*restore.Object) {
 	u.Retained = func(string) bool { return true } // the API server is asked later
 	for _, c := range u.candidates {
 		made, e := u.prepare(c), u.current
-		o := &restore.Object{Title: fullTitle(e), Manifest: made.Fields, UID: c.uid, Doomed: c.doomed, LinkedUID: c.linkedUID, Stored: e.object.Fields}
+		o := &restore.Object{Title: e.FullTitle(), Manifest: made.Fields, UID: c.uid, Doomed: c.doomed, LinkedUID: c.linkedUID, Stored: e.Object.Fields}
 		o.VolumeAdvice = c.volumeAdvice
 		switch {
-		case e.err != nil && awaited[e.resource.Kind] != "":
-			o.Err, o.Manifest = e.err, map[string]any{
-				"apiVersion": awaited[e.resource.Kind], "kind": e.resource.Kind, "metadata": map[string]any{"namespace": e.namespace, "name": e.name},
+		case e.Err != nil && awaited[e.Resource.Kind] != "":
+			o.Err, o.Manifest = e.Err, map[string]any{
+				"apiVersion": awaited[e.Resource.Kind], "kind": e.Resource.Kind, "metadata": map[string]any{"namespace": e.Namespace, "name": e.Name},
 			}
-		case e.err != nil:
-			o.Err, unreadable = e.err, append(unreadable, o)
+		case e.Err != nil:
+			o.Err, unreadable = e.Err, append(unreadable, o)
 			continue
 		case made.Fields == nil:
 			continue
-		case manifest.BuiltinKind(made) == "" && e.object.Fields["status"] != nil:
-			o.Manifest["status"] = e.object.Fields["status"]
+		case manifest.BuiltinKind(made) == "" && e.Object.Fields["status"] != nil:
+			o.Manifest["status"] = e.Object.Fields["status"]
 		}
 		objects = append(objects, o)
 	}
 	return objects, unreadable
+}
+
+// maskQuoted masks a Secret's values in a message of the API server, where an admission policy may have quoted them.
+func maskQuoted(message string, data map[string]any) string {
+	var forms []string
+	for _, value := range data {
+		encoded := nested.String(value)
+		plain, _ := base64.StdEncoding.DecodeString(encoded) // what the API server cannot decode has no plain form
+		quoted := strconv.Quote(string(plain))
+		forms = append(forms, encoded, strings.TrimSpace(string(plain)), quoted[1:len(quoted)-1])
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may contain another
+	for _, form := range forms {
+		if len(form) >= 4 { // a shorter one would match by chance
+			message = strings.ReplaceAll(message, form, objects.Masked)
+		}
+	}
+	return message
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -16,29 +17,29 @@ import (
 // With it, kubectl replace would unbind the volume, or offer its data to other claims.
 // It also refuses a version that would take the reclaim policy Retain away.
 func (u *undeleter) checkBindings(ctx context.Context) error {
-	if u.location.Kind != cli.KindServer {
+	if u.Location.Kind != cli.KindServer {
 		return nil
 	}
 	for _, c := range u.candidates {
 		if c.exists || c.resource.Kind != "PersistentVolume" {
 			continue
 		}
-		then := u.peek(&c.Version)
-		if manifest.BuiltinKind(then.object) != "PersistentVolume" || !u.labels.matches(then.object) {
+		then := u.Peek(&c.Version)
+		if manifest.BuiltinKind(then.Object) != "PersistentVolume" || !u.Labels.Matches(then.Object) {
 			continue
 		}
-		err := u.Live(ctx, past.In(past.Key(then.key)), 0, func(v *past.Version) error {
-			now := u.peek(v).object
-			if dropsRetain(then.object, now) {
+		err := u.Live(ctx, past.In(past.Key(then.Key)), 0, func(v *past.Version) error {
+			now := u.Peek(v).Object
+			if dropsRetain(then.Object, now) {
 				return fmt.Errorf("%s has the reclaim policy Retain, and replacing it with the version of revision %d, which does not, can erase its data; "+
-					"view the version with keelson get --revision=%[2]d", fullTitle(then), max(c.Revision, u.revision))
+					"view the version with keelson get --revision=%[2]d", then.FullTitle(), max(c.Revision, u.revision))
 			}
 			uid := nested.String(now.Fields, "spec", "claimRef", "uid")
-			if uid == "" || uid == nested.String(then.object.Fields, "spec", "claimRef", "uid") || u.deleting(v) {
+			if uid == "" || uid == nested.String(then.Object.Fields, "spec", "claimRef", "uid") || u.deleting(v) {
 				return nil
 			}
 			return fmt.Errorf("%s has had another claim since revision %d, and replacing it with that version would unbind it; "+
-				"view the version with keelson get --revision=%[2]d", fullTitle(then), max(c.Revision, u.revision))
+				"view the version with keelson get --revision=%[2]d", then.FullTitle(), max(c.Revision, u.revision))
 		})
 		if err != nil {
 			return err
@@ -55,8 +56,8 @@ func dropsRetain(then, now object.Object) bool {
 
 // stillBound reports whether the current volume is bound to the claim with this UID, even a terminating one.
 func (u *undeleter) stillBound(ctx context.Context, uid string) (bound bool) {
-	err := u.Live(ctx, past.In(past.Key(u.current.key)), 0, func(v *past.Version) error {
-		now := u.peek(v).object.Fields
+	err := u.Live(ctx, past.In(past.Key(u.current.Key)), 0, func(v *past.Version) error {
+		now := u.Peek(v).Object.Fields
 		bound = nested.String(now, "status", "phase") == "Bound" && nested.String(now, "spec", "claimRef", "uid") == uid && !u.deleting(v)
 		return nil
 	})
@@ -67,17 +68,17 @@ func (u *undeleter) stillBound(ctx context.Context, uid string) (bound bool) {
 // replace, a version that lacks their finalizers completes the deletion. It also records which
 // other objects exist, and their finalizers.
 func (u *undeleter) warnTerminating(ctx context.Context) error {
-	if !u.pastVersion || u.location.Kind != cli.KindServer {
+	if !u.pastVersion || u.Location.Kind != cli.KindServer {
 		return nil
 	}
-	u.Exists = func(object.Object) bool { return u.byKey[u.current.key].replaceable }
+	u.Exists = func(object.Object) bool { return u.byKey[u.current.Key].replaceable }
 	for _, c := range u.candidates {
 		err := u.Live(ctx, past.In(past.Key(string(c.Key))), 0, func(v *past.Version) error {
 			if c.replaceable = !u.deleting(v); c.replaceable {
-				c.finalizers = nested.List(u.peek(v).object.Fields, "metadata", "finalizers")
+				c.finalizers = nested.List(u.Peek(v).Object.Fields, "metadata", "finalizers")
 			} else {
 				u.notef("%s is being deleted, which cannot be canceled; kubectl replace can remove its finalizers and so delete it at once; "+
-					"wait until it is gone, then use --apply%s", fullTitle(u.peek(v)), retainAdvice(c.resource))
+					"wait until it is gone, then use --apply%s", u.Peek(v).FullTitle(), retainAdvice(c.resource))
 			}
 			return nil
 		})
@@ -89,16 +90,16 @@ func (u *undeleter) warnTerminating(ctx context.Context) error {
 }
 
 // warnNotGone warns if a namespace or definition is restored while its deletion is in progress.
-func (u *undeleter) warnNotGone(ctx context.Context, t target) error {
-	if !u.live {
+func (u *undeleter) warnNotGone(ctx context.Context, t objects.Target) error {
+	if !u.InUse {
 		return nil
 	}
 	return u.Live(ctx, past.In(t.Range), 0, func(*past.Version) error {
 		if !u.applying {
-			u.notef("%s is still being deleted, which cannot be canceled; wait until it is gone before you create these objects", t.label)
+			u.notef("%s is still being deleted, which cannot be canceled; wait until it is gone before you create these objects", t.Label)
 		}
 		if slices.ContainsFunc(u.candidates, func(c *candidate) bool { return isStorage(c.resource) }) {
-			u.notef("the deletion of %s also deletes its claims; to keep their data, set the reclaim policy of their volumes to Retain now", t.label)
+			u.notef("the deletion of %s also deletes its claims; to keep their data, set the reclaim policy of their volumes to Retain now", t.Label)
 		}
 		return nil
 	})
@@ -111,18 +112,18 @@ func (u *undeleter) findLaterBindings(ctx context.Context) error {
 		return c != nil && isStorage(c.resource)
 	}
 	partner := func(v *past.Version) string {
-		spec := nested.Map(u.peek(v).object.Fields, "spec")
+		spec := nested.Map(u.Peek(v).Object.Fields, "spec")
 		if ref := nested.Map(spec, "claimRef"); ref != nil {
 			return nested.String(ref, "namespace") + "/" + nested.String(ref, "name")
 		}
 		return nested.String(spec, "volumeName")
 	}
 	for _, c := range u.candidates {
-		if u.live || !binds(c) {
+		if u.InUse || !binds(c) {
 			continue
 		}
 		switch volume, bound := c.resource.Kind == "PersistentVolume", partner(&c.Version) != ""; {
-		case volume == bound && u.pastVersion && len(u.timelines) > 0:
+		case volume == bound && u.pastVersion && u.Continuous:
 			c.caveat = "may have been bound differently later: a continuous backup is read only up to the selected revision, so check with keelson log"
 		case volume && !bound: // a backup does not know what came later
 			c.caveat = "has no claim in this version, so any matching claim can bind it; if it was used later, that claim can read its data"
@@ -131,7 +132,7 @@ func (u *undeleter) findLaterBindings(ctx context.Context) error {
 	if !u.pastVersion || !slices.ContainsFunc(u.candidates, binds) {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix + "persistentvolume")) // volumes and claims
+	s := past.In(past.Prefix(u.Prefix + "persistentvolume")) // volumes and claims
 	s.Match = func(key []byte) bool { return binds(u.byKey[string(key)]) }
 	err := u.Versions(ctx, s, func(v *past.Version) error {
 		c := u.byKey[string(v.Key)]
@@ -141,9 +142,9 @@ func (u *undeleter) findLaterBindings(ctx context.Context) error {
 		switch later := partner(v); {
 		case later == "" || later == partner(&c.Version):
 		case c.resource.Kind == "PersistentVolume":
-			c.later, c.laterClaim = u.sight(v), "may hold the data of the later claim "+later+", which this version would offer to other claims; to keep the volume reserved"
+			c.later, c.laterClaim = sight(u, v), "may hold the data of the later claim "+later+", which this version would offer to other claims; to keep the volume reserved"
 		case v.Created == c.Created:
-			c.later, c.caveat = u.sight(v), "was bound to the volume "+later+" only later, so this version does not get that volume back; to restore the claim with its volume"
+			c.later, c.caveat = sight(u, v), "was bound to the volume "+later+" only later, so this version does not get that volume back; to restore the claim with its volume"
 		}
 		return nil
 	})
@@ -163,9 +164,9 @@ func (u *undeleter) skipClaimedLater(c *candidate) bool {
 		return false
 	}
 	u.skip(claimedLater, u.current)
-	u.notef("%s %s", fullTitle(u.current), escape(c.laterClaim))
+	u.notef("%s %s", u.current.FullTitle(), escape(c.laterClaim))
 	if c.named {
-		u.refused = append(u.refused, fullTitle(u.current))
+		u.refused = append(u.refused, u.current.FullTitle())
 	}
 	return true
 }

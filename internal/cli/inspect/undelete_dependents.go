@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -25,10 +26,10 @@ func (u *undeleter) collectOwned(ctx context.Context) error {
 		dependents := slices.Clone(u.candidates[before:])
 		before = len(u.candidates)
 		for _, c := range dependents {
-			t := target{Range: past.Key(string(c.Key)), label: fullTitle(u.parseKey(&c.Version))}
+			t := objects.Target{Range: past.Key(string(c.Key)), Label: u.ParseKey(&c.Version).FullTitle()}
 			if within := u.contents(t); within != nil && (!c.doomed || u.deleting(&c.Version)) {
 				if err := u.collectWithContents(ctx, t, *within, 0); err != nil {
-					u.notef("the contents of %s may be missing: %s", t.label, err)
+					u.notef("the contents of %s may be missing: %s", t.Label, err)
 				}
 			}
 		}
@@ -41,8 +42,8 @@ func (u *undeleter) collectOwned(ctx context.Context) error {
 // noteNoContents warns of namespaces and definitions that were selected by type or label.
 func (u *undeleter) noteNoContents(selected []*candidate) {
 	for _, c := range selected {
-		if e := u.peek(&c.Version); hasContents(c.resource) && !u.noContents && u.labels.matches(e.object) {
-			u.notef("namespaces and definitions come without their contents unless you name each, as in keelson undelete %s", fullTitle(e))
+		if e := u.Peek(&c.Version); hasContents(c.resource) && !u.noContents && u.Labels.Matches(e.Object) {
+			u.notef("namespaces and definitions come without their contents unless you name each, as in keelson undelete %s", e.FullTitle())
 			return
 		}
 	}
@@ -55,15 +56,15 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
 	roots, namespaces := make(map[string]*candidate), make(map[string]bool)
 	for key, c := range u.byKey {
-		if c.uid != "" && !c.earlier && (u.noContents || u.namespaceUID(c) == "") && u.labels.matches(u.peek(&c.Version).object) {
-			roots[key], namespaces[u.parseKey(&c.Version).namespace], since[c.uid] = c, true, math.MaxInt64
+		if c.uid != "" && !c.earlier && (u.noContents || u.namespaceUID(c) == "") && u.Labels.Matches(u.Peek(&c.Version).Object) {
+			roots[key], namespaces[u.ParseKey(&c.Version).Namespace], since[c.uid] = c, true, math.MaxInt64
 			u.owners[c.uid] = c
 		}
 	}
 	if len(roots) == 0 {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix))
+	s := past.In(past.Prefix(u.Prefix))
 	s.Match = func(key []byte) bool { return roots[string(key)] != nil }
 	err := u.Versions(ctx, s, func(v *past.Version) error {
 		if c := roots[string(v.Key)]; v.Revision > c.Revision {
@@ -75,9 +76,9 @@ func (u *undeleter) collectDependents(ctx context.Context) error {
 		return err
 	}
 	s.Match = func(key []byte) bool {
-		e := u.parseKey(&past.Version{Key: key})
-		ignored := e.resource.Name == "" || e.resource.Kind == "Event" // by the garbage collector
-		return !ignored && u.byKey[e.key] == nil && (namespaces[""] || namespaces[e.namespace])
+		e := u.ParseKey(&past.Version{Key: key})
+		ignored := e.Resource.Name == "" || e.Resource.Kind == "Event" // by the garbage collector
+		return !ignored && u.byKey[e.Key] == nil && (namespaces[""] || namespaces[e.Namespace])
 	}
 	others, deleted, err := u.possibleDependents(ctx, s)
 	for found := true; found; { // dependents have dependents
@@ -111,7 +112,7 @@ func (u *undeleter) readStrippedOwners(ctx context.Context, since map[string]int
 	if !slices.ContainsFunc(u.candidates, affected) {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix))
+	s := past.In(past.Prefix(u.Prefix))
 	s.Match = func(key []byte) bool { return affected(u.byKey[string(key)]) }
 	previous := make(map[*candidate][]any)
 	return u.Versions(ctx, s, func(v *past.Version) error {
@@ -125,7 +126,7 @@ func (u *undeleter) readStrippedOwners(ctx context.Context, since map[string]int
 				c.owners, c.stripped = append(c.owners, uid), append(c.stripped, ref)
 			}
 		}
-		previous[c] = nested.List(u.peek(v).object.Fields, "metadata", "ownerReferences")
+		previous[c] = nested.List(u.Peek(v).Object.Fields, "metadata", "ownerReferences")
 		return nil
 	})
 }
@@ -133,11 +134,11 @@ func (u *undeleter) readStrippedOwners(ctx context.Context, since map[string]int
 // hasOtherOwner reports whether c has an existing owner that is not among the deleted UIDs. The
 // garbage collector keeps such an object.
 func (u *undeleter) hasOtherOwner(ctx context.Context, c *candidate, deleted map[string]int64) bool {
-	e := u.peek(&c.Version)
-	return slices.ContainsFunc(nested.List(e.object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
+	e := u.Peek(&c.Version)
+	return slices.ContainsFunc(nested.List(e.Object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
 		text := func(name string) string { return nested.String(ref, name) }
 		_, gone := deleted[text("uid")]
-		return !gone && u.ownerExists(ctx, e.namespace,
+		return !gone && u.ownerExists(ctx, e.Namespace,
 			manifest.Owner{APIVersion: text("apiVersion"), Kind: text("kind"), Name: text("name"), UID: text("uid")})
 	})
 }
@@ -145,13 +146,13 @@ func (u *undeleter) hasOtherOwner(ctx context.Context, c *candidate, deleted map
 // possibleDependents returns the selected objects that may have gone with an owner, and the
 // revisions of their deletions.
 func (u *undeleter) possibleDependents(ctx context.Context, s past.Selection) ([]*candidate, map[*candidate]int64, error) {
-	others := &undeleter{objectReader: u.objectReader, byKey: make(map[string]*candidate)}
-	remaining := &undeleter{objectReader: u.objectReader, byKey: make(map[string]*candidate)}
+	others := &undeleter{Reader: u.Reader, byKey: make(map[string]*candidate)}
+	remaining := &undeleter{Reader: u.Reader, byKey: make(map[string]*candidate)}
 	deleted := make(map[*candidate]int64)
 	err := u.Live(ctx, s, 0, func(v *past.Version) error {
-		if !u.live {
+		if !u.InUse {
 			deleted[others.add(v)] = math.MaxInt64
-		} else if o := u.peek(v).object; len(nested.List(o.Fields, "metadata", "ownerReferences")) > 0 || tokenAccount(o) != "" {
+		} else if o := u.Peek(v).Object; len(nested.List(o.Fields, "metadata", "ownerReferences")) > 0 || tokenAccount(o) != "" {
 			c := remaining.add(v)
 			c.doomed, deleted[c] = true, math.MaxInt64-1 // matches only an owner that was written again
 		}
@@ -178,7 +179,7 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 	first := make(map[scope]int64) // where the earliest deletion of a root began
 	anywhere := false              // a root may own objects in any namespace, as a k3s Node owns its password
 	for _, root := range roots {
-		s := scope{u.parseKey(&root.Version).namespace, root.custom()}
+		s := scope{u.ParseKey(&root.Version).Namespace, root.custom()}
 		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
 		anywhere = anywhere || s.namespace == "" && root.resource.Kind != "Namespace"
 	}
@@ -188,14 +189,14 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 		if c.uid != "" {
 			continue
 		}
-		e := u.peek(&c.Version)
-		follows := func(s scope) bool { return e.err != nil && first[s] != 0 && deleted[c] >= first[s] }
-		custom := follows(scope{"", true}) || follows(scope{e.namespace, true})
-		if custom || follows(scope{e.namespace, false}) || anywhere && follows(scope{"", false}) {
-			names, advice = append(names, fullTitle(e)), cmp.Or(advice, decryptAdvice(e.err))
+		e := u.Peek(&c.Version)
+		follows := func(s scope) bool { return e.Err != nil && first[s] != 0 && deleted[c] >= first[s] }
+		custom := follows(scope{"", true}) || follows(scope{e.Namespace, true})
+		if custom || follows(scope{e.Namespace, false}) || anywhere && follows(scope{"", false}) {
+			names, advice = append(names, e.FullTitle()), cmp.Or(advice, decryptAdvice(e.Err))
 		}
 		if custom && slices.Contains(workloadData, c.resource.Kind) {
-			u.byKey[e.key], u.candidates = c, append(u.candidates, c)
+			u.byKey[e.Key], u.candidates = c, append(u.candidates, c)
 		}
 	}
 	if len(names) > 0 {
@@ -208,8 +209,8 @@ func (u *undeleter) collectUnreadable(others []*candidate, deleted map[*candidat
 // Endpoints with their Service, and a controller tokens with their account, without an owner reference.
 func (u *undeleter) deletedBy(c *candidate) []string {
 	if c.resource.Kind == "Endpoints" && c.owner == "" {
-		e := u.parseKey(&c.Version)
-		if service := u.byKey[u.prefix+"services/specs/"+e.namespace+"/"+e.name]; service != nil {
+		e := u.ParseKey(&c.Version)
+		if service := u.byKey[u.Prefix+"services/specs/"+e.Namespace+"/"+e.Name]; service != nil {
 			return []string{service.uid}
 		}
 	}
@@ -227,21 +228,21 @@ func (u *undeleter) readClaimOwners(ctx context.Context) error {
 		if c.resource.Kind != "PersistentVolumeClaim" {
 			continue
 		}
-		e := u.peek(&c.Version)
-		for _, owner := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
+		e := u.Peek(&c.Version)
+		for _, owner := range nested.List(e.Object.Fields, "metadata", "ownerReferences") {
 			if nested.String(owner, "kind") == "Pod" {
-				needed[u.prefix+"pods/"+e.namespace+"/"+nested.String(owner, "name")] = true
+				needed[u.Prefix+"pods/"+e.Namespace+"/"+nested.String(owner, "name")] = true
 			}
 		}
 	}
 	if len(needed) == 0 {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix + "pods/"))
+	s := past.In(past.Prefix(u.Prefix + "pods/"))
 	s.Match = func(key []byte) bool { return needed[string(key)] }
 	return u.Versions(ctx, s, func(v *past.Version) error {
 		if !v.Deleted {
-			pod := u.peek(v).object
+			pod := u.Peek(v).Object
 			pods[nested.String(pod.Fields, "metadata", "uid")] = pod
 		}
 		return nil
@@ -258,7 +259,7 @@ func tokenAccount(o object.Object) string {
 
 // namespaceUID returns the UID of c's namespace if that is a candidate, or "".
 func (u *undeleter) namespaceUID(c *candidate) string {
-	if namespace := u.byKey[u.prefix+"namespaces/"+u.parseKey(&c.Version).namespace]; namespace != nil {
+	if namespace := u.byKey[u.Prefix+"namespaces/"+u.ParseKey(&c.Version).Namespace]; namespace != nil {
 		return namespace.uid
 	}
 	return ""
@@ -270,8 +271,8 @@ func (c *candidate) custom() bool { return c.resource.Name != "" && c.resource.K
 // would replace with new ones.
 func (u *undeleter) noteNoDependents() {
 	for _, c := range u.candidates {
-		if e := u.parseKey(&c.Version); (c.custom() || c.resource.Kind == "StatefulSet") && u.byKey[u.prefix+"namespaces/"+e.namespace] == nil {
-			u.notef("--revision and --at restore no dependents; if %s owned claims or Secrets that are gone, name them as well", fullTitle(e))
+		if e := u.ParseKey(&c.Version); (c.custom() || c.resource.Kind == "StatefulSet") && u.byKey[u.Prefix+"namespaces/"+e.Namespace] == nil {
+			u.notef("--revision and --at restore no dependents; if %s owned claims or Secrets that are gone, name them as well", e.FullTitle())
 			return
 		}
 	}

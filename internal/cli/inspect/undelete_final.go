@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
@@ -23,11 +24,11 @@ func (u *undeleter) readFinalVersions(ctx context.Context) error {
 	if u.pastVersion || len(u.candidates) == 0 {
 		return nil
 	}
-	s := append(targets{{Range: past.Prefix(u.prefix)}}, u.openShift("")...).selection()
+	s := append(objects.Targets{{Range: past.Prefix(u.Prefix)}}, u.OpenShift("")...).Selection()
 	s.Match = func(key []byte) bool { return u.byKey[string(key)] != nil }
 	return u.Versions(ctx, s, func(v *past.Version) error {
 		c := u.byKey[string(v.Key)]
-		if !v.Deleted && v.Created == c.Created && v.Revision > c.Revision && !uninstalledRelease(u.peek(v).object) {
+		if !v.Deleted && v.Created == c.Created && v.Revision > c.Revision && !uninstalledRelease(u.Peek(v).Object) {
 			c.final = &past.Version{Key: c.Key, Value: bytes.Clone(v.Value), Revision: v.Revision}
 		}
 		return nil
@@ -36,7 +37,7 @@ func (u *undeleter) readFinalVersions(ctx context.Context) error {
 
 // mergeFinal gives e the later changes that protect data, and warns of the others. Those may be
 // part of the teardown, such as scaling to zero or releasing a volume.
-func (u *undeleter) mergeFinal(c *candidate, e *entry) {
+func (u *undeleter) mergeFinal(c *candidate, e *objects.Entry) {
 	if c.final == nil {
 		return
 	}
@@ -45,23 +46,23 @@ func (u *undeleter) mergeFinal(c *candidate, e *entry) {
 			u.Warn("was changed during the deletion; " + text + "; for another version, undelete it by name with --revision (keelson log lists them)")
 		}
 	}
-	merged, final := u.peek(&c.Version).object, u.peek(c.final)
-	if final.err != nil || final.object.Kind() != merged.Kind() {
+	merged, final := u.Peek(&c.Version).Object, u.Peek(c.final)
+	if final.Err != nil || final.Object.Kind() != merged.Kind() {
 		warn("its last version cannot be read, so an earlier one is restored")
 		return
 	}
-	before := u.peek(&c.Version).object.Fields
-	takeProtective(c.resource.Kind, merged.Fields, final.object.Fields)
+	before := u.Peek(&c.Version).Object.Fields
+	takeProtective(c.resource.Kind, merged.Fields, final.Object.Fields)
 	if taken := changedPaths(before, merged.Fields); taken != "" {
 		warn("it is restored with the later values of " + taken)
 	}
-	if left := changedPaths(merged.Fields, final.object.Fields); left != "" {
+	if left := changedPaths(merged.Fields, final.Object.Fields); left != "" {
 		warn("it is restored WITHOUT the changes to " + left)
 	}
-	if !u.applying && u.masks(e.key, final.object) {
-		final.object.Mask()
+	if !u.applying && u.Masks(e.Key, final.Object) {
+		final.Object.Mask()
 	}
-	takeProtective(c.resource.Kind, e.object.Fields, final.object.Fields)
+	takeProtective(c.resource.Kind, e.Object.Fields, final.Object.Fields)
 }
 
 // takeProtective copies the policy Retain and newer data. Entries that were removed stay.

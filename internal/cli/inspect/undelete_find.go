@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -13,9 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -65,13 +63,13 @@ type candidate struct {
 }
 
 // collect finds the versions of the arguments' targets, in the order in which they apply.
-func (u *undeleter) collect(ctx context.Context, args []string, what targets, revision int64) error {
+func (u *undeleter) collect(ctx context.Context, args []string, what objects.Targets, revision int64) error {
 	u.revision, u.pastVersion = revision, revision != 0
-	all := len(args) == 1 && slices.Contains(strings.Split(args[0], ","), allKinds)
+	all := len(args) == 1 && slices.Contains(strings.Split(args[0], ","), objects.AllKinds)
 	if all {
 		what = append(what, u.besidesAll(revision)...)
 	}
-	var others targets
+	var others objects.Targets
 	for _, t := range what {
 		if within := u.contents(t); within == nil {
 			others = append(others, t)
@@ -94,18 +92,18 @@ func (u *undeleter) collect(ctx context.Context, args []string, what targets, re
 		}
 	} else {
 		u.noteNoDependents()
-		if all && !u.flags.allNamespaces {
+		if all && !u.AllNamespaces {
 			u.noteLateNamespace(ctx, revision)
 		}
 	}
 	u.findMissingStorage(ctx)
-	if err := u.readFinalVersions(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err := u.readFinalVersions(ctx); err != nil && !objects.Denied(err) {
 		u.notef("cannot tell which objects were changed during the deletion: %s", err)
 	}
-	if err := u.readSuccessors(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err := u.readSuccessors(ctx); err != nil && !objects.Denied(err) {
 		u.notef("cannot tell what happened after an earlier restore: %s", err)
 	}
-	if err := u.markStranded(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err := u.markStranded(ctx); err != nil && !objects.Denied(err) {
 		u.notef("cannot tell whether controllers recreate the skipped endpoints and ReplicaSets: %s", err)
 	}
 	if err := u.readClaimOwners(ctx); err != nil {
@@ -141,51 +139,44 @@ func (u *undeleter) add(v *past.Version) *candidate {
 	if c := u.byKey[string(v.Key)]; c != nil {
 		return c
 	}
-	e := u.peek(v)
-	c := &candidate{Version: *v, resource: e.resource, held: manifest.Held(e.object), uid: nested.String(e.object.Fields, "metadata", "uid")}
-	c.Key, c.Value, c.Before, c.account = bytes.Clone(v.Key), bytes.Clone(v.Value), nil, tokenAccount(e.object)
-	for _, owner := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
+	e := u.Peek(v)
+	c := &candidate{Version: *v, resource: e.Resource, held: manifest.Held(e.Object), uid: nested.String(e.Object.Fields, "metadata", "uid")}
+	c.Key, c.Value, c.Before, c.account = bytes.Clone(v.Key), bytes.Clone(v.Value), nil, tokenAccount(e.Object)
+	for _, owner := range nested.List(e.Object.Fields, "metadata", "ownerReferences") {
 		c.owners = append(c.owners, nested.String(owner, "uid"))
 		c.owner = c.owners[0]
 	}
-	u.byKey[e.key], u.candidates = c, append(u.candidates, c)
+	u.byKey[e.Key], u.candidates = c, append(u.candidates, c)
 	return c
 }
 
-// peek decodes a version that is not being printed, so its unknown fields are not reported.
-func (u *undeleter) peek(v *past.Version) *entry {
-	e := u.parseKey(v)
-	e.object, e.err = u.decodeUnmasked(e.key, v.Value, v.Revision)
-	return e
-}
-
 // besidesAll returns what "all" needs in addition: a deleted namespace.
-func (u *undeleter) besidesAll(revision int64) (more targets) {
-	if !u.flags.allNamespaces && u.live && revision == 0 {
-		key := u.prefix + "namespaces/" + u.flags.namespace
-		more = append(more, target{Range: past.Prefix(u.prefix), match: func(k []byte) bool { return string(k) == key }})
+func (u *undeleter) besidesAll(revision int64) (more objects.Targets) {
+	if !u.AllNamespaces && u.InUse && revision == 0 {
+		key := u.Prefix + "namespaces/" + u.Namespace
+		more = append(more, objects.Target{Range: past.Prefix(u.Prefix), Match: func(k []byte) bool { return string(k) == key }})
 	}
 	return more
 }
 
 // contents selects a namespace or a custom resource definition with everything it contains;
 // nil if t is another object.
-func (u *undeleter) contents(t target) *past.Selection {
-	e := u.parseKey(&past.Version{Key: []byte(t.From)})
-	if !t.single() || u.noContents || !hasContents(e.resource) {
+func (u *undeleter) contents(t objects.Target) *past.Selection {
+	e := u.ParseKey(&past.Version{Key: []byte(t.From)})
+	if !t.Single() || u.noContents || !hasContents(e.Resource) {
 		return nil
 	}
-	all := targets{t}
-	if e.resource.Name == "namespaces" {
-		all = append(all, target{Range: past.Prefix(u.prefix), match: func(key []byte) bool {
-			return u.parseKey(&past.Version{Key: key}).namespace == e.name
+	all := objects.Targets{t}
+	if e.Resource.Name == "namespaces" {
+		all = append(all, objects.Target{Range: past.Prefix(u.Prefix), Match: func(key []byte) bool {
+			return u.ParseKey(&past.Version{Key: key}).Namespace == e.Name
 		}})
-		all = append(all, u.openShift(e.name)...)
+		all = append(all, u.OpenShift(e.Name)...)
 	} else {
-		plural, group, _ := strings.Cut(e.name, ".")
-		all = append(all, target{Range: past.Prefix(u.prefix + group + "/" + plural + "/")})
+		plural, group, _ := strings.Cut(e.Name, ".")
+		all = append(all, objects.Target{Range: past.Prefix(u.Prefix + group + "/" + plural + "/")})
 	}
-	s := all.selection()
+	s := all.Selection()
 	return &s
 }
 
@@ -210,7 +201,7 @@ type deletion struct {
 }
 
 // collectWithContents finds a namespace or a definition with everything in it.
-func (u *undeleter) collectWithContents(ctx context.Context, t target, within past.Selection, revision int64) error {
+func (u *undeleter) collectWithContents(ctx context.Context, t objects.Target, within past.Selection, revision int64) error {
 	chosen, found, late := revision != 0, false, false
 	add := func(v *past.Version) error {
 		late = late || chosen && string(v.Key) == t.From && u.deleting(v)
@@ -234,27 +225,27 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 		return err
 	case !stored:
 		return u.notFound(t)
-	case began.exists && !u.live && u.applying && began.revision > max(compacted, 1):
+	case began.exists && !u.InUse && u.applying && began.revision > max(compacted, 1):
 		// An earlier run may have created it and failed, so its newest contents may be incomplete.
 		return fmt.Errorf("%s was deleted %s and created again; to restore what it contained before that, or to continue such a restore, "+
-			"add --revision=%d; for its newest contents, add --revision=%d", t.label, began.when(), began.revision-1, newest)
-	case began.exists && !u.live:
+			"add --revision=%d; for its newest contents, add --revision=%d", t.Label, began.when(), began.revision-1, newest)
+	case began.exists && !u.InUse:
 		u.noteDeletion(t, &began)
 		return u.Live(ctx, within, newest, add)
 	case began.revision == 0 && compacted > 1:
-		return fmt.Errorf("%w; a deletion before revision %d is compacted, and %s", u.notDeleted(t), compacted, u.olderAdvice("the objects"))
+		return fmt.Errorf("%w; a deletion before revision %d is compacted, and %s", u.notDeleted(t), compacted, u.OlderAdvice("the objects"))
 	case began.revision == 0:
 		return u.notDeleted(t)
 	case began.revision <= compacted:
-		u.notef("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and %s", t.label, compacted, u.olderAdvice("them"))
+		u.notef("the deletion of %s began before revision %d, the oldest one stored; objects may be missing, and %s", t.Label, compacted, u.OlderAdvice("them"))
 	}
 	u.noteDeletion(t, began.previous)
 	revision = max(began.revision-1, compacted)
 	if err := u.Live(ctx, within, revision, add); err != nil {
 		return err
 	}
-	if c := u.byKey[t.From]; c != nil && u.peek(&c.Version).err != nil {
-		u.notef("%s cannot be read, so it is unknown when its deletion began; objects that were deleted with it may be listed as deleted before it", t.label)
+	if c := u.byKey[t.From]; c != nil && u.Peek(&c.Version).Err != nil {
+		u.notef("%s cannot be read, so it is unknown when its deletion began; objects that were deleted with it may be listed as deleted before it", t.Label)
 	}
 	u.noteGap(t, began)
 	if began.outlivesGap {
@@ -266,7 +257,7 @@ func (u *undeleter) collectWithContents(ctx context.Context, t target, within pa
 	if !began.exists {
 		return cmp.Or(u.warnNotGone(ctx, t), ctx.Err())
 	}
-	u.notef("%s exists again; using revision %d, from before its last deletion", t.label, revision)
+	u.notef("%s exists again; using revision %d, from before its last deletion", t.Label, revision)
 	return u.markRecreated(ctx, within, revision)
 }
 
@@ -275,7 +266,7 @@ func (u *undeleter) markRecreated(ctx context.Context, within past.Selection, re
 	err := u.Versions(ctx, within, func(v *past.Version) error {
 		if c := u.byKey[string(v.Key)]; c != nil {
 			if c.later.endsAt(v); !v.Deleted && v.Created > max(revision, c.Revision) && (!c.replaced || !u.leaving(v)) {
-				c.replaced, c.later = true, u.sight(v)
+				c.replaced, c.later = true, sight(u, v)
 			}
 		}
 		return nil
@@ -312,15 +303,15 @@ func (u *undeleter) collectSurvivors(ctx context.Context, within past.Selection,
 
 // noteDeletion points to the contents of a namespace or definition before a deletion that
 // undelete does not reverse.
-func (u *undeleter) noteDeletion(t target, d *deletion) {
+func (u *undeleter) noteDeletion(t objects.Target, d *deletion) {
 	if _, compacted := u.Revisions(); d != nil && d.revision > max(compacted, 1) {
-		u.notef("%s was deleted %s and created again; to restore what it contained before that, add --revision=%d", t.label, d.when(), d.revision-1)
+		u.notef("%s was deleted %s and created again; to restore what it contained before that, add --revision=%d", t.Label, d.when(), d.revision-1)
 	}
 }
 
 // collectEarlier finds the objects that were deleted shortly before their namespace or
 // definition, as tools do that uninstall an application.
-func (u *undeleter) collectEarlier(ctx context.Context, t target, within past.Selection, revision int64, container deletion) {
+func (u *undeleter) collectEarlier(ctx context.Context, t objects.Target, within past.Selection, revision int64, container deletion) {
 	if _, compacted := u.Revisions(); revision <= compacted {
 		return
 	}
@@ -330,26 +321,26 @@ func (u *undeleter) collectEarlier(ctx context.Context, t target, within past.Se
 	_, err := u.collectDeleted(ctx, within, revision, func(d deletion) bool { return !d.exists && recent(d) },
 		func(c *candidate, _ deletion) { c.earlier = true })
 	if err = cmp.Or(err, u.noteRecreated(ctx, t, within, revision, recent)); err != nil {
-		u.notef("cannot tell which objects were deleted just before %s: %s", t.label, err)
+		u.notef("cannot tell which objects were deleted just before %s: %s", t.Label, err)
 	}
 }
 
 // collectEarlierAt does the same for a chosen revision if a deletion began right after it. The web
 // page and undelete's own advice name such revisions.
-func (u *undeleter) collectEarlierAt(ctx context.Context, t target, within past.Selection, revision int64) {
+func (u *undeleter) collectEarlierAt(ctx context.Context, t objects.Target, within past.Selection, revision int64) {
 	began, _, err := u.deletionBegan(ctx, t, revision)
 	if err == nil && began.revision == revision+1 {
 		u.noteGap(t, began)
 		u.collectEarlier(ctx, t, within, revision, began)
 	} else if u.Include(deletedEarlier) {
 		u.notef("objects that were deleted before revision %d are not included, because no deletion of %s is known to begin right after it; "+
-			"for them, choose an earlier revision or time", revision, t.label)
+			"for them, choose an earlier revision or time", revision, t.Label)
 	}
 }
 
 // deletionBegan returns where the last deletion of an object began, ignoring those that began later
 // than right after the revision until. stored is false if the history has no version of it.
-func (u *undeleter) deletionBegan(ctx context.Context, t target, until int64) (began deletion, stored bool, err error) {
+func (u *undeleter) deletionBegan(ctx context.Context, t objects.Target, until int64) (began deletion, stored bool, err error) {
 	var created int64
 	err = u.Versions(ctx, past.In(t.Range), func(v *past.Version) error {
 		if cmp.Or(v.Unseen, v.Revision-1) > until {
@@ -375,12 +366,12 @@ func (u *undeleter) deletionBegan(ctx context.Context, t target, until int64) (b
 }
 
 func (u *undeleter) deleting(v *past.Version) bool {
-	return !change.DeletionBegan(u.peek(v).object.Fields).IsZero()
+	return !change.DeletionBegan(u.Peek(v).Object.Fields).IsZero()
 }
 
 // leaving reports whether Kubernetes or Helm has begun to remove an object.
 func (u *undeleter) leaving(v *past.Version) bool {
-	o := u.peek(v).object
+	o := u.Peek(v).Object
 	return !change.DeletionBegan(o.Fields).IsZero() || uninstalledRelease(o)
 }
 
@@ -427,7 +418,7 @@ func (u *undeleter) collectDeleted(ctx context.Context, s past.Selection, until 
 			}
 			kept := *v
 			kept.Key, kept.Value = []byte(key), bytes.Clone(v.Value)
-			found[key], at, unseen[key] = &kept, u.sight(v), 0
+			found[key], at, unseen[key] = &kept, sight(u, v), 0
 		} else if v.Revision <= last[key].revision {
 			unseen[key] = cmp.Or(unseen[key], v.Unseen)
 		}
@@ -449,46 +440,46 @@ func (u *undeleter) collectDeleted(ctx context.Context, s past.Selection, until 
 	return lost, nil
 }
 
-func (u *undeleter) notFound(t target) error {
+func (u *undeleter) notFound(t objects.Target) error {
 	if u.pastVersion {
-		return u.absentThen("not found: " + t.label + ",")
+		return u.absentThen("not found: " + t.Label + ",")
 	}
 	newest, compacted := u.Revisions()
-	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; %s", t.label, compacted, newest, u.location, u.olderAdvice("it"))
+	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; %s", t.Label, compacted, newest, u.Location, u.OlderAdvice("it"))
 }
 
-func (u *undeleter) notDeleted(t target) error {
-	err := fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.label)
+func (u *undeleter) notDeleted(t objects.Target) error {
+	err := fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.Label)
 	if _, compacted := u.Revisions(); compacted > 1 {
-		return fmt.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, u.olderAdvice("that one"))
+		return fmt.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, u.OlderAdvice("that one"))
 	}
 	return err
 }
 
 // notGone explains an object that finalizers or a grace period still hold.
-func notGone(t target, r object.Resource) error {
-	return fmt.Errorf("%s is still being deleted, which cannot be canceled; run the command again when it is gone%s", t.label, retainAdvice(r))
+func notGone(t objects.Target, r object.Resource) error {
+	return fmt.Errorf("%s is still being deleted, which cannot be canceled; run the command again when it is gone%s", t.Label, retainAdvice(r))
 }
 
 // collectOthers finds objects other than namespaces and definitions.
-func (u *undeleter) collectOthers(ctx context.Context, what targets, revision int64) (err error) {
+func (u *undeleter) collectOthers(ctx context.Context, what objects.Targets, revision int64) (err error) {
 	for _, c := range u.candidates { // the user has asked for it, besides its namespace
-		c.earlier = c.earlier && !what.match(c.Key)
+		c.earlier = c.earlier && !what.Match(c.Key)
 	}
 	found := make(map[string]bool)
-	if revision != 0 || !u.live {
-		err = u.Live(ctx, what.selection(), revision, func(v *past.Version) error {
+	if revision != 0 || !u.InUse {
+		err = u.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
 			found[string(u.add(v).Key)] = true
 			return nil
 		})
 	}
 	if err == nil && revision == 0 && len(found) > 0 {
-		err = cmp.Or(u.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), target.single)), u.noteReplaced(ctx, what, found))
+		err = cmp.Or(u.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), objects.Target.Single)), u.noteReplaced(ctx, what, found))
 	}
-	if gone := what.without(found); err == nil && revision == 0 && len(gone) > 0 {
+	if gone := without(what, found); err == nil && revision == 0 && len(gone) > 0 {
 		newest, oldest := u.Revisions()
-		byType := slices.ContainsFunc(gone, func(t target) bool { return !t.single() })
-		u.lost, err = u.collectDeleted(ctx, gone.selection(), newest, func(deletion) bool { return true }, func(c *candidate, d deletion) {
+		byType := slices.ContainsFunc(gone, func(t objects.Target) bool { return !t.Single() })
+		u.lost, err = u.collectDeleted(ctx, gone.Selection(), newest, func(deletion) bool { return true }, func(c *candidate, d deletion) {
 			c.exists, c.former = d.exists, d.former
 			if byType && !u.since.IsZero() {
 				if c.tooOld = !d.time.IsZero() && d.time.Before(u.since.Truncate(time.Second)); d.time.IsZero() {
@@ -497,17 +488,17 @@ func (u *undeleter) collectOthers(ctx context.Context, what targets, revision in
 			}
 		})
 		if err == nil {
-			err = u.markTerminating(ctx, gone.selection())
+			err = u.markTerminating(ctx, gone.Selection())
 		}
 		if oldest > 1 && byType {
-			u.notef("%s, so objects deleted earlier are missing; %s", u.historyStart(), u.olderAdvice("them"))
+			u.notef("%s, so objects deleted earlier are missing; %s", u.HistoryStart(), u.OlderAdvice("them"))
 		}
 	}
 	for _, t := range what {
 		if err != nil {
 			return err
 		}
-		if !t.single() {
+		if !t.Single() {
 			continue
 		}
 		if c := u.byKey[t.From]; c != nil && !c.terminating {
@@ -517,7 +508,7 @@ func (u *undeleter) collectOthers(ctx context.Context, what targets, revision in
 		why := u.notFound(t)
 		err = u.Live(ctx, past.In(t.Range), 0, func(v *past.Version) error {
 			if revision == 0 && u.deleting(v) {
-				why = notGone(t, u.parseKey(v).resource)
+				why = notGone(t, u.ParseKey(v).Resource)
 			} else if revision == 0 {
 				why = u.notDeleted(t)
 			}
@@ -530,13 +521,13 @@ func (u *undeleter) collectOthers(ctx context.Context, what targets, revision in
 
 // noteDeleted tells how many objects were deleted before the end of a backup that has others of
 // their types, which were printed.
-func (u *undeleter) noteDeleted(ctx context.Context, types targets) error {
+func (u *undeleter) noteDeleted(ctx context.Context, types objects.Targets) error {
 	if len(types) == 0 {
 		return nil
 	}
 	gone := make(map[string]bool)
-	err := u.Versions(ctx, types.selection(), func(v *past.Version) error {
-		if key := string(v.Key); v.Deleted && !noisy(u.parseKey(v).resource) {
+	err := u.Versions(ctx, types.Selection(), func(v *past.Version) error {
+		if key := string(v.Key); v.Deleted && !objects.Noisy(u.ParseKey(v).Resource) {
 			gone[key] = true
 		} else {
 			delete(gone, key)
@@ -544,19 +535,14 @@ func (u *undeleter) noteDeleted(ctx context.Context, types targets) error {
 		return nil
 	})
 	if len(gone) > 0 {
-		u.notef("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.location)
+		u.notef("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)", len(gone), u.Location)
 	}
 	return err
 }
 
-// noisy reports whether a resource is one of the noisy built-in ones, not a custom namesake.
-func noisy(r object.Resource) bool {
-	return slices.Contains(noisyResources, r.Name) && (r.Group == "" || r.Group == "coordination.k8s.io")
-}
-
 // definitionKey returns the key of the definition that a custom resource would have.
 func (u *undeleter) definitionKey(r object.Resource) string {
-	return u.prefix + "apiextensions.k8s.io/customresourcedefinitions/" + r.Name + "." + r.Group
+	return u.Prefix + "apiextensions.k8s.io/customresourcedefinitions/" + r.Name + "." + r.Group
 }
 
 // readDefinitions reads the definitions that the custom resources will be created under: those
@@ -569,7 +555,7 @@ func (u *undeleter) readDefinitions(ctx context.Context) error {
 			continue
 		}
 		if own := u.byKey[key]; own != nil && !own.exists {
-			u.definitions[key] = u.peek(&own.Version).object
+			u.definitions[key] = u.Peek(&own.Version).Object
 		} else {
 			needed[key] = true
 		}
@@ -577,12 +563,12 @@ func (u *undeleter) readDefinitions(ctx context.Context) error {
 	if len(needed) == 0 {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix + "apiextensions.k8s.io/customresourcedefinitions/"))
+	s := past.In(past.Prefix(u.Prefix + "apiextensions.k8s.io/customresourcedefinitions/"))
 	s.Match = func(key []byte) bool { return needed[string(key)] }
 	gone := make(map[string]bool)
 	err := u.Versions(ctx, s, func(v *past.Version) error {
 		if gone[string(v.Key)] = v.Deleted; !v.Deleted {
-			u.definitions[string(v.Key)] = u.peek(v).object
+			u.definitions[string(v.Key)] = u.Peek(v).Object
 		}
 		return nil
 	})
@@ -591,8 +577,16 @@ func (u *undeleter) readDefinitions(ctx context.Context) error {
 			u.notef("the definition %s was deleted as well; to restore it, run keelson undelete crd/%s on the same source", name, name)
 		}
 	}
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if objects.Denied(err) {
 		return nil // without a definition, a manifest keeps its version and status
 	}
 	return err
+}
+
+// without returns the targets that select none of the keys.
+func without(t objects.Targets, keys map[string]bool) objects.Targets {
+	all := slices.Collect(maps.Keys(keys))
+	return slices.DeleteFunc(slices.Clone(t), func(one objects.Target) bool {
+		return slices.ContainsFunc(all, func(key string) bool { return one.Matches([]byte(key)) })
+	})
 }

@@ -21,14 +21,14 @@ func (u *undeleter) readSuccessors(ctx context.Context) error {
 	if !slices.ContainsFunc(u.candidates, matters) {
 		return nil
 	}
-	s := past.In(past.Prefix(u.prefix))
+	s := past.In(past.Prefix(u.Prefix))
 	s.Match = func(key []byte) bool { return matters(u.byKey[string(key)]) }
 	return u.Versions(ctx, s, func(v *past.Version) error {
 		c := u.byKey[string(v.Key)]
 		if v.Deleted || v.Created <= c.Revision {
 			return nil
 		}
-		fields := u.peek(v).object.Fields
+		fields := u.Peek(v).Object.Fields
 		if len(nested.List(fields, "metadata", "ownerReferences")) >= len(c.owners) {
 			c.linkedUID = nested.String(fields, "metadata", "uid")
 		}
@@ -45,8 +45,8 @@ func (u *undeleter) markTerminating(ctx context.Context, s past.Selection) error
 	return u.Live(ctx, s, 0, func(v *past.Version) error {
 		if c := u.byKey[string(v.Key)]; c != nil && c.exists {
 			c.terminating = u.deleting(v)
-		} else if e := u.parseKey(v); c == nil && u.live && isStorage(e.resource) && u.deleting(v) {
-			note := fullTitle(e) + " is still being deleted" + restore.RetainAdvice
+		} else if e := u.ParseKey(v); c == nil && u.InUse && isStorage(e.Resource) && u.deleting(v) {
+			note := e.FullTitle() + " is still being deleted" + restore.RetainAdvice
 			u.notef("%s", note)
 			u.hint += "\n" + note // notes are not printed if nothing is found
 		}
@@ -58,13 +58,13 @@ func (u *undeleter) markTerminating(ctx context.Context, s past.Selection) error
 // the successors of its owners. kubectl replace would remove them otherwise.
 func (u *undeleter) keepRestoredOwners(ctx context.Context, made object.Object) error {
 	e, metadata := u.current, nested.Map(made.Fields, "metadata")
-	former := nested.List(e.object.Fields, "metadata", "ownerReferences")
-	if !u.pastVersion || u.location.Kind != cli.KindServer || len(nested.List(metadata, "ownerReferences")) == len(former) {
+	former := nested.List(e.Object.Fields, "metadata", "ownerReferences")
+	if !u.pastVersion || u.Location.Kind != cli.KindServer || len(nested.List(metadata, "ownerReferences")) == len(former) {
 		return nil
 	}
 	var current []any
-	err := u.Live(ctx, past.In(past.Key(e.key)), 0, func(v *past.Version) error {
-		current = nested.List(u.peek(v).object.Fields, "metadata", "ownerReferences")
+	err := u.Live(ctx, past.In(past.Key(e.Key)), 0, func(v *past.Version) error {
+		current = nested.List(u.Peek(v).Object.Fields, "metadata", "ownerReferences")
 		return nil
 	})
 	for _, ref := range current {
@@ -84,25 +84,25 @@ func (u *undeleter) keepRestoredOwners(ctx context.Context, made object.Object) 
 // ownerExists reports whether an owner still exists, and is the same object. Only a server is
 // asked: a backup does not know it, and a database would be read as a whole each time.
 func (u *undeleter) ownerExists(ctx context.Context, namespace string, owner manifest.Owner) bool {
-	if u.location.Kind != cli.KindServer {
+	if u.Location.Kind != cli.KindServer {
 		return false
 	}
 	name := owner.Kind
 	if group, _, grouped := strings.Cut(owner.APIVersion, "/"); grouped {
 		name += "." + group
 	}
-	r, err := u.resource(ctx, name)
+	r, err := u.FindResource(ctx, name)
 	if err != nil {
 		return false
 	}
-	key := u.prefix + r.Prefix + "/" + owner.Name
+	key := u.Prefix + r.Prefix + "/" + owner.Name
 	if r.Namespaced {
-		key = u.prefix + r.Prefix + "/" + namespace + "/" + owner.Name
+		key = u.Prefix + r.Prefix + "/" + namespace + "/" + owner.Name
 	}
 	exists := false
 	err = u.Live(ctx, past.In(past.Key(key)), 0, func(v *past.Version) error {
 		// The garbage collector would also delete the dependents of an owner that is being deleted.
-		exists = nested.String(u.peek(v).object.Fields, "metadata", "uid") == owner.UID && !u.deleting(v)
+		exists = nested.String(u.Peek(v).Object.Fields, "metadata", "uid") == owner.UID && !u.deleting(v)
 		return nil
 	})
 	return err == nil && exists

@@ -3,16 +3,14 @@ package inspect
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -26,7 +24,7 @@ type sighting struct {
 	open     bool // revision assumes that no other version follows
 }
 
-func (o *objectReader) sight(v *past.Version) sighting {
+func sight(o past.Reader, v *past.Version) sighting {
 	newest, compacted := o.Revisions()
 	if v.Unseen != 0 {
 		return sighting{newest, true}
@@ -64,9 +62,9 @@ func (u *undeleter) warnFormer(c *candidate) {
 }
 
 // noteReplaced warns about named objects that a backup ends with, but that have replaced a deleted one.
-func (u *undeleter) noteReplaced(ctx context.Context, what targets, found map[string]bool) error {
+func (u *undeleter) noteReplaced(ctx context.Context, what objects.Targets, found map[string]bool) error {
 	for _, t := range what {
-		if !t.single() || !found[t.From] {
+		if !t.Single() || !found[t.From] {
 			continue
 		}
 		var at sighting
@@ -76,7 +74,7 @@ func (u *undeleter) noteReplaced(ctx context.Context, what targets, found map[st
 				if v.Created != created {
 					former = at.revision
 				}
-				at, created = u.sight(v), v.Created
+				at, created = sight(u, v), v.Created
 			}
 			return nil
 		})
@@ -84,7 +82,7 @@ func (u *undeleter) noteReplaced(ctx context.Context, what targets, found map[st
 			return err
 		}
 		if former != 0 {
-			u.notef("%s was deleted and created again, and this is the new object; for the deleted one, use --revision=%d", t.label, former)
+			u.notef("%s was deleted and created again, and this is the new object; for the deleted one, use --revision=%d", t.Label, former)
 		}
 	}
 	return nil
@@ -93,13 +91,13 @@ func (u *undeleter) noteReplaced(ctx context.Context, what targets, found map[st
 // absentThen explains that --revision or --at has selected nothing. People often give the time of the deletion.
 func (u *undeleter) absentThen(what string) error {
 	return fmt.Errorf("%s at revision %d of %s; for objects that were already deleted then, omit --revision and --at, "+
-		"or choose an earlier revision (keelson log lists them)", what, u.revision, u.location)
+		"or choose an earlier revision (keelson log lists them)", what, u.revision, u.Location)
 }
 
 // findMissingStorage finds the claims and volumes that the candidates need, but do not own.
 func (u *undeleter) findMissingStorage(ctx context.Context) {
 	for _, err := range []error{u.findMissingClaims(ctx), u.findMissingVolumes(ctx), u.findLaterBindings(ctx)} {
-		if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		if err != nil && !objects.Denied(err) {
 			u.notef("cannot tell whether claims or volumes were deleted too: %s", err)
 		}
 	}
@@ -107,15 +105,15 @@ func (u *undeleter) findMissingStorage(ctx context.Context) {
 
 // findMissingClaims records the claims of StatefulSets that are restored without their namespace.
 func (u *undeleter) findMissingClaims(ctx context.Context) error {
-	claims := u.prefix + "persistentvolumeclaims/"
+	claims := u.Prefix + "persistentvolumeclaims/"
 	sets := make(map[string]*candidate) // by the key of their claims, without the ordinal
 	for _, c := range u.candidates {
 		if c.resource.Kind != "StatefulSet" || !u.noContents && u.namespaceUID(c) != "" {
 			continue
 		}
-		e := u.peek(&c.Version)
-		for _, template := range nested.List(e.object.Fields, "spec", "volumeClaimTemplates") {
-			sets[claims+e.namespace+"/"+nested.String(template, "metadata", "name")+"-"+e.name+"-"] = c
+		e := u.Peek(&c.Version)
+		for _, template := range nested.List(e.Object.Fields, "spec", "volumeClaimTemplates") {
+			sets[claims+e.Namespace+"/"+nested.String(template, "metadata", "name")+"-"+e.Name+"-"] = c
 		}
 	}
 	if len(sets) == 0 {
@@ -126,7 +124,7 @@ func (u *undeleter) findMissingClaims(ctx context.Context) error {
 	s.Match = func(key []byte) bool { return setOf(string(key)) != nil && u.byKey[string(key)] == nil }
 	gone := make(map[string]bool)
 	err := u.Versions(ctx, s, func(v *past.Version) error {
-		gone[string(v.Key)] = v.Deleted || !u.live || u.deleting(v) // a backup does not know of later deletions
+		gone[string(v.Key)] = v.Deleted || !u.InUse || u.deleting(v) // a backup does not know of later deletions
 		return nil
 	})
 	for _, key := range slices.Sorted(maps.Keys(gone)) {
@@ -140,13 +138,13 @@ func (u *undeleter) findMissingClaims(ctx context.Context) error {
 // findMissingVolumes records which claims had a retained volume. Its data outlives the
 // PersistentVolume, so restoring that object helps. With another policy, the data is gone.
 func (u *undeleter) findMissingVolumes(ctx context.Context) error {
-	volumes := u.prefix + "persistentvolumes/"
+	volumes := u.Prefix + "persistentvolumes/"
 	claims := make(map[string][]*candidate) // by the key of their volume
 	for _, c := range u.candidates {
 		if c.resource.Kind != "PersistentVolumeClaim" {
 			continue
 		}
-		if key := volumes + nested.String(u.peek(&c.Version).object.Fields, "spec", "volumeName"); u.byKey[key] == nil {
+		if key := volumes + nested.String(u.Peek(&c.Version).Object.Fields, "spec", "volumeName"); u.byKey[key] == nil {
 			claims[key] = append(claims[key], c)
 		}
 	}
@@ -159,16 +157,16 @@ func (u *undeleter) findMissingVolumes(ctx context.Context) error {
 		if v.Deleted {
 			return nil
 		}
-		e := u.peek(v)
-		spec := nested.Map(e.object.Fields, "spec")
-		for _, c := range claims[e.key] {
-			claim, ref := u.parseKey(&c.Version), nested.Map(spec, "claimRef")
+		e := u.Peek(v)
+		spec := nested.Map(e.Object.Fields, "spec")
+		for _, c := range claims[e.Key] {
+			claim, ref := u.ParseKey(&c.Version), nested.Map(spec, "claimRef")
 			c.volumeAdvice = ""
-			if spec["persistentVolumeReclaimPolicy"] == "Retain" && (ref == nil || ref["namespace"] == claim.namespace && ref["name"] == claim.name) {
+			if spec["persistentVolumeReclaimPolicy"] == "Retain" && (ref == nil || ref["namespace"] == claim.Namespace && ref["name"] == claim.Name) {
 				// The volume comes first: a StatefulSet recreates a deleted claim at once, which would get an empty volume again.
 				c.volumeAdvice = fmt.Sprintf("; the volume was retained, so its data may still exist: to restore it, name pv/%s in the same command; "+
 					"once the claim is created, first undelete the volume; only if the claim has bound another one, then delete the claim and its pods "+
-					"(save any new data first), and undelete the claim with --revision=%d", e.name, c.Revision)
+					"(save any new data first), and undelete the claim with --revision=%d", e.Name, c.Revision)
 			}
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -17,48 +18,48 @@ import (
 func (u *undeleter) prepare(c *candidate) object.Object {
 	e := u.decodeCandidate(c)
 	u.current = e
-	if e.err == nil {
-		e.err = u.checkKey(e)
+	if e.Err == nil {
+		e.Err = u.checkKey(e)
 	}
 	earlier := c.earlier && !u.Include(deletedEarlier)
 	switch {
-	case e.err != nil && earlier:
+	case e.Err != nil && earlier:
 		u.skip(deletedEarlier, e)
-		e.err = nil
+		e.Err = nil
 		return object.Object{}
-	case e.err != nil:
-		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", fullTitle(e), e.err))
-		u.keyAdvice = cmp.Or(u.keyAdvice, decryptAdvice(e.err))
+	case e.Err != nil:
+		u.unreadable = append(u.unreadable, fmt.Sprintf("%s: %s", e.FullTitle(), e.Err))
+		u.keyAdvice = cmp.Or(u.keyAdvice, decryptAdvice(e.Err))
 		return object.Object{}
-	case !u.labels.matches(e.object):
+	case !u.Labels.Matches(e.Object):
 		if slices.ContainsFunc(u.deletedBy(c), func(uid string) bool { return u.owners[uid] != nil }) {
 			u.skip(otherLabels, e)
 		}
 		u.warnUnselectedNamespace(e)
 		return object.Object{}
-	case e.resource.Name == "" && e.object.Name() == "", // the API server's own records have no name
+	case e.Resource.Name == "" && e.Object.Name() == "", // the API server's own records have no name
 		u.skipClaimedLater(c):
 		return object.Object{}
 	}
-	unknown, notes := e.object.DropUnknown(), len(u.notes)
+	unknown, notes := e.Object.DropUnknown(), len(u.notes)
 	if len(unknown) > 0 {
-		u.notef("%s comes without fields that Kubernetes %s does not have: %s", escape(e.title()), object.Kubernetes(), strings.Join(unknown, ", "))
+		u.notef("%s comes without fields that Kubernetes %s does not have: %s", escape(e.Title()), object.Kubernetes(), strings.Join(unknown, ", "))
 	}
-	u.Definition = func(object.Object) object.Object { return u.definitions[u.definitionKey(e.resource)] }
-	u.Warn = func(text string) { u.notef("%s %s", fullTitle(e), escape(text)) }
-	if uninstalledRelease(e.object) {
+	u.Definition = func(object.Object) object.Object { return u.definitions[u.definitionKey(e.Resource)] }
+	u.Warn = func(text string) { u.notef("%s %s", e.FullTitle(), escape(text)) }
+	if uninstalledRelease(e.Object) {
 		u.Warn("is an uninstalled Helm release, which helm upgrade refuses; for an earlier version, use --revision (keelson log lists them)")
 	}
 	u.warnFormer(c)
 	if c.unseen != 0 {
 		u.Warn(fmt.Sprintf("may be outdated: its deletion began in a gap of the history, so changes after revision %d are unknown", c.unseen))
 	}
-	if metadata := nested.Map(e.object.Fields, "metadata"); len(c.stripped) > 0 {
+	if metadata := nested.Map(e.Object.Fields, "metadata"); len(c.stripped) > 0 {
 		metadata["ownerReferences"] = append(nested.List(metadata, "ownerReferences"), c.stripped...)
 	}
 	u.mergeFinal(c, e)
 	u.warnOfVersion(c, e)
-	made, left := u.Make(e.object)
+	made, left := u.Make(e.Object)
 	if left == "" && u.comesWithJob(e) {
 		left = jobsOwnPods
 	}
@@ -66,28 +67,28 @@ func (u *undeleter) prepare(c *candidate) object.Object {
 		left = resemblesList
 	}
 	if left != "" && c.named {
-		u.refused = append(u.refused, fullTitle(e))
+		u.refused = append(u.refused, e.FullTitle())
 	}
 	if u.leaveOut(c, e, left, earlier) {
 		u.notes = u.notes[:notes] // they are about a manifest that is not used
 		return object.Object{}
 	}
 	// Other contents can be restored into a namespace or definition that exists.
-	if !c.exists && !hasContents(e.resource) && (len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.later.revision != 0) {
-		u.replaces = append(u.replaces, e.resource)
+	if !c.exists && !hasContents(e.Resource) && (len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.later.revision != 0) {
+		u.replaces = append(u.replaces, e.Resource)
 	}
 	return made
 }
 
 // leaveOut reports whether a readable object is left out, and records why. left is the reason
 // that its content gives, if any.
-func (u *undeleter) leaveOut(c *candidate, e *entry, left string, earlier bool) bool {
+func (u *undeleter) leaveOut(c *candidate, e *objects.Entry, left string, earlier bool) bool {
 	switch {
 	case left != "" && earlier && (c.owner != "" || left != manifest.Ended): // routine turnover, such as the pods of a rollout
 	case left != "" && earlier: // restoring it takes both reasons
 		u.skip(left, e)
 		u.skip(deletedEarlier, e)
-	case left == manifest.Controlled && e.resource.Kind == "Job":
+	case left == manifest.Controlled && e.Resource.Kind == "Job":
 		u.skip(interruptedRun, e)
 	case left == manifest.Controlled && createdAtStart(e):
 		u.skip(untilRestart, e)
@@ -114,64 +115,77 @@ func (u *undeleter) leaveOut(c *candidate, e *entry, left string, earlier bool) 
 }
 
 // warnOfVersion warns if the version to restore may not be the one that the user expects.
-func (u *undeleter) warnOfVersion(c *candidate, e *entry) {
+func (u *undeleter) warnOfVersion(c *candidate, e *objects.Entry) {
 	if c.caveat != "" {
 		u.Warn(c.caveat)
 	}
-	if !hasContents(e.resource) && !c.exists && !c.doomed && nested.String(e.object.Fields, "metadata", "deletionTimestamp") != "" {
+	if !hasContents(e.Resource) && !c.exists && !c.doomed && nested.String(e.Object.Fields, "metadata", "deletionTimestamp") != "" {
 		u.Warn("was already being deleted in the version that is restored; if that deletion was intended, delete it again")
 		if _, compacted := u.Revisions(); c.Revision <= compacted {
-			u.Warn("may have owned objects that are missing, because the start of its deletion is compacted; " + u.olderAdvice("them"))
+			u.Warn("may have owned objects that are missing, because the start of its deletion is compacted; " + u.OlderAdvice("them"))
 		}
 	}
-	if e.resource.Kind == "PersistentVolume" && !c.exists && !u.pastVersion &&
-		nested.String(e.object.Fields, "spec", "persistentVolumeReclaimPolicy") == "Delete" {
+	if e.Resource.Kind == "PersistentVolume" && !c.exists && !u.pastVersion &&
+		nested.String(e.Object.Fields, "spec", "persistentVolumeReclaimPolicy") == "Delete" {
 		u.Warn("has the reclaim policy Delete, so its storage may have been deleted with it")
 	}
 }
 
 // decodeCandidate decodes c, and sets the error if too little of it can be restored or shown.
-func (u *undeleter) decodeCandidate(c *candidate) *entry {
-	decode := u.decodeEntry
+func (u *undeleter) decodeCandidate(c *candidate) *objects.Entry {
+	decode := u.DecodeEntry
 	if u.applying {
-		decode = u.peek
+		decode = u.Peek
 	}
 	e := decode(&c.Version)
-	if e.err == nil && u.masks(e.key, e.object) && e.object.StoredAs() != "v1 Secret" {
-		e.object, e.err = object.Object{}, errHiddenSecret // damage may have moved the data into the kind
+	if e.Err == nil && u.Masks(e.Key, e.Object) && e.Object.StoredAs() != "v1 Secret" {
+		e.Object, e.Err = object.Object{}, objects.ErrHiddenSecret // damage may have moved the data into the kind
 	}
-	if e.err == nil && len(e.object.Unknown) > 0 && (e.resource.Kind == "" || slices.Contains(e.object.Unknown, "2")) {
+	if e.Err == nil && len(e.Object.Unknown) > 0 && (e.Resource.Kind == "" || slices.Contains(e.Object.Unknown, "2")) {
 		// Field 2 is the spec. The rest would be an empty shell of the object.
-		e.err = fmt.Errorf("keelson cannot decode the kind %s of %s", escape(e.object.Kind()), escape(e.object.APIVersion()))
+		e.Err = fmt.Errorf("keelson cannot decode the kind %s of %s", escape(e.Object.Kind()), escape(e.Object.APIVersion()))
 	}
 	return e
 }
 
 // comesWithJob reports whether e is a pod of a Job among the candidates. A restored Job selects
 // pods by its new UID, so it would disown this one and start another.
-func (u *undeleter) comesWithJob(e *entry) bool {
-	return e.resource.Kind == "Pod" && slices.ContainsFunc(nested.List(e.object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
-		job := u.byKey[u.prefix+"jobs/"+e.namespace+"/"+nested.String(ref, "name")]
+func (u *undeleter) comesWithJob(e *objects.Entry) bool {
+	return e.Resource.Kind == "Pod" && slices.ContainsFunc(nested.List(e.Object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
+		job := u.byKey[u.Prefix+"jobs/"+e.Namespace+"/"+nested.String(ref, "name")]
 		return job != nil && job.uid == nested.String(ref, "uid") && nested.Get[bool](ref, "controller")
 	})
 }
 
-func (u *undeleter) skip(reason string, e *entry) {
+func (u *undeleter) skip(reason string, e *objects.Entry) {
 	if u.skipped[reason] == nil {
 		u.skipped[reason] = make(map[string][]string)
 	}
-	kind := cmp.Or(e.object.Kind(), e.resource.Kind, e.resource.Name, "of unknown kind")
-	u.skipped[reason][kind] = append(u.skipped[reason][kind], fullTitle(e))
+	kind := cmp.Or(e.Object.Kind(), e.Resource.Kind, e.Resource.Name, "of unknown kind")
+	u.skipped[reason][kind] = append(u.skipped[reason][kind], e.FullTitle())
 }
 
 // checkKey returns an error if creating an object would not restore its key.
-func (u *undeleter) checkKey(e *entry) error {
-	if name := e.object.Name(); e.resource.Name != "" && name != "" && !keyNames(e.key, e.object.Namespace(), name) {
+func (u *undeleter) checkKey(e *objects.Entry) error {
+	if name := e.Object.Name(); e.Resource.Name != "" && name != "" && !objects.KeyNames(e.Key, e.Object.Namespace(), name) {
 		return errors.New("its key holds an object with another name or namespace")
 	}
-	namespaced := e.resource.Kind != "" && e.resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.resource)].Fields, "spec", "scope") == "Namespaced"
-	if namespaced && e.namespace != "" && e.object.Namespace() == "" { // kubectl would create it in the namespace of its context
-		return errNoNamespace
+	namespaced := e.Resource.Kind != "" && e.Resource.Namespaced || nested.String(u.definitions[u.definitionKey(e.Resource)].Fields, "spec", "scope") == "Namespaced"
+	if namespaced && e.Namespace != "" && e.Object.Namespace() == "" { // kubectl would create it in the namespace of its context
+		return objects.ErrNoNamespace
 	}
 	return nil
+}
+
+// warnUnselectedNamespace warns if the selector leaves out a namespace but selects objects in it.
+func (u *undeleter) warnUnselectedNamespace(e *objects.Entry) {
+	if e.Resource.Group != "" || e.Resource.Name != "namespaces" {
+		return
+	}
+	for _, c := range u.candidates {
+		if u.ParseKey(&c.Version).Namespace == e.Name && u.Labels.Matches(u.Peek(&c.Version).Object) {
+			u.notef("%s does not match the label selector; if it is gone, first restore it without -l and with --no-contents", e.FullTitle())
+			return
+		}
+	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -30,16 +31,16 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, u.current.namespace, owner) }
+	u.Lives = func(owner manifest.Owner) bool { return u.ownerExists(ctx, u.current.Namespace, owner) }
 	u.Bound = func(namespace, name, uid string) bool {
-		if u.location.Kind != cli.KindServer {
-			u.notef("%s is printed without the UID of its claim, for kubectl create; kubectl replace would unbind a volume that is in use", fullTitle(u.current))
+		if u.Location.Kind != cli.KindServer {
+			u.notef("%s is printed without the UID of its claim, for kubectl create; kubectl replace would unbind a volume that is in use", u.current.FullTitle())
 			return false
 		}
 		return u.stillBound(ctx, uid) || u.ownerExists(ctx, namespace, manifest.Owner{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: name, UID: uid})
 	}
 	u.Retained = func(volume string) bool {
-		keeps, note := volumes.keepsVolume(volume, u.current, u.byKey[u.current.key].volumeAdvice)
+		keeps, note := volumes.keepsVolume(volume, u.current, u.byKey[u.current.Key].volumeAdvice)
 		if note != "" {
 			u.notef("%s", note)
 		}
@@ -62,12 +63,12 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 		if dropLastApplied(made) {
 			sum.unrecorded++
 		}
-		if made.IsSecret() && !u.flags.showSecrets {
+		if made.IsSecret() && !u.ShowSecrets {
 			blockMasked(made)
 		}
 		text, err := printableYAML(made)
 		if err != nil {
-			return fmt.Errorf("%s: %w", escape(u.current.key), err)
+			return fmt.Errorf("%s: %w", escape(u.current.Key), err)
 		}
 		if u.count(&sum, made); sum.objects > 1 {
 			text = append([]byte("---\n"), text...)
@@ -99,8 +100,8 @@ func (u *undeleter) print(ctx context.Context, cmd *cobra.Command) error {
 // refuses masked data, which is not base64.
 func blockMasked(secret object.Object) {
 	annotations := slices.Collect(maps.Values(nested.Map(secret.Fields, "metadata", "annotations")))
-	if len(nested.Map(secret.Fields, "data")) == 0 && slices.Contains(annotations, any(masked)) {
-		secret.Fields["data"] = map[string]any{"needs-show-secrets": masked}
+	if len(nested.Map(secret.Fields, "data")) == 0 && slices.Contains(annotations, any(objects.Masked)) {
+		secret.Fields["data"] = map[string]any{"needs-show-secrets": objects.Masked}
 	}
 }
 
@@ -113,12 +114,12 @@ type printed struct {
 
 func (u *undeleter) count(sum *printed, made object.Object) {
 	sum.objects++
-	stored := u.current.object.Fields
+	stored := u.current.Object.Fields
 	if len(nested.List(made.Fields, "metadata", "ownerReferences")) < len(nested.List(stored, "metadata", "ownerReferences")) {
 		sum.ownerless++
 	}
 	if restore.Applied(stored) {
-		sum.applied = append(sum.applied, fullTitle(u.current))
+		sum.applied = append(sum.applied, u.current.FullTitle())
 	}
 	switch manifest.BuiltinKind(made) {
 	case "HorizontalPodAutoscaler":
@@ -134,18 +135,18 @@ func (u *undeleter) count(sum *printed, made object.Object) {
 	case "Job", "Pod":
 		sum.immutable++
 	case "CustomResourceDefinition":
-		if _, used := u.definitions[u.current.key]; used {
+		if _, used := u.definitions[u.current.Key]; used {
 			sum.definitions++
 		}
 	case "ServiceAccount":
 		if made.Name() == "default" {
-			u.notef("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use --apply", escape(u.current.namespace))
+			u.notef("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use --apply", escape(u.current.Namespace))
 		}
 	}
 }
 
 func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
-	if sum.secrets > 0 && !u.flags.showSecrets {
+	if sum.secrets > 0 && !u.ShowSecrets {
 		cli.Warnf(cmd, "the values of %d Secrets are masked; to restore them, add --show-secrets", sum.secrets)
 	}
 	if sum.unrecorded > 0 {
@@ -156,7 +157,7 @@ func (u *undeleter) warnPrinted(cmd *cobra.Command, sum printed) {
 		cli.Warnf(cmd, "if kubectl creates these objects, server-side apply can no longer remove their fields; to restore their field managers, use --apply instead:\n  %s",
 			strings.Join(sum.applied, "\n  "))
 	}
-	if sum.ownerless > 0 && (u.pastVersion || u.location.Kind != cli.KindServer) { // see ownerExists
+	if sum.ownerless > 0 && (u.pastVersion || u.Location.Kind != cli.KindServer) { // see ownerExists
 		cli.Warnf(cmd, "%d objects are printed without references to their owners; kubectl replace removes these links from objects that exist, "+
 			"and --apply restores them for objects that are gone, if the owners exist or are restored too", sum.ownerless)
 	} else if sum.ownerless > 0 {

@@ -29,7 +29,7 @@ func (u *undeleter) advanceQuotas() {
 			continue
 		}
 		const late = "is created after the workloads, so it may not limit the pods that they create at first"
-		switch exceeded := exceededCount(u.peek(&c.Version).object); {
+		switch exceeded := exceededCount(u.Peek(&c.Version).Object); {
 		case exceeded != "":
 			c.caveat = late + "; it would refuse the workloads, which exceeded " + exceeded
 		case !u.applying:

@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // noteRecreated lists the objects that were deleted shortly before their namespace or definition,
 // and created again in between. The candidate may then be a controller's blank replacement.
-func (u *undeleter) noteRecreated(ctx context.Context, t target, within past.Selection, revision int64, recent func(deletion) bool) error {
+func (u *undeleter) noteRecreated(ctx context.Context, t objects.Target, within past.Selection, revision int64, recent func(deletion) bool) error {
 	seen, originals := make(map[string]sighting), make(map[string][]string)
 	err := u.Versions(ctx, within, func(v *past.Version) error {
 		key := string(v.Key)
@@ -28,11 +29,11 @@ func (u *undeleter) noteRecreated(ctx context.Context, t target, within past.Sel
 		case v.Deleted:
 			if wanted && recent(deletion{revision: v.Revision, time: v.Time}) {
 				u.byKey[key].replacement = true
-				originals[key] = append(originals[key], fmt.Sprintf("%s --revision=%d", fullTitle(u.peek(&u.byKey[key].Version)), at.revision))
+				originals[key] = append(originals[key], fmt.Sprintf("%s --revision=%d", u.Peek(&u.byKey[key].Version).FullTitle(), at.revision))
 			}
 			delete(seen, key)
-		case !u.leaving(v) && !disposable(u.peek(v)):
-			seen[key] = u.sight(v)
+		case !u.leaving(v) && !disposable(u.Peek(v)):
+			seen[key] = sight(u, v)
 		}
 		return nil
 	})
@@ -43,20 +44,20 @@ func (u *undeleter) noteRecreated(ctx context.Context, t target, within past.Sel
 	if len(lines) > 0 {
 		u.notef("these objects were deleted and created again shortly before the deletion of %s, and this command uses their replacements; "+
 			"to get an original back, first undelete with --no-contents, then undelete the original as shown here, then repeat this command:\n  %s",
-			t.label, strings.Join(lines, "\n  "))
+			t.Label, strings.Join(lines, "\n  "))
 	}
 	return err
 }
 
 // disposable reports whether a controller's replacement for e is as good as e.
-func disposable(e *entry) bool {
-	switch e.resource.Kind {
+func disposable(e *objects.Entry) bool {
+	switch e.Resource.Kind {
 	case "ServiceAccount":
-		return e.name == "default" && !manifest.Customized(e.object)
+		return e.Name == "default" && !manifest.Customized(e.Object)
 	case "ConfigMap":
-		return e.name == "kube-root-ca.crt"
+		return e.Name == "kube-root-ca.crt"
 	case "Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice":
 		return true
 	}
-	return noisy(e.resource)
+	return objects.Noisy(e.Resource)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -17,13 +18,13 @@ func (u *undeleter) parentKey(c *candidate) string {
 	if !owned && c.resource.Kind != "Endpoints" {
 		return ""
 	}
-	e := u.peek(&c.Version)
+	e := u.Peek(&c.Version)
 	if !owned {
-		return u.prefix + "services/specs/" + e.namespace + "/" + e.name
+		return u.Prefix + "services/specs/" + e.Namespace + "/" + e.Name
 	}
-	for _, ref := range nested.List(e.object.Fields, "metadata", "ownerReferences") {
+	for _, ref := range nested.List(e.Object.Fields, "metadata", "ownerReferences") {
 		if nested.String(ref, "kind") == parent[0] {
-			return u.prefix + parent[1] + e.namespace + "/" + nested.String(ref, "name")
+			return u.Prefix + parent[1] + e.Namespace + "/" + nested.String(ref, "name")
 		}
 	}
 	return ""
@@ -37,8 +38,8 @@ func (u *undeleter) markStranded(ctx context.Context) error {
 	for _, c := range u.candidates {
 		if key := u.parentKey(c); key != "" {
 			children[key] = append(children[key], c)
-			for _, prefix := range []string{c.resource.Prefix, u.parseKey(&past.Version{Key: []byte(key)}).resource.Prefix} {
-				kinds[prefix] = past.Prefix(u.prefix + prefix + "/")
+			for _, prefix := range []string{c.resource.Prefix, u.ParseKey(&past.Version{Key: []byte(key)}).Resource.Prefix} {
+				kinds[prefix] = past.Prefix(u.Prefix + prefix + "/")
 			}
 		}
 	}
@@ -56,7 +57,7 @@ func (u *undeleter) markStranded(ctx context.Context) error {
 		}
 		stranded := false
 		if !v.Deleted && children[string(v.Key)] != nil {
-			parent := u.peek(v).object
+			parent := u.Peek(v).Object
 			spec := nested.Map(parent.Fields, "spec")
 			stranded = manifest.Held(parent) || parent.Kind() == "Service" && len(nested.Map(spec, "selector")) == 0
 		}
@@ -71,6 +72,6 @@ func (u *undeleter) markStranded(ctx context.Context) error {
 
 // createdAtStart reports whether e is the APIService of a built-in API. Undelete still skips these,
 // because kube-apiserver deletes them itself when it stops serving a version.
-func createdAtStart(e *entry) bool {
-	return e.resource.Kind == "APIService" && nested.String(e.object.Fields, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") == "onstart"
+func createdAtStart(e *objects.Entry) bool {
+	return e.Resource.Kind == "APIService" && nested.String(e.Object.Fields, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") == "onstart"
 }

@@ -2,13 +2,11 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"fmt"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -39,58 +37,58 @@ func (u *undeleter) readVolumes(ctx context.Context) (*volumes, error) {
 	if err := u.checkBindings(ctx); err != nil {
 		return nil, err
 	}
-	v := &volumes{stale: !u.live, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
-	each := func(kind string, fn func(*entry)) error {
-		r, err := u.resource(ctx, kind)
+	v := &volumes{stale: !u.InUse, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
+	each := func(kind string, fn func(*objects.Entry)) error {
+		r, err := u.FindResource(ctx, kind)
 		if err != nil {
 			return err
 		}
-		return u.Live(ctx, past.In(past.Prefix(u.prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
-			fn(u.decodeEntry(found))
+		return u.Live(ctx, past.In(past.Prefix(u.Prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
+			fn(u.DecodeEntry(found))
 			return nil
 		})
 	}
-	err := each("persistentvolumes", func(e *entry) {
-		spec, ref := nested.Map(e.object.Fields, "spec"), nested.Map(e.object.Fields, "spec", "claimRef")
-		v.byName[e.name] = volume{
-			unreadable: e.err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", reservation: restore.Reservation(e.object.Fields),
+	err := each("persistentvolumes", func(e *objects.Entry) {
+		spec, ref := nested.Map(e.Object.Fields, "spec"), nested.Map(e.Object.Fields, "spec", "claimRef")
+		v.byName[e.Name] = volume{
+			unreadable: e.Err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", reservation: restore.Reservation(e.Object.Fields),
 			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
-			doubt: restore.DataInDoubt(e.object.Fields),
+			doubt: restore.DataInDoubt(e.Object.Fields),
 		}
 	})
-	if err == nil && u.live && len(v.byName) > 0 {
-		err = each("persistentvolumeclaims", func(e *entry) { v.liveClaims[nested.String(e.object.Fields, "metadata", "uid")] = true })
+	if err == nil && u.InUse && len(v.byName) > 0 {
+		err = each("persistentvolumeclaims", func(e *objects.Entry) { v.liveClaims[nested.String(e.Object.Fields, "metadata", "uid")] = true })
 	}
-	if v.hidden = errors.Is(err, rpctypes.ErrPermissionDenied); v.hidden {
+	if v.hidden = objects.Denied(err); v.hidden {
 		return v, nil
 	}
 	return v, err
 }
 
 // restoring records a volume whose manifest is printed. It comes back reserved for its claim.
-func (v *volumes) restoring(e *entry) {
-	if _, exists := v.byName[e.name]; !exists {
-		ref := nested.Map(e.object.Fields, "spec", "claimRef")
-		v.byName[e.name] = volume{namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name")}
+func (v *volumes) restoring(e *objects.Entry) {
+	if _, exists := v.byName[e.Name]; !exists {
+		ref := nested.Map(e.Object.Fields, "spec", "claimRef")
+		v.byName[e.Name] = volume{namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name")}
 	}
 }
 
 // keepsVolume reports whether the manifest of a claim keeps naming its volume, and what the user
 // has to know about it. ifGone is added to the note if the volume does not exist.
-func (v *volumes) keepsVolume(name string, claim *entry, ifGone string) (keeps bool, note string) {
+func (v *volumes) keepsVolume(name string, claim *objects.Entry, ifGone string) (keeps bool, note string) {
 	one, exists := v.byName[name]
 	lost := func(why string) (bool, string) {
-		keeps, outcome := restore.Fallback(claim.object.Fields, "volume "+name+" "+why)
+		keeps, outcome := restore.Fallback(claim.Object.Fields, "volume "+name+" "+why)
 		if !exists {
 			outcome += ifGone
 		}
-		return keeps, escape("claim " + claim.name + " " + outcome)
+		return keeps, escape("claim " + claim.Name + " " + outcome)
 	}
 	const unsure = " in this source, but may have changed since (use --apply, which asks the API server)"
-	taken := one.claim != "" && (one.namespace != claim.namespace || one.claim != claim.name)
+	taken := one.claim != "" && (one.namespace != claim.Namespace || one.claim != claim.Name)
 	switch {
 	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
-		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.name))
+		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.Name))
 	case taken && v.stale:
 		return lost("belongs to claim " + one.namespace + "/" + one.claim + unsure)
 	case taken:
@@ -98,7 +96,7 @@ func (v *volumes) keepsVolume(name string, claim *entry, ifGone string) (keeps b
 	case one.uid != "" && v.liveClaims[one.uid]:
 		return true, ""
 	case one.uid == "" && one.doubt != "":
-		return true, escape("claim " + claim.name + " " + one.doubt)
+		return true, escape("claim " + claim.Name + " " + one.doubt)
 	case exists && one.uid == "": // already reserved
 		return true, ""
 	case !one.retained && v.stale:
@@ -109,7 +107,7 @@ func (v *volumes) keepsVolume(name string, claim *entry, ifGone string) (keeps b
 	case !one.retained:
 		return lost("is gone")
 	}
-	owner := escape(claim.namespace + "/" + claim.name)
+	owner := escape(claim.Namespace + "/" + claim.Name)
 	if v.stale {
 		owner += unsure
 	}

@@ -28,7 +28,9 @@ import (
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -60,11 +62,11 @@ func newWeb(environ []string) *cobra.Command {
 		Example: webExamples,
 		Args:    cli.NoArgs,
 	}
-	flags := addSourceFlags(cmd)
-	cmd.Flags().BoolVar(&flags.showSecrets, "show-secrets", false, "show the values of Secrets")
-	flags.addSinceFlag(cmd)
+	flags := source.AddFlags(cmd, environ)
+	cmd.Flags().BoolVar(&flags.ShowSecrets, "show-secrets", false, "show the values of Secrets")
+	flags.AddSinceFlag()
 	listen := cmd.Flags().String("listen", "127.0.0.1:8379", "`address` of the page; port 0 selects a free port")
-	cmd.RunE = readOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		host, _, err := net.SplitHostPort(*listen)
 		if err != nil {
 			return config.Usagef("--listen: %s", err)
@@ -75,12 +77,12 @@ func newWeb(environ []string) *cobra.Command {
 		}
 		defer func() { _ = listener.Close() }() // fails if the server has already closed it
 		shown := &webSource{cmd: cmd, flags: flags}
-		if err := shown.open(ctx, environ); err != nil {
+		if err := shown.open(ctx); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, shown.close()) }()
 		page, err := web.New(ctx, shown, web.Options{
-			Name: shown.reader.location.String(), Live: shown.live, Origin: shown.origin(), Host: host,
+			Name: shown.reader.Location.String(), Live: shown.live, Origin: shown.reader.Origin(), Host: host,
 			Notice: &shown.notice, Health: &shown.health, Compacted: &shown.compacted,
 		})
 		if err != nil {
@@ -126,9 +128,9 @@ func servePage(ctx context.Context, cmd *cobra.Command, listener net.Listener, h
 // webSource supplies the data of the page.
 type webSource struct {
 	cmd    *cobra.Command
-	flags  *objectFlags
-	live   bool          // it is a running server
-	reader *objectReader // the data; for a server, only how to read it
+	flags  *source.Flags
+	live   bool           // it is a running server
+	reader *source.Reader // the data; for a server, only how to read it
 
 	notice atomic.Pointer[string]     // why the loaded data may be stale or incomplete
 	stale  atomic.Bool                // the server had no leader when the page was last loaded
@@ -142,42 +144,20 @@ type webSource struct {
 
 var _ web.Place = (*webSource)(nil)
 
-func (s *webSource) open(ctx context.Context, environ []string) error {
-	all, err := s.flags.open(ctx, s.cmd, environ, true)
+func (s *webSource) open(ctx context.Context) error {
+	all, err := s.flags.Open(ctx, true)
 	if err != nil {
 		return err
 	}
-	s.stale.Store(all.stale)
-	if s.reader, s.live = all, all.location.Kind == cli.KindServer && !all.joined; s.live {
+	s.stale.Store(all.Stale)
+	if s.reader, s.live = all, all.Location.Kind == cli.KindServer && !all.Joined; s.live {
 		return all.Close()
 	}
-	if all.joined {
+	if all.Joined {
 		return nil // it is a copy already
 	}
 	all.Reader, err = past.Copy(ctx, all.Reader, snapshot.Aside{})
 	return err
-}
-
-// origin says what the source is, for the banner of a page that is not live.
-func (s *webSource) origin() string {
-	at, started := s.reader.location, formatTime(time.Now())
-	switch {
-	case len(s.reader.timelines) > 0 && len(s.reader.from) == 1:
-		return "a continuous backup, read at " + started
-	case s.reader.joined:
-		return "the history of several sources, read at " + started
-	case s.reader.live:
-		return "a copy of data that is in use, read at " + started
-	case at.Kind != cli.KindFile && at.Kind != cli.KindS3:
-		return "a data directory or database, read at " + started
-	}
-	switch file := backupAt(at, fileTime(at.Address)); {
-	case file.exact:
-		return "a backup taken at " + formatTime(file.taken)
-	case !file.taken.IsZero():
-		return "a backup file last modified at " + formatTime(file.taken)
-	}
-	return "a backup"
 }
 
 func (s *webSource) close() error {
@@ -188,8 +168,8 @@ func (s *webSource) close() error {
 }
 
 // withReader calls fn with the current data.
-func (s *webSource) withReader(ctx context.Context, fn func(*objectReader) error) error {
-	read := func(all *objectReader) error {
+func (s *webSource) withReader(ctx context.Context, fn func(*source.Reader) error) error {
+	read := func(all *source.Reader) error {
 		_, compacted := all.Revisions()
 		s.compacted.Store(compacted)
 		return fn(all)
@@ -197,12 +177,8 @@ func (s *webSource) withReader(ctx context.Context, fn func(*objectReader) error
 	if !s.live {
 		return read(s.reader)
 	}
-	all, err := s.flags.prepare(s.reader.location)
+	all, err := s.reader.Reopen(ctx, s.leaderWait())
 	if err != nil {
-		return err
-	}
-	all.leaderWait = s.leaderWait()
-	if all.Reader, err = all.openServer(ctx, s.cmd, all.location, false); err != nil {
 		return err
 	}
 	return errors.Join(read(all), all.Close())
@@ -218,17 +194,17 @@ func (s *webSource) leaderWait() time.Duration {
 
 // Load implements web.Place.
 func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int64, err error) {
-	err = s.withReader(ctx, func(all *objectReader) error {
+	err = s.withReader(ctx, func(all *source.Reader) error {
 		revision, _ = all.Revisions()
 		err := all.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
-			fn(all.classify(all.parseKey(v)))
+			fn(classify(all, all.ParseKey(v)))
 			return nil
 		})
 		if err == nil {
-			s.stale.Store(all.stale)
-			notices := slices.Clone(all.notices)
-			if n := len(all.leftOut); n > 0 {
-				notices = append(notices, fmt.Sprintf("sources left out: %d, such as %s; the output of keelson web says why", n, all.leftOut[0]))
+			s.stale.Store(all.Stale)
+			notices := slices.Clone(all.Notices)
+			if n := len(all.LeftOut); n > 0 {
+				notices = append(notices, fmt.Sprintf("sources left out: %d, such as %s; the output of keelson web says why", n, all.LeftOut[0]))
 			}
 			s.notice.Store(new(strings.Join(notices, "; ")))
 		}
@@ -237,23 +213,23 @@ func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int6
 	return revision, err
 }
 
-func (o *objectReader) webWrite(e *entry) web.Write {
-	w := web.Write{Revision: e.Revision, Size: int64(len(e.key) + len(e.Value)), Deleted: e.Deleted, Unseen: e.Unseen}
-	w.Item = web.Item{Key: e.key, Resource: e.group().resource, Namespace: e.namespace, Name: e.name}
-	if e.resource.Name != "" {
-		w.Kind = strings.TrimSuffix(e.title(), "/"+e.name)
-		w.Quiet = noisy(e.resource)
+func webWrite(o *source.Reader, e *objects.Entry) web.Write {
+	w := web.Write{Revision: e.Revision, Size: int64(len(e.Key) + len(e.Value)), Deleted: e.Deleted, Unseen: e.Unseen}
+	w.Item = web.Item{Key: e.Key, Resource: e.Group(), Namespace: e.Namespace, Name: e.Name}
+	if e.Resource.Name != "" {
+		w.Kind = strings.TrimSuffix(e.Title(), "/"+e.Name)
+		w.Quiet = objects.Noisy(e.Resource)
 	} else {
-		w.Name = e.key
-		w.Quiet = strings.HasPrefix(e.key, o.prefix) || strings.HasPrefix(e.key, "compact_rev_key") // kube-apiserver's own keys
+		w.Name = e.Key
+		w.Quiet = strings.HasPrefix(e.Key, o.Prefix) || strings.HasPrefix(e.Key, "compact_rev_key") // kube-apiserver's own keys
 	}
 	return w
 }
 
 // Object implements web.Place.
 func (s *webSource) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
-	return o, s.withReader(ctx, func(all *objectReader) error {
-		versions, omitted, err := all.webVersions(ctx, key, revision, against)
+	return o, s.withReader(ctx, func(all *source.Reader) error {
+		versions, omitted, err := webVersions(ctx, all, key, revision, against)
 		if err != nil {
 			return err
 		}
@@ -268,10 +244,10 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 		if shown < 0 {
 			return fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
 		}
-		restored := all.versionToRestore(versions, shown)
+		restored := versionToRestore(all, versions, shown)
 		o = &web.Object{More: omitted, Command: s.undeleteCommand(all, versions, restored)}
 		for i, e := range versions {
-			c := all.webChange(e)
+			c := webChange(all, e)
 			if i == shown {
 				o.Item, o.Shown = c.Item, c
 			}
@@ -281,7 +257,7 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 		}
 		slices.Reverse(o.Changes)
 		if o.Resource == "namespaces" && (o.Shown.Deleted || o.Shown.Terminating) {
-			if err := all.listContents(ctx, o); err != nil {
+			if err := listContents(ctx, all, o); err != nil {
 				return err
 			}
 		}
@@ -294,7 +270,7 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 			return nil
 		}
 		if against == 0 {
-			o.Text, err = all.webText(versions[text])
+			o.Text, err = webText(all, versions[text])
 			if restored != shown && o.Command != "" {
 				o.Text = fmt.Sprintf("# This value is damaged. The command restores revision %d, the last intact version.\n%s", versions[restored].Revision, o.Text)
 			}
@@ -305,86 +281,73 @@ func (s *webSource) Object(ctx context.Context, key string, revision, against in
 			return fmt.Errorf("%w: revision %d of %s has no content", web.ErrNotFound, against, key)
 		}
 		o.Against = against
-		o.Before, o.After, err = all.diffTexts(versions[other], versions[text])
+		before, after, err := all.DiffTexts(all.Peek(&versions[other].Version), all.Peek(&versions[text].Version))
+		o.Before, o.After = string(before), string(after)
 		return err
 	})
 }
 
-func versionAt(versions []*entry, revision int64) int {
-	return slices.IndexFunc(versions, func(e *entry) bool { return e.Revision == revision })
+func versionAt(versions []*objects.Entry, revision int64) int {
+	return slices.IndexFunc(versions, func(e *objects.Entry) bool { return e.Revision == revision })
 }
 
 // webText returns the text that keelson get prints.
-func (o *objectReader) webText(e *entry) (string, error) {
-	e = o.decodeEntry(&e.Version)
-	text, err := e.object.YAML()
-	if e.object.Fields == nil {
-		text, err = e.text()
+func webText(o *source.Reader, e *objects.Entry) (string, error) {
+	e = o.DecodeEntry(&e.Version)
+	text, err := e.Object.YAML()
+	if e.Object.Fields == nil {
+		text, err = e.Text()
 	}
 	return string(text), err
 }
 
-// diffTexts returns two versions in the form that keelson diff compares.
-func (o *objectReader) diffTexts(a, b *entry) (before, after string, err error) {
-	first, second := *a, *b
-	o.decodeForDiff(&first)
-	o.decodeForDiff(&second)
-	o.maskDifference(&first, &second)
-	one, err := first.text()
-	if err != nil {
-		return "", "", err
-	}
-	other, err := second.text()
-	return string(one), string(other), err
-}
-
 // undeleteCommand returns the command that restores a version; empty if the version is current,
 // or the command would fail.
-func (s *webSource) undeleteCommand(all *objectReader, versions []*entry, shown int) string {
+func (s *webSource) undeleteCommand(all *source.Reader, versions []*objects.Entry, shown int) string {
 	last := len(versions) - 1
 	e := versions[shown]
-	if e.resource.Name == "" || shown == last && !e.Deleted && all.live {
+	if e.Resource.Name == "" || shown == last && !e.Deleted && all.InUse {
 		return ""
 	}
-	command := "keelson undelete " + shellquote.Word(e.title())
-	if e.namespace != "" {
-		command += " -n " + shellquote.Word(e.namespace)
+	command := "keelson undelete " + shellquote.Word(e.Title())
+	if e.Namespace != "" {
+		command += " -n " + shellquote.Word(e.Namespace)
 	}
-	container := hasContents(e.resource)
-	emptied := container && (e.Deleted || s.reader.classify(e).Terminating)
-	applies := versions[last].Deleted || !all.live || emptied
+	container := hasContents(e.Resource)
+	emptied := container && (e.Deleted || classify(s.reader, e).Terminating)
+	applies := versions[last].Deleted || !all.InUse || emptied
 	content := shown
 	if e.Deleted {
 		content--
 	}
-	if content < 0 || !all.restorable(versions[content:], !applies) {
+	if content < 0 || !restorable(all, versions[content:], !applies) {
 		return ""
 	}
-	deletes := func(later *entry) bool { return later.Deleted || s.reader.classify(later).Terminating }
+	deletes := func(later *objects.Entry) bool { return later.Deleted || classify(s.reader, later).Terminating }
 	switch {
 	case shown == last:
-	case container && e.Deleted && all.live && !slices.ContainsFunc(versions[shown+1:], deletes):
+	case container && e.Deleted && all.InUse && !slices.ContainsFunc(versions[shown+1:], deletes):
 		// Undelete selects the last deletion, and --revision would omit the cluster-scoped dependents.
 	case emptied: // its last versions are from a time when the contents were already gone
-		for shown > 0 && s.reader.classify(versions[shown-1]).Terminating {
+		for shown > 0 && classify(s.reader, versions[shown-1]).Terminating {
 			shown--
 		}
 		if shown > 0 {
 			command += fmt.Sprintf(" --revision=%d", cmp.Or(versions[shown].Unseen, versions[shown].Revision-1))
 		}
 	default:
-		at := all.sight(&versions[content].Version)
+		at := sight(all, &versions[content].Version)
 		at.endsAt(&versions[content+1].Version)
 		command += fmt.Sprintf(" --revision=%d", at.revision)
 	}
 	s.cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch f.Name {
 		case "from":
-			for _, from := range s.reader.from {
+			for _, from := range s.reader.From {
 				command += " --from=" + shellquote.Word(from)
 			}
 		case "user": // the flag would override a variable that has the password, and a colon would begin one
-			if access := &s.flags.access; access.WithoutVariables().User != "" && !strings.Contains(access.User, ":") {
+			if access := &s.flags.Access; access.WithoutVariables().User != "" && !strings.Contains(access.User, ":") {
 				command += " --user=" + shellquote.Word(access.User)
 			}
 		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag:
@@ -396,7 +359,7 @@ func (s *webSource) undeleteCommand(all *objectReader, versions []*entry, shown 
 	}
 	if container { // kubectl replace would overwrite everything in it
 		command += " --no-contents"
-	} else if e.resource.Name == "secrets" {
+	} else if e.Resource.Name == "secrets" {
 		command += " --show-secrets"
 	}
 	return command + " | kubectl replace -f -"
@@ -404,16 +367,16 @@ func (s *webSource) undeleteCommand(all *objectReader, versions []*entry, shown 
 
 // restorable reports whether undelete accepts the first of an object's versions, given the later
 // ones. With replace, kubectl replace must accept it as well.
-func (o *objectReader) restorable(versions []*entry, replace bool) bool {
-	decode := func(e *entry) object.Object {
-		decoded, err := o.decodeUnmasked(e.key, e.Value, e.Revision)
+func restorable(o *source.Reader, versions []*objects.Entry, replace bool) bool {
+	decode := func(e *objects.Entry) object.Object {
+		decoded, err := o.DecodeUnmasked(e.Key, e.Value, e.Revision)
 		if err != nil {
 			return object.Object{}
 		}
 		return decoded
 	}
 	then := decode(versions[0])
-	if then.Fields == nil || o.damaged(versions[0]) {
+	if then.Fields == nil || damaged(o, versions[0]) {
 		return false
 	}
 	if _, left := new(manifest.Maker).Make(then); left != "" {
@@ -479,9 +442,9 @@ const leaderCheckInterval = 5 * time.Second
 func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Change)) (err error) {
 	stale := s.stale.Load()
 	// Nothing watches the server yet, and the client would wait for a lost leader for minutes.
-	opening, cancel := context.WithTimeout(ctx, s.flags.access.DialTimeout+leaderCheckInterval)
+	opening, cancel := context.WithTimeout(ctx, s.flags.Access.DialTimeout+leaderCheckInterval)
 	defer cancel()
-	server, err := s.flags.openSession(opening, s.reader.location, false, s.leaderWait())
+	server, err := s.flags.OpenSession(opening, s.reader.Location, false, s.leaderWait())
 	if err != nil {
 		return err
 	}
@@ -490,7 +453,7 @@ func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Chan
 	if err != nil {
 		return err
 	}
-	ranges := server.readable
+	ranges := server.Readable
 	if ranges == nil {
 		ranges = []past.Range{past.Prefix("")}
 	}
@@ -506,7 +469,7 @@ func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Chan
 				}
 				one.Lock()
 				for _, ev := range resp.Events {
-					fn(s.reader.watchedChange(ev))
+					fn(watchedChange(s.reader, ev))
 				}
 				one.Unlock()
 			}
@@ -539,7 +502,7 @@ func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Chan
 
 // noteCompaction updates s.compacted, since a watch does not report compactions. It first tries a
 // read, because opening the history of a store that was never compacted scans all of it.
-func (s *webSource) noteCompaction(ctx context.Context, server *session) error {
+func (s *webSource) noteCompaction(ctx context.Context, server *source.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderCheckInterval)
 	defer cancel()
 	_, err := server.Get(ctx, cmp.Or(server.Key, "\x00"), clientv3.WithRev(max(s.compacted.Load(), 1)), clientv3.WithSerializable())
@@ -557,9 +520,9 @@ func (s *webSource) noteCompaction(ctx context.Context, server *session) error {
 
 // checkLeader returns an error if the page must be loaded again: the server does not answer
 // or has lost its leader, or after a stale load, an endpoint has a leader.
-func (s *webSource) checkLeader(ctx context.Context, server *session, stale bool) error {
+func (s *webSource) checkLeader(ctx context.Context, server *source.Session, stale bool) error {
 	if stale {
-		client, leader, err := s.flags.access.Connect(ctx, s.reader.location, false, 0)
+		client, leader, err := s.flags.Access.Connect(ctx, s.reader.Location, false, 0)
 		if err != nil {
 			return err
 		}
@@ -576,7 +539,7 @@ func (s *webSource) checkLeader(ctx context.Context, server *session, stale bool
 	return nil
 }
 
-func (o *objectReader) watchedChange(ev *clientv3.Event) web.Change {
+func watchedChange(o *source.Reader, ev *clientv3.Event) web.Change {
 	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
 	if !v.Deleted {
 		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
@@ -585,9 +548,9 @@ func (o *objectReader) watchedChange(ev *clientv3.Event) web.Change {
 		v.Before = append([]byte{}, ev.PrevKv.Value...) // not nil, even if it is empty
 	}
 	v.Time = time.Now() // it has just happened
-	e := o.parseKey(&v)
-	if o.webWrite(e).Quiet {
-		return web.Change{Write: o.classify(e)}
+	e := o.ParseKey(&v)
+	if webWrite(o, e).Quiet {
+		return web.Change{Write: classify(o, e)}
 	}
-	return o.webChange(e)
+	return webChange(o, e)
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -17,16 +19,16 @@ import (
 
 // classify is webWrite with the facts that need the value. It reads unmasked objects, and so
 // returns only flags and times from them.
-func (o *objectReader) classify(e *entry) web.Write {
-	w := o.webWrite(e)
+func classify(o *source.Reader, e *objects.Entry) web.Write {
+	w := webWrite(o, e)
 	if e.Created == e.Revision {
 		w.Created = e.Time
 	}
-	if e.Deleted || e.resource.Name == "" {
+	if e.Deleted || e.Resource.Name == "" {
 		return w
 	}
-	short := objectReader{flags: o.flags, prefix: o.prefix, keys: o.keys, skipManaged: true}
-	now, err := short.decodeUnmasked(e.key, e.Value, e.Revision)
+	short := objects.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}
+	now, err := short.DecodeUnmasked(e.Key, e.Value, e.Revision)
 	if err != nil {
 		return w
 	}
@@ -38,31 +40,28 @@ func (o *objectReader) classify(e *entry) web.Write {
 	if w.Quiet || e.Before == nil || e.Created == e.Revision {
 		return w
 	}
-	if before, err := short.decodeUnmasked(e.key, e.Before, e.Revision); err == nil {
-		line := logLine{Change: logChanged}
-		for _, f := range change.Compare(before.Fields, now.Fields) {
-			line.Fields = append(line.Fields, logField{Path: f.Path})
-		}
-		w.StatusOnly = !line.dropStatus()
+	if before, err := short.DecodeUnmasked(e.Key, e.Before, e.Revision); err == nil {
+		fields := change.Compare(before.Fields, now.Fields)
+		w.StatusOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !objects.InStatus(f.Path) })
 	}
 	return w
 }
 
-// parseStamp is the inverse of formatTime. It returns zero for any other text.
+// parseStamp is the inverse of FormatTime. It returns zero for any other text.
 func parseStamp(text string) time.Time {
 	at, _ := time.Parse(time.RFC3339, text)
 	return at
 }
 
 // webChange describes a version as keelson log does.
-func (o *objectReader) webChange(e *entry) web.Change {
-	c := web.Change{Write: o.classify(e)}
-	line := o.lineOf(e)
+func webChange(o *source.Reader, e *objects.Entry) web.Change {
+	c := web.Change{Write: classify(o, e)}
+	line := o.LineOf(e)
 	if !c.StatusOnly {
-		line.dropStatus()
+		line.DropStatus()
 	}
 	c.At, c.After, c.Until = parseStamp(line.Time), parseStamp(line.After), parseStamp(line.Until)
-	c.By, c.Text = strings.Join(line.By, ", "), line.describe(3)
+	c.By, c.Text = strings.Join(line.By, ", "), line.Describe(3)
 	return c
 }
 
@@ -76,13 +75,13 @@ func (s *webSource) Describe(ctx context.Context, writes []web.Write) ([]web.Cha
 	}
 	selection := past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}
 	selection.Match = func(key []byte) bool { return wanted[string(key)] != nil }
-	return changes, s.withReader(ctx, func(all *objectReader) error {
-		managers := all.newManagerHistory()
+	return changes, s.withReader(ctx, func(all *source.Reader) error {
+		managers := all.NewManagerHistory()
 		return all.Versions(ctx, selection, func(v *past.Version) error {
-			e := managers.parse(v)
+			e := managers.Parse(v)
 			for _, c := range wanted[string(v.Key)] {
 				if c.Revision == v.Revision {
-					*c = all.webChange(e)
+					*c = webChange(all, e)
 				}
 			}
 			return nil
@@ -98,20 +97,20 @@ const (
 
 // webVersions returns the latest versions of a key, the oldest first. It omits older status
 // updates, except those at the pinned revisions and those that were deleted.
-func (o *objectReader) webVersions(ctx context.Context, key string, pinned ...int64) (versions []*entry, omitted bool, err error) {
-	var updates []*entry // that may be omitted
-	managers := o.newManagerHistory()
+func webVersions(ctx context.Context, o *source.Reader, key string, pinned ...int64) (versions []*objects.Entry, omitted bool, err error) {
+	var updates []*objects.Entry // that may be omitted
+	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true}, func(v *past.Version) error {
-		e := managers.parse(v)
-		e.Key, e.Value, e.Before = []byte(key), bytes.Clone(v.Value), bytes.Clone(v.Before)
+		e := managers.Parse(v)
+		e.Version.Key, e.Value, e.Before = []byte(key), bytes.Clone(v.Value), bytes.Clone(v.Before)
 		if n := len(updates); e.Deleted && n > 0 && updates[n-1] == versions[len(versions)-1] {
 			updates = updates[:n-1]
 		}
-		if o.classify(e).StatusOnly && !slices.Contains(pinned, e.Revision) {
+		if classify(o, e).StatusOnly && !slices.Contains(pinned, e.Revision) {
 			updates = append(updates, e)
 		}
 		if versions = append(versions, e); len(updates) > maxStatusUpdates {
-			versions = slices.DeleteFunc(versions, func(old *entry) bool { return old == updates[0] })
+			versions = slices.DeleteFunc(versions, func(old *objects.Entry) bool { return old == updates[0] })
 			updates, omitted = updates[1:], true
 		}
 		if len(versions) > maxVersions {
@@ -123,7 +122,7 @@ func (o *objectReader) webVersions(ctx context.Context, key string, pinned ...in
 }
 
 // listContents adds the deleted objects to the page of a deleted or terminating namespace.
-func (o *objectReader) listContents(ctx context.Context, namespace *web.Object) error {
+func listContents(ctx context.Context, o *source.Reader, namespace *web.Object) error {
 	// The namespace existed after the revision from, up to until. Its deletion began at began.
 	from, began, until := int64(0), int64(0), int64(math.MaxInt64)
 	for _, c := range namespace.Changes { // the newest first
@@ -137,19 +136,19 @@ func (o *objectReader) listContents(ctx context.Context, namespace *web.Object) 
 		}
 	}
 	deleted := make(map[string]web.Change)
-	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.prefix)}}
-	selection.Match = func(key []byte) bool { return o.parseKey(&past.Version{Key: key}).namespace == namespace.Name }
+	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}}
+	selection.Match = func(key []byte) bool { return o.ParseKey(&past.Version{Key: key}).Namespace == namespace.Name }
 	if err := o.Versions(ctx, selection, func(v *past.Version) error {
 		revision := v.Revision
 		if v.Deleted && v.Unseen != 0 { // it belongs to the namespace that existed before the gap
 			revision = v.Unseen + 1
 		}
-		switch e := o.parseKey(v); {
+		switch e := o.ParseKey(v); {
 		case revision <= from || revision > until:
 		case !v.Deleted:
-			delete(deleted, e.key)
-		case !o.webWrite(e).Quiet:
-			deleted[e.key] = o.webChange(e)
+			delete(deleted, e.Key)
+		case !webWrite(o, e).Quiet:
+			deleted[e.Key] = webChange(o, e)
 		}
 		return nil
 	}); err != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/cli/inspect"
+	"github.com/keelson-io/keelson/internal/cli/source"
+	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -57,13 +58,13 @@ func newCheck(environ []string) *cobra.Command {
 	data := cli.AddDataFlags(cmd)
 	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple or json")
 	objects := cmd.Flags().Bool("objects", false, "look only for Kubernetes objects that cannot be decoded")
-	objectCheck := inspect.AddObjectCheck(cmd)
+	sources := source.AddFlags(cmd, environ)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		write, ok := checkFormats[format]
 		if !ok {
 			return config.Usagef("--write-out %s: use simple or json", format)
 		}
-		report := func(at cli.Location, r inspect.CheckReport) error {
+		report := func(at cli.Location, r kubecheck.Report) error {
 			if err := write(cmd.OutOrStdout(), at, r); err != nil {
 				return err
 			}
@@ -73,9 +74,9 @@ func newCheck(environ []string) *cobra.Command {
 			return nil
 		}
 		if *objects {
-			return objectCheck.Run(cmd, environ, data, report)
+			return checkObjects(cmd, environ, sources, data, report)
 		}
-		if objectCheck.HasSource() {
+		if len(sources.From) > 0 {
 			return config.Usagef("--from works only with --objects; use --data-dir, --datastore or --config-file")
 		}
 		at, err := data.Location(cmd, environ)
@@ -90,7 +91,7 @@ func newCheck(environ []string) *cobra.Command {
 			}
 			return err
 		}
-		return report(at, inspect.CheckReport{Report: r})
+		return report(at, kubecheck.Report{Report: r})
 	}
 	return cmd
 }
@@ -144,16 +145,16 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	}
 }
 
-var checkFormats = map[string]func(io.Writer, cli.Location, inspect.CheckReport) error{
+var checkFormats = map[string]func(io.Writer, cli.Location, kubecheck.Report) error{
 	"simple": printCheck,
-	"json": func(w io.Writer, _ cli.Location, r inspect.CheckReport) error {
+	"json": func(w io.Writer, _ cli.Location, r kubecheck.Report) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(r)
 	},
 }
 
-func printCheck(w io.Writer, at cli.Location, r inspect.CheckReport) error {
+func printCheck(w io.Writer, at cli.Location, r kubecheck.Report) error {
 	if err := printFindings(w, r.Report); err != nil {
 		return err
 	}

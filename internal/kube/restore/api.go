@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 )
 
 const (
@@ -111,7 +111,7 @@ func retry(ctx context.Context, temporary func(error) bool, try func() error) er
 
 // do sends a request, and repeats it while the server sheds load.
 func (r *restorer) do(ctx context.Context, method, path string, body any) (answer map[string]any, err error) {
-	err = retry(ctx, func(err error) bool { return kube.Code(err) == http.StatusTooManyRequests }, func() (err error) {
+	err = retry(ctx, func(err error) bool { return client.Code(err) == http.StatusTooManyRequests }, func() (err error) {
 		answer, err = r.client.Do(ctx, method, path, body)
 		return err
 	})
@@ -121,7 +121,7 @@ func (r *restorer) do(ctx context.Context, method, path string, body any) (answe
 // get returns an object, or nil if it does not exist.
 func (r *restorer) get(ctx context.Context, path string) (map[string]any, error) {
 	found, err := r.do(ctx, http.MethodGet, path, nil)
-	if kube.Code(err) == http.StatusNotFound {
+	if client.Code(err) == http.StatusNotFound {
 		err = nil
 	}
 	return found, err
@@ -138,8 +138,8 @@ func (r *restorer) write(ctx context.Context, method, path string, body any) (ma
 		r.dropped, r.warnings = r.client.Dropped, r.client.Warnings
 	}
 	// A webhook that cannot be reached is the one server error that is known to precede the write.
-	unsure := kube.Code(err) >= http.StatusInternalServerError && !strings.Contains(err.Error(), "failed calling webhook")
-	if !r.dryRun && (unsure || errors.Is(err, kube.ErrNoAnswer)) {
+	unsure := client.Code(err) >= http.StatusInternalServerError && !strings.Contains(err.Error(), "failed calling webhook")
+	if !r.dryRun && (unsure || errors.Is(err, client.ErrNoAnswer)) {
 		err = fmt.Errorf("%w: %w", errUnknown, err)
 	}
 	return answer, err
@@ -148,7 +148,7 @@ func (r *restorer) write(ctx context.Context, method, path string, body any) (ma
 // update applies the merge patch that change derives from o.current, and starts over if the
 // object has changed meanwhile. A nil patch means that there is nothing to do.
 func (r *restorer) update(ctx context.Context, o *Object, subresource string, change func() map[string]any) (changed bool, err error) {
-	err = retry(ctx, func(err error) bool { return kube.Code(err) == http.StatusConflict }, func() error {
+	err = retry(ctx, func(err error) bool { return client.Code(err) == http.StatusConflict }, func() error {
 		patch := change()
 		if changed = patch != nil; !changed || r.dryRun && o.created {
 			return nil
@@ -159,7 +159,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 		nested.Map(patch, "metadata")["resourceVersion"] = nested.String(o.current, "metadata", "resourceVersion")
 		var body any = patch
 		if status := patch["status"]; status != nil { // a merge patch would drop its nulls
-			text, err := kube.Marshal([]map[string]any{
+			text, err := client.Marshal([]map[string]any{
 				{"op": "replace", "path": "/metadata/resourceVersion", "value": nested.String(patch, "metadata", "resourceVersion")},
 				{"op": "add", "path": "/status", "value": status},
 			})
@@ -169,7 +169,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 			body = json.RawMessage(text)
 		}
 		updated, err := r.write(ctx, http.MethodPatch, o.path()+subresource, body)
-		if kube.Code(err) == http.StatusConflict {
+		if client.Code(err) == http.StatusConflict {
 			var readErr error
 			if updated, readErr = r.do(ctx, http.MethodGet, o.path(), nil); readErr != nil {
 				return readErr

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 )
 
 var errNotCounted = errors.New("no controller has counted its usage")
@@ -89,7 +89,7 @@ func (r *restorer) restoreScaledToZero(ctx context.Context, o *Object) error {
 		return map[string]any{"status": status}
 	})
 	switch {
-	case kube.Code(err) == http.StatusForbidden: // even a namespace's admin may not write a status
+	case client.Code(err) == http.StatusForbidden: // even a namespace's admin may not write a status
 		r.report(o.Title, "cannot scale its workload up from zero, because this user may not restore its status; scale the workload up by hand")
 	case err != nil:
 		return fmt.Errorf("restoring its condition ScaledToZero: %w", err)

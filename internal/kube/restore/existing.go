@@ -9,7 +9,7 @@ import (
 	"net/http"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -22,7 +22,7 @@ func (r *restorer) checkContainers(ctx context.Context, o *Object, group string)
 			return nil
 		}
 		container, err := r.get(ctx, path)
-		if err != nil && kube.Code(err) != http.StatusForbidden { // the user may have rights to the object only
+		if err != nil && client.Code(err) != http.StatusForbidden { // the user may have rights to the object only
 			return err
 		}
 		if deleting(container) {

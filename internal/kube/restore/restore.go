@@ -18,7 +18,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -65,7 +65,7 @@ type Summary struct{ Created, Updated, Existing, Failed int }
 
 // restorer is one run.
 type restorer struct {
-	client *kube.Client
+	client *client.Client
 	dryRun bool
 	report func(title, outcome string)
 
@@ -86,7 +86,7 @@ type restorer struct {
 
 // Run restores the objects, and reports each outcome. A refused object does not stop it. The
 // error says why it stopped early. With dryRun, the API server validates but stores nothing.
-func Run(ctx context.Context, client *kube.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
+func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
 	r := &restorer{
 		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool), missing: make(map[string]string),
@@ -139,7 +139,7 @@ func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
 	if o.current == nil {
 		r.noteMissing(o)
 	}
-	if ctx.Err() != nil || errors.Is(err, kube.ErrNoAnswer) || kube.Code(err) == http.StatusUnauthorized {
+	if ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer) || client.Code(err) == http.StatusUnauthorized {
 		return err
 	}
 	return nil
@@ -242,13 +242,13 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	}
 	var made map[string]any
 	err = retry(ctx, func(err error) bool {
-		unserved := kube.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
+		unserved := client.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
 		return defined && unserved || r.awaitsController(o, err)
 	}, func() (err error) {
 		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
 		return err
 	})
-	if kube.Code(err) == http.StatusConflict {
+	if client.Code(err) == http.StatusConflict {
 		if o.current, _ = r.get(ctx, o.path()); o.current != nil { // otherwise the conflict is the error
 			return nil
 		}
@@ -287,11 +287,11 @@ func (r *restorer) awaitAccount(ctx context.Context, o *Object) error {
 	}
 	name := nested.String(o.Manifest, "metadata", "annotations", "kubernetes.io/service-account.name")
 	accounts := resource{base: "/api/v1", name: "serviceaccounts", namespaced: true}
-	err := retry(ctx, func(err error) bool { return name == "default" && kube.Code(err) == http.StatusNotFound }, func() error {
+	err := retry(ctx, func(err error) bool { return name == "default" && client.Code(err) == http.StatusNotFound }, func() error {
 		_, err := r.do(ctx, http.MethodGet, accounts.path(o.namespace(), name), nil)
 		return err
 	})
-	switch kube.Code(err) {
+	switch client.Code(err) {
 	case http.StatusNotFound:
 		return fmt.Errorf("its ServiceAccount %s does not exist, so Kubernetes would delete it", name)
 	case http.StatusForbidden: // the user may still create Secrets
@@ -327,7 +327,7 @@ func (r *restorer) plannedDependency(o *Object, err error) *Object {
 // awaitsController reports whether admission refused an object only because the controllers
 // have not yet set up its new namespace.
 func (r *restorer) awaitsController(o *Object, err error) bool {
-	return !r.dryRun && kube.Code(err) == http.StatusForbidden && (strings.Contains(err.Error(), "status unknown for quota") ||
+	return !r.dryRun && client.Code(err) == http.StatusForbidden && (strings.Contains(err.Error(), "status unknown for quota") ||
 		r.namespaces[o.namespace()] && strings.Contains(err.Error(), `serviceaccount "default" not found`))
 }
 
@@ -365,7 +365,7 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 	}
 	resetGenerations(status, false)
 	changed, err := r.update(ctx, o, "/status", patch)
-	if kube.Code(err) == http.StatusUnprocessableEntity && strings.Contains(err.Error(), "observedGeneration") { // some schemas require at least 1
+	if client.Code(err) == http.StatusUnprocessableEntity && strings.Contains(err.Error(), "observedGeneration") { // some schemas require at least 1
 		resetGenerations(status, true)
 		changed, err = r.update(ctx, o, "/status", patch)
 	}

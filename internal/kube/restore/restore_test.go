@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 )
 
 func TestPlannedDependency(t *testing.T) {
@@ -61,7 +61,7 @@ func TestOwnerWithLowerCaseKind(t *testing.T) {
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	client, err := kube.Open(kube.Options{Kubeconfig: file})
+	client, err := client.Open(client.Options{Kubeconfig: file})
 	if err != nil {
 		t.Fatal(err)
 	}

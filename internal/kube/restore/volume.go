@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 )
 
 var errNotReleased = errors.New("is not released yet")
@@ -88,7 +88,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		ref := nested.Map(volume, "spec", "claimRef")
 		var lost, advice string
 		switch {
-		case kube.Code(err) == http.StatusForbidden: // a claim that waits is safer than one that starts empty
+		case client.Code(err) == http.StatusForbidden: // a claim that waits is safer than one that starts empty
 			r.report(claim.Title, fmt.Sprintf("keeps volume %s, which this user may not read; it stays pending if the volume is gone or released", name))
 			return nil
 		case err != nil:
@@ -188,7 +188,7 @@ func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
 		return nil
 	}
 	claim, err := r.get(ctx, "/api/v1/namespaces/"+url.PathEscape(namespace)+"/persistentvolumeclaims/"+url.PathEscape(name))
-	if kube.Code(err) == http.StatusForbidden {
+	if client.Code(err) == http.StatusForbidden {
 		r.report(volume.Title, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; if the claim still exists, it stays Lost", namespace, name))
 		return nil
 	}
@@ -216,7 +216,7 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 	}
 	if nested.String(claim.current, "status", "phase") == "Pending" && (current == "" || current == name) {
 		volume, err := r.get(ctx, volumePath(name))
-		if err != nil && kube.Code(err) != http.StatusForbidden {
+		if err != nil && client.Code(err) != http.StatusForbidden {
 			return err
 		}
 		ref := nested.Map(volume, "spec", "claimRef")

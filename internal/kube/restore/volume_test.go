@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube"
+	"github.com/keelson-io/keelson/internal/kube/client"
 )
 
 func parse(t *testing.T, text string) (fields map[string]any) {
@@ -32,7 +32,7 @@ func fakeRun(t *testing.T, handle http.HandlerFunc) (*restorer, *strings.Builder
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	client, err := kube.Open(kube.Options{Kubeconfig: file})
+	client, err := client.Open(client.Options{Kubeconfig: file})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
-// Package kube is a small client of the Kubernetes API: it reads a kubeconfig and exchanges
+// Package client is a small client of the Kubernetes API: it reads a kubeconfig and exchanges
 // JSON. client-go would add dozens of modules for the few requests that undelete makes.
-package kube
+package client
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package inspect
+package objects
 
 import (
 	"cmp"
@@ -10,16 +10,13 @@ import (
 	"slices"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// resource finds a resource by any of its names. It reads the cluster's definitions only if
+// FindResource finds a resource by any of its names. It reads the cluster's definitions only if
 // no built-in resource has the name.
-func (o *objectReader) resource(ctx context.Context, name string) (object.Resource, error) {
+func (o *Store) FindResource(ctx context.Context, name string) (object.Resource, error) {
 	r, ok := object.FindResource(name, o.custom...)
 	if !ok && !o.customLoaded {
 		var err error
@@ -29,21 +26,21 @@ func (o *objectReader) resource(ctx context.Context, name string) (object.Resour
 		}
 		r, ok = object.FindResource(name, o.custom...)
 	}
-	if !ok && o.otherSide != nil {
-		if r, err := o.otherSide.resource(ctx, name); !errors.Is(err, config.ErrUsage) {
-			o.otherSide.warnAmbiguous(name, r, o.otherSide.custom)
+	if !ok && o.OtherSide != nil {
+		if r, err := o.OtherSide.FindResource(ctx, name); !errors.Is(err, ErrArgument) {
+			o.OtherSide.warnAmbiguous(name, r, o.OtherSide.custom)
 			return r, err
 		}
 	}
 	if !ok {
-		return r, config.Usagef("%s has no resource type %q: use kubectl's names, such as deploy or deployments.apps, or --raw for keys", o.location, name)
+		return r, ErrArgument.Errorf("%s has no resource type %q: use kubectl's names, such as deploy or deployments.apps, or --raw for keys", o.Name, name)
 	}
 	return r, nil
 }
 
 // readCustom reads the definitions whose names have a prefix. Those that exist come first, ordered
 // by group as kubectl does, and then the deleted ones, the most recent first.
-func (o *objectReader) readCustom(ctx context.Context, prefix string) (custom []object.Resource, err error) {
+func (o *Store) readCustom(ctx context.Context, prefix string) (custom []object.Resource, err error) {
 	definitions, ok := object.FindResource("customresourcedefinitions")
 	if !ok {
 		return nil, errors.New("custom resource definitions are unknown")
@@ -53,8 +50,8 @@ func (o *objectReader) readCustom(ctx context.Context, prefix string) (custom []
 		namespaced bool // a definition can be created again with another scope
 	}
 	newest, until := make(map[id]object.Resource), make(map[id]int64)
-	err = o.Versions(ctx, past.In(past.Prefix(o.prefix+definitions.Prefix+"/"+prefix)), func(v *past.Version) error {
-		r, ok := object.CustomResource(o.decodeEntry(v).object)
+	err = o.Versions(ctx, past.In(past.Prefix(o.Prefix+definitions.Prefix+"/"+prefix)), func(v *past.Version) error {
+		r, ok := object.CustomResource(o.DecodeEntry(v).Object)
 		for _, old := range []id{{string(v.Key), false}, {string(v.Key), true}} {
 			if (ok || v.Deleted) && until[old] == math.MaxInt64 {
 				until[old] = v.Revision
@@ -75,7 +72,7 @@ func (o *objectReader) readCustom(ctx context.Context, prefix string) (custom []
 
 // rivals returns the custom resources that kubectl might select by the name that selects chosen. It
 // prefers them to a built-in short name, and to a built-in kind that the cluster does not serve.
-func (o *objectReader) rivals(ctx context.Context, name string, chosen object.Resource) ([]object.Resource, error) {
+func (o *Store) rivals(ctx context.Context, name string, chosen object.Resource) ([]object.Resource, error) {
 	if _, builtin := object.FindResource(name); !builtin {
 		return o.custom, nil
 	}
@@ -86,14 +83,14 @@ func (o *objectReader) rivals(ctx context.Context, name string, chosen object.Re
 	}
 	// Definitions are large, so read only those whose plural can belong to the name.
 	custom, err := o.readCustom(ctx, strings.TrimSuffix(name, "y"))
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if Denied(err) {
 		err = nil
 	}
 	return custom, err
 }
 
 // warnAmbiguous names the other custom resources that the name of a type could mean.
-func (o *objectReader) warnAmbiguous(name string, chosen object.Resource, custom []object.Resource) {
+func (o *Store) warnAmbiguous(name string, chosen object.Resource, custom []object.Resource) {
 	_, builtin := object.FindResource(name)
 	var others []string
 	for _, r := range custom {
@@ -106,13 +103,18 @@ func (o *objectReader) warnAmbiguous(name string, chosen object.Resource, custom
 		case r.Prefix != chosen.Prefix:
 			others = append(others, r.Name+"."+r.Group)
 		case r.Namespaced != chosen.Namespaced:
-			o.flags.warn(fmt.Sprintf("%s.%s had another scope earlier; to select the objects from that time, use their keys, which begin with %s/",
-				r.Name, r.Group, o.prefix+r.Prefix))
+			o.Warn(fmt.Sprintf("%s.%s had another scope earlier; to select the objects from that time, use their keys, which begin with %s/",
+				r.Name, r.Group, o.Prefix+r.Prefix))
 		}
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		o.flags.warn(fmt.Sprintf("%q selects %s; for another type of that name, write %s",
+		o.Warn(fmt.Sprintf("%q selects %s; for another type of that name, write %s",
 			name, strings.TrimSuffix(chosen.Name+"."+chosen.Group, "."), strings.Join(slices.Compact(others), " or ")))
 	}
+}
+
+// Noisy reports whether a built-in resource changes all the time, and would hide the others.
+func Noisy(r object.Resource) bool {
+	return (r.Name == "events" || r.Name == "leases") && (r.Group == "" || r.Group == "coordination.k8s.io")
 }

@@ -1,4 +1,4 @@
-package inspect
+package source
 
 import (
 	"context"
@@ -16,24 +16,11 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // onlyNewest is the window of a command that needs no history.
 var onlyNewest = continuous.Query{Since: continuous.Moment{Revision: math.MaxInt64}}
-
-// moment returns the state that a time or else a revision selects. It is zero without either.
-func moment(revision int64, at string) (m continuous.Moment, err error) {
-	if at == "" && revision < 0 {
-		return m, config.Usagef("%d is not a revision, which cannot be negative; keelson log lists the revisions", revision)
-	}
-	if at == "" {
-		return continuous.Moment{Revision: revision}, nil
-	}
-	m.Time, err = parseTime(at, time.Now())
-	return m, err
-}
 
 // between returns the window that has two states. A zero a is the oldest, and a zero b the newest.
 func between(a, b continuous.Moment) continuous.Query {
@@ -49,25 +36,6 @@ func between(a, b continuous.Moment) continuous.Query {
 	return continuous.Query{Since: a, Revision: b.Revision, At: b.Time}
 }
 
-// addSinceFlag adds --since to a command that would otherwise fetch a whole continuous backup.
-func (o *objectFlags) addSinceFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.since, "since", "", "fetch a continuous backup only from the last full copy before this `time`: "+timeFormats)
-}
-
-// sinceTime parses --since. It returns zero without the flag.
-func (o *objectFlags) sinceTime() (time.Time, error) {
-	m, err := moment(0, o.since)
-	return m.Time, forFlag("--since", err)
-}
-
-// forFlag makes an error of parseTime name another flag than --at.
-func forFlag(name string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return config.Usagef("%s", strings.Replace(err.Error(), "--at", name, 1))
-}
-
 // timeline is the part of a continuous backup that a command needs.
 type timeline struct {
 	continuous.Timeline
@@ -80,7 +48,7 @@ type timeline struct {
 
 // timelinesAt returns the sources that cover the window q, or nil if text names no continuous
 // backup. The first has the end of the window.
-func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) ([]source, error) {
+func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) ([]part, error) {
 	if strings.HasPrefix(text, backup.S3Scheme) && isPattern(text) {
 		return nil, nil
 	}
@@ -96,8 +64,8 @@ func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continu
 	if wait.End(); err != nil {
 		return nil, err
 	}
-	one := source{Location: cli.Location{Kind: cli.KindFile, Address: text}, given: text, exact: q == onlyNewest}
-	var all []source
+	one := part{Location: cli.Location{Kind: cli.KindFile, Address: text}, given: text, exact: q == onlyNewest}
+	var all []part
 	covered := false
 	for _, t := range slices.Backward(timelines) {
 		switch {
@@ -122,14 +90,14 @@ func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continu
 	}
 	snapshots, err := backupsAt(ctx, text)
 	oldest := all[len(all)-1].timeline
-	return append(all, slices.DeleteFunc(withoutEmpty(snapshots), func(s source) bool { // the timelines have these states
+	return append(all, slices.DeleteFunc(withoutEmpty(snapshots), func(s part) bool { // the timelines have these states
 		return !s.taken.After(all[0].taken) && oldest.Restorable() && (covered || !s.taken.Before(oldest.Oldest.Time))
 	})...), err
 }
 
 // withBranches adds the part of each timeline up to the revision that a restore went back to. It
 // marks the timelines with undone changes, since those need not contradict the restored data.
-func withBranches(timelines []source) (all []source) {
+func withBranches(timelines []part) (all []part) {
 	var parent, revision int64
 	for _, s := range timelines {
 		all = append(all, s)
@@ -160,7 +128,7 @@ func beginsBy(t continuous.Timeline, m continuous.Moment) bool {
 // checkBetweenTimelines asks the backup for a state that lies between two of its timelines. The
 // joined history would silently use a neighboring state. Other sources may have the right one, so
 // with those a gap is only a warning.
-func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []source, m continuous.Moment) error {
+func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []part, m continuous.Moment) error {
 	for i := 1; i < len(from); i++ {
 		later, earlier := from[i-1].timeline, from[i].timeline
 		if later == nil || earlier == nil || later.backup != earlier.backup || beginsBy(later.Timeline, m) ||
@@ -179,7 +147,7 @@ func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []sourc
 				cli.Warnf(cmd, "%s", warning)
 			}
 			return src.Close()
-		case slices.ContainsFunc(from, func(s source) bool { return s.timeline == nil || s.timeline.backup != earlier.backup }):
+		case slices.ContainsFunc(from, func(s part) bool { return s.timeline == nil || s.timeline.backup != earlier.backup }):
 			cli.Warnf(cmd, "the result is wrong unless another source has the earlier state: %s", escape(err.Error()))
 			return nil
 		}
@@ -193,30 +161,30 @@ func waitForBackup(ctx context.Context, name string) *waiting.Wait {
 }
 
 // openTimeline downloads the needed part of a timeline.
-func (o *objectReader) openTimeline(ctx context.Context, cmd *cobra.Command, from source) (past.Reader, error) {
+func (o *Reader) openTimeline(ctx context.Context, from part) (past.Reader, error) {
 	defer waitForBackup(ctx, from.Address).End()
 	q := from.timeline.query
 	if from.timeline.undone && q.Since.Revision == 0 { // --revision may select an undone state
 		return nil, fmt.Errorf("%w: a restore undid its changes", past.ErrOtherHistory)
 	}
-	q.History = !o.flags.storedOnly
+	q.History = !o.flags.StoredOnly
 	src, err := from.timeline.backup.Read(ctx, q)
-	if errors.Is(err, agekey.ErrNoKey) && len(from.timeline.FullCopies) > 1 && q.Since == (continuous.Moment{}) && cmd.Flags().Lookup("since") != nil {
+	if errors.Is(err, agekey.ErrNoKey) && len(from.timeline.FullCopies) > 1 && q.Since == (continuous.Moment{}) && o.cmd.Flags().Lookup("since") != nil {
 		return nil, fmt.Errorf("%w. If you have only a newer key, use --since to skip the older history", err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, warning := range src.Warnings {
-		cli.Warnf(cmd, "%s", warning)
+		cli.Warnf(o.cmd, "%s", warning)
 	}
-	o.timelines = append(o.timelines, from.timeline)
-	return showProgress(cmd.ErrOrStderr(), from.Location, src), nil
+	o.timelines, o.Continuous = append(o.timelines, from.timeline), true
+	return showProgress(o.cmd.ErrOrStderr(), from.Location, src), nil
 }
 
 // copiedBy returns the revision of the last full copy that is not after a time, or 0. Nothing may
 // have been written between the two.
-func (o *objectReader) copiedBy(until time.Time) (revision int64) {
+func (o *Reader) copiedBy(until time.Time) (revision int64) {
 	newest, compacted := o.Revisions()
 	for _, t := range o.timelines {
 		for _, m := range t.FullCopies {

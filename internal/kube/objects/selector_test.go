@@ -1,4 +1,4 @@
-package inspect
+package objects
 
 import (
 	"testing"
@@ -14,13 +14,13 @@ func TestSelector(t *testing.T) {
 		"app notin (api)": true, "app notin (web,api)": false, "none notin (a)": true,
 		"i>2": true, "i>10": false, "i<10": false, "i < 11, i > 9": true, "i<2": false, "app<1": false, "old<1": false, "none<1": false,
 	} {
-		s, err := parseSelector(text)
-		if err != nil || s.matches(objectWith("labels", labels)) != want {
+		s, err := ParseSelector(text)
+		if err != nil || s.Matches(objectWith("labels", labels)) != want {
 			t.Errorf("%q: %v, want %v", text, err, want)
 		}
 	}
 	for _, text := range []string{"a b", "=a", "a=b=c", "a in b", ",", "a=(b)", "n>", "n>a", "n>=5", "n>-1", "n<1.5", "n>9223372036854775808", "app:web", "a!=b|c", "a in (b;c)"} {
-		if _, err := parseSelector(text); err == nil {
+		if _, err := ParseSelector(text); err == nil {
 			t.Errorf("%q is taken", text)
 		}
 	}

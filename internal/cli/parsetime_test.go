@@ -1,4 +1,4 @@
-package inspect
+package cli
 
 import (
 	"errors"
@@ -26,12 +26,12 @@ func TestParseTime(t *testing.T) {
 		"1d":                         "2026-02-28T10:00:00Z",
 		"10m ago":                    "2026-03-01T09:50:00Z",
 	} {
-		if got, err := parseTime(text, now); err != nil || formatTime(got) != want {
+		if got, err := ParseTime(text, now); err != nil || got.UTC().Format(time.RFC3339) != want {
 			t.Errorf("%q: %v, %v, want %s", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"25:00", "-1h", "48211", "2026-02-30 10:15", "noon"} {
-		if got, err := parseTime(text, now); !errors.Is(err, config.ErrUsage) {
+		if got, err := ParseTime(text, now); !errors.Is(err, config.ErrUsage) {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}

@@ -1,0 +1,148 @@
+// Package source opens what --from names for the commands that read Kubernetes objects: servers,
+// data directories, databases and backups, alone or joined into one history.
+package source
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+var escape = printable.Line
+
+// Flags select the sources and the objects to read from them.
+type Flags struct {
+	objects.Options
+	Access     cli.AccessFlags
+	From       []string
+	Since      string
+	Encryption string // the name of kube-apiserver's encryption configuration
+	StoredOnly bool   // leave out the retained history and older backups
+
+	cmd      *cobra.Command
+	environ  []string
+	selector string
+	prefix   string
+	timeline int64
+	state    state
+	window   continuous.Query // the part of a continuous backup that the command needs; zero: all
+	noticed  sync.Map         // the notices that were printed
+}
+
+// defaultServer is the source if none is given.
+const defaultServer = "http://127.0.0.1:2379"
+
+// AddFlags adds the flags that select the sources.
+func AddFlags(cmd *cobra.Command, environ []string) *Flags {
+	o := &Flags{cmd: cmd, environ: environ}
+	o.Access = cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true, Unpack: true} // the command only reads
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringArrayVar(&o.From, "from", nil, "`source` to read: a server, data directory, database, snapshot or continuous backup, "+
+		"or a directory of snapshots; several are read as one history; or KEELSON_FROM "+
+		"(default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
+	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; by default it is detected if /registry has no objects")
+	f.StringVar(&o.Encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file`")
+	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")
+	f.String(cli.IdentityFlag, "", "`file` with the private keys of encrypted backups; or KEELSON_BACKUP_IDENTITY_FILE")
+	o.Access.Add(f)
+	return o
+}
+
+// AddObjectFlags also adds the flags that select objects.
+func AddObjectFlags(cmd *cobra.Command, environ []string) *Flags {
+	o := AddFlags(cmd, environ)
+	f := cmd.Flags()
+	f.StringVarP(&o.Namespace, "namespace", "n", "default", "the `namespace` of the objects")
+	f.BoolVarP(&o.AllNamespaces, "all-namespaces", "A", false, "look in all namespaces")
+	f.StringVarP(&o.selector, "selector", "l", "", "only objects with these `labels`: app=web,tier!=cache,env in (a,b),!old")
+	f.BoolVar(&o.Raw, "raw", false, "treat all arguments as stored keys, not only those that begin with /; a key that ends with / or * selects all keys with that prefix")
+	f.BoolVar(&o.ShowSecrets, "show-secrets", false, "print the values of Secrets")
+	return o
+}
+
+// AddSinceFlag adds --since to a command that would otherwise fetch a whole continuous backup.
+func (o *Flags) AddSinceFlag() {
+	o.cmd.Flags().StringVar(&o.Since, "since", "", "fetch a continuous backup only from the last full copy before this `time`: "+cli.TimeFormats)
+}
+
+// namedKeys returns the keys among the command's arguments.
+func (o *Flags) namedKeys() (ranges []past.Range) {
+	for _, arg := range o.cmd.Flags().Args() {
+		if o.IsKey(arg) {
+			ranges = append(ranges, objects.KeyTarget(arg).Range)
+		}
+	}
+	return ranges
+}
+
+// keyPrefix returns the prefix of kube-apiserver's keys as kube-apiserver reads the flag: with a
+// slash at both ends.
+func (o *Flags) keyPrefix() string {
+	return strings.TrimSuffix(path.Join("/", o.prefix), "/") + "/"
+}
+
+// Open opens the sources that the flags name, or only the newest if history is false. The
+// caller closes the result.
+func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
+	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
+		return nil, err
+	}
+	since, err := o.SinceTime()
+	switch {
+	case err != nil:
+		return nil, err
+	case !history:
+		o.window = onlyNewest
+	case !since.IsZero() && o.window == continuous.Query{}:
+		o.window.Since.Time = since.Add(-time.Second) // a full copy from that second may hide changes
+	}
+	// A shell turns --from *.db into one source and further arguments. A key may also be a file's name, so this only warns.
+	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && len(o.From) > 0 {
+		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory", escape(o.cmd.Flags().Arg(i)))
+	}
+	from, err := o.sources(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return o.openSources(ctx, from, history)
+}
+
+func isFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// OpenLocation opens the newest state at a location, instead of the sources that the flags name.
+func (o *Flags) OpenLocation(ctx context.Context, at cli.Location) (*Reader, error) {
+	return o.openSources(ctx, []part{{Location: at}}, false)
+}
+
+// once prints a notice with say, unless the command has already printed it.
+func (o *Flags) once(say func(*cobra.Command, string, ...any), text string) {
+	if _, printed := o.noticed.LoadOrStore(text, true); !printed {
+		say(o.cmd, "%s", text)
+	}
+}
+
+// usage turns an invalid argument into a usage error.
+func usage(err error) error {
+	if errors.Is(err, objects.ErrArgument) {
+		return config.Usagef("%s", err)
+	}
+	return err
+}

@@ -1,0 +1,163 @@
+package objects
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// Diff compares two states, of one store or of two.
+type Diff struct {
+	First, Second *Store
+	Revision      [2]int64
+	Summary       bool // one line for each key
+	Found         bool // set by Differing: one side has a selected key
+}
+
+// Differing returns the keys whose values differ. It keeps only hashes of the values. It fails if
+// a named object is on neither side.
+func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, error) {
+	s, missing := what.Selection(), slices.DeleteFunc(slices.Clone(what), func(t Target) bool { return t.Label == "" })
+	found := func(key []byte) {
+		m.Found = true
+		missing = slices.DeleteFunc(missing, func(t Target) bool { return t.Matches(key) })
+	}
+	first := make(map[string][sha256.Size]byte)
+	if err := m.First.Live(ctx, s, m.Revision[0], func(v *past.Version) error {
+		found(v.Key)
+		first[string(v.Key)] = sha256.Sum256(v.Value)
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	differing := make(map[string]bool)
+	err := m.Second.Live(ctx, s, m.Revision[1], func(v *past.Version) error {
+		found(v.Key)
+		key := string(v.Key)
+		if digest, ok := first[key]; !ok || digest != sha256.Sum256(v.Value) {
+			differing[key] = true
+		}
+		delete(first, key)
+		return nil
+	})
+	for key := range first { // keys that exist only on the first side
+		differing[key] = true
+	}
+	// A key that one side hides from the user was neither created nor deleted.
+	maps.DeleteFunc(differing, func(key string, _ bool) bool { return !m.First.MayRead(key) || !m.Second.MayRead(key) })
+	if err == nil && len(missing) > 0 {
+		err = fmt.Errorf("not found on either side: %s, at revisions %d and %d; keelson log shows whether it was deleted", missing[0].Label, m.Revision[0], m.Revision[1])
+	}
+	return differing, err
+}
+
+// Print prints the differences in the order of keys, and returns how many keys have one.
+// An object that was only encrypted again has none.
+func (m *Diff) Print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
+	match := s.Match
+	s.Match = func(key []byte) bool { return differing[string(key)] && (match == nil || match(key)) }
+	first := make(map[string]*Entry)
+	show := func(a, b *Entry) error {
+		text, err := m.describe(a, b)
+		if text == "" || err != nil {
+			return err
+		}
+		n++
+		_, err = io.WriteString(w, printable.Lines(text))
+		return err
+	}
+	if err := m.First.Live(ctx, s, m.Revision[0], func(v *past.Version) error {
+		e := m.First.ParseKey(v)
+		e.Version.Key, e.Value = slices.Clone(v.Key), slices.Clone(v.Value)
+		first[string(v.Key)] = e
+		return nil
+	}); err != nil {
+		return n, err
+	}
+	if err := m.Second.Live(ctx, s, m.Revision[1], func(v *past.Version) error {
+		key := string(v.Key)
+		a := first[key]
+		delete(first, key)
+		return show(a, m.Second.Peek(v))
+	}); err != nil {
+		return n, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(first)) {
+		if err := show(first[key], nil); err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// describe returns how the two sides of a key differ, or "". One side may be nil.
+func (m *Diff) describe(a, b *Entry) (string, error) {
+	if a != nil {
+		a = m.First.Peek(&a.Version)
+	}
+	one := cmp.Or(b, a)
+	if (a == nil || !m.First.SelectedBefore(one, a.Value)) && !m.First.Selects(one) {
+		return "", nil
+	}
+	before, after, err := m.First.DiffTexts(a, b)
+	if err != nil || bytes.Equal(before, after) {
+		return "", err
+	}
+	name := one.FullTitle()
+	switch {
+	case m.Summary && a == nil:
+		return logCreated + "   " + name + "\n", nil
+	case m.Summary && b == nil:
+		return logDeleted + "   " + name + "\n", nil
+	case m.Summary:
+		return logChanged + "   " + name + "\n", nil
+	}
+	title := func(side int, o *Store) string {
+		return fmt.Sprintf("%s, revision %d of %s", name, m.Revision[side], o.Name)
+	}
+	_, lines, _ := strings.Cut(string(diff.Diff(title(0, m.First), before, title(1, m.Second), after)), "\n") // the first line is redundant
+	return lines, nil
+}
+
+// Text returns the text to compare: an object without the fields that each write changes,
+// or a value.
+func (e *Entry) Text() ([]byte, error) {
+	switch {
+	case e == nil:
+		return nil, nil
+	case e.Object.Fields != nil:
+		if metadata, ok := e.Object.Fields["metadata"].(map[string]any); ok {
+			delete(metadata, "resourceVersion")
+			delete(metadata, "generation")
+		}
+		return e.Object.YAML()
+	case !errors.Is(e.Err, object.ErrNotObject):
+		return fmt.Appendf(nil, "%s, written at revision %d\n", e.Err, e.Revision), nil
+	case utf8.Valid(e.Value):
+		return append(e.Value, '\n'), nil
+	}
+	return fmt.Appendf(nil, "%d binary bytes, SHA-256 %x\n", len(e.Value), sha256.Sum256(e.Value)), nil
+}
+
+// DiffTexts masks two results of Peek, and returns the texts to compare. Either entry may be nil.
+func (o *Store) DiffTexts(a, b *Entry) (before, after []byte, err error) {
+	o.maskDifference(a, b)
+	if before, err = a.Text(); err == nil {
+		after, err = b.Text()
+	}
+	return before, after, err
+}
