@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -8,18 +9,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 const undeleteHelp = `Undelete prints deleted objects as manifests, in an order that kubectl create can apply.
@@ -49,32 +48,6 @@ const undeleteExamples = `  # A namespace that was deleted a moment ago, and fro
   keelson undelete deploy/web -n shop | kubectl create -f -
   keelson undelete deploy/web -n shop --at=10m | kubectl replace -f -`
 
-// Reasons to leave an object out, besides those of package manifest.
-const (
-	deletedEarlier = "deleted before their namespace or definition"
-	interruptedRun = "unfinished; a CronJob creates only its next scheduled run"
-	untilRestart   = "recreated only when kube-apiserver restarts, if it still serves them"
-	beforeSince    = "deleted before --since"
-	otherLabels    = "deleted with their owners, but do not match the label selector"
-	claimedLater   = "may hold the data of a later claim"
-	jobsOwnPods    = "would run in addition to the pods of their Job; to restore one, undelete it without the Job"
-	resemblesList  = "kubectl would take them for lists because of their field items, and create those items instead; use --apply"
-	existsAgain    = "exist again"
-	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"
-	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
-	uncollected    = "their owners were deleted, but Kubernetes has not begun to delete them; if they stay, remove their ownerReferences with kubectl edit to keep them"
-)
-
-// includeNames maps each reason to the value of --include that overrides it.
-var includeNames = map[string]string{
-	deletedEarlier: "earlier", manifest.Ended: "finished", manifest.Superseded: "history",
-	manifest.Controlled: "controlled", interruptedRun: "controlled", untilRestart: "controlled", manifest.Momentary: "short-lived",
-}
-
-var errAllCompacted = errors.New("nothing to restore, because the deleted objects are compacted")
-
-const includeChoices = "earlier, finished, history, controlled, short-lived or all"
-
 func newUndelete(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "undelete TYPE[/NAME]…",
@@ -92,169 +65,101 @@ func newUndelete(environ []string) *cobra.Command {
 	flags.AddStateFlags()
 	cmd.Flags().StringVar(&flags.Since, "since", "", "when restoring by type, leave out objects that were deleted before this `time`; "+
 		"also fetch a continuous backup only from the last full copy before it: "+cli.TimeFormats)
-	include := cmd.Flags().StringSlice("include", nil, "also restore objects that are left out for these `reasons`: "+includeChoices)
-	noContents := cmd.Flags().Bool("no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
+	var request undelete.Request
+	cmd.Flags().StringSliceVar(&request.Include, "include", nil, "also restore objects that are left out for these `reasons`: "+undelete.IncludeChoices)
+	cmd.Flags().BoolVar(&request.NoContents, "no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
 	apply := addApplyFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		for _, name := range *include {
-			if name != "all" && !slices.Contains(slices.Collect(maps.Values(includeNames)), name) {
-				return config.Usagef("--include=%s: use %s", name, includeChoices)
+		for _, name := range request.Include {
+			if !undelete.ValidInclude(name) {
+				return config.Usagef("--include=%s: use %s", name, undelete.IncludeChoices)
 			}
 		}
 		api, err := apply.open(cmd, environ)
 		if err != nil {
 			return err
 		}
-		u := &undeleter{byKey: make(map[string]*candidate), definitions: make(map[string]object.Object), skipped: make(map[string]map[string][]string)}
-		u.Include = func(reason string) bool {
-			return slices.Contains(*include, includeNames[reason]) || slices.Contains(*include, "all") ||
-				reason == manifest.Controlled && u.byKey[u.current.Key].stranded
-		}
-		u.applying, u.noContents = api != nil, *noContents
-		if u.since, err = flags.SinceTime(); err != nil {
+		if request.Since, err = flags.SinceTime(); err != nil {
 			return err
 		}
-		err = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-			if u.Reader, err = flags.OpenState(ctx, true); err != nil {
+		var plan *undelete.Plan
+		err = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+			if plan, err = planUndelete(ctx, cmd, flags, request, api); err != nil || api != nil {
 				return err
 			}
-			defer func() { err = errors.Join(err, u.Close()) }()
-			if flags.Raw {
-				return config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
-			}
-			revision, err := u.SelectedRevision(ctx)
-			if err != nil {
-				return err
-			}
-			what, err := u.Targets(ctx, args)
-			if err = cmp.Or(err, checkContextNamespace(cmd, api, what)); err != nil {
-				return err
-			}
-			u.hint = namespaceHint(cmd, what)
-			u.warnUnlimited(cmd, what)
-			if err := u.collect(ctx, args, what, revision); err != nil || api != nil {
-				return err
-			}
-			return u.print(ctx, cmd)
+			return printPlan(cmd, plan)
 		})(cmd, args)
 		if err != nil || api == nil {
 			return err
 		}
-		return u.apply(cmd, api, apply.dryRun)
+		return applyPlan(cmd, plan, api, apply.dryRun)
 	}
 	return cmd
 }
 
-// undeleter finds deleted objects, makes their manifests, and lists what it leaves out.
-type undeleter struct {
-	*source.Reader
-	manifest.Maker
-
-	candidates  []*candidate
-	byKey       map[string]*candidate
-	owners      map[string]*candidate    // by UID, those whose dependents were collected
-	definitions map[string]object.Object // by key
-	current     *objects.Entry           // the object whose manifest is being made
-	applying    bool                     // manifests go to the API server unmasked, and may complete existing objects
-	noContents  bool
-	pastVersion bool  // --revision or --at is set
-	revision    int64 // the one that they select
-	since       time.Time
-	hint        string // see namespaceHint
-
-	skipped    map[string]map[string][]string // names, by reason and kind
-	unreadable []string
-	keyAdvice  string   // the decryptAdvice for any of them
-	refused    []string // named objects that are left out
-	notes      []string
-	replaces   []object.Resource // of the objects that this run may create, and for which a note advises a different restore
-	lost       int               // number of deleted objects whose versions are compacted
-	undated    int               // number of deletions that --since cannot judge
-}
-
-func (u *undeleter) notef(format string, args ...any) {
-	u.notes = append(u.notes, fmt.Sprintf(format, args...))
-}
-
-// warnUnlimited warns if -n seems to select some of a definition's resources.
-func (u *undeleter) warnUnlimited(cmd *cobra.Command, what objects.Targets) {
-	for _, t := range what {
-		if cmd.Flags().Changed("namespace") && u.contents(t) != nil && u.ParseKey(&past.Version{Key: []byte(t.From)}).Resource.Group != "" {
+// planUndelete completes the request from the arguments, and makes its plan. api is nil without --apply.
+func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, r undelete.Request, api *client.Client) (_ *undelete.Plan, err error) {
+	all, err := flags.OpenState(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, all.Close()) }()
+	if flags.Raw {
+		return nil, config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
+	}
+	if r.Revision, err = all.SelectedRevision(ctx); err != nil {
+		return nil, err
+	}
+	args := cmd.Flags().Args()
+	r.Targets, err = all.Targets(ctx, args)
+	if err = cmp.Or(err, checkContextNamespace(cmd, api, r.Targets)); err != nil {
+		return nil, err
+	}
+	r.All = len(args) == 1 && slices.Contains(strings.Split(args[0], ","), objects.AllKinds)
+	r.Apply, r.Hint = api != nil, namespaceHint(cmd, r.Targets)
+	for _, t := range r.Targets {
+		definition := t.Single() && all.ParseKey(&past.Version{Key: []byte(t.From)}).Resource.Kind == "CustomResourceDefinition"
+		if definition && !r.NoContents && cmd.Flags().Changed("namespace") {
 			cli.Warnf(cmd, "-n does not limit %s, which comes with its resources in all namespaces; "+
 				"for those of one namespace, restore it with --no-contents, and then undelete their type with -n", escape(t.Label))
 		}
 	}
+	return undelete.New(ctx, all.Store, r)
 }
 
-// checkFound fails if the arguments have selected nothing at all.
-func (u *undeleter) checkFound(objects int) error {
-	if objects > 0 || len(u.skipped) > 0 || u.lost > 0 || len(u.unreadable) > 0 {
-		return nil
+// printPlan prints the manifests, and on stderr what they lack.
+func printPlan(cmd *cobra.Command, plan *undelete.Plan) error {
+	out, separator := bufio.NewWriter(cmd.OutOrStdout()), ""
+	for _, m := range plan.Manifests {
+		fmt.Fprintf(out, "%s%s", separator, m.YAML)
+		separator = "---\n"
 	}
-	if len(u.candidates) > 0 && len(u.Labels) > 0 {
-		return fmt.Errorf("%d objects found, but none matches the label selector", len(u.candidates))
+	if err := out.Flush(); err != nil {
+		return err
 	}
-	if u.pastVersion {
-		return u.absentThen("no objects found")
-	}
-	newest, compacted := u.Revisions()
-	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, u.Location, u.OlderAdvice("them"), u.hint)
+	cli.Notef(cmd, "objects printed: %d", len(plan.Manifests))
+	explainPlan(cmd, plan)
+	return errors.Join(plan.Empty, plan.Incomplete)
 }
 
-// listSkipped names the objects that are left out.
-func (u *undeleter) listSkipped(cmd *cobra.Command) {
+// explainPlan names the objects that are left out, and prints the warnings.
+func explainPlan(cmd *cobra.Command, plan *undelete.Plan) {
 	var overrides []string
-	for _, reason := range slices.Sorted(maps.Keys(u.skipped)) {
+	for _, reason := range slices.Sorted(maps.Keys(plan.Skipped)) {
 		var counts, names []string
-		for _, kind := range slices.Sorted(maps.Keys(u.skipped[reason])) {
-			counts = append(counts, fmt.Sprintf("%d %s", len(u.skipped[reason][kind]), escape(kind)))
-			names = append(names, u.skipped[reason][kind]...)
+		for _, kind := range slices.Sorted(maps.Keys(plan.Skipped[reason])) {
+			counts = append(counts, fmt.Sprintf("%d %s", len(plan.Skipped[reason][kind]), escape(kind)))
+			names = append(names, plan.Skipped[reason][kind]...)
 		}
-		why := reason
-		if kinds := u.skipped[reason]; (reason == notGoneYet || reason == stillDeleting) && len(kinds["PersistentVolumeClaim"])+len(kinds["PersistentVolume"]) > 0 {
-			why += restore.RetainAdvice
-		}
-		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), why, strings.Join(names, "\n  "))
-		if name := includeNames[reason]; name != "" && !slices.Contains(overrides, name) {
+		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), plan.Explain(reason), strings.Join(names, "\n  "))
+		if name := reason.Override(); name != "" && !slices.Contains(overrides, name) {
 			overrides = append(overrides, name)
 		}
 	}
 	if len(overrides) > 0 {
 		cli.Notef(cmd, "to restore them anyway, add --include with any of: %s", strings.Join(overrides, ","))
 	}
-}
-
-func (u *undeleter) warn(cmd *cobra.Command) {
-	if u.lost > 0 {
-		cli.Warnf(cmd, "%d more objects were deleted, but their versions are compacted; a backup may have them", u.lost)
-	}
-	if u.undated > 0 {
-		cli.Warnf(cmd, "--since does not apply to %d objects, because the time of their deletion is unknown", u.undated)
-	}
-	if text := u.UnknownFields("left out"); text != "" {
+	for _, text := range plan.Warnings {
 		cli.Warnf(cmd, "%s", text)
 	}
-	for _, note := range u.notes {
-		cli.Warnf(cmd, "%s", note)
-	}
-}
-
-// decryptAdvice returns a clause to append to a message if a key may fix err.
-func decryptAdvice(err error) string {
-	if !errors.Is(err, object.ErrEncrypted) || errors.Is(err, object.ErrDamagedCiphertext) {
-		return ""
-	}
-	return "; keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
-}
-
-// incomplete returns an error for the objects that were requested, but have no manifest.
-func (u *undeleter) incomplete() (err error) {
-	if len(u.refused) > 0 {
-		err = fmt.Errorf("named, but left out: %s", strings.Join(u.refused, ", "))
-	}
-	if len(u.unreadable) == 0 {
-		return err
-	}
-	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
-		"%s:\n%s", len(u.unreadable), u.keyAdvice, strings.Join(u.unreadable, "\n")))
 }

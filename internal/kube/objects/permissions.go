@@ -106,3 +106,11 @@ func describeRanges(ranges ...past.Range) string {
 	}
 	return escape(strings.Join(texts, ", "))
 }
+
+// CheckRead returns the error that reading the ranges would give, if the user may read nothing in one of them.
+func (o *Store) CheckRead(ranges []past.Range) (err error) {
+	if r, ok := o.Reader.(*restrictedReader); ok {
+		_, err = r.narrow(past.In(ranges...))
+	}
+	return err
+}

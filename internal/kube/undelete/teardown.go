@@ -1,57 +1,40 @@
-package inspect
+package undelete
 
 import (
-	"bytes"
-	"context"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
 // teardownFields are those that change in the course of any deletion.
 var teardownFields = []string{
-	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata.ownerReferences", "metadata.deletionTimestamp", "metadata.deletionGracePeriodSeconds",
-}
-
-// readFinalVersions finds the last version of each candidate that was written while it, or its
-// namespace or definition, was being deleted. A chosen revision is restored exactly.
-func (u *undeleter) readFinalVersions(ctx context.Context) error {
-	if u.pastVersion || len(u.candidates) == 0 {
-		return nil
-	}
-	s := append(objects.Targets{{Range: past.Prefix(u.Prefix)}}, u.OpenShift("")...).Selection()
-	s.Match = func(key []byte) bool { return u.byKey[string(key)] != nil }
-	return u.Versions(ctx, s, func(v *past.Version) error {
-		c := u.byKey[string(v.Key)]
-		if !v.Deleted && v.Created == c.Created && v.Revision > c.Revision && !uninstalledRelease(u.Peek(v).Object) {
-			c.final = &past.Version{Key: c.Key, Value: bytes.Clone(v.Value), Revision: v.Revision}
-		}
-		return nil
-	})
+	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata.ownerReferences",
+	"metadata.deletionTimestamp", "metadata.deletionGracePeriodSeconds",
 }
 
 // mergeFinal gives e the later changes that protect data, and warns of the others. Those may be
-// part of the teardown, such as scaling to zero or releasing a volume.
-func (u *undeleter) mergeFinal(c *candidate, e *objects.Entry) {
-	if c.final == nil {
+// part of the teardown, such as scaling to zero or releasing a volume. A chosen revision is restored exactly.
+func (p *planner) mergeFinal(c *candidate, e *objects.Entry) {
+	last := p.index[c.key].of(c).final
+	foreign := !strings.HasPrefix(c.key, p.Prefix) && !p.OpenShift("").Match([]byte(c.key))
+	if p.pastVersion() || foreign || last == nil || last.revision <= c.revision {
 		return
 	}
 	warn := func(text string) {
-		if !c.exists {
-			u.Warn("was changed during the deletion; " + text + "; for another version, undelete it by name with --revision (keelson log lists them)")
+		if !c.exists() {
+			p.maker.Warn("was changed during the deletion; " + text + "; for another version, undelete it by name with --revision (keelson log lists them)")
 		}
 	}
-	merged, final := u.Peek(&c.Version).Object, u.Peek(c.final)
+	merged, final := p.decode(c).Object, p.Peek(last.stored(c.key))
 	if final.Err != nil || final.Object.Kind() != merged.Kind() {
 		warn("its last version cannot be read, so an earlier one is restored")
 		return
 	}
-	before := u.Peek(&c.Version).Object.Fields
+	before := p.decode(c).Object.Fields
 	takeProtective(c.resource.Kind, merged.Fields, final.Object.Fields)
 	if taken := changedPaths(before, merged.Fields); taken != "" {
 		warn("it is restored with the later values of " + taken)
@@ -59,7 +42,7 @@ func (u *undeleter) mergeFinal(c *candidate, e *objects.Entry) {
 	if left := changedPaths(merged.Fields, final.Object.Fields); left != "" {
 		warn("it is restored WITHOUT the changes to " + left)
 	}
-	if !u.applying && u.Masks(e.Key, final.Object) {
+	if !p.Apply && p.Masks(e.Key, final.Object) {
 		final.Object.Mask()
 	}
 	takeProtective(c.resource.Kind, e.Object.Fields, final.Object.Fields)

@@ -1,31 +1,18 @@
-package inspect
+package webdata
 
 import (
-	"context"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
-// healthTimeout limits the report for the page. Nobody waits for most of them, so it is longer
-// than that of keelson status.
-const healthTimeout = 9 * time.Second
-
-// Nodes implements web.Place with the report of keelson status.
-func (s *webSource) Nodes(ctx context.Context) []web.Node {
-	s.probing.Lock()
-	defer s.probing.Unlock()
-	if s.prober == nil {
-		s.prober = &probe.Prober{Config: s.flags.Access.Config, Timeout: healthTimeout}
-		s.prober.Config.Endpoints = strings.Split(s.reader.Location.Address, ",")
-	}
-	r, _ := s.prober.Report(ctx) // the report includes the error
-	summary := web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK}
+// Health converts the report of keelson status.
+func Health(r *health.Report) (*web.Health, []web.Node) {
+	summary := &web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK}
 	for _, line := range r.Summary() {
 		summary.Facts = append(summary.Facts, line.Topic+": "+line.Text)
 	}
@@ -35,12 +22,11 @@ func (s *webSource) Nodes(ctx context.Context) []web.Node {
 		summary.Problems = append(summary.Problems, p.Text+" Next: "+pageAdvice(p.Next))
 		texts[p.Node] = append(texts[p.Node], p.Text)
 	}
-	s.health.Store(&summary)
 	var nodes []web.Node
 	for _, n := range r.Nodes {
-		nodes = append(nodes, webNode(&n, texts[n.Label()]))
+		nodes = append(nodes, nodeOf(&n, texts[n.Label()]))
 	}
-	return nodes
+	return summary, nodes
 }
 
 // pageAdvice adapts the advice of keelson status, whose flags keelson web does not have.
@@ -51,7 +37,7 @@ func pageAdvice(next string) string {
 	return next
 }
 
-func webNode(n *health.Node, problems []string) web.Node {
+func nodeOf(n *health.Node, problems []string) web.Node {
 	node := web.Node{
 		Endpoint: n.Endpoint, Name: n.Label(), Version: n.EtcdVersion, Release: n.Version, Leader: n.Role == health.Leader,
 		Size: n.Size, InUse: n.InUse, Quota: n.Quota, Down: n.State != health.Up, Problems: problems,

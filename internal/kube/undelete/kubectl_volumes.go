@@ -1,4 +1,4 @@
-package inspect
+package undelete
 
 import (
 	"context"
@@ -31,32 +31,24 @@ type volumes struct {
 	liveClaims map[string]bool // UIDs of the claims that exist now; empty for a backup, which cannot know
 }
 
-// readVolumes reads the persistent volumes, and the claims that may still use them. It fails if
-// a manifest would unbind one.
-func (u *undeleter) readVolumes(ctx context.Context) (*volumes, error) {
-	if err := u.checkBindings(ctx); err != nil {
-		return nil, err
-	}
-	v := &volumes{stale: !u.InUse, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
+// readVolumes reads the persistent volumes, and the claims that may still use them.
+func (p *planner) readVolumes(ctx context.Context) (*volumes, error) {
+	v := &volumes{stale: !p.InUse, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
 	each := func(kind string, fn func(*objects.Entry)) error {
-		r, err := u.FindResource(ctx, kind)
-		if err != nil {
-			return err
-		}
-		return u.Live(ctx, past.In(past.Prefix(u.Prefix+r.Prefix+"/")), 0, func(found *past.Version) error {
-			fn(u.DecodeEntry(found))
+		return p.Live(ctx, past.In(p.under(kind+"/")...), 0, func(found *past.Version) error {
+			fn(p.DecodeEntry(found))
 			return nil
 		})
 	}
 	err := each("persistentvolumes", func(e *objects.Entry) {
-		spec, ref := nested.Map(e.Object.Fields, "spec"), nested.Map(e.Object.Fields, "spec", "claimRef")
+		ref := nested.Map(e.Object.Fields, "spec", "claimRef")
 		v.byName[e.Name] = volume{
-			unreadable: e.Err != nil, retained: spec["persistentVolumeReclaimPolicy"] == "Retain", reservation: restore.Reservation(e.Object.Fields),
+			unreadable: e.Err != nil, retained: reclaimPolicy(e.Object) == "Retain", reservation: restore.Reservation(e.Object.Fields),
 			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
 			doubt: restore.DataInDoubt(e.Object.Fields),
 		}
 	})
-	if err == nil && u.InUse && len(v.byName) > 0 {
+	if err == nil && p.InUse && len(v.byName) > 0 {
 		err = each("persistentvolumeclaims", func(e *objects.Entry) { v.liveClaims[nested.String(e.Object.Fields, "metadata", "uid")] = true })
 	}
 	if v.hidden = objects.Denied(err); v.hidden {

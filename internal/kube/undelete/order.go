@@ -1,4 +1,4 @@
-package inspect
+package undelete
 
 import (
 	"cmp"
@@ -12,27 +12,53 @@ import (
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
+// order sorts the candidates so that they can be created one after the other. Dependents precede
+// their owners, whose controllers would otherwise create new ones.
+func (p *planner) order() {
+	owners, held := make(map[string]string), make(map[string]bool)
+	for _, c := range p.candidates {
+		owners[c.uid], held[c.uid] = c.owner, c.held && !c.exists() && c.uid != ""
+	}
+	p.maker.Holds = func(uid string) bool { return held[uid] }
+	place := func(c *candidate) object.Resource {
+		if held[c.owner] && c.resource.Kind == "Pod" {
+			return object.Resource{Group: "apps", Name: "controllerrevisions"}
+		}
+		return c.resource
+	}
+	depth := func(c *candidate) (n int) {
+		for uid := c.owner; uid != "" && n < 10; uid = owners[uid] { // references can form a cycle
+			n++
+		}
+		return n
+	}
+	slices.SortStableFunc(p.candidates, func(a, b *candidate) int {
+		return cmp.Or(manifest.Compare(place(a), place(b)), cmp.Compare(depth(b), depth(a)))
+	})
+	p.advanceQuotas()
+}
+
 // advanceQuotas moves quotas ahead of the workloads, so that they limit what controllers create.
 // Pods move ahead of them, because a quota may refuse a pod that is older. A quota stays last, with
 // a warning, if it would refuse a workload, or if kubectl gets it, which does not wait for it.
-func (u *undeleter) advanceQuotas() {
+func (p *planner) advanceQuotas() {
 	core := func(c *candidate, kind string) bool { return c.resource.Group == "" && c.resource.Kind == kind }
-	first := slices.IndexFunc(u.candidates, func(c *candidate) bool {
+	first := slices.IndexFunc(p.candidates, func(c *candidate) bool {
 		return manifest.Compare(c.resource, object.Resource{Group: "apps", Name: "replicasets"}) >= 0 && !core(c, "Pod")
 	})
-	if first < 0 || manifest.Compare(u.candidates[first].resource, object.Resource{Name: "resourcequotas"}) >= 0 {
+	if first < 0 || manifest.Compare(p.candidates[first].resource, object.Resource{Name: "resourcequotas"}) >= 0 {
 		return
 	}
-	rest, place := u.candidates[first:], make(map[*candidate]int)
+	rest, place := p.candidates[first:], make(map[*candidate]int)
 	for _, c := range rest {
 		if !core(c, "ResourceQuota") {
 			continue
 		}
 		const late = "is created after the workloads, so it may not limit the pods that they create at first"
-		switch exceeded := exceededCount(u.Peek(&c.Version).Object); {
+		switch exceeded := exceededCount(p.decode(c).Object); {
 		case exceeded != "":
 			c.caveat = late + "; it would refuse the workloads, which exceeded " + exceeded
-		case !u.applying:
+		case !p.Apply:
 			c.caveat = late + "; to enforce it from the start, use --apply instead of kubectl"
 		default:
 			place[c] = -1

@@ -1,0 +1,136 @@
+package undelete
+
+import (
+	"context"
+	"encoding/base64"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// awaited has the API versions of the kinds that others must wait for, even if they are unreadable.
+var awaited = map[string]string{"Secret": "v1", "PersistentVolumeClaim": "v1", "NetworkPolicy": "networking.k8s.io/v1"}
+
+// planApply makes the objects for Plan.Apply.
+func (p *planner) planApply() {
+	p.maker.Retained = func(string) bool { return true } // the API server is asked later
+	p.plan.secrets = make(map[string]map[string]any)
+	for _, c := range p.candidates {
+		e, made := p.prepare(c)
+		o := &restore.Object{
+			Title: e.FullTitle(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
+			UID: c.uid, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
+		}
+		for _, v := range p.successors(c) {
+			if c.owner != "" && len(v.ownerRefs) >= len(c.owners) {
+				o.LinkedUID = v.uid
+			}
+		}
+		switch {
+		case e.Err != nil && awaited[e.Resource.Kind] != "":
+			o.Manifest = map[string]any{
+				"apiVersion": awaited[e.Resource.Kind], "kind": e.Resource.Kind, "metadata": map[string]any{"namespace": e.Namespace, "name": e.Name},
+			}
+		case e.Err != nil:
+			p.plan.unreadable = append(p.plan.unreadable, o)
+			continue
+		case made.Fields == nil:
+			continue
+		case manifest.BuiltinKind(made) == "" && e.Object.Fields["status"] != nil:
+			o.Manifest["status"] = e.Object.Fields["status"]
+		}
+		if made.IsSecret() && !p.ShowSecrets {
+			p.plan.secrets[o.Title] = nested.Map(o.Manifest, "data")
+		}
+		p.plan.Objects = append(p.plan.Objects, o)
+	}
+	if len(p.replaces) > 0 {
+		p.plan.ifCreated = p.replaceAdvice()
+	}
+	if p.pastVersion() || !p.InUse {
+		p.plan.ifExisting = "--apply does not roll back objects that exist"
+	}
+}
+
+// replaceAdvice says how to follow a warning that advises another restore of a created object.
+func (p *planner) replaceAdvice() string {
+	what, cautions := "another version", ""
+	if slices.ContainsFunc(p.replaces, mayAdopt) {
+		what += " or missing claims"
+		cautions += ". Use kubectl delete --cascade=orphan, or Kubernetes also deletes the pods and claims that the object has adopted. " +
+			"A new claim that a StatefulSet has created in place of a missing one stays, and undelete does not replace it"
+	}
+	if slices.ContainsFunc(p.replaces, func(r object.Resource) bool { return r.Kind == "Job" }) {
+		cautions += ". After you delete a Job, delete its pods as well, or they keep running beside those of the next restore"
+	}
+	if slices.ContainsFunc(p.replaces, func(r object.Resource) bool { return r.Kind == "" }) {
+		cautions += ". If you delete a custom resource, its controller may still destroy what the resource manages"
+	}
+	if slices.ContainsFunc(p.replaces, isStorage) {
+		cautions += ". Before you delete a claim or volume, set the volume's reclaim policy to Retain, or you lose its data"
+	}
+	if slices.ContainsFunc(p.candidates, func(c *candidate) bool { return hasContents(c.resource) }) {
+		cautions += ". Do not delete a namespace or definition: that deletes everything in it"
+	}
+	return "--apply replaces nothing, so to restore " + what + " as advised above, first delete the object that this run has created" + cautions
+}
+
+// Result is the outcome of Plan.Apply.
+type Result struct {
+	restore.Summary
+	Total    int
+	Warnings []string // from the API server
+	Advice   []string
+}
+
+// Apply creates the objects through an API server; see restore.Run. Its reports are safe to print.
+func (p *Plan) Apply(ctx context.Context, api *client.Client, dryRun bool, report func(title, outcome string)) (r Result, err error) {
+	masked := func(title, outcome string) {
+		if result, cause, ok := strings.Cut(outcome, ": "); ok {
+			outcome = result + ": " + maskQuoted(cause, p.secrets[title])
+		}
+		report(title, escape(outcome))
+	}
+	for _, o := range p.unreadable {
+		masked(o.Title, "failed: "+o.Err.Error())
+	}
+	r.Summary, err = restore.Run(ctx, api, p.Objects, dryRun, masked)
+	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
+	for _, o := range p.Objects {
+		for _, text := range o.Warnings {
+			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(maskQuoted(text, p.secrets[o.Title])))
+		}
+	}
+	if p.ifCreated != "" && r.Created > 0 && !dryRun {
+		r.Advice = append(r.Advice, p.ifCreated)
+	}
+	if p.ifExisting != "" && r.Existing > 0 {
+		r.Advice = append(r.Advice, p.ifExisting)
+	}
+	return r, err
+}
+
+// maskQuoted masks a Secret's values in a message of the API server, where an admission policy may have quoted them.
+func maskQuoted(message string, data map[string]any) string {
+	var forms []string
+	for _, value := range data {
+		encoded := nested.String(value)
+		plain, _ := base64.StdEncoding.DecodeString(encoded) // what the API server cannot decode has no plain form
+		quoted := strconv.Quote(string(plain))
+		forms = append(forms, encoded, strings.TrimSpace(string(plain)), quoted[1:len(quoted)-1])
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may contain another
+	for _, form := range forms {
+		if len(form) >= 4 { // a shorter one would match by chance
+			message = strings.ReplaceAll(message, form, objects.Masked)
+		}
+	}
+	return message
+}

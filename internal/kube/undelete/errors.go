@@ -1,0 +1,63 @@
+package undelete
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+func (p *planner) notFound(t objects.Target) error {
+	if p.pastVersion() {
+		return p.absentThen("not found: " + t.Label + ",")
+	}
+	newest, compacted := p.Revisions()
+	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; %s", t.Label, compacted, newest, p.Name, p.OlderAdvice("it"))
+}
+
+func (p *planner) notDeleted(t objects.Target) error {
+	err := fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.Label)
+	if _, compacted := p.Revisions(); compacted > 1 {
+		return fmt.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, p.OlderAdvice("that one"))
+	}
+	return err
+}
+
+func (p *planner) nothingFound() error {
+	if len(p.candidates) > 0 && len(p.Labels) > 0 {
+		return fmt.Errorf("%d objects found, but none matches the label selector", len(p.candidates))
+	}
+	if p.pastVersion() {
+		return p.absentThen("no objects found")
+	}
+	newest, compacted := p.Revisions()
+	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, p.Name, p.OlderAdvice("them"), p.Hint)
+}
+
+// absentThen explains that --revision or --at has selected nothing. People often give the time of the deletion.
+func (p *planner) absentThen(what string) error {
+	return fmt.Errorf("%s at revision %d of %s; for objects that were already deleted then, omit --revision and --at, "+
+		"or choose an earlier revision (keelson log lists them)", what, p.Revision, p.Name)
+}
+
+// incomplete returns an error for the objects that were requested, but have no manifest.
+func (p *planner) incomplete() (err error) {
+	if len(p.refused) > 0 {
+		err = fmt.Errorf("named, but left out: %s", strings.Join(p.refused, ", "))
+	}
+	if len(p.unreadable) == 0 {
+		return err
+	}
+	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
+		"%s:\n%s", len(p.unreadable), p.keyAdvice, strings.Join(p.unreadable, "\n")))
+}
+
+// decryptAdvice returns a clause to append to a message if a key may fix err.
+func decryptAdvice(err error) string {
+	if !errors.Is(err, object.ErrEncrypted) || errors.Is(err, object.ErrDamagedCiphertext) {
+		return ""
+	}
+	return "; keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
+}

@@ -1,0 +1,126 @@
+// Package webdata turns a store's history and a health report into the data of the web UI.
+package webdata
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/pkg/web"
+)
+
+// Load calls fn with every stored version; see web.Place.
+func Load(ctx context.Context, o *objects.Store, fn func(web.Write)) error {
+	return o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
+		fn(classify(o, o.ParseKey(v)))
+		return nil
+	})
+}
+
+// Describe returns what the writes changed. It reads the history, because only that has the write times.
+func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]web.Change, error) {
+	changes := make([]web.Change, len(writes))
+	wanted := make(map[string][]*web.Change)
+	for i, w := range writes {
+		changes[i] = web.Change{Write: w, Text: "compacted"} // unless it is found
+		wanted[w.Key] = append(wanted[w.Key], &changes[i])
+	}
+	selection := past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}
+	selection.Match = func(key []byte) bool { return wanted[string(key)] != nil }
+	managers := all.NewManagerHistory()
+	return changes, all.Versions(ctx, selection, func(v *past.Version) error {
+		e := managers.Parse(v)
+		for _, c := range wanted[string(v.Key)] {
+			if c.Revision == v.Revision {
+				*c = changeOf(all, e)
+			}
+		}
+		return nil
+	})
+}
+
+// Watched describes an event that has just happened.
+func Watched(o *objects.Store, ev *clientv3.Event) web.Change {
+	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
+	if !v.Deleted {
+		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
+	}
+	if ev.PrevKv != nil {
+		v.Before = append([]byte{}, ev.PrevKv.Value...) // not nil, even if it is empty
+	}
+	v.Time = time.Now()
+	e := o.ParseKey(&v)
+	if writeOf(o, e).Quiet {
+		return web.Change{Write: classify(o, e)}
+	}
+	return changeOf(o, e)
+}
+
+func writeOf(o *objects.Store, e *objects.Entry) web.Write {
+	w := web.Write{Revision: e.Revision, Size: int64(len(e.Key) + len(e.Value)), Deleted: e.Deleted, Unseen: e.Unseen}
+	w.Item = web.Item{Key: e.Key, Resource: e.Group(), Namespace: e.Namespace, Name: e.Name}
+	if e.Resource.Name != "" {
+		w.Kind = strings.TrimSuffix(e.Title(), "/"+e.Name)
+		w.Quiet = objects.Noisy(e.Resource)
+	} else {
+		w.Name = e.Key
+		w.Quiet = strings.HasPrefix(e.Key, o.Prefix) || strings.HasPrefix(e.Key, "compact_rev_key") // kube-apiserver's own keys
+	}
+	return w
+}
+
+// classify is writeOf with the facts that need the value. It reads unmasked objects, and so
+// returns only flags and times from them.
+func classify(o *objects.Store, e *objects.Entry) web.Write {
+	w := writeOf(o, e)
+	if e.Created == e.Revision {
+		w.Created = e.Time
+	}
+	if e.Deleted || e.Resource.Name == "" {
+		return w
+	}
+	short := objects.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}
+	now, err := short.DecodeUnmasked(e.Key, e.Value, e.Revision)
+	if err != nil {
+		return w
+	}
+	if created := parseStamp(nested.String(now.Fields, "metadata", "creationTimestamp")); !created.IsZero() {
+		w.Created = created
+	}
+	w.DeletionBegan = change.DeletionBegan(now.Fields)
+	w.Terminating = !w.DeletionBegan.IsZero()
+	if w.Quiet || e.Before == nil || e.Created == e.Revision {
+		return w
+	}
+	if before, err := short.DecodeUnmasked(e.Key, e.Before, e.Revision); err == nil {
+		fields := change.Compare(before.Fields, now.Fields)
+		w.StatusOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !objects.InStatus(f.Path) })
+	}
+	return w
+}
+
+// parseStamp is the inverse of FormatTime. It returns zero for any other text.
+func parseStamp(text string) time.Time {
+	at, _ := time.Parse(time.RFC3339, text)
+	return at
+}
+
+// changeOf describes a version as keelson log does.
+func changeOf(o *objects.Store, e *objects.Entry) web.Change {
+	c := web.Change{Write: classify(o, e)}
+	line := o.LineOf(e)
+	if !c.StatusOnly {
+		line.DropStatus()
+	}
+	c.At, c.After, c.Until = parseStamp(line.Time), parseStamp(line.After), parseStamp(line.Until)
+	c.By, c.Text = strings.Join(line.By, ", "), line.Describe(3)
+	return c
+}
