@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
@@ -95,6 +96,47 @@ func (r *restorer) restoreScaledToZero(ctx context.Context, o *Object) error {
 		return fmt.Errorf("restoring its condition ScaledToZero: %w", err)
 	case changed:
 		r.did(o, "given its condition ScaledToZero")
+	}
+	return nil
+}
+
+// restoreStatus writes the status of a custom resource, unless a controller already has.
+// Without a status subresource, the status was created with the object.
+func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
+	status := o.Manifest["status"]
+	if !o.custom() || !o.resource.status || !HasStatus(o.Manifest) {
+		return nil
+	}
+	patch := func() map[string]any {
+		if managedBy(o.current, "subresource", "status") {
+			return nil
+		}
+		return map[string]any{"status": status}
+	}
+	resetGenerations(status, false)
+	changed, err := r.update(ctx, o, "/status", patch)
+	if client.Code(err) == http.StatusUnprocessableEntity && strings.Contains(err.Error(), "observedGeneration") { // some schemas require at least 1
+		resetGenerations(status, true)
+		changed, err = r.update(ctx, o, "/status", patch)
+	}
+	if err == nil && changed && o.current["kind"] == o.Manifest["kind"] { // see lostFields
+		r.dropped = append(r.dropped, lost("status", status, o.current["status"])...)
+	}
+	own := func(entry any) bool {
+		return nested.String(entry, "manager") == fieldManager && nested.String(entry, "subresource") == "status"
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("restoring its status: %w", err)
+	case changed && (slices.Contains(r.dropped, "status") || r.dryRun && o.statusUnknown):
+		r.dropped = nil
+		r.did(o, "left WITHOUT its status, which the schema of its definition does not have")
+	case changed:
+		r.did(o, "given its status")
+	case o.created:
+		r.report(o.Title, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
+	case !slices.ContainsFunc(nested.List(o.current, "metadata", "managedFields"), own):
+		r.report(o.Title, "has a status from a controller, which is not replaced")
 	}
 	return nil
 }

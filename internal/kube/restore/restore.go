@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -48,10 +47,13 @@ type Object struct {
 	statusUnknown bool // the API server dropped the status as an unknown field when it created the object
 }
 
-func (o *Object) kind() string      { return nested.String(o.Manifest, "kind") }
-func (o *Object) name() string      { return nested.String(o.Manifest, "metadata", "name") }
+func (o *Object) kind() string { return nested.String(o.Manifest, "kind") }
+
+func (o *Object) name() string { return nested.String(o.Manifest, "metadata", "name") }
+
 func (o *Object) namespace() string { return nested.String(o.Manifest, "metadata", "namespace") }
-func (o *Object) path() string      { return o.resource.path(o.namespace(), o.name()) }
+
+func (o *Object) path() string { return o.resource.path(o.namespace(), o.name()) }
 
 // is reports whether the object has a built-in kind.
 func (o *Object) is(kind string) bool {
@@ -210,127 +212,6 @@ func (r *restorer) define(o *Object) {
 	}
 }
 
-// create creates an object. It leaves created unset if somebody else was faster.
-func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err error) {
-	if o.Err != nil {
-		return o.Err
-	}
-	if err := r.holdBack(o); err != nil {
-		return err
-	}
-	if o.is("PersistentVolumeClaim") {
-		if err := r.chooseVolume(ctx, o); err != nil {
-			return err
-		}
-	}
-	if o.is("PersistentVolume") {
-		if err := r.rejoinClaim(ctx, o); err != nil {
-			return err
-		}
-	}
-	if r.dryRun && r.namespaces[o.namespace()] {
-		o.created = true
-		r.report(o.Title, "would be created (not validated: its namespace does not exist yet)")
-		return nil
-	}
-	if err := r.awaitAccount(ctx, o); err != nil {
-		return err
-	}
-	if metadata := nested.Map(o.Manifest, "metadata"); o.blank() && onlyNames(metadata) {
-		// The API server records no manager for an empty object, so a second run would not recognize it.
-		metadata["managedFields"] = []any{marker(o.Manifest["apiVersion"])}
-	}
-	var made map[string]any
-	err = retry(ctx, func(err error) bool {
-		unserved := client.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
-		return defined && unserved || r.awaitsController(o, err)
-	}, func() (err error) {
-		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
-		return err
-	})
-	if client.Code(err) == http.StatusConflict {
-		if o.current, _ = r.get(ctx, o.path()); o.current != nil { // otherwise the conflict is the error
-			return nil
-		}
-	}
-	if needed := r.plannedDependency(o, err); needed != nil {
-		o.created = true
-		r.report(o.Title, "would be created (not validated: "+needed.Title+" does not exist yet)")
-		return nil
-	}
-	if err != nil && strings.Contains(err.Error(), "status unknown for quota") {
-		return fmt.Errorf("%w; the quota controller can take five minutes to count a new resource type", err)
-	} else if err != nil {
-		return err
-	}
-	if o.created = true; r.dryRun {
-		r.planned = append(r.planned, o)
-	} else {
-		o.current = made
-	}
-	if o.is("Namespace") {
-		r.namespaces[o.name()] = true
-	}
-	if made["kind"] == o.Manifest["kind"] {
-		r.dropped = append(r.dropped, o.lostFields(made)...)
-	}
-	o.statusUnknown = slices.Contains(r.dropped, "status")
-	r.did(o, "created")
-	return nil
-}
-
-// awaitAccount makes sure that the ServiceAccount of a token Secret exists, because a controller
-// would delete the Secret otherwise. A new namespace gets its account "default" after a moment.
-func (r *restorer) awaitAccount(ctx context.Context, o *Object) error {
-	if r.dryRun || !o.is("Secret") || o.Manifest["type"] != "kubernetes.io/service-account-token" {
-		return nil
-	}
-	name := nested.String(o.Manifest, "metadata", "annotations", "kubernetes.io/service-account.name")
-	accounts := resource{base: "/api/v1", name: "serviceaccounts", namespaced: true}
-	err := retry(ctx, func(err error) bool { return name == "default" && client.Code(err) == http.StatusNotFound }, func() error {
-		_, err := r.do(ctx, http.MethodGet, accounts.path(o.namespace(), name), nil)
-		return err
-	})
-	switch client.Code(err) {
-	case http.StatusNotFound:
-		return fmt.Errorf("its ServiceAccount %s does not exist, so Kubernetes would delete it", name)
-	case http.StatusForbidden: // the user may still create Secrets
-		return nil
-	}
-	return err
-}
-
-// notFoundTexts has, by kind, how the API server refuses an object that refers to a missing one.
-var notFoundTexts = map[string]string{
-	"ServiceAccount": `serviceaccount "%s" not found`,
-	"PriorityClass":  `no PriorityClass with name %s was found`,
-	"RuntimeClass":   `RuntimeClass "%s" not found`,
-	"Role":           `.rbac.authorization.k8s.io "%s" not found`,
-	"ClusterRole":    `.rbac.authorization.k8s.io "%s" not found`,
-}
-
-// plannedDependency returns the object whose absence caused a refusal, if a real run would have
-// created it by now.
-func (r *restorer) plannedDependency(o *Object, err error) *Object {
-	if err == nil {
-		return nil
-	}
-	for _, p := range r.planned {
-		text, known := notFoundTexts[p.kind()]
-		if known && !p.custom() && (p.namespace() == "" || p.namespace() == o.namespace()) && strings.Contains(err.Error(), fmt.Sprintf(text, p.name())) {
-			return p
-		}
-	}
-	return nil
-}
-
-// awaitsController reports whether admission refused an object only because the controllers
-// have not yet set up its new namespace.
-func (r *restorer) awaitsController(o *Object, err error) bool {
-	return !r.dryRun && client.Code(err) == http.StatusForbidden && (strings.Contains(err.Error(), "status unknown for quota") ||
-		r.namespaces[o.namespace()] && strings.Contains(err.Error(), `serviceaccount "default" not found`))
-}
-
 // did reports a change, which a dry run has not made.
 func (r *restorer) did(o *Object, change string) {
 	if r.dryRun {
@@ -348,128 +229,6 @@ func (r *restorer) did(o *Object, change string) {
 	}
 	r.warnings = nil
 	r.report(o.Title, change)
-}
-
-// restoreStatus writes the status of a custom resource, unless a controller already has.
-// Without a status subresource, the status was created with the object.
-func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
-	status := o.Manifest["status"]
-	if !o.custom() || !o.resource.status || !HasStatus(o.Manifest) {
-		return nil
-	}
-	patch := func() map[string]any {
-		if managedBy(o.current, "subresource", "status") {
-			return nil
-		}
-		return map[string]any{"status": status}
-	}
-	resetGenerations(status, false)
-	changed, err := r.update(ctx, o, "/status", patch)
-	if client.Code(err) == http.StatusUnprocessableEntity && strings.Contains(err.Error(), "observedGeneration") { // some schemas require at least 1
-		resetGenerations(status, true)
-		changed, err = r.update(ctx, o, "/status", patch)
-	}
-	if err == nil && changed && o.current["kind"] == o.Manifest["kind"] { // see lostFields
-		r.dropped = append(r.dropped, lost("status", status, o.current["status"])...)
-	}
-	own := func(entry any) bool {
-		return nested.String(entry, "manager") == fieldManager && nested.String(entry, "subresource") == "status"
-	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("restoring its status: %w", err)
-	case changed && (slices.Contains(r.dropped, "status") || r.dryRun && o.statusUnknown):
-		r.dropped = nil
-		r.did(o, "left WITHOUT its status, which the schema of its definition does not have")
-	case changed:
-		r.did(o, "given its status")
-	case o.created:
-		r.report(o.Title, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
-	case !slices.ContainsFunc(nested.List(o.current, "metadata", "managedFields"), own):
-		r.report(o.Title, "has a status from a controller, which is not replaced")
-	}
-	return nil
-}
-
-// link gives an object its owner references, with the UIDs that the owners have now. If somebody
-// else has created the object again, it only reports those that are missing.
-func (r *restorer) link(ctx context.Context, o *Object) error {
-	if !o.ours() && (o.current == nil || nested.String(o.current, "metadata", "uid") == o.UID) {
-		return nil
-	}
-	for _, item := range nested.List(o.Stored, "metadata", "ownerReferences") {
-		ref := maps.Clone(nested.Map(item))
-		owner := strings.ToLower(nested.String(ref, "kind")) + "/" + nested.String(ref, "name")
-		linked := slices.ContainsFunc(nested.List(o.current, "metadata", "ownerReferences"), func(has any) bool {
-			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
-		})
-		if !o.ours() {
-			if !linked {
-				r.report(o.Title, "not linked to "+owner+", because --apply did not create it")
-			}
-			continue
-		}
-		if r.dryRun && o.created && r.restored[nested.String(ref, "uid")] {
-			r.did(o, "linked to "+owner)
-			continue
-		}
-		uid, err := r.ownerUID(ctx, o.namespace(), ref)
-		if errors.Is(err, errNamespacedOwner) {
-			r.report(o.Title, "not linked to "+owner+": "+err.Error())
-			continue
-		} else if err != nil {
-			return fmt.Errorf("looking up its owner %s: %w", owner, err)
-		}
-		if uid == "" { // with a dangling reference, the garbage collector would delete the object
-			if !linked {
-				r.report(o.Title, "not linked to "+owner+", which is gone, being deleted or replaced by another object")
-			}
-			continue
-		}
-		ref["uid"] = uid
-		changed, err := r.update(ctx, o, "", func() map[string]any {
-			refs := nested.List(o.current, "metadata", "ownerReferences")
-			if slices.ContainsFunc(refs, func(has any) bool {
-				return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
-			}) {
-				return nil
-			}
-			if o.LinkedUID != "" && o.LinkedUID == nested.String(o.current, "metadata", "uid") {
-				r.report(o.Title, "not linked to "+owner+" again: the reference was removed after an earlier restore")
-				return nil
-			}
-			return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
-		})
-		if err == nil {
-			err = r.restoreLinkManagers(ctx, o, nested.String(item, "uid"), uid)
-		}
-		if err != nil {
-			return fmt.Errorf("linking it to %s: %w", owner, err)
-		}
-		if changed {
-			r.did(o, "linked to "+owner)
-		}
-	}
-	return nil
-}
-
-// ownerUID returns the UID of the owner or of its restored successor; empty if there is none.
-func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[string]any) (string, error) {
-	res, err := r.findAnyVersion(ctx, ref)
-	if errors.Is(err, errNotServed) {
-		return "", nil
-	} else if err != nil {
-		return "", err
-	}
-	if res.namespaced && namespace == "" {
-		return "", errNamespacedOwner
-	}
-	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
-	uid, old := nested.String(owner, "metadata", "uid"), nested.String(ref, "uid")
-	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", fieldManager) {
-		return "", err
-	}
-	return uid, nil
 }
 
 // ours reports whether this run or an earlier one created the object.
