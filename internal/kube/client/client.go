@@ -36,8 +36,8 @@ var ErrNoAnswer = errors.New("no answer from the API server")
 
 // StatusError is a response that reports a failure.
 type StatusError struct {
-	Code            int
-	Reason, Message string
+	Code    int
+	Message string
 }
 
 func (e *StatusError) Error() string { return e.Message }
@@ -220,9 +220,8 @@ func (c *Client) send(ctx context.Context, method, path string, body any) (answe
 	d.UseNumber()
 	err = d.Decode(&answer)
 	if resp.StatusCode >= http.StatusMultipleChoices {
-		reason, _ := answer["reason"].(string)
 		message, _ := answer["message"].(string)
-		return nil, &StatusError{Code: resp.StatusCode, Reason: reason, Message: cmp.Or(message, resp.Status)}
+		return nil, &StatusError{Code: resp.StatusCode, Message: cmp.Or(message, resp.Status)}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: the response is not a JSON object: %w", ErrNoAnswer, err)

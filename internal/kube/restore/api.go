@@ -18,8 +18,8 @@ import (
 const (
 	fieldManager = "keelson-undelete"
 
-	// patience limits each wait for the control plane.
-	patience = time.Minute
+	// waitTimeout limits each wait for the control plane.
+	waitTimeout = time.Minute
 )
 
 var (
@@ -93,9 +93,9 @@ func (r *restorer) findAnyVersion(ctx context.Context, ref map[string]any) (reso
 	return found, err
 }
 
-// retry calls try until it succeeds, fails for good, or patience runs out.
+// retry calls try until it succeeds, fails for good, or waitTimeout has passed.
 func retry(ctx context.Context, temporary func(error) bool, try func() error) error {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		err := try()
 		if err == nil || !temporary(err) || time.Now().After(deadline) {
@@ -174,7 +174,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 			if updated, readErr = r.do(ctx, http.MethodGet, o.path(), nil); readErr != nil {
 				return readErr
 			}
-			if nested.String(updated, "metadata", "uid") != nested.String(o.current, "metadata", "uid") {
+			if uidOf(updated) != uidOf(o.current) {
 				return errors.New("the object has been replaced")
 			}
 		}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -13,25 +14,18 @@ import (
 
 // create creates an object. It leaves created unset if somebody else was faster.
 func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err error) {
-	if o.Err != nil {
-		return o.Err
+	switch err = cmp.Or(o.Err, r.holdBack(o)); {
+	case err != nil:
+	case o.is("PersistentVolumeClaim"):
+		err = r.chooseVolume(ctx, o)
+	case o.is("PersistentVolume"):
+		err = r.rejoinClaim(ctx, o)
 	}
-	if err := r.holdBack(o); err != nil {
+	if err != nil {
 		return err
 	}
-	if o.is("PersistentVolumeClaim") {
-		if err := r.chooseVolume(ctx, o); err != nil {
-			return err
-		}
-	}
-	if o.is("PersistentVolume") {
-		if err := r.rejoinClaim(ctx, o); err != nil {
-			return err
-		}
-	}
 	if r.dryRun && r.namespaces[o.namespace()] {
-		o.created = true
-		r.report(o.Title, "would be created (not validated: its namespace does not exist yet)")
+		r.assumeCreated(o, "its namespace")
 		return nil
 	}
 	if err := r.awaitAccount(ctx, o); err != nil {
@@ -55,8 +49,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		}
 	}
 	if needed := r.plannedDependency(o, err); needed != nil {
-		o.created = true
-		r.report(o.Title, "would be created (not validated: "+needed.Title+" does not exist yet)")
+		r.assumeCreated(o, needed.Title)
 		return nil
 	}
 	if err != nil && strings.Contains(err.Error(), "status unknown for quota") {
@@ -117,8 +110,9 @@ func (r *restorer) plannedDependency(o *Object, err error) *Object {
 		return nil
 	}
 	for _, p := range r.planned {
-		text, known := notFoundTexts[p.kind()]
-		if known && !p.custom() && (p.namespace() == "" || p.namespace() == o.namespace()) && strings.Contains(err.Error(), fmt.Sprintf(text, p.name())) {
+		text, known := notFoundTexts[p.builtinKind()]
+		visible := p.namespace() == "" || p.namespace() == o.namespace()
+		if known && visible && strings.Contains(err.Error(), fmt.Sprintf(text, p.name())) {
 			return p
 		}
 	}

@@ -26,7 +26,7 @@ func (r *restorer) checkContainers(ctx context.Context, o *Object, group string)
 			return err
 		}
 		if deleting(container) {
-			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s%s", what, o.retainAdvice())
+			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s%s", what, RetainAdviceFor(o.builtinKind()))
 		}
 		r.staying[path] = true
 		return nil
@@ -54,26 +54,30 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		}
 		return err
 	}
-	switch {
-	case o.otherData():
-		r.report(o.Title, "exists, but with other data, which is not replaced")
-	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies
-		r.report(o.Title, "exists, but with other labels, which are not replaced")
-	case o.is("Namespace") && o.lacks("metadata", "annotations"):
-		r.report(o.Title, "exists, but with other annotations, which are not replaced")
-	case o.is("NetworkPolicy") && o.differs("spec"):
-		r.report(o.Title, "exists, but with other rules, which are not replaced")
-	case o.is("ServiceAccount") && (o.lacks("metadata", "annotations") || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
-		r.report(o.Title, "exists, but with other settings, which are not replaced")
-	case o.custom() && !o.ours() && o.lacksStatus():
-		r.report(o.Title, "exists, but WITHOUT its old status, which is not restored; keelson get --revision prints it")
-	default:
-		r.report(o.Title, "exists")
-	}
+	r.report(o.Title, "exists"+o.difference())
 	if o.is("PersistentVolumeClaim") {
 		return r.unblockClaim(ctx, o)
 	}
 	return nil
+}
+
+// difference says how an existing object differs from its manifest, if that matters for its kind.
+func (o *Object) difference() string {
+	switch annotations := o.lacks("metadata", "annotations"); {
+	case o.is("Secret", "ConfigMap") && (o.lacks("data") || o.lacks("binaryData")):
+		return ", but with other data, which is not replaced"
+	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies
+		return ", but with other labels, which are not replaced"
+	case o.is("Namespace") && annotations:
+		return ", but with other annotations, which are not replaced"
+	case o.is("NetworkPolicy") && o.differs("spec"):
+		return ", but with other rules, which are not replaced"
+	case o.is("ServiceAccount") && (annotations || o.differs("automountServiceAccountToken") || o.differs("imagePullSecrets")):
+		return ", but with other settings, which are not replaced"
+	case o.custom() && !o.ours() && o.lacksStatus():
+		return ", but WITHOUT its old status, which is not restored; keelson get --revision prints it"
+	}
+	return ""
 }
 
 // leaving returns an error if an existing object is being deleted, or is due to be. The garbage
@@ -83,30 +87,14 @@ func (o *Object) leaving() error {
 		"if it stays, the controller manager may be down, or its owner reference may name an API version that is not served"
 	switch {
 	case deleting(o.current):
-		return errors.New("it is still being deleted" + o.retainAdvice())
-	case !o.Doomed || nested.String(o.current, "metadata", "uid") != o.UID:
+		return errors.New("it is still being deleted" + RetainAdviceFor(o.builtinKind()))
+	case !o.Doomed || uidOf(o.current) != o.UID:
 		return nil
-	case len(nested.List(o.current, "metadata", "ownerReferences")) > 1: // another owner may keep it
+	case len(ownersOf(o.current)) > 1: // another owner may keep it
 	case o.is("Secret"), o.is("ConfigMap"): // deleting other kinds may destroy data that is not in the store
 		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
 	}
 	return fmt.Errorf("%s; to keep it, first remove that reference with kubectl edit %s", cause, o.Title)
-}
-
-// retainAdvice continues the advice to wait until o is gone, if that can erase a volume.
-func (o *Object) retainAdvice() string {
-	switch {
-	case o.is("PersistentVolumeClaim"), o.is("PersistentVolume"):
-		return RetainAdvice
-	case o.is("Namespace"), o.is("StatefulSet"), o.custom():
-		return RetainOwnedAdvice
-	}
-	return ""
-}
-
-// otherData reports whether an existing Secret or ConfigMap lacks or has changed an entry of the manifest.
-func (o *Object) otherData() bool {
-	return (o.is("Secret") || o.is("ConfigMap")) && (o.lacks("data") || o.lacks("binaryData"))
 }
 
 // lacks reports whether the existing object lacks or has changed an entry of a string map in the manifest.
@@ -131,7 +119,7 @@ func (o *Object) lacksStatus() bool {
 	if !HasStatus(o.Manifest) || !HasStatus(o.current) {
 		return HasStatus(o.Manifest)
 	}
-	if nested.String(o.current, "metadata", "uid") == o.UID {
+	if uidOf(o.current) == o.UID {
 		return false
 	}
 	for name, value := range nested.Map(o.Manifest, "status") {

@@ -14,61 +14,69 @@ import (
 // link gives an object its owner references, with the UIDs that the owners have now. If somebody
 // else has created the object again, it only reports those that are missing.
 func (r *restorer) link(ctx context.Context, o *Object) error {
-	if !o.ours() && (o.current == nil || nested.String(o.current, "metadata", "uid") == o.UID) {
+	if !o.ours() && (o.current == nil || uidOf(o.current) == o.UID) {
 		return nil
 	}
-	for _, item := range nested.List(o.Stored, "metadata", "ownerReferences") {
-		ref := maps.Clone(nested.Map(item))
-		owner := strings.ToLower(nested.String(ref, "kind")) + "/" + nested.String(ref, "name")
-		linked := slices.ContainsFunc(nested.List(o.current, "metadata", "ownerReferences"), func(has any) bool {
+	for _, ref := range ownersOf(o.Stored) {
+		if err := r.linkOwner(ctx, o, maps.Clone(nested.Map(ref))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// linkOwner restores one owner reference, which it may modify.
+func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any) error {
+	old, owner := nested.String(ref, "uid"), strings.ToLower(nested.String(ref, "kind"))+"/"+nested.String(ref, "name")
+	reportMissing := func(why string) {
+		namesake := func(has any) bool {
 			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
-		})
-		if !o.ours() {
-			if !linked {
-				r.report(o.Title, "not linked to "+owner+", because --apply did not create it")
-			}
-			continue
 		}
-		if r.dryRun && o.created && r.restored[nested.String(ref, "uid")] {
-			r.did(o, "linked to "+owner)
-			continue
+		if !slices.ContainsFunc(ownersOf(o.current), namesake) {
+			r.report(o.Title, "not linked to "+owner+why)
 		}
-		uid, err := r.ownerUID(ctx, o.namespace(), ref)
-		if errors.Is(err, errNamespacedOwner) {
-			r.report(o.Title, "not linked to "+owner+": "+err.Error())
-			continue
-		} else if err != nil {
-			return fmt.Errorf("looking up its owner %s: %w", owner, err)
+	}
+	switch {
+	case !o.ours():
+		reportMissing(", because --apply did not create it")
+		return nil
+	case r.dryRun && o.created && r.restored[old]:
+		r.did(o, "linked to "+owner)
+		return nil
+	}
+	uid, err := r.ownerUID(ctx, o.namespace(), ref)
+	switch {
+	case errors.Is(err, errNamespacedOwner):
+		r.report(o.Title, "not linked to "+owner+": "+err.Error())
+		return nil
+	case err != nil:
+		return fmt.Errorf("looking up its owner %s: %w", owner, err)
+	case uid == "": // with a dangling reference, the garbage collector would delete the object
+		reportMissing(", which is gone, being deleted or replaced by another object")
+		return nil
+	}
+	ref["uid"] = uid
+	changed, err := r.update(ctx, o, "", func() map[string]any {
+		refs := ownersOf(o.current)
+		if slices.ContainsFunc(refs, func(has any) bool {
+			return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
+		}) {
+			return nil
 		}
-		if uid == "" { // with a dangling reference, the garbage collector would delete the object
-			if !linked {
-				r.report(o.Title, "not linked to "+owner+", which is gone, being deleted or replaced by another object")
-			}
-			continue
+		if o.LinkedUID != "" && o.LinkedUID == uidOf(o.current) {
+			r.report(o.Title, "not linked to "+owner+" again: the reference was removed after an earlier restore")
+			return nil
 		}
-		ref["uid"] = uid
-		changed, err := r.update(ctx, o, "", func() map[string]any {
-			refs := nested.List(o.current, "metadata", "ownerReferences")
-			if slices.ContainsFunc(refs, func(has any) bool {
-				return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
-			}) {
-				return nil
-			}
-			if o.LinkedUID != "" && o.LinkedUID == nested.String(o.current, "metadata", "uid") {
-				r.report(o.Title, "not linked to "+owner+" again: the reference was removed after an earlier restore")
-				return nil
-			}
-			return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
-		})
-		if err == nil {
-			err = r.restoreLinkManagers(ctx, o, nested.String(item, "uid"), uid)
-		}
-		if err != nil {
-			return fmt.Errorf("linking it to %s: %w", owner, err)
-		}
-		if changed {
-			r.did(o, "linked to "+owner)
-		}
+		return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
+	})
+	if err == nil {
+		err = r.restoreLinkManagers(ctx, o, old, uid)
+	}
+	if err != nil {
+		return fmt.Errorf("linking it to %s: %w", owner, err)
+	}
+	if changed {
+		r.did(o, "linked to "+owner)
 	}
 	return nil
 }
@@ -85,7 +93,7 @@ func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[strin
 		return "", errNamespacedOwner
 	}
 	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
-	uid, old := nested.String(owner, "metadata", "uid"), nested.String(ref, "uid")
+	uid, old := uidOf(owner), nested.String(ref, "uid")
 	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", fieldManager) {
 		return "", err
 	}

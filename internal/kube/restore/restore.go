@@ -43,6 +43,7 @@ type Object struct {
 	current  map[string]any // in the cluster; nil if it does not exist
 	created  bool           // by this run
 	updated  bool           // with created: Kubernetes had created it, and this run has patched it
+	failed   bool           // in any step, even after it was created
 
 	statusUnknown bool // the API server dropped the status as an unknown field when it created the object
 }
@@ -55,10 +56,11 @@ func (o *Object) namespace() string { return nested.String(o.Manifest, "metadata
 
 func (o *Object) path() string { return o.resource.path(o.namespace(), o.name()) }
 
-// is reports whether the object has a built-in kind.
-func (o *Object) is(kind string) bool {
-	return manifest.BuiltinKind(object.Object{Fields: o.Manifest}) == kind
-}
+// builtinKind is empty for a custom resource.
+func (o *Object) builtinKind() string { return manifest.BuiltinKind(object.Object{Fields: o.Manifest}) }
+
+// is reports whether the object has one of these built-in kinds.
+func (o *Object) is(kinds ...string) bool { return slices.Contains(kinds, o.builtinKind()) }
 
 func (o *Object) custom() bool { return o.is("") }
 
@@ -71,19 +73,17 @@ type restorer struct {
 	dryRun bool
 	report func(title, outcome string)
 
-	resources  map[string]resource // by apiVersion and kind
-	restored   map[string]bool     // old UIDs of all objects of the run
-	volumes    map[string]bool     // names of the run's persistent volumes
-	namespaces map[string]bool     // those that the run has created
-	defined    map[string]bool     // each apiVersion and kind that the run's existing definitions serve
-	staying    map[string]bool     // paths of namespaces and definitions that are not being deleted
-	missing    map[string]string   // by namespace, a claim or Secret that failed
-	policies   map[string]string   // by namespace, a NetworkPolicy that failed
-	replicas   map[string]string   // by the old UID of its owner, a ReplicaSet that failed
-	planned    []*Object           // what a dry run would have created so far
-	dropped    []string            // the fields that the last write lost, until they are reported
-	warnings   []string            // of the last write, until they are reported
-	uncounted  bool                // waiting for a quota has timed out
+	resources  map[string]resource     // by apiVersion and kind
+	restored   map[string]bool         // old UIDs of all objects of the run
+	volumes    map[string]bool         // names of the run's persistent volumes
+	namespaces map[string]bool         // those that the run has created
+	defined    map[string]bool         // each apiVersion and kind that the run's existing definitions serve
+	staying    map[string]bool         // paths of namespaces and definitions that are not being deleted
+	missing    map[prerequisite]string // the title of an object that failed
+	planned    []*Object               // what a dry run would have created so far
+	dropped    []string                // the fields that the last write lost, until they are reported
+	warnings   []string                // of the last write, until they are reported
+	uncounted  bool                    // waiting for a quota has timed out
 }
 
 // Run restores the objects, and reports each outcome. A refused object does not stop it. The
@@ -91,8 +91,8 @@ type restorer struct {
 func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
 	r := &restorer{
 		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
-		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool), missing: make(map[string]string),
-		replicas: make(map[string]string), staying: make(map[string]bool), policies: make(map[string]string),
+		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool),
+		staying: make(map[string]bool), missing: make(map[prerequisite]string),
 	}
 	var sum Summary
 	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
@@ -103,22 +103,13 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun b
 			r.volumes[o.name()] = true
 		}
 	}
-	var err error
-	failed := make(map[*Object]bool)
-	for _, step := range []func(context.Context, *Object) error{r.restore, r.link} {
-		for _, o := range objects {
-			if err != nil {
-				break
-			}
-			if stepErr := step(ctx, o); stepErr != nil {
-				failed[o] = true
-				err = r.fail(ctx, o, stepErr)
-			}
-		}
+	err := r.each(ctx, objects, r.restore)
+	if err == nil {
+		err = r.each(ctx, objects, r.link)
 	}
 	for _, o := range objects {
 		switch {
-		case failed[o]:
+		case o.failed:
 			sum.Failed++
 		case o.updated:
 			sum.Updated++
@@ -131,18 +122,24 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun b
 	return sum, err
 }
 
-// fail reports a failure, and returns it if the remaining objects would fail the same way.
-func (r *restorer) fail(ctx context.Context, o *Object, err error) error {
-	if errors.Is(err, errUnknown) {
-		r.report(o.Title, err.Error())
-	} else {
-		r.report(o.Title, "failed: "+err.Error())
-	}
-	if o.current == nil {
-		r.noteMissing(o)
-	}
-	if ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer) || client.Code(err) == http.StatusUnauthorized {
-		return err
+// each runs a step for all objects. It stops at a failure that the remaining ones would share.
+func (r *restorer) each(ctx context.Context, objects []*Object, step func(context.Context, *Object) error) error {
+	for _, o := range objects {
+		err := step(ctx, o)
+		switch {
+		case err == nil:
+			continue
+		case errors.Is(err, errUnknown):
+			r.report(o.Title, err.Error())
+		default:
+			r.report(o.Title, "failed: "+err.Error())
+		}
+		if o.failed = true; o.current == nil {
+			r.noteMissing(o)
+		}
+		if ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer) || client.Code(err) == http.StatusUnauthorized {
+			return err
+		}
 	}
 	return nil
 }
@@ -170,8 +167,7 @@ func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 		o.resource, err = r.find(ctx, group+"/v1", o.kind())
 	}
 	if defined && r.dryRun && errors.Is(err, errNotServed) {
-		o.created = true
-		r.report(o.Title, "would be created (not validated: its definition does not exist yet)")
+		r.assumeCreated(o, "its definition")
 		return nil
 	} else if err != nil {
 		return err
@@ -212,6 +208,12 @@ func (r *restorer) define(o *Object) {
 	}
 }
 
+// assumeCreated reports an object that a dry run cannot validate, because it needs one that a real run would have created.
+func (r *restorer) assumeCreated(o *Object, needs string) {
+	o.created = true
+	r.report(o.Title, "would be created (not validated: "+needs+" does not exist yet)")
+}
+
 // did reports a change, which a dry run has not made.
 func (r *restorer) did(o *Object, change string) {
 	if r.dryRun {
@@ -233,13 +235,17 @@ func (r *restorer) did(o *Object, change string) {
 
 // ours reports whether this run or an earlier one created the object.
 func (o *Object) ours() bool {
-	return o.created || o.current != nil && nested.String(o.current, "metadata", "uid") != o.UID && managedBy(o.current, "manager", fieldManager)
+	return o.created || o.current != nil && uidOf(o.current) != o.UID && managedBy(o.current, "manager", fieldManager)
 }
 
 // managedBy reports whether an entry of managedFields has the value in a field.
 func managedBy(fields map[string]any, name, value string) bool {
 	return slices.ContainsFunc(nested.List(fields, "metadata", "managedFields"), func(entry any) bool { return nested.String(entry, name) == value })
 }
+
+func uidOf(fields map[string]any) string { return nested.String(fields, "metadata", "uid") }
+
+func ownersOf(fields map[string]any) []any { return nested.List(fields, "metadata", "ownerReferences") }
 
 func deleting(fields map[string]any) bool {
 	return nested.String(fields, "metadata", "deletionTimestamp") != ""

@@ -52,12 +52,20 @@ func Fallback(claim map[string]any, why string) (keeps bool, outcome string) {
 	return false, outcome + "; if a free volume matches, the claim binds that one instead, with any data on it"
 }
 
-// RetainAdvice and RetainOwnedAdvice continue the advice to wait for a deletion that can erase a
-// volume: that of a claim or volume, and that of an object that may own or contain claims.
-const (
-	RetainAdvice      = "; to keep the data, set the volume's reclaim policy to Retain now, before its pods stop"
-	RetainOwnedAdvice = "; if claims are deleted with it, set the reclaim policy of their volumes to Retain now to keep their data"
-)
+// RetainAdvice continues the advice to wait for the deletion of a claim or volume.
+const RetainAdvice = "; to keep the data, set the volume's reclaim policy to Retain now, before its pods stop"
+
+// RetainAdviceFor continues the advice to wait for the deletion of an object, if that can erase a volume.
+// kind is empty for a custom resource.
+func RetainAdviceFor(kind string) string {
+	switch kind {
+	case "PersistentVolumeClaim", "PersistentVolume":
+		return RetainAdvice
+	case "Namespace", "StatefulSet", "":
+		return "; if claims are deleted with it, set the reclaim policy of their volumes to Retain now to keep their data"
+	}
+	return ""
+}
 
 // RescueAdvice continues the outcome of Fallback if the volume is not retained, but still exists.
 const RescueAdvice = "; the old volume still exists: to save any data that is left on it, set its reclaim policy to Retain at once"
@@ -93,8 +101,10 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 			return nil
 		case err != nil:
 			return err
+		case volume == nil && r.volumes[name] && r.dryRun:
+			return nil
 		case volume == nil && r.volumes[name]:
-			return r.volumeMissing(name)
+			return fmt.Errorf("its volume %s was not restored", name)
 		case volume == nil:
 			lost, advice = "is gone", claim.VolumeAdvice
 		case deleting(volume) && retained(volume) && refersTo(ref, claim):
@@ -194,17 +204,9 @@ func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
 	}
 	// A claim that is being deleted would release the volume, and its reclaim policy may be Delete.
 	if err == nil && nested.String(claim, "spec", "volumeName") == volume.name() && !deleting(claim) {
-		ref["uid"] = nested.String(claim, "metadata", "uid")
+		ref["uid"] = uidOf(claim)
 	}
 	return err
-}
-
-// volumeMissing is the outcome for a claim whose volume this run should have created.
-func (r *restorer) volumeMissing(name string) error {
-	if r.dryRun {
-		return nil
-	}
-	return fmt.Errorf("its volume %s was not restored", name)
 }
 
 // unblockClaim reserves the volume for a pending claim, which kubectl has restored or a controller
@@ -222,10 +224,10 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 		ref := nested.Map(volume, "spec", "claimRef")
 		switch uid := nested.String(ref, "uid"); {
 		case !refersTo(ref, claim):
-		case current == "" && uid != nested.String(claim.current, "metadata", "uid") && (uid == "" || retained(volume)) && mismatch(claim.current, volume) != "":
+		case current == "" && uid != uidOf(claim.current) && (uid == "" || retained(volume)) && mismatch(claim.current, volume) != "":
 			return fmt.Errorf("the pending claim cannot bind its former volume %s, which does not match its %s; "+
 				"delete that claim, and undelete the original by name with --revision (keelson log lists them)", name, mismatch(claim.current, volume))
-		case uid == "" || uid == nested.String(claim.current, "metadata", "uid"):
+		case uid == "" || uid == uidOf(claim.current):
 			r.report(claim.Title, "is pending, and its former volume "+name+" is reserved for it")
 			return nil
 		case retained(volume) && released(volume):
