@@ -120,7 +120,7 @@ func PrintsLine(t *testing.T, code int, want string, args ...string) {
 // Finds runs a command on the data at from and compares its whole output.
 func Finds(t *testing.T, from, want string, args ...string) {
 	t.Helper()
-	code, stdout, stderr := Exec(t, t.TempDir(), append(args, "--from="+from)...)
+	stdout, stderr, code := Run(t, nil, append(args, "--from="+from)...)
 	got := strings.ReplaceAll(stdout+stderr, from, "PLACE")
 	if code != ExitOK {
 		got += fmt.Sprintf("exit code %d\n", code)

@@ -95,37 +95,8 @@ func (s *Store) Stop() {
 func (s *Store) Save(dir string, revision, hour int) (name string) {
 	s.T.Helper()
 	name = filepath.Join(dir, fmt.Sprintf("keelson-00000000000000aa-%d-20260102T%02d0000Z.db", revision, hour))
-	if code, stdout, stderr := Exec(s.T, s.T.TempDir(), "snapshot", "save", name, "--endpoints="+s.Endpoint); code != ExitOK {
-		s.T.Fatalf("save: %s%s", stdout, stderr)
-	}
+	MustRun(s.T, "snapshot", "save", name, "--endpoints="+s.Endpoint)
 	return name
-}
-
-// Deleted stores an object below /registry, and deletes it.
-func (s *Store) Deleted(key, apiVersion, kind, metadata, more string) {
-	s.T.Helper()
-	s.Object("/registry/"+key, apiVersion, kind, metadata, more)
-	s.Remove("/registry/" + key)
-}
-
-// Undeletes runs undelete, and checks the names of the printed objects, in order, and stderr.
-func (s *Store) Undeletes(args, names string, code int, notes ...string) string {
-	s.T.Helper()
-	stdout, stderr, exit := Run(s.T, nil, strings.Fields("undelete --from="+s.Endpoint+" "+args)...)
-	var got []string
-	for line := range strings.Lines(stdout) {
-		if name, ok := strings.CutPrefix(line, "  name: "); ok {
-			got = append(got, strings.TrimSpace(name))
-		}
-	}
-	ok := exit == code && strings.Join(got, " ") == names
-	for _, note := range notes {
-		ok = ok && strings.Contains(stderr, note)
-	}
-	if !ok {
-		s.T.Errorf("undelete %s: want %q, exit code %d and %q, got %q and %d:\n%s", args, names, code, notes, got, exit, stderr)
-	}
-	return stdout
 }
 
 // NewStore starts a server in this process.

@@ -33,18 +33,6 @@ func (v *Visitor) Shows(text string, has bool) {
 	}
 }
 
-// Matches checks the text of a page against patterns. One that begins with ! must not match.
-func (v *Visitor) Matches(path string, patterns ...string) {
-	v.t.Helper()
-	text := v.Get(path)
-	for _, pattern := range patterns {
-		expr, negated := strings.CutPrefix(pattern, "!")
-		if regexp.MustCompile(expr).MatchString(text) == negated {
-			v.t.Errorf("%s fails %q:\n%s", path, pattern, text)
-		}
-	}
-}
-
 // Get returns the text of a page.
 func (v *Visitor) Get(path string) string {
 	v.t.Helper()
