@@ -151,7 +151,8 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		warnUnmatched(cmd, all)
 		newest, _ := all.Revisions()
 		for _, from := range slices.Sorted(maps.Keys(missing)) {
-			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted", missing[from], cmp.Or(revision, newest), all.Location))
+			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
+				missing[from], cmp.Or(revision, newest), all.Location))
 		}
 		if n == 0 && err == nil {
 			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, namespaceHint(cmd, what))
@@ -171,6 +172,7 @@ func namespaceHint(cmd *cobra.Command, what objects.Targets) string {
 
 func warnUnmatched(cmd *cobra.Command, o *source.Reader) {
 	if len(o.Unmatched) > 0 {
-		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.Unmatched))
+		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: "+
+			"they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.Unmatched))
 	}
 }

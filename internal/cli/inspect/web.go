@@ -84,7 +84,8 @@ func servePage(ctx context.Context, cmd *cobra.Command, listener net.Listener, h
 		host = address.IP.String()
 	}
 	if !address.IP.IsLoopback() {
-		cli.Warnf(cmd, "other machines can open the page, and the connection is not encrypted; it is safer to listen on 127.0.0.1 and use a tunnel, such as ssh -L")
+		cli.Warnf(cmd, "other machines can open the page, and the connection is not encrypted; "+
+			"it is safer to listen on 127.0.0.1 and use a tunnel, such as ssh -L")
 	}
 	server := &http.Server{
 		Handler: page.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,

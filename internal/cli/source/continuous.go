@@ -72,7 +72,8 @@ func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continu
 		case covered, !t.Restorable(), q.Timeline != 0 && t.Number != q.Timeline:
 			continue
 		case len(all) > 0: // an earlier timeline is read to its end, and may be left out
-			one.discovered, one.timeline = true, &timeline{Timeline: t, backup: found.Continuous, query: continuous.Query{Timeline: t.Number, Since: q.Since}}
+			one.discovered = true
+			one.timeline = &timeline{Timeline: t, backup: found.Continuous, query: continuous.Query{Timeline: t.Number, Since: q.Since}}
 		case t.Newest.Revision < q.Revision || !beginsBy(t, continuous.Moment{Revision: q.Revision, Time: q.At}):
 			continue
 		default:
@@ -169,7 +170,8 @@ func (o *Reader) openTimeline(ctx context.Context, from part) (past.Reader, erro
 	}
 	q.History = !o.flags.StoredOnly
 	src, err := from.timeline.backup.Read(ctx, q)
-	if errors.Is(err, agekey.ErrNoKey) && len(from.timeline.FullCopies) > 1 && q.Since == (continuous.Moment{}) && o.cmd.Flags().Lookup("since") != nil {
+	canSkip := len(from.timeline.FullCopies) > 1 && q.Since == (continuous.Moment{}) && o.cmd.Flags().Lookup("since") != nil
+	if canSkip && errors.Is(err, agekey.ErrNoKey) {
 		return nil, fmt.Errorf("%w. If you have only a newer key, use --since to skip the older history", err)
 	}
 	if err != nil {

@@ -70,7 +70,8 @@ func AddObjectFlags(cmd *cobra.Command, environ []string) *Flags {
 	f.StringVarP(&o.Namespace, "namespace", "n", "default", "the `namespace` of the objects")
 	f.BoolVarP(&o.AllNamespaces, "all-namespaces", "A", false, "look in all namespaces")
 	f.StringVarP(&o.selector, "selector", "l", "", "only objects with these `labels`: app=web,tier!=cache,env in (a,b),!old")
-	f.BoolVar(&o.Raw, "raw", false, "treat all arguments as stored keys, not only those that begin with /; a key that ends with / or * selects all keys with that prefix")
+	f.BoolVar(&o.Raw, "raw", false, "treat all arguments as stored keys, not only those that begin with /; "+
+		"a key that ends with / or * selects all keys with that prefix")
 	f.BoolVar(&o.ShowSecrets, "show-secrets", false, "print the values of Secrets")
 	return o
 }
@@ -113,7 +114,8 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 	}
 	// A shell turns --from *.db into one source and further arguments. A key may also be a file's name, so this only warns.
 	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && len(o.From) > 0 {
-		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory", escape(o.cmd.Flags().Arg(i)))
+		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory",
+			escape(o.cmd.Flags().Arg(i)))
 	}
 	from, err := o.sources(ctx)
 	if err != nil {

@@ -72,7 +72,8 @@ func (o *Flags) join(ctx context.Context, from []part) (*Reader, error) {
 		case errors.Is(why, past.ErrOtherHistory) && f.timeline != nil:
 			cli.Warnf(o.cmd, "%s was left out: %s; to read it, use the backup alone with --timeline=%d", p.Name, escape(why.Error()), f.timeline.Number)
 		case errors.Is(why, past.ErrOtherHistory):
-			cli.Warnf(o.cmd, "%s was left out: %s: it is from another cluster, or from before a restore; to read it, use it alone with --from", p.Name, escape(why.Error()))
+			cli.Warnf(o.cmd, "%s was left out: %s: it is from another cluster, or from before a restore; to read it, use it alone with --from",
+				p.Name, escape(why.Error()))
 		case f.discovered:
 			cli.Warnf(o.cmd, "%s was left out: %s", p.Name, escape(why.Error()))
 		default:
@@ -111,7 +112,8 @@ func (o *Flags) checkOrder(ctx context.Context, all *Reader, joined []part) (*Re
 			"if the store was restored in between, the result is wrong: leave one of them out of --from", name, newest.name()))
 		return all, nil
 	}
-	cli.Warnf(o.cmd, "%s was left out: it has a higher revision than %s: it is from another cluster, or from before a restore; to read it, use it alone with --from", name, newest.name())
+	cli.Warnf(o.cmd, "%s was left out: it has a higher revision than %s: it is from another cluster, or from before a restore; "+
+		"to read it, use it alone with --from", name, newest.name())
 	if err := all.Close(); err != nil {
 		return nil, err
 	}

@@ -49,7 +49,8 @@ func (o *Flags) OpenSession(ctx context.Context, p cli.Location, second bool, le
 
 // staleNotice marks what was read from a server without a leader.
 func staleNotice(endpoint string) string {
-	return fmt.Sprintf("%s has %s: showing its local data, which may be stale, without write times and retained history", endpoint, remote.ErrNoLeader)
+	return fmt.Sprintf("%s has %s: showing its local data, which may be stale, without write times and retained history",
+		endpoint, remote.ErrNoLeader)
 }
 
 // openServer returns a reader of the server at p, and tells the user about its limits.

@@ -16,7 +16,9 @@ import (
 
 // checkObjects checks the data that the server's flags select, or else the source that get would
 // read, and passes the result to report.
-func checkObjects(cmd *cobra.Command, environ []string, flags *source.Flags, data *cli.DataFlags, report func(cli.Location, kubecheck.Report) error) error {
+func checkObjects(cmd *cobra.Command, environ []string, flags *source.Flags, data *cli.DataFlags,
+	report func(cli.Location, kubecheck.Report) error,
+) error {
 	return cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		all, err := openObjects(ctx, cmd, environ, flags, data)
 		if err != nil {

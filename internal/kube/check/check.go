@@ -42,7 +42,8 @@ const (
 
 // objectAdvice never says to delete: only kube-apiserver knows what it can read.
 var objectAdvice = map[check.Kind]string{
-	kindObject:     "do not restart kube-apiserver yet: its cache may hide the damage from kubectl, and hold the last intact copy; see docs/objects.md#a-damaged-object",
+	kindObject: "do not restart kube-apiserver yet: its cache may hide the damage from kubectl, and hold the last intact copy; " +
+		"see docs/objects.md#a-damaged-object",
 	kindEncryption: "the value is probably intact: restore its key or provider in the encryption configuration; see docs/objects.md#a-missing-key",
 	kindVersion:    "the value is intact; see docs/objects.md#a-dropped-version",
 	kindRecord:     "kube-apiserver keeps this record for itself, and may not start without reading it; see docs/objects.md#a-damaged-record",
@@ -161,7 +162,8 @@ func (c *objectChecker) add(e *objects.Entry) {
 	case errors.Is(e.Err, object.ErrUnsupported), errors.Is(e.Err, object.ErrNotObject) && !served:
 		countKey(c.unchecked, "keelson does not know their format", e.Key)
 	case errors.Is(e.Err, object.ErrNotObject) && e.Resource.Kind != "" && c.untyped(e):
-		countKey(c.unchecked, "they lack a kind or apiVersion, which kube-apiserver may infer; to find out, see docs/objects.md#a-damaged-object", e.Key)
+		countKey(c.unchecked, "they lack a kind or apiVersion, which kube-apiserver may infer; "+
+			"to find out, see docs/objects.md#a-damaged-object", e.Key)
 	default:
 		c.found(kindObject, e, "it cannot be decoded: %s", e.Err)
 	}

@@ -138,7 +138,8 @@ func (e entry) refuse(what string, settings map[string]any) error {
 		if value := settings[name]; value == nil || value == false || value == "" || name == "extensions" || name == "disable-compression" {
 			continue
 		}
-		return fmt.Errorf("%s: %s %q sets %s, which keelson does not support; it supports certificate authorities, client certificates, tokens and exec plugins", e.file, what, e.Name, name)
+		return fmt.Errorf("%s: %s %q sets %s, which keelson does not support; "+
+			"it supports certificate authorities, client certificates, tokens and exec plugins", e.file, what, e.Name, name)
 	}
 	return nil
 }

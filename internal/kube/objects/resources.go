@@ -33,7 +33,8 @@ func (o *Store) FindResource(ctx context.Context, name string) (object.Resource,
 		}
 	}
 	if !ok {
-		return r, ErrArgument.Errorf("%s has no resource type %q: use kubectl's names, such as deploy or deployments.apps, or --raw for keys", o.Name, name)
+		return r, ErrArgument.Errorf("%s has no resource type %q: "+
+			"use kubectl's names, such as deploy or deployments.apps, or --raw for keys", o.Name, name)
 	}
 	return r, nil
 }

@@ -71,7 +71,8 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			gap, FormatTime(until))
 	}
 	if err == nil && newest == 0 {
-		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it", o.Name, FormatTime(until), max(compacted, 1))
+		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it",
+			o.Name, FormatTime(until), max(compacted, 1))
 	}
 	return newest, err
 }

@@ -34,7 +34,8 @@ func ParseSelector(text string) (Selector, error) {
 	for rest := text; strings.TrimSpace(rest) != ""; {
 		m := requirementText.FindStringSubmatch(rest)
 		if m == nil {
-			return nil, ErrArgument.Errorf("-l %q: write label=value, label!=value, label>1, label<1, label, !label, or label in (a,b), with commas between them", text)
+			return nil, ErrArgument.Errorf("-l %q: write label=value, label!=value, label>1, label<1, label, !label, or label in (a,b), "+
+				"with commas between them", text)
 		}
 		r := requirement{label: m[2] + m[3], not: m[1] == "!" || m[4] == "!=" || m[6] == "notin"}
 		switch {

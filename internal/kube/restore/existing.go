@@ -26,7 +26,8 @@ func (r *restorer) checkContainers(ctx context.Context, o *Object, group string)
 			return err
 		}
 		if deleting(container) {
-			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; wait until the %[1]s is gone, then undelete the %[1]s%s", what, RetainAdviceFor(o.builtinKind()))
+			return fmt.Errorf("its %s is being deleted, and Kubernetes will delete this object too; "+
+				"wait until the %[1]s is gone, then undelete the %[1]s%s", what, RetainAdviceFor(o.builtinKind()))
 		}
 		r.staying[path] = true
 		return nil

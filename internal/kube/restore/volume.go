@@ -26,7 +26,8 @@ func Reservation(volume map[string]any) string {
 	if released(volume) {
 		phase = nested.String(volume, "status", "phase")
 	}
-	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":%q},{"op":"test","path":"/spec/claimRef/uid","value":%q},{"op":"remove","path":"/spec/claimRef/uid"}`, phase, nested.String(ref, "uid"))
+	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":%q},{"op":"test","path":"/spec/claimRef/uid","value":%q},`+
+		`{"op":"remove","path":"/spec/claimRef/uid"}`, phase, nested.String(ref, "uid"))
 	if ref["resourceVersion"] != nil {
 		patch += `,{"op":"remove","path":"/spec/claimRef/resourceVersion"}`
 	}
@@ -139,7 +140,8 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 // matchFree prepares a claim for its free volume, which Kubernetes binds only if the two match.
 func (r *restorer) matchFree(claim *Object, volume map[string]any) {
 	class := func(fields map[string]any) string {
-		return cmp.Or(nested.String(fields, "metadata", "annotations", "volume.beta.kubernetes.io/storage-class"), nested.String(fields, "spec", "storageClassName"))
+		annotated := nested.String(fields, "metadata", "annotations", "volume.beta.kubernetes.io/storage-class")
+		return cmp.Or(annotated, nested.String(fields, "spec", "storageClassName"))
 	}
 	if class(claim.Manifest) == "" { // admission would set today's default class
 		nested.Map(claim.Manifest, "spec")["storageClassName"] = ""
@@ -199,7 +201,8 @@ func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
 	}
 	claim, err := r.get(ctx, "/api/v1/namespaces/"+url.PathEscape(namespace)+"/persistentvolumeclaims/"+url.PathEscape(name))
 	if client.Code(err) == http.StatusForbidden {
-		r.report(volume.Title, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; if the claim still exists, it stays Lost", namespace, name))
+		r.report(volume.Title, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; "+
+			"if the claim still exists, it stays Lost", namespace, name))
 		return nil
 	}
 	// A claim that is being deleted would release the volume, and its reclaim policy may be Delete.

@@ -38,7 +38,8 @@ func disposable(e *objects.Entry) bool {
 // createdAtStart reports whether e is the APIService of a built-in API. Undelete still skips these,
 // because kube-apiserver deletes them itself when it stops serving a version.
 func createdAtStart(e *objects.Entry) bool {
-	return e.Resource.Kind == "APIService" && nested.String(e.Object.Fields, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") == "onstart"
+	labels := nested.Map(e.Object.Fields, "metadata", "labels")
+	return e.Resource.Kind == "APIService" && labels["kube-aggregator.kubernetes.io/automanaged"] == "onstart"
 }
 
 func isCustom(r object.Resource) bool { return r.Name != "" && r.Kind == "" }

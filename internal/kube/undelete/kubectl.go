@@ -179,7 +179,8 @@ func (p *planner) count(sum *shortfalls, e *objects.Entry, made object.Object) {
 	switch manifest.BuiltinKind(made) {
 	case "HorizontalPodAutoscaler":
 		if restore.ScaledToZero(stored) != nil {
-			p.maker.Warn("had scaled its workload to zero; if kubectl creates it, the workload stays at zero until you scale it up, so use --apply instead")
+			p.maker.Warn("had scaled its workload to zero; " +
+				"if kubectl creates it, the workload stays at zero until you scale it up, so use --apply instead")
 		}
 	case "":
 		if restore.HasStatus(stored) && made.Fields["status"] == nil {
@@ -195,7 +196,8 @@ func (p *planner) count(sum *shortfalls, e *objects.Entry, made object.Object) {
 		}
 	case "ServiceAccount":
 		if made.Name() == "default" {
-			p.warnf("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use --apply", escape(e.Namespace))
+			p.warnf("every namespace gets a ServiceAccount default automatically; to restore its settings in namespace %s, use --apply",
+				escape(e.Namespace))
 		}
 	}
 }
@@ -210,14 +212,16 @@ func (p *planner) describe(sum shortfalls) (warnings []string) {
 			"see docs/undelete.md#restore-with-kubectl", sum.unrecorded)
 	}
 	if len(sum.applied) > 0 {
-		warnf("if kubectl creates these objects, server-side apply can no longer remove their fields; to restore their field managers, use --apply instead:\n  %s",
+		warnf("if kubectl creates these objects, server-side apply can no longer remove their fields; "+
+			"to restore their field managers, use --apply instead:\n  %s",
 			strings.Join(sum.applied, "\n  "))
 	}
 	if sum.ownerless > 0 && (p.pastVersion() || !p.Server) { // see ownerExists
 		warnf("%d objects are printed without references to their owners; kubectl replace removes these links from objects that exist, "+
 			"and --apply restores them for objects that are gone, if the owners exist or are restored too", sum.ownerless)
 	} else if sum.ownerless > 0 {
-		warnf("%d objects are printed without references to deleted owners; to restore these links, restore the objects with their owners, and use --apply instead of kubectl", sum.ownerless)
+		warnf("%d objects are printed without references to deleted owners; "+
+			"to restore these links, restore the objects with their owners, and use --apply instead of kubectl", sum.ownerless)
 	}
 	if sum.statusless > 0 {
 		warnf("%d custom resources are printed without their status; to restore it, use --apply instead of kubectl", sum.statusless)
@@ -236,8 +240,9 @@ func (p *planner) describe(sum shortfalls) (warnings []string) {
 // direction of text are escaped. The YAML library escapes only control characters, so each gets
 // one as a stand-in.
 func printableYAML(o object.Object) ([]byte, error) {
+	turns := func(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }
 	text, err := o.YAML()
-	if err != nil || !bytes.Contains(text, []byte("<<:")) && !bytes.ContainsFunc(text, func(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }) {
+	if err != nil || !bytes.Contains(text, []byte("<<:")) && !bytes.ContainsFunc(text, turns) {
 		return text, err
 	}
 	mark := rand.Text()
@@ -250,7 +255,7 @@ func printableYAML(o object.Object) ([]byte, error) {
 			}
 			var b strings.Builder
 			for _, r := range value {
-				if value == "<<" || unicode.Is(unicode.Bidi_Control, r) {
+				if value == "<<" || turns(r) {
 					fmt.Fprintf(&b, "\x01%s%04x", mark, r)
 				} else {
 					b.WriteRune(r)

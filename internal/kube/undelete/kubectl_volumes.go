@@ -80,7 +80,8 @@ func (v *volumes) keepsVolume(name string, claim *objects.Entry, ifGone string) 
 	taken := one.claim != "" && (one.namespace != claim.Namespace || one.claim != claim.Name)
 	switch {
 	case v.hidden || one.unreadable: // a claim that waits is safer than one that starts empty
-		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; the claim stays pending if the volume is gone or released", escape(name), escape(claim.Name))
+		return true, fmt.Sprintf("volume %s cannot be read, so claim %s still names it; "+
+			"the claim stays pending if the volume is gone or released", escape(name), escape(claim.Name))
 	case taken && v.stale:
 		return lost("belongs to claim " + one.namespace + "/" + one.claim + unsure)
 	case taken:
@@ -103,6 +104,7 @@ func (v *volumes) keepsVolume(name string, claim *objects.Entry, ifGone string) 
 	if v.stale {
 		owner += unsure
 	}
-	return true, fmt.Sprintf("volume %s still has the data of claim %s; to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
+	return true, fmt.Sprintf("volume %s still has the data of claim %s; "+
+		"to let only the restored claim bind it, run kubectl patch pv %s --type=json -p %s",
 		escape(name), owner, shellquote.Word(name), shellquote.Word(one.reservation))
 }

@@ -126,7 +126,8 @@ func (p *planner) warnFormer(c *candidate) {
 		p.maker.Warn("is an uninstalled Helm release, which helm upgrade refuses; for an earlier version, use --revision (keelson log lists them)")
 	}
 	if c.again != 0 && !c.exists() {
-		p.maker.Warn(fmt.Sprintf("was created and deleted again since; this restores its older version; for the newer one, undelete it by name with --revision=%d", c.again))
+		p.maker.Warn(fmt.Sprintf("was created and deleted again since; this restores its older version; "+
+			"for the newer one, undelete it by name with --revision=%d", c.again))
 	}
 	if len(c.former) > 0 && hasContents(c.resource) { // its own revisions say nothing about its contents
 		p.maker.Warn("was deleted more than once, and this is the object that was deleted last; for an earlier one with its contents, " +
@@ -140,7 +141,8 @@ func (p *planner) warnFormer(c *candidate) {
 			strings.Join(flags, " or ") + " (keelson log lists all versions)")
 	}
 	if len(c.missingClaims) > 0 && !c.exists() {
-		p.maker.Warn("comes without its claims, and gets new, empty volumes for those that are gone; to restore them, name them in the same command: " +
+		p.maker.Warn("comes without its claims, and gets new, empty volumes for those that are gone; " +
+			"to restore them, name them in the same command: " +
 			strings.Join(c.missingClaims, " "))
 	}
 	if c.gapAfter != 0 {

@@ -26,7 +26,8 @@ const (
 	existsAgain    = "exist again"
 	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
-	uncollected    = "their owners were deleted, but Kubernetes has not begun to delete them; if they stay, remove their ownerReferences with kubectl edit to keep them"
+	uncollected    = "their owners were deleted, but Kubernetes has not begun to delete them; " +
+		"if they stay, remove their ownerReferences with kubectl edit to keep them"
 )
 
 // includeNames maps each reason to the value of --include that overrides it.

@@ -26,7 +26,8 @@ func (p *planner) mergeFinal(c *candidate, e *objects.Entry) {
 	}
 	warn := func(text string) {
 		if !c.exists() {
-			p.maker.Warn("was changed during the deletion; " + text + "; for another version, undelete it by name with --revision (keelson log lists them)")
+			p.maker.Warn("was changed during the deletion; " + text + "; for another version, " +
+				"undelete it by name with --revision (keelson log lists them)")
 		}
 	}
 	merged, final := p.decode(c).Object, p.Peek(last.stored(c.key))

@@ -22,7 +22,8 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 		return nil, err
 	}
 	if len(versions) == 0 {
-		return nil, fmt.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)", web.ErrNotFound, key)
+		return nil, fmt.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)",
+			web.ErrNotFound, key)
 	}
 	last := len(versions) - 1
 	shown := last
@@ -30,7 +31,8 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 		shown = versionAt(versions, revision)
 	}
 	if shown < 0 {
-		return nil, fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions", web.ErrNotFound, revision, key)
+		return nil, fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions",
+			web.ErrNotFound, revision, key)
 	}
 	restored := undelete.LastIntact(all, versions, shown)
 	o := &web.Object{More: omitted, Command: command(versions[restored], undelete.Suggest(all, versions, restored), sourceFlags)}
@@ -60,7 +62,8 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 	if against == 0 {
 		o.Text, err = textOf(all, versions[text])
 		if restored != shown && o.Command != "" {
-			o.Text = fmt.Sprintf("# This value is damaged. The command restores revision %d, the last intact version.\n%s", versions[restored].Revision, o.Text)
+			o.Text = fmt.Sprintf("# This value is damaged. The command restores revision %d, the last intact version.\n%s",
+				versions[restored].Revision, o.Text)
 		}
 		return o, err
 	}
