@@ -20,6 +20,7 @@ type candidate struct {
 
 	// How it was selected.
 	named   bool // an argument names it
+	latest  bool // a backup ends with it, so no later version needs to be indexed
 	earlier bool // it was deleted before its namespace or definition
 	doomed  bool // it still exists, but its owner was deleted
 	tooOld  bool // it was deleted before Request.Since
@@ -106,6 +107,7 @@ func (p *planner) add(c *candidate) *candidate {
 func (p *planner) addState(ctx context.Context, what objects.Targets, revision int64) (found []*candidate, err error) {
 	err = p.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
 		c := p.add(p.newCandidate(string(v.Key), p.versionOf(v)))
+		c.latest = c.latest || revision == 0 && c.revision == v.Revision
 		c.earlier, found = false, append(found, c)
 		return nil
 	})
@@ -150,11 +152,11 @@ func (p *planner) comesWithNamespace(c *candidate) bool {
 	return !p.NoContents && p.namespaceUID(c) != ""
 }
 
-// loadCandidates indexes the keys of some candidates for historyOf.
-func (p *planner) loadCandidates(ctx context.Context, some []*candidate) error {
+// loadCandidates indexes the keys of the wanted candidates for historyOf.
+func (p *planner) loadCandidates(ctx context.Context, wanted func(*candidate) bool) error {
 	var keys []string
-	for _, c := range some {
-		keys = append(keys, c.key)
+	for _, c := range p.candidates {
+		keys = append(keys, when(wanted(c), c.key)...)
 	}
 	return p.loadKeys(ctx, p.under(""), keys...)
 }

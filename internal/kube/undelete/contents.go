@@ -106,7 +106,7 @@ func (p *planner) selectContainer(ctx context.Context, t objects.Target, within 
 			"add --revision=%d; for its newest contents, add --revision=%d", t.Label, began.when(), began.revision-1, newest)
 	case inBackup:
 		p.noteDeletion(t, began)
-		_, err := p.addState(ctx, within, newest)
+		_, err := p.addState(ctx, within, 0)
 		return err
 	case began.revision == 0 && compacted > 1:
 		return fmt.Errorf("%w; a deletion before revision %d is compacted, and %s", p.notDeleted(t), compacted, p.OlderAdvice("the objects"))

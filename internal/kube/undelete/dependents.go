@@ -43,14 +43,15 @@ func (p *planner) selectOwned(ctx context.Context) error {
 // Controllers would replace them with empty volumes, new passwords or another version, or not
 // at all. The objects in a namespace can only own others in it, and it already comes with these.
 func (p *planner) selectDependents(ctx context.Context) error {
+	isRoot := func(c *candidate) bool { return c.uid != "" && c.selected && !c.earlier && !p.comesWithNamespace(c) }
 	var roots []*candidate
 	namespaces := make(map[string]bool)
 	for _, c := range p.candidates {
-		if c.uid != "" && c.selected && !c.earlier && !p.comesWithNamespace(c) {
+		if isRoot(c) {
 			roots, namespaces[c.namespace], p.owners[c.uid] = append(roots, c), true, c
 		}
 	}
-	if err := p.loadCandidates(ctx, roots); err != nil || len(roots) == 0 {
+	if err := p.loadCandidates(ctx, func(c *candidate) bool { return isRoot(c) && !c.latest }); err != nil || len(roots) == 0 {
 		return err
 	}
 	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
@@ -150,9 +151,12 @@ func (p *planner) deletedBy(c *candidate) []string {
 // findStrippedOwners finds the references that objects lost after the deletion of that owner began.
 // While an object has a second owner, the garbage collector removes only the reference.
 func (p *planner) findStrippedOwners(ctx context.Context, since map[string]int64) error {
-	owned := slices.DeleteFunc(slices.Clone(p.candidates), func(c *candidate) bool { return len(c.owners) == 0 || p.owners[c.uid] != c })
+	owned := func(c *candidate) bool { return len(c.owners) > 0 && p.owners[c.uid] == c }
 	err := p.loadCandidates(ctx, owned)
-	for _, c := range owned {
+	for _, c := range p.candidates {
+		if !owned(c) {
+			continue
+		}
 		writes := p.historyOf(c).of(c).writes
 		for i := 1; i < len(writes) && writes[i].revision <= c.revision; i++ {
 			for _, ref := range writes[i-1].ownerRefs {

@@ -48,7 +48,7 @@ func (p *planner) relations() []relation {
 		},
 		{ // for mergeFinal
 			within:  append(p.under(""), p.OpenShift("").Selection().Ranges...),
-			keys:    own(func(*candidate) bool { return !p.pastVersion() }),
+			keys:    own(func(c *candidate) bool { return !p.pastVersion() && !c.latest }),
 			unknown: "which objects were changed during the deletion",
 		},
 		{ // for successors
