@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path"
 	"strings"
@@ -14,15 +15,16 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-// Backups is what a directory or an S3 prefix has. Both fields may be set, or neither.
+// Backups is what a directory or an S3 prefix has: snapshots, a continuous backup, both or neither.
 type Backups struct {
+	inventory.Inventory
 	Continuous *continuous.Backup
-	Snapshots  []string // paths or URLs of scheduled snapshots, in no order
 }
 
 type s3Key struct{}
@@ -58,9 +60,9 @@ func s3FromEnvironment() backup.S3Options {
 
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.
 func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (found Backups, err error) {
-	isS3 := strings.HasPrefix(location, backup.S3Scheme)
+	isS3 := objstore.IsS3(location)
 	name := strings.TrimSuffix(path.Base(location), agekey.Suffix)
-	if _, _, _, scheduled := backup.ParseName(name); isS3 && scheduled {
+	if _, scheduled := inventory.ParseFile(location); isS3 && scheduled {
 		return found, nil
 	}
 	if !isS3 {
@@ -89,11 +91,7 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 	case err != nil:
 		return found, fmt.Errorf("the location cannot be listed: %w", err)
 	}
-	for name := range sizes {
-		if _, _, _, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix)); ok {
-			found.Snapshots = append(found.Snapshots, strings.TrimSuffix(location, "/")+"/"+name)
-		}
-	}
+	found.Inventory = inventory.Parse(maps.Keys(sizes))
 	keys, err := Keys(cmd)
 	if err != nil {
 		return found, err

@@ -22,6 +22,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -141,7 +142,7 @@ type Backups struct {
 	origin origin
 
 	planned wallclock.Stamp // when the schedule was last fitted to the clock
-	stamps  wallclock.Stamps[backupName]
+	stamps  wallclock.Stamps[inventory.Snapshot]
 	idle    atomic.Bool // Run is not using the place
 
 	// failed has the names for which Keep has failed. Files or objects with these names
@@ -157,7 +158,7 @@ func New(opt Options) *Backups {
 	if opt.FileName == nil {
 		opt.FileName = func(name string) string { return name }
 	}
-	return &Backups{opt: opt, log: opt.Log.WithField("place", opt.Place.String()), failed: make(map[string]bool), stamps: make(wallclock.Stamps[backupName])}
+	return &Backups{opt: opt, log: opt.Log.WithField("place", opt.Place.String()), failed: make(map[string]bool), stamps: make(wallclock.Stamps[inventory.Snapshot])}
 }
 
 // Run makes backups until ctx ends; the result is nil. If a backup was due while the
@@ -224,7 +225,7 @@ func (b *Backups) first() time.Time {
 
 // recall finds the newest existing backup.
 func (b *Backups) recall(ctx context.Context) {
-	var found []backupName
+	var found []inventory.Snapshot
 	err := b.identify(ctx)
 	if err == nil {
 		found, err = b.list(ctx)
@@ -240,12 +241,12 @@ func (b *Backups) recall(ctx context.Context) {
 	future, limit := 0, wallClock().Add(skew)
 	for _, n := range found {
 		switch {
-		case n.at.After(limit): // this clock is wrong, or was wrong then
+		case n.Time.After(limit): // this clock is wrong, or was wrong then
 			future++
-		case n.at.After(b.last) || b.last.After(limit):
-			b.last = n.at
+		case n.Time.After(b.last) || b.last.After(limit):
+			b.last = n.Time
 			if !b.origin.unconfirmed() { // else it protects nothing
-				b.opt.Metrics.listed.Store(n.at.Unix())
+				b.opt.Metrics.listed.Store(n.Time.Unix())
 			}
 		}
 	}
@@ -374,7 +375,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 }
 
 // list returns the backups of the data that was last identified, the oldest first.
-func (b *Backups) list(ctx context.Context) ([]backupName, error) {
+func (b *Backups) list(ctx context.Context) ([]inventory.Snapshot, error) {
 	names, err := b.opt.Place.List(ctx, b.prefix())
 	if err != nil {
 		return nil, err
@@ -382,11 +383,11 @@ func (b *Backups) list(ctx context.Context) ([]backupName, error) {
 	names = slices.DeleteFunc(names, func(name string) bool { return b.failed[name] })
 	if b.origin.unconfirmed() {
 		for i, name := range names {
-			names[i] = strings.TrimSuffix(name[1:], unconfirmedSuffix)
+			names[i] = strings.TrimSuffix(name[1:], inventory.UnconfirmedSuffix)
 		}
 	}
 	found := parseNames(names, b.id)
-	b.stamps = b.stamps.Update(found, backupName.date, wallClock())
+	b.stamps = b.stamps.Update(found, dateOf, wallClock())
 	return found, nil
 }
 
@@ -406,7 +407,7 @@ func (b *Backups) identify(ctx context.Context) error {
 // prefix returns the prefix of the names of this data's backups.
 func (b *Backups) prefix() string {
 	if b.origin.unconfirmed() {
-		return "." + namePrefix + b.id + "-"
+		return inventory.HiddenPrefix + b.id + "-"
 	}
-	return namePrefix + b.id + "-"
+	return inventory.Prefix + b.id + "-"
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -154,7 +155,7 @@ func (f *fixture) metric(t *testing.T, name string) float64 {
 }
 
 func name(id string, revision int64, at time.Time) string {
-	return backupName{id, revision, at.UTC()}.String()
+	return inventory.Snapshot{ID: id, Revision: revision, Time: at.UTC()}.String()
 }
 
 func (f *fixture) put(t *testing.T, names ...string) {
@@ -279,13 +280,13 @@ func TestClockWasWrong(t *testing.T) {
 // TestClockAhead: while a wrong clock makes every backup look old, some stay.
 func TestClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 30, 0, 0, 0, 0, time.UTC)
-	var found []backupName
+	var found []inventory.Snapshot
 	for i := range 30 {
-		found = append(found, backupName{ourID, int64(i), now.Add(time.Duration(i-29) * day)})
+		found = append(found, inventory.Snapshot{ID: ourID, Revision: int64(i), Time: now.Add(time.Duration(i-29) * day)})
 	}
-	newest := backupName{ourID, 30, now.Add(1000 * day)}
+	newest := inventory.Snapshot{ID: ourID, Revision: 30, Time: now.Add(1000 * day)}
 	found = append(found, newest)
-	old, ahead := Retention{Age: 30 * day}.expired(found, newest, wallclock.Stamps[backupName]{}.Update(found, backupName.date, newest.at))
+	old, ahead := Retention{Age: 30 * day}.expired(found, newest, wallclock.Stamps[inventory.Snapshot]{}.Update(found, dateOf, newest.Time))
 	if len(old) != 28 || len(ahead) != 0 {
 		t.Errorf("%d of 31 are removed, %d are ahead", len(old), len(ahead))
 	}
@@ -562,7 +563,7 @@ func TestKilled(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 		f.run(t, 2*time.Minute)
-		if got := f.files(t); len(got) != 2 || got[0] != filepath.Base(other.Dir) || !strings.HasPrefix(got[1], namePrefix+ourID) {
+		if got := f.files(t); len(got) != 2 || got[0] != filepath.Base(other.Dir) || !strings.HasPrefix(got[1], inventory.Prefix+ourID) {
 			t.Errorf("then %q", got)
 		}
 		if err := other.Remove(); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -25,7 +26,7 @@ func (b *Backups) backup(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(start)
-	b.last = newest.at
+	b.last = newest.Time
 	if !b.origin.unconfirmed() {
 		b.opt.Metrics.made.Store(new(b.stamps[newest]))
 	}
@@ -42,7 +43,7 @@ func (b *Backups) backup(ctx context.Context) error {
 }
 
 // make makes one backup, and removes none.
-func (b *Backups) make(ctx context.Context) (made backupName, c Contents, size int64, err error) {
+func (b *Backups) make(ctx context.Context) (made inventory.Snapshot, c Contents, size int64, err error) {
 	if err := b.identify(ctx); err != nil {
 		return made, c, 0, err
 	}
@@ -77,10 +78,10 @@ func (b *Backups) make(ctx context.Context) (made backupName, c Contents, size i
 	if err != nil {
 		return made, c, 0, err
 	}
-	made = backupName{id: b.id, revision: c.Revision, at: wallClock().UTC().Truncate(time.Second)}
-	stamp := wallclock.Mark(made.at)
-	if made.at.Before(b.origin.began) { // the clock is behind, and decide would take it for a backup of lost data
-		made.at = b.origin.began.UTC().Truncate(time.Second)
+	made = inventory.Snapshot{ID: b.id, Revision: c.Revision, Time: wallClock().UTC().Truncate(time.Second)}
+	stamp := wallclock.Mark(made.Time)
+	if made.Time.Before(b.origin.data.Began) { // the clock is behind, and Judge would take it for a backup of lost data
+		made.Time = b.origin.data.Began.UTC().Truncate(time.Second)
 	}
 	name := b.stored(made)
 	if err := b.opt.Place.Keep(ctx, path, name); err != nil {
@@ -106,7 +107,7 @@ func (b *Backups) write(ctx context.Context, path string) (Contents, error) {
 
 // expire removes the backups that retention does not keep after newest was made. It
 // returns how many. If one cannot be removed, it is tried again after the next backup.
-func (b *Backups) expire(ctx context.Context, newest backupName) (removed int) {
+func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (removed int) {
 	if why := b.opt.Doubt(); why != "" {
 		b.log.Warn("old backups are not removed: " + why)
 		return 0
@@ -119,7 +120,7 @@ func (b *Backups) expire(ctx context.Context, newest backupName) (removed int) {
 	old, ahead := b.opt.Retention.expired(found, newest, b.stamps)
 	b.opt.Metrics.ahead.Set(float64(len(ahead)))
 	if len(ahead) > 0 {
-		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.revision}).
+		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.Revision}).
 			Warn("some backups have later revisions than the data: the data was replaced by other or older data, or has lost writes. They may be the only copy of those writes, and are kept only until the data reaches their revisions: move them elsewhere")
 	}
 	for _, n := range old {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 )
@@ -24,15 +25,13 @@ type Metrics struct {
 
 // NewMetrics returns metrics and registers them.
 func NewMetrics(registry prometheus.Registerer) *Metrics {
+	const prefix = "keelson_backup_"
+	auto := promauto.With(registry)
 	gauge := func(name, help string) prometheus.Gauge {
-		g := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "keelson", Subsystem: "backup", Name: name, Help: help})
-		registry.MustRegister(g)
-		return g
+		return auto.NewGauge(prometheus.GaugeOpts{Name: prefix + name, Help: help})
 	}
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "keelson", Subsystem: "backup", Name: name, Help: help})
-		registry.MustRegister(c)
-		return c
+		return auto.NewCounter(prometheus.CounterOpts{Name: prefix + name, Help: help})
 	}
 	m := &Metrics{
 		size:            gauge("last_size_bytes", "Size of the newest backup that this server has made."),
@@ -47,7 +46,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		removalFailures: counter("removal_failures_total", "Failed attempts to remove old or incomplete backups."),
 	}
 	computed := func(name, help string, value func() float64) {
-		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "keelson", Subsystem: "backup", Name: name, Help: help}, value))
+		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, value)
 	}
 	computed("last_success_timestamp_seconds", "Time of the newest backup known to this server; 0 if there is none.", m.last)
 	computed("age_seconds", "Time since the newest backup known to this server; infinite if there is none.", m.age)

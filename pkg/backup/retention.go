@@ -1,13 +1,12 @@
 package backup
 
 import (
-	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 )
@@ -43,11 +42,11 @@ const leastKept = 3
 // after newest was made. newest always stays. Backups with later revisions (ahead) belong
 // to other data, or show that data was lost. Nothing else may have their content, so they
 // stay while they are ahead, and do not count.
-func (r Retention) expired(found []backupName, newest backupName, stamps wallclock.Stamps[backupName]) (old, ahead []backupName) {
-	var others []backupName
+func (r Retention) expired(found []inventory.Snapshot, newest inventory.Snapshot, stamps wallclock.Stamps[inventory.Snapshot]) (old, ahead []inventory.Snapshot) {
+	var others []inventory.Snapshot
 	for _, n := range found {
 		switch {
-		case n.revision > newest.revision:
+		case n.Revision > newest.Revision:
 			ahead = append(ahead, n)
 		case n != newest:
 			others = append(others, n)
@@ -66,58 +65,23 @@ func (r Retention) expired(found []backupName, newest backupName, stamps wallclo
 	return old, ahead
 }
 
-// backupName is the name of a backup, split into its parts.
-type backupName struct {
-	id       string
-	revision int64
-	at       time.Time // UTC, whole seconds
-}
-
-const (
-	namePrefix = "keelson-"
-	nameTime   = "20060102T150405Z"
-)
-
-var nameForm = regexp.MustCompile(`^keelson-([0-9a-f]{16})-([0-9]{1,19})-([0-9]{8}T[0-9]{6}Z)\.db$`)
-
-func (n backupName) String() string {
-	return fmt.Sprintf("%s%s-%d-%s.db", namePrefix, n.id, n.revision, n.at.Format(nameTime))
-}
-
-func (n backupName) date() time.Time { return n.at }
-
-func parseName(name string) (n backupName, ok bool) {
-	parts := nameForm.FindStringSubmatch(name)
-	if parts == nil {
-		return n, false
-	}
-	revision, err := strconv.ParseInt(parts[2], 10, 64)
-	if err != nil {
-		return n, false
-	}
-	at, err := time.Parse(nameTime, parts[3])
-	n = backupName{parts[1], revision, at}
-	return n, err == nil && n.String() == name // without a leading 0
-}
+func dateOf(s inventory.Snapshot) time.Time { return s.Time }
 
 // ParseName returns the parts of a backup's name: the ID of its data, its revision, and
 // when it was made.
 func ParseName(name string) (id string, revision int64, at time.Time, ok bool) {
-	n, ok := parseName(name)
-	return n.id, n.revision, n.at, ok
+	n, ok := inventory.ParseName(name)
+	return n.ID, n.Revision, n.Time, ok
 }
 
-// parseNames returns those names that are backups of id, the oldest first. They are
-// sorted by revision, since clocks may change.
-func parseNames(names []string, id string) []backupName {
-	var found []backupName
+// parseNames returns those names that are backups of id, the oldest first.
+func parseNames(names []string, id string) []inventory.Snapshot {
+	var found []inventory.Snapshot
 	for _, name := range names {
-		if n, ok := parseName(name); ok && n.id == id {
+		if n, ok := inventory.ParseName(name); ok && n.ID == id {
 			found = append(found, n)
 		}
 	}
-	slices.SortFunc(found, func(a, b backupName) int {
-		return cmp.Or(cmp.Compare(a.revision, b.revision), a.at.Compare(b.at))
-	})
+	slices.SortFunc(found, inventory.ByRevision)
 	return found
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -127,7 +128,7 @@ func TestS3(t *testing.T) {
 	}
 	// After a restart it knows the newest backup.
 	b = New(f.opt)
-	if b.recall(t.Context()); b.last.IsZero() || !strings.HasSuffix(objects[1], b.last.Format(nameTime)+".db") {
+	if b.recall(t.Context()); b.last.IsZero() || !strings.HasSuffix(objects[1], b.last.Format("20060102T150405Z")+".db") {
 		t.Errorf("the newest is of %v", b.last)
 	}
 }
@@ -174,7 +175,7 @@ func TestS3Unverified(t *testing.T) {
 			puts.Add(1)
 			return false
 		}
-		bad := puts.Load() <= 2 && strings.Contains(r.URL.Path, namePrefix) // other objects are not affected
+		bad := puts.Load() <= 2 && strings.Contains(r.URL.Path, inventory.Prefix) // other objects are not affected
 		if bad {
 			refuse(w, "AccessDenied")
 		}

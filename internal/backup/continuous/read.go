@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -150,13 +149,8 @@ func (b *Backup) WarnOfSnapshots(src *Source) { src.WarnOfSnapshots(b.sizes, "th
 
 // WarnOfSnapshots adds a warning if one of the objects at a location is a scheduled snapshot that fits the query better.
 func (src *Source) WarnOfSnapshots(objects map[string]int64, location string) {
-	q, best, newest := src.query, "", src.state.Revision
-	for name := range objects {
-		_, revision, made, ok := backup.ParseName(strings.TrimSuffix(name, agekey.Suffix))
-		if ok && revision > newest && made.After(src.Time) && (q.At.IsZero() || !made.After(q.At)) {
-			best, newest = name, revision
-		}
-	}
+	q := src.query
+	best := inventory.Parse(maps.Keys(objects)).Until(q.At).NewerThan(src.state.Revision, src.Time)
 	if best != "" && q.Revision == 0 && q.Timeline == 0 {
 		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in "+location+" is newer than the restored state")
 	}

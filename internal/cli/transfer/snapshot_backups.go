@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -68,7 +68,7 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 	case found.Continuous != nil:
 		return found.Continuous, cli.Location{Address: text}, nil
 	case len(found.Snapshots) > 0 && q.Revision == 0 && q.Timeline == 0:
-		if text, err = newestSnapshot(found.Snapshots, q.At); err != nil {
+		if text, err = newestSnapshot(text, found.Inventory, q.At); err != nil {
 			return nil, cli.Location{}, err
 		}
 	case len(found.Snapshots) > 0:
@@ -84,33 +84,21 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 	return nil, from, err
 }
 
-// newestSnapshot returns the scheduled snapshot with the highest revision that is not after at,
-// which may be zero. It does not choose among different datastores, or different histories of one.
-func newestSnapshot(files []string, at time.Time) (newest string, err error) {
-	var owner, latest string
-	var best, last continuous.Moment
-	for _, file := range files {
-		id, revision, made, _ := backup.ParseName(strings.TrimSuffix(path.Base(file), agekey.Suffix))
-		if !at.IsZero() && made.After(at) {
-			continue
-		}
-		if cmp.Or(made.Compare(last.Time), cmp.Compare(revision, last.Revision)) > 0 {
-			latest, last = file, continuous.Moment{Revision: revision, Time: made}
-		}
-		switch {
-		case owner != "" && id != owner:
-			return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot", min(id, owner), max(id, owner))
-		case cmp.Or(cmp.Compare(revision, best.Revision), made.Compare(best.Time)) > 0:
-			newest, owner, best = file, id, continuous.Moment{Revision: revision, Time: made}
-		}
-	}
-	if newest == "" {
+// newestSnapshot returns the path or URL of the newest scheduled snapshot that is not after at, which may be zero.
+func newestSnapshot(location string, found inventory.Inventory, at time.Time) (string, error) {
+	dir := strings.TrimSuffix(strings.TrimPrefix(location, "file://"), "/") + "/"
+	switch newest, rival := found.Until(at).Newest(); {
+	case newest.ID == "":
 		return "", fmt.Errorf("there is no snapshot from %s or earlier", at.Format(time.RFC3339))
+	case rival.ID == "":
+		return dir + found.File(newest), nil
+	case rival.ID != newest.ID:
+		return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot",
+			min(newest.ID, rival.ID), max(newest.ID, rival.ID))
+	default:
+		return "", config.Usagef("%s has the highest revision, but %s was made later, as after --force-new-cluster or a change of the clock: name one snapshot",
+			dir+found.File(newest), dir+found.File(rival))
 	}
-	if last.Revision < best.Revision {
-		return "", config.Usagef("%s has the highest revision, but %s was made later, as after --force-new-cluster or a change of the clock: name one snapshot", newest, latest)
-	}
-	return newest, nil
 }
 
 // readContinuous returns the selected state, and adds the automatic bump to the revision.

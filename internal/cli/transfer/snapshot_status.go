@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -62,7 +63,7 @@ func newStatus(environ []string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := readStatus(ctx, cmd, args[0], found.Snapshots)
+			s, err := readStatus(ctx, cmd, args[0], found.Inventory)
 			if err != nil {
 				return err
 			}
@@ -75,9 +76,9 @@ func newStatus(environ []string) *cobra.Command {
 }
 
 // readStatus reads file, or the newest of the snapshots in it.
-func readStatus(ctx context.Context, cmd *cobra.Command, file string, snapshots []string) (s *fileStatus, err error) {
-	if len(snapshots) > 0 {
-		if file, err = newestSnapshot(snapshots, time.Time{}); err != nil {
+func readStatus(ctx context.Context, cmd *cobra.Command, file string, found inventory.Inventory) (s *fileStatus, err error) {
+	if len(found.Snapshots) > 0 {
+		if file, err = newestSnapshot(file, found, time.Time{}); err != nil {
 			return nil, err
 		}
 		cli.Notef(cmd, "the newest snapshot is %s", file)

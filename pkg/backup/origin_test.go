@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 )
 
 // serve runs a server for three backups. Its oldest version has this revision and time. It
@@ -39,7 +41,7 @@ func (f *fixture) serve(t *testing.T, server, id string, oldest int64, written t
 }
 
 func (f *fixture) regular(t *testing.T) []string {
-	return slices.DeleteFunc(f.files(t), func(name string) bool { return !strings.HasPrefix(name, namePrefix) })
+	return slices.DeleteFunc(f.files(t), func(name string) bool { return !strings.HasPrefix(name, inventory.Prefix) })
 }
 
 // TestLostData: a single server gets a new ID with its new data; a cluster keeps its ID.
@@ -62,7 +64,7 @@ func TestLostData(t *testing.T) {
 			lost("clients have written before the first look", 2, time.Now())
 			f.revision = 500
 			lost("restarted, compacted and ahead of the backups", 400, time.Now())
-			if hidden, _ := filepath.Glob(filepath.Join(f.dir, "*"+unconfirmedSuffix)); len(hidden) != 2 {
+			if hidden, _ := filepath.Glob(filepath.Join(f.dir, "*"+inventory.UnconfirmedSuffix)); len(hidden) != 2 {
 				t.Errorf("the new data has the backups %q", hidden)
 			}
 
@@ -81,8 +83,8 @@ func TestFreshStart(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, "@every 1h", "2")
 			earlier := name(ourID, 50, time.Now().Add(time.Minute)) // the new machine's clock is behind
-			f.put(t, earlier, name("00000000000000aa", emptyRevision, time.Now().Add(2*time.Minute)))
-			f.revision = emptyRevision
+			f.put(t, earlier, name("00000000000000aa", inventory.EmptyRevision, time.Now().Add(2*time.Minute)))
+			f.revision = inventory.EmptyRevision
 			if got := f.serve(t, "a", id, 0, time.Time{}); got != earlier {
 				t.Errorf("restore %q, want %s", got, earlier)
 			}
@@ -106,7 +108,7 @@ func TestBackupsOfOtherServers(t *testing.T) {
 		if got := f.serve(t, "joins a", ourID, 2, created); got != "" {
 			t.Errorf("a new node: restore %s", got)
 		}
-		f.revision = emptyRevision
+		f.revision = inventory.EmptyRevision
 		if got := f.serve(t, "b", otherID, 0, time.Time{}); got != "" {
 			t.Errorf("another server: restore %s", got)
 		}
@@ -115,7 +117,7 @@ func TestBackupsOfOtherServers(t *testing.T) {
 		const older = "00000000000000aa"
 		f.put(t, name(older, 50, time.Now()))
 		time.AfterFunc(time.Hour/2, func() { f.put(t, name(older, 60, time.Now())) })
-		f.revision = emptyRevision
+		f.revision = inventory.EmptyRevision
 		if got := f.serve(t, "c", "00000000000000cc", 0, time.Time{}); got != "" {
 			t.Errorf("beside a running server: restore %s", got)
 		}
@@ -128,9 +130,34 @@ func TestLostDataOfTwoHistories(t *testing.T) {
 		f := newFixture(t, "@every 1h", "2")
 		abandoned, current := name(ourID, 22, time.Now().Add(-time.Hour)), name(ourID, 4, time.Now().Add(-time.Minute))
 		f.put(t, abandoned, current)
-		f.revision = emptyRevision
+		f.revision = inventory.EmptyRevision
 		if got := f.serve(t, "a", otherID, 0, time.Time{}); got != current || f.logged("Look at both backups") == 0 {
 			t.Errorf("the last advice is to restore %q, want %s", got, current)
 		}
 	})
+}
+
+// TestSecondLoss: the server was used after a loss, and then lost that data as well.
+func TestSecondLoss(t *testing.T) {
+	for _, ids := range [][2]string{{otherID, "00000000000000aa"}, {ourID, ourID}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, "@every 1h", "2")
+			f.serve(t, "a", ourID, 2, time.Now())
+			saved := f.regular(t)
+			f.revision = 5
+			if got := f.serve(t, "a", ids[0], 2, time.Now()); got != saved[1] {
+				t.Fatalf("after the first loss: restore %q, want %s", got, saved[1])
+			}
+			hidden, _ := filepath.Glob(filepath.Join(f.dir, "*"+inventory.UnconfirmedSuffix))
+			want := slices.Max(hidden)
+			foreign := "." + name("00000000000000bb", 99, time.Now()) + inventory.UnconfirmedSuffix
+			if err := os.WriteFile(filepath.Join(f.dir, foreign), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			f.revision = inventory.EmptyRevision
+			if got := f.serve(t, "a", ids[1], 0, time.Time{}); got != filepath.Base(want) {
+				t.Errorf("after the second loss: restore %q, want %s of %q", got, want, f.files(t))
+			}
+		})
+	}
 }
