@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
@@ -20,20 +21,8 @@ var errConflict = errors.New("this server's data is NOT backed up")
 // attach finds where shipping continues. It claims the bucket, and begins a timeline if necessary.
 func (s *Shipper) attach(ctx context.Context) error {
 	s.detached = cmp.Or(s.detached, s.Now().Unix())
-	if s.writer != 0 {
-		if err := checkClaim(ctx, s.Bucket, s.writer, s.claim); isUnreadable(err) {
-			s.Log.WithError(err).Warn("this server cannot read its claim to the continuous backup; attaching again")
-			fenceErr := checkFence(ctx, s.Bucket, s.writer)
-			if fenceErr != nil && !errors.Is(fenceErr, errSuperseded) {
-				return fenceErr
-			}
-			s.writer, s.fenced = 0, s.fenced || fenceErr != nil
-		} else if errors.Is(err, errDamaged) {
-			s.Log.WithError(err).Warn("the location of the continuous backup was replaced or emptied; attaching again")
-			s.writer = 0
-		} else if err != nil {
-			return err
-		}
+	if err := s.verifyClaim(ctx); err != nil {
+		return err
 	}
 	if !s.probed {
 		if err := probe(ctx, s.Bucket); err != nil {
@@ -99,38 +88,38 @@ func (s *Shipper) attach(ctx context.Context) error {
 	return nil
 }
 
-// reportMissed logs the writes of the previous timeline that the data of a new one lacks by accident.
-func (s *Shipper) reportMissed(reason string, previous Timeline) {
-	advice := s.restoreAdvice(fmt.Sprintf("--timeline=%d --force", previous.Number))
-	switch {
-	case reason == reasonDiverged && previous.Restorable() && !previous.unusedRestore():
-		s.Log.Errorf("the continuous backup has writes that this server's data lacks: timeline %d reaches revision %d. "+
-			"If the server runs on an old copy of the data by mistake, stop it and start it on the right data. If the writes are lost, you can %s",
-			previous.Number, previous.Newest.Revision, advice)
-	case reason != reasonRestored || !s.Seed.missed(s.name, previous):
-	case s.Seed.Parent.Timeline == 0:
-		s.Log.Warnf("this data was restored from a snapshot at revision %d, but timeline %d of the continuous backup reaches revision %d. To get the later writes, %s",
-			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision, advice)
-	default:
-		s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
-			"To get them, stop both servers and run keelson snapshot restore with --timeline=%[2]d --force, which discards the current data",
-			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
+// verifyClaim drops a claim that the bucket does not show.
+func (s *Shipper) verifyClaim(ctx context.Context) error {
+	if s.writer == 0 {
+		return nil
 	}
+	switch err := checkClaim(ctx, s.Bucket, s.writer, s.claim); {
+	case isUnreadable(err):
+		s.Log.WithError(err).Warn("this server cannot read its claim to the continuous backup; attaching again")
+		if err := checkFence(ctx, s.Bucket, s.writer); errors.Is(err, errSuperseded) {
+			s.fenced = true
+		} else if err != nil {
+			return err
+		}
+	case errors.Is(err, errDamaged):
+		s.Log.WithError(err).Warn("the location of the continuous backup was replaced or emptied; attaching again")
+	default:
+		return err
+	}
+	s.writer = 0
+	return nil
 }
 
 // survey compares the data with the newest timeline. It returns the reason to begin another one,
 // or errConflict if the data must stay out of the bucket.
 func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reason string, err error) {
-	if err := b.list(ctx); err != nil {
+	if newest, err = b.listNewest(ctx); err != nil {
 		return newest, "", err
 	}
-	if b.newest() != nil {
-		if newest, err = b.describe(ctx, b.newest()); err != nil {
-			return newest, "", err
+	if !s.Keys.Encrypts() { // a forgotten public key must not expose the data
+		if encrypted, err := b.encrypted(ctx, newest); err != nil || encrypted {
+			return newest, "", cmp.Or(err, advice.Hint(fmt.Errorf("%w: %w", errConflict, ErrEncrypted), hintEncrypt))
 		}
-	}
-	if err := s.checkEncryption(ctx, b, newest); err != nil {
-		return newest, "", err
 	}
 	// After this, the store has everything that an earlier leader can have shipped.
 	if err := s.Store.Fence(ctx); err != nil {
@@ -139,70 +128,55 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	if s.name, err = s.Name(ctx); err != nil || b.newest() == nil {
 		return newest, reasonFirst, err
 	}
-	tip := newest.tip.End
-	ours := tip
-	if tip != s.tip.End {
-		if ours, err = s.Tap.pointAt(ctx, tip.Position); err != nil {
-			return newest, "", err
-		}
-	}
-	continues := ours == tip && (tip.Batch != "" || newest.start.ID == s.tip.ID && s.tip.ID != "")
-	compacted := ours.Batch == "" && tip.Position <= s.Store.Position() || tip.Batch == "" && tip.Position > 0
-	sameData := newest.tip.Data == s.name
 	s.fenced = s.fenced || s.writer != 0 && b.writer > s.writer
-	revision, _ := s.Store.Revision()
-	restored := bump.IsRestore(newest.Newest.Revision, revision)
-	if restored && !sameData {
-		if restored, err = s.related(ctx, b); err != nil {
-			return newest, "", err
-		}
+	seen, err := s.observe(ctx, b, newest)
+	if err != nil {
+		return newest, "", err
 	}
-	switch {
-	case continues && newest.Problem == "" && !s.gap:
-		return newest, "", nil
-	case s.fenced && !continues && (!s.Shared || !sameData || !compacted || s.lost):
-		if !compacted {
+	switch next, reason := decide(seen); next {
+	case yield:
+		if seen.log == logDiffers {
 			s.rememberLoss()
 		}
 		claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)) // only for the message
-		return newest, "", fmt.Errorf("%w: another server (%s) has taken over the backup with other data: give each datastore its own --continuous-backup", errConflict, claim.Server)
-	case restored:
-		return newest, reasonRestored, nil
-	case newest.Problem != "" && (sameData || continues || s.known && newest.tip.Data == ""): // or an upload has outlasted an unmount
-		return newest, reasonDamaged, nil
-	case newest.Empty(): // there is nothing to protect
-		return newest, reasonFirst, nil
-	case continues, sameData && compacted && !s.hasLost():
-		return newest, reasonGap, nil
-	case sameData && revision > 1:
-		return newest, reasonDiverged, nil
+		err := fmt.Errorf("%w: another server (%s) has taken over the backup with other data", errConflict, claim.Server)
+		return newest, "", advice.Hint(err, hintOwnLocation)
+	case contest:
+		return newest, reason, s.displaced(ctx, b, newest)
+	default:
+		return newest, reason, nil
 	}
-	return newest, reasonDiverged, s.displaced(ctx, b, newest, revision)
 }
 
-// checkEncryption keeps a forgotten --backup-encrypt-to from exposing the data. If nothing was
-// written since encryption was turned on, only the newest full copy shows it.
-func (s *Shipper) checkEncryption(ctx context.Context, b *Backup, newest Timeline) error {
-	t, keys := b.newest(), newest.tip.Keys
-	if t == nil || s.Keys.Encrypts() {
-		return nil
+// observe gathers the input of decide.
+func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (observation, error) {
+	match, err := s.matchLog(ctx, newest)
+	revision, _ := s.Store.Revision()
+	o := observation{
+		log: match, sameData: newest.tip.Data == s.name, restored: bump.IsRestore(newest.Newest.Revision, revision),
+		written: revision > 1, shared: s.Shared, gap: s.gap,
+		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
+		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
-	if keys == "" && len(t.fulls) > 0 {
-		last := t.fulls[len(t.fulls)-1]
-		manifest, err := b.named(ctx, last.name())
-		if errors.Is(err, errDamaged) && last.parts > 0 {
-			manifest, err = b.named(ctx, last.part(0))
-		}
-		unknown := isUnreadable(err) && last.parts > 0 && int64(newest.tip.End.Position) <= last.position
-		if unknown || err != nil && !errors.Is(err, errDamaged) {
-			return err
-		}
-		keys = manifest.Keys
+	if err == nil && o.restored && !o.sameData {
+		o.restored, err = s.related(ctx, b)
 	}
-	if keys != "" {
-		return fmt.Errorf("%w: the backup is encrypted: set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted", errConflict)
+	return o, err
+}
+
+func (s *Shipper) matchLog(ctx context.Context, newest Timeline) (_ logMatch, err error) {
+	tip, ours := newest.tip.End, s.tip.End
+	if ours != tip {
+		ours, err = s.Tap.pointAt(ctx, tip.Position)
 	}
-	return nil
+	ownTimeline := s.tip.ID != "" && s.tip.ID == newest.start.ID
+	switch {
+	case ours == tip && (tip.Batch != "" || ownTimeline):
+		return logContinues, err
+	case ours.Batch == "" && tip.Position <= s.Store.Position(), tip.Batch == "" && tip.Position > 0:
+		return logUnknown, err
+	}
+	return logDiffers, err
 }
 
 // fork begins a timeline at the current position, or at that of the seed.

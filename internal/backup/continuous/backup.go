@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -46,14 +47,12 @@ func Open(ctx context.Context, bucket Bucket, keys agekey.Keys) (*Backup, error)
 	return b, nil
 }
 
-const remainsAdvice = "Put the missing objects back, or, to start without data, set --continuous-backup to an empty location"
-
 // CheckUnused returns an error if the objects of a location without restorable data show that it
 // has had some.
 func CheckUnused(sizes map[string]int64) error {
 	l := parseListing(sizes)
 	if _, used := sizes[usedName]; used || len(l.restores) > 0 || l.writer > 0 && len(l.timelines) == 0 {
-		return fmt.Errorf("%w: only its bookkeeping is left. %s", errDamaged, remainsAdvice)
+		return advice.Hint(fmt.Errorf("%w: only its bookkeeping is left", errDamaged), hintRemains)
 	}
 	return nil
 }
@@ -64,6 +63,14 @@ func (b *Backup) list(ctx context.Context) error {
 		b.listing = parseListing(sizes)
 	}
 	return err
+}
+
+// listNewest lists the backup, and describes its newest timeline, which is zero if there is none.
+func (b *Backup) listNewest(ctx context.Context) (Timeline, error) {
+	if err := b.list(ctx); err != nil || b.newest() == nil {
+		return Timeline{}, err
+	}
+	return b.describe(ctx, b.newest())
 }
 
 // frames fetches an object. With an error, it returns the frames before the damage.

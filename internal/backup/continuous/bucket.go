@@ -40,7 +40,7 @@ func createVerified(ctx context.Context, b Bucket, name string, data []byte) err
 func probe(ctx context.Context, b Bucket) error {
 	err := objstore.CheckConditional(ctx, b)
 	if errors.Is(err, objstore.ErrUnconditional) {
-		return advice.Hint(err, ", so two servers could overwrite each other's backup: use other storage, or --snapshot-schedule")
+		return advice.Hint(err, hintUnconditional)
 	}
 	return err
 }

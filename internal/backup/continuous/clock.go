@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 const (
@@ -66,8 +68,7 @@ func (s *Source) checkClock(ctx context.Context, b *Backup, t *objects) error {
 	problem := fmt.Sprintf("a server's clock was wrong by at least %s around that time", time.Duration(stop-earliest)*time.Second)
 	switch {
 	case other > s.state.Revision && stop-earliest > maxHarmlessSkew:
-		return fmt.Errorf("%s, so two states fit: instead of the time, use --revision=%d if the clock was ahead and then corrected, or --revision=%d if it fell behind",
-			problem, other, s.state.Revision)
+		return advice.Hint(fmt.Errorf("%s, so two states fit", problem), hintClock, other, s.state.Revision)
 	case earliest < stop:
 		s.Warnings = append(s.Warnings, fmt.Sprintf("%s, so changes after revision %d may have been made before it", problem, s.state.Revision))
 	}

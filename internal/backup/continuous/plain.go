@@ -12,17 +12,29 @@ var ErrEncrypted = errors.New("the backup is encrypted")
 // IsEncrypted reports whether the newest timeline in a bucket is encrypted.
 func IsEncrypted(ctx context.Context, bucket Bucket) (bool, error) {
 	b := &Backup{bucket: bucket}
-	if err := b.list(ctx); err != nil || b.newest() == nil {
+	newest, err := b.listNewest(ctx)
+	if err != nil {
 		return false, err
 	}
-	newest, err := b.describe(ctx, b.newest())
-	if err == nil {
-		err = new(Shipper).checkEncryption(ctx, b, newest)
+	return b.encrypted(ctx, newest)
+}
+
+// encrypted also reads the newest full copy: if nothing was written since encryption was turned on, only that shows it.
+func (b *Backup) encrypted(ctx context.Context, newest Timeline) (bool, error) {
+	t := b.newest()
+	if t == nil || len(t.fulls) == 0 || newest.tip.Keys != "" {
+		return newest.tip.Keys != "", nil
 	}
-	if errors.Is(err, errConflict) {
-		return true, nil
+	last := t.fulls[len(t.fulls)-1]
+	manifest, err := b.named(ctx, last.name())
+	if errors.Is(err, errDamaged) && last.parts > 0 {
+		manifest, err = b.named(ctx, last.part(0))
 	}
-	return false, err
+	unknown := isUnreadable(err) && last.parts > 0 && int64(newest.tip.End.Position) <= last.position
+	if errors.Is(err, errDamaged) && !unknown {
+		err = nil
+	}
+	return manifest.Keys != "", err
 }
 
 // guarded is a Bucket that asks RefusePlain before each upload, until the answer is sure.

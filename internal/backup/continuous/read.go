@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -71,8 +72,6 @@ func (b *Backup) Read(ctx context.Context, q Query) (src *Source, err error) {
 	return src, nil
 }
 
-const earlierAdvice = "if keelson snapshot status shows an earlier timeline, keelson snapshot restore and keelson get select it with --timeline"
-
 func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 	var warnings []string
 	newest := q.Revision == 0 && q.At.IsZero()
@@ -90,13 +89,13 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 		if len(bases) == 0 {
 			if err := b.lostCopy(t); err != nil && newest && (q.Timeline == 0 || t == b.newest()) {
 				if !slices.ContainsFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }) {
-					return nil, fmt.Errorf("%w. %s", err, remainsAdvice)
+					return nil, advice.Hint(err, hintRemains)
 				}
-				return nil, fmt.Errorf("%w; %s", err, earlierAdvice)
+				return nil, advice.Hint(err, hintEarlier)
 			}
 			if newest {
 				if _, err := b.named(ctx, fmt.Sprintf(timelineName, t.number)); isUnreadable(err) { // it may name a parent state
-					return nil, fmt.Errorf("%w; %s", err, earlierAdvice)
+					return nil, advice.Hint(err, hintEarlier)
 				}
 				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
 			}
@@ -128,12 +127,12 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 		return src, nil
 	}
 	if q.Timeline != 0 && !slices.ContainsFunc(b.timelines, func(t *objects) bool { return t.number == q.Timeline }) {
-		return nil, fmt.Errorf("there is no timeline %d: keelson snapshot status lists the timelines", q.Timeline)
+		return nil, advice.Hint(fmt.Errorf("there is no timeline %d", q.Timeline), hintTimelines)
 	}
 	if newest && q.Timeline == 0 {
 		return nil, errors.New("the backup has no complete full copy, so nothing can be restored")
 	}
-	return nil, errors.New("that state is outside the restorable window, which keelson snapshot status shows")
+	return nil, advice.Hint(errors.New("that state is outside the restorable window"), hintWindow)
 }
 
 // lostChanges is for a backup whose newest state is empty. It returns an error if there was more.
@@ -166,42 +165,6 @@ func (b *Backup) warnOfRollback(ctx context.Context, src *Source, t, previous *o
 	}
 }
 
-// Lacks returns a warning if the previous timeline may have writes that t lost by accident, or else "".
-func (t Timeline) Lacks(previous Timeline) string {
-	switch {
-	case !t.Restorable() || !previous.Restorable() || previous.unusedRestore():
-	case previous.Newest.Revision > t.Newest.Revision:
-		return fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
-			"to restore the higher revision, use keelson snapshot restore with --timeline=%[1]d", previous.Number, previous.Newest.Revision)
-	case t.Reason == reasonRestored && t.start.Data != "" && t.start.Data == previous.tip.Data: // a restore renames the data
-		return fmt.Sprintf("timeline %d began with repaired data, which may lack writes that timeline %d has, up to revision %d, from %s: "+
-			"to restore that state, without the changes since the repair, use keelson snapshot restore with --timeline=%[2]d",
-			t.Number, previous.Number, previous.Newest.Revision, previous.Newest.Time.Format(time.RFC3339))
-	case t.Reason == reasonDiverged: // at any revision: a failover raises it, and an old copy catches up
-		return fmt.Sprintf("timeline %d began with data that may lack writes that timeline %d has, up to revision %d: "+
-			"to restore that state, without the later changes, use keelson snapshot restore with --timeline=%[2]d", t.Number, previous.Number, previous.Newest.Revision)
-	}
-	return ""
-}
-
-// Losses returns the warnings of Lacks for a backup's timelines, except those that a later timeline
-// has outdated: by then, the operator has gone back to the right data, or has restored a state.
-func Losses(all []Timeline) (warnings []string) {
-	for i := 1; i < len(all); i++ {
-		previous, t := all[i-1], all[i]
-		outdated := slices.ContainsFunc(all[i+1:], func(later Timeline) bool {
-			if previous.Newest.Revision > t.start.Revision {
-				return later.Restorable() && later.Newest.Revision >= previous.Newest.Revision
-			}
-			return later.Restorable() && later.Reason == reasonRestored && later.start.Data != t.tip.Data // a repair keeps the name
-		})
-		if warning := t.Lacks(previous); warning != "" && !outdated {
-			warnings = append(warnings, warning)
-		}
-	}
-	return warnings
-}
-
 // checkGap refuses a time after the end of src if the server is known to have had later changes.
 // With a selected timeline, it only warns.
 func (b *Backup) checkGap(ctx context.Context, src *Source, next *objects, q Query) error {
@@ -216,7 +179,7 @@ func (b *Backup) checkGap(ctx context.Context, src *Source, next *objects, q Que
 		return err
 	}
 	if start.Reason == reasonGap || start.Reason == reasonDamaged || q.At.Unix() >= cmp.Or(start.Since, start.Time) {
-		return fmt.Errorf("the backup has a gap at that time, before timeline %d: %s; %s", next.number, start.Reason, src.lastRestorable())
+		return src.withLastRestorable(fmt.Errorf("the backup has a gap at that time, before timeline %d: %s", next.number, start.Reason))
 	}
 	src.Warnings = append(src.Warnings, fmt.Sprintf("that time is between timelines %d and %d: the backup has no changes that were made between them", src.Timeline, next.number))
 	return nil

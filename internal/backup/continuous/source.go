@@ -97,7 +97,7 @@ func (b *Backup) load(ctx context.Context, t *objects, base fullCopy, q Query) (
 	case errors.Is(err, errDamaged) && q.proof:
 		return nil, fmt.Errorf("%w; the states between revision %d and the next full copy cannot be restored, but the live data is not affected", err, s.state.Revision)
 	case errors.Is(err, errDamaged):
-		return nil, fmt.Errorf("%w; %s", err, s.lastRestorable())
+		return nil, s.withLastRestorable(err)
 	}
 	return nil, err
 }
@@ -111,11 +111,6 @@ func (b *Backup) bytes(t *objects, base fullCopy) (n int64) {
 		n += o.size
 	}
 	return n
-}
-
-func (s *Source) lastRestorable() string {
-	return fmt.Sprintf("the last revision before it that can be restored is %d, from %s: use keelson snapshot restore with --timeline=%d --revision=%[1]d",
-		s.state.Revision, s.Time.Format(time.RFC3339), s.Timeline)
 }
 
 // manifest fetches the manifest of a full copy, and verifies that it belongs to its timeline.
@@ -242,8 +237,8 @@ func (s *Source) add(p *replay, r *eventlog.Record, written, shipped int64) erro
 	}
 	// A repair that loses only values keeps all batches, so its timeline continues.
 	if r.Kind == eventlog.KindDelete && r.Revision.Main-p.state.Revision >= bump.Restore {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("a repair deleted damaged keys that the backup has: "+
-			"to restore them, without the changes since the repair, use keelson snapshot restore with --timeline=%d --revision=%d", s.Timeline, p.state.Revision))
+		s.Warnings = append(s.Warnings, "a repair deleted damaged keys that the backup has: "+
+			"to restore them, without the changes since the repair, "+useRestore(s.Timeline, p.state.Revision))
 	}
 	s.position, s.seq = r.Position, r.Seq
 	if written != 0 {

@@ -34,10 +34,7 @@ func (s *Shipper) watchLeader(ctx context.Context) {
 
 // shipped lists the backup, and returns the end of its newest timeline.
 func (b *Backup) shipped(ctx context.Context) (eventlog.Position, error) {
-	if err := b.list(ctx); err != nil || b.newest() == nil {
-		return 0, err
-	}
-	newest, err := b.describe(ctx, b.newest())
+	newest, err := b.listNewest(ctx)
 	return newest.tip.End.Position, err
 }
 

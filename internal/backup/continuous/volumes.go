@@ -91,7 +91,8 @@ func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
 
 // displaced returns nil if the server's data can take the backup back from a restored copy of it:
 // the copy ran in this data directory, so it has stopped, and it has shipped no change.
-func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline, revision int64) error {
+func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) error {
+	revision, _ := s.Store.Revision()
 	last, err := b.lastHome(ctx)
 	if err != nil {
 		return err
@@ -117,20 +118,6 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline, rev
 	}
 	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, %s. To keep the current data, set --continuous-backup to an empty location",
 		errConflict, newest.Newest.Revision, cause, s.restoreAdvice("--force"))
-}
-
-// restoreAdvice says how to replace this server's data with a restore that has these flags.
-func (s *Shipper) restoreAdvice(flags string) string {
-	advice := " and run keelson snapshot restore with " + flags + ", which discards the current data"
-	switch {
-	case !s.Shared:
-		return "stop the server" + advice
-	case s.DataDir == "":
-		return "stop all servers" + advice
-	}
-	return "stop all servers" + advice + ". In a cluster with --initial-cluster, restore every node before you start any, each with its own --name " +
-		"and --data-dir, and with --initial-cluster. In other clusters, restore only the first node, and move the data directories of the others aside " +
-		"(docs/restore.md#a-cluster)"
 }
 
 // unusedRestore reports whether the timeline has only data that an earlier one has.

@@ -1,0 +1,62 @@
+package continuous
+
+// logMatch says how a server's log relates to the last batch of the newest timeline.
+type logMatch int
+
+const (
+	logContinues logMatch = iota // the log has that batch
+	logUnknown                   // a compaction has removed the batch ID from one of them
+	logDiffers                   // the log has another batch at that position, or ends before it
+)
+
+// observation is what a server knows about its data and the newest timeline.
+type observation struct {
+	log      logMatch
+	sameData bool // the timeline has the name of this data
+	restored bool // the data comes from this backup, and a restore or a repair has raised its revision
+	written  bool // the data has writes
+	shared   bool // other servers have the same log
+	gap      bool // the batches that would be shipped next are compacted
+
+	empty    bool // the timeline has no writes
+	damaged  bool // its first or last object is
+	nameless bool // damage hides the name of its data, and this process has shipped here
+
+	fenced     bool // another server has claimed the backup after this process
+	lost       bool // this process has seen the backup get batches that the data lacks
+	lostBefore bool // this process or an earlier one has
+}
+
+// action is what a server does with a backup.
+type action int
+
+const (
+	resume  action = iota // continue the newest timeline
+	begin                 // begin a timeline
+	yield                 // stay out: another server has taken over with other data
+	contest               // stay out, unless the backup only has an unused copy of this data
+)
+
+// decide returns the action, and the reason that a new timeline would have. The first matching case wins.
+func decide(o observation) (action, string) {
+	// Servers that share a log supersede each other at every change of leader.
+	maybePeer := o.shared && o.sameData && o.log == logUnknown && !o.lost
+	continues := o.log == logContinues
+	switch {
+	case continues && !o.damaged && !o.gap:
+		return resume, ""
+	case o.fenced && !continues && !maybePeer:
+		return yield, ""
+	case o.restored:
+		return begin, reasonRestored
+	case o.damaged && (o.sameData || continues || o.nameless): // or an upload has outlasted an unmount
+		return begin, reasonDamaged
+	case o.empty: // there is nothing to protect
+		return begin, reasonFirst
+	case continues, o.sameData && o.log == logUnknown && !o.lostBefore:
+		return begin, reasonGap
+	case o.sameData && o.written:
+		return begin, reasonDiverged
+	}
+	return contest, reasonDiverged
+}
