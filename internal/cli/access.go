@@ -158,7 +158,7 @@ func (a *AccessFlags) openKine(ctx context.Context, p Location) (*kine.Source, e
 }
 
 // OpenS3 copies a snapshot from S3 to a temporary file.
-func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (snapshot.Source, error) {
+func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (*etcdfile.Reader, error) {
 	bar := StartByteProgress(cmd.ErrOrStderr(), "reading "+p.String())
 	bar.Wait.End()
 	bar.Wait = p.StartWait(ctx)
@@ -180,7 +180,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location
 	}
 	bar.End()
 	src, err := a.unpackAndVerify(ctx, cmd, p.String(), file)
-	if err != nil { // src is a nil of type *etcdfile.Reader
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p, err)
 	}
 	return src, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -90,7 +91,7 @@ func exportDryRun(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, f
 	switch to.Kind {
 	case cli.KindNone:
 	case cli.KindFile:
-		refused = (&saveCommand{force: force}).checkWritable(to.Address)
+		refused = savefile.Check(to.Address, force)
 	default:
 		client, err := a.Dial(ctx, to, true)
 		if err != nil {
@@ -107,9 +108,8 @@ func exportDryRun(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, f
 
 // exportToFile writes a snapshot.
 func exportToFile(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, from cli.Location, path, version string, force bool) error {
-	file := saveCommand{force: force}
 	var count *tally
-	_, err := file.write(path, func(part *os.File) error {
+	_, err := savefile.Write(path, force, func(part *os.File) error {
 		src, err := a.Open(ctx, cmd, from, false)
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -97,7 +98,7 @@ func newImport(environ []string) *cobra.Command {
 		if refused != nil {
 			return refused
 		}
-		defer func() { err = errors.Join(err, giveToOwner(to, "")) }()
+		defer func() { err = errors.Join(err, restore.GiveToOwner(to.Data, "")) }()
 		count, err := copyAll(ctx, cmd, src, sink, "importing")
 		if err != nil {
 			return to.Explain(err)

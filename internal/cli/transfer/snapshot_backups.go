@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -14,12 +12,11 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -105,11 +102,11 @@ func newestSnapshot(location string, found inventory.Inventory, at time.Time) (s
 func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, to cli.Location) (snapshot.Source, error) {
 	defer waiting.For(ctx, "reading the backup: it is large, or its storage is slow").End()
 	r.query.Aside = to.TempDir()
-	src, err := r.continuous.Read(ctx, r.query)
+	src, err := r.Backup.Read(ctx, r.query)
 	if err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
-	r.continuous.WarnOfSnapshots(src)
+	r.Backup.WarnOfSnapshots(src)
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
 	}
@@ -121,58 +118,25 @@ func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command,
 	return src, nil
 }
 
-// severalNodes reports whether this is one of the restores that together form a cluster.
-func (r *restoreCommand) severalNodes() bool {
-	members, _ := r.data.Config.Server.Cluster.Members() // target has checked them
-	return r.data.Flags.Changed("initial-cluster") && len(members) > 1
-}
-
-// raise sets the bump that takes src above all revisions that clients can have seen.
+// raise is Job.Raise with advice.
 func (r *restoreCommand) raise(ctx context.Context, cmd *cobra.Command, src *continuous.Source) error {
-	server, revision := &r.data.Config.Server, src.State().Revision
-	if !r.severalNodes() {
-		raised, err := r.continuous.RaisedRevision(ctx, r.replaced.Revision, r.dryRun)
-		r.bumpRevision = max(r.bumpRevision, uint64(raised-revision)) // the sum would be days ahead of a bump by the time
+	raised, err := r.Raise(ctx, src)
+	switch {
+	case errors.Is(err, restore.ErrUnrecorded):
+		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
+			"or restore every node with --bump-revision=%d --mark-compacted", err, time.Now().UnixMilli())
+	case err != nil:
 		return err
-	}
-	common := []string{fmt.Sprint(src.Timeline, revision, r.withoutAuth), server.Cluster.InitialClusterToken}
-	members, _ := server.Cluster.Members() // target has checked them
-	for _, m := range members {
-		common = append(common, m.PeerURLs...)
-	}
-	slices.Sort(common)
-	plan, err := r.continuous.PlanCluster(ctx, strings.Join(common, " "), server.Name, int64(r.bumpRevision))
-	if err != nil {
-		return err
-	}
-	if !r.dryRun {
-		switch err := plan.Begin(ctx); {
-		case err == nil:
-			r.plan = plan
-		case r.bumpRevision == 0:
-			return fmt.Errorf("nothing was changed: the restore of a cluster must be recorded in the backup, so that no later one repeats its revisions: %w; "+
-				"allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, or restore every node with --bump-revision=%d --mark-compacted", err, time.Now().UnixMilli())
-		default:
-			cli.Warnf(cmd, "this restore is not recorded in the backup, so a later one needs a higher --bump-revision: %v", err)
-		}
-	} else if r.bumpRevision == 0 {
+	case raised.Unrecorded != nil:
+		cli.Warnf(cmd, "this restore is not recorded in the backup, so a later one needs a higher --bump-revision: %v", raised.Unrecorded)
+	case r.DryRun && r.SeveralNodes() && r.bumpRevision == 0:
 		cli.Notef(cmd, "the restore of a cluster needs write access to the backup, which a dry run does not test")
 	}
-	if plan.Repeated {
-		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d", plan.Revision)
+	if raised.Repeated {
+		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d",
+			src.State().Revision+r.Bump)
 	}
-	r.bumpRevision = uint64(plan.Revision - revision)
 	return nil
-}
-
-// restoredName returns the name of the restored data, which lets it take over the continuous backup
-// of its origin. It is empty if the origin is unknown.
-func (r *restoreCommand) restoredName(ctx context.Context, from cli.Location) (string, error) {
-	if r.continuous != nil {
-		return r.continuous.RestoredName(ctx)
-	}
-	id, _, _, _ := backup.ParseName(strings.TrimSuffix(path.Base(from.Address), agekey.Suffix))
-	return continuous.RestoredName(id), nil
 }
 
 // printTimelines is keelson snapshot status for a continuous backup.

@@ -12,32 +12,26 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/repair"
-	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-// restoreCommand has the settings of keelson snapshot restore.
+// restoreCommand is keelson snapshot restore.
 type restoreCommand struct {
+	restore.Job
 	data          *cli.DataFlags
-	force, dryRun bool
+	selection     selection
 	skipHashCheck bool
-	withoutAuth   bool
 	bumpRevision  uint64
 	markCompacted bool
 
-	replaced   snapshot.State // the revisions of the data that --force replaces; 0 if unknown
-	name       string         // of the restored data
-	copying    bool           // the data may have been changed
-	selection  selection
-	query      continuous.Query
-	continuous *continuous.Backup         // nil for a snapshot
-	plan       *continuous.ClusterRestore // nil unless the restore is recorded in the backup
+	query   continuous.Query
+	copying bool // the data may have been changed
 }
 
 func newRestore(environ []string) *cobra.Command {
@@ -49,49 +43,29 @@ func newRestore(environ []string) *cobra.Command {
 		Example: restoreExamples,
 		Args:    oneFile,
 		PreRunE: expandFile(environ),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			to, err := r.data.Location(cmd, environ)
 			if err != nil {
 				return err
 			}
-			if err := r.check(); err != nil {
-				return err
-			}
-			if _, err := r.target(cmd, to, ""); err != nil { // usage errors come before the backup is read
+			if err := r.parse(cmd, to); err != nil { // usage errors come before the backup is read
 				return err
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
-			defer func() {
-				if err != nil && ctx.Err() != nil && !r.copying { // the error would blame the backup or its storage
-					err = errors.New("interrupted: nothing was changed")
-				}
-			}()
-			ctx = r.data.WithS3(ctx)
-			if r.query, err = r.selection.query(cmd, r.severalNodes()); err != nil {
-				return err
+			if err = r.run(r.data.WithS3(ctx), cmd, args[0], to); err != nil && ctx.Err() != nil && !r.copying {
+				return errors.New("interrupted: nothing was changed") // err would blame the backup or its storage
 			}
-			var from cli.Location
-			if r.continuous, from, err = locate(ctx, cmd, args[0], r.query); err != nil {
-				return err
-			}
-			if r.name, err = r.restoredName(ctx, from); err != nil {
-				return err
-			}
-			target, err := r.target(cmd, to, r.name)
-			if err != nil {
-				return err
-			}
-			return r.run(ctx, cmd, from, to, target)
+			return err
 		},
 	}
 	cmd.Flags().SortFlags = false
 	r.data = cli.AddDataFlags(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&r.force, "force", false, "replace existing data; in a shared database, even while servers use it")
-	f.BoolVar(&r.dryRun, "dry-run", false, "read and check everything, print the totals, and write nothing; the exit code is 1 if the restore would be refused now; a database's privileges and missing tables are not checked")
+	f.BoolVar(&r.Replace, "force", false, "replace existing data; in a shared database, even while servers use it")
+	f.BoolVar(&r.DryRun, "dry-run", false, "read and check everything, print the totals, and write nothing; the exit code is 1 if the restore would be refused now; a database's privileges and missing tables are not checked")
 	f.BoolVar(&r.skipHashCheck, "skip-hash-check", false, "accept a file without a trailing checksum, such as the db file in etcd's data directory, and check its structure instead; a checksum that is present must match")
-	f.BoolVar(&r.withoutAuth, "without-auth", false, "leave out users and roles: anyone who can reach the server has full access")
+	f.BoolVar(&r.WithoutAuth, "without-auth", false, "leave out users and roles: anyone who can reach the server has full access")
 	f.Uint64Var(&r.bumpRevision, "bump-revision", 0, "raise the revision by this `number`, so that clients that have seen later revisions list again; needs --mark-compacted")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "compact everything before the raised revision; needs --bump-revision")
 	r.selection.addFlags(cmd)
@@ -108,103 +82,125 @@ func newRestore(environ []string) *cobra.Command {
 // cluster.
 var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls", "wal-dir"}
 
-// target returns the target that writes the data at to, under a name that may be empty.
-func (r *restoreCommand) target(cmd *cobra.Command, to cli.Location, name string) (datalog.Target, error) {
+// parse completes the job and the query from the flags.
+func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
-	cfg := &datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd), ImportName: name}
-	switch {
-	case typed("initial-cluster") && server.Cluster.InitialCluster == "": // an empty variable
-		return nil, config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
-	case typed("initial-cluster"):
-		cfg.Cluster = server.Cluster
-	case typed("initial-advertise-peer-urls"):
-		return nil, config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
-	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != datastore.DefaultClusterToken:
-		cfg.Cluster.InitialClusterToken = server.Cluster.InitialClusterToken
-	}
-	return to.Target(cfg, r.force)
-}
-
-func (r *restoreCommand) check() error {
+	r.To, r.Bump, r.Config = to.Data, int64(r.bumpRevision), datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd)}
 	switch {
 	case r.markCompacted != (r.bumpRevision > 0):
 		return config.Usagef("--bump-revision and --mark-compacted belong together: use both or neither")
 	case r.bumpRevision > math.MaxInt64:
 		return config.Usagef("--bump-revision %d is too large", r.bumpRevision)
+	case typed("initial-cluster") && server.Cluster.InitialCluster == "": // an empty variable
+		return config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
+	case typed("initial-cluster"):
+		r.Config.Cluster = server.Cluster
+	case typed("initial-advertise-peer-urls"):
+		return config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
+	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != datastore.DefaultClusterToken:
+		r.Config.Cluster.InitialClusterToken = server.Cluster.InitialClusterToken
 	}
-	return nil
+	if _, err = to.Target(new(r.Config), r.Replace); err == nil {
+		r.query, err = r.selection.query(cmd, r.SeveralNodes())
+	}
+	return err
 }
 
-func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to cli.Location, target datalog.Target) (err error) {
-	walDir := ""
-	if r.data.Flags.Changed("initial-cluster") {
-		walDir = r.data.Config.Server.Cluster.WALDir
+// run restores the backup at location. A dry run continues after a refusal, and reports it at the end.
+func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location string, to cli.Location) (err error) {
+	var from cli.Location
+	if r.Backup, from, err = locate(ctx, cmd, location, r.query); err != nil {
+		return err
 	}
-	refused := cmp.Or(to.CheckSink(ctx, datalog.NewSink(target, datalog.Options{})), checkWritable(walDir)) // before reading the file, which may be large
-	if refused == nil && r.force && r.withoutAuth {
-		refused = checkUnprotected(ctx, cmd, to)
+	if err := r.Identify(ctx, from.Address); err != nil {
+		return err
 	}
-	if refused != nil && !r.dryRun {
+	refused := r.checkTarget(ctx, cmd, to) // before reading the file, which may be large
+	if refused != nil && !r.DryRun {
 		return refused
 	}
-	if r.force {
-		r.replaced = stateOf(ctx, to)
+	if r.Replace {
+		r.Replaced = stateOf(ctx, to)
 	}
 	src, err := r.open(ctx, cmd, from, to)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	var seed continuous.Seed
-	target = r.seeding(src, to, target, &seed)
-	sink := datalog.NewSink(target, datalog.Options{BumpRevision: int64(r.bumpRevision)})
-	count, verb := newTally(sink), "restoring"
-	if r.dryRun {
-		count.to, verb = sink.DryRun(), "checking"
-	}
-	if refused == nil && r.force {
-		if refused = checkNotTenant(ctx, cmd, to, src.State()); refused == nil {
+	state := src.State()
+	if refused == nil && r.Replace {
+		if refused = r.checkNotTenant(ctx, cmd, to, state); refused == nil {
 			refused = r.keepUnshipped(ctx, cmd, to)
 		}
 	}
-	if refused = cmp.Or(refused, to.CheckSpace(src.State())); refused != nil && !r.dryRun {
+	if refused = cmp.Or(refused, to.CheckSpace(state)); refused != nil && !r.DryRun {
 		return refused
 	}
-	kept := src
-	if r.withoutAuth {
-		kept = reset{src}
-	}
-	if r.force {
-		r.warnOfForce(ctx, cmd, to, src.State().Revision)
-	}
-	if !r.dryRun { // a failure leaves files, too
-		defer func() { err = errors.Join(err, giveToOwner(to, walDir)) }()
-	}
-	p := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
-	r.copying = true
-	_, err = snapshot.Copy(ctx, count, kept, p.Report)
-	p.End()
-	if err != nil {
-		if errors.Is(err, snapshot.ErrInvalid) {
-			r.copying = false
-			return fmt.Errorf("%s: nothing was changed: %w", from, err)
+	if r.Replace {
+		if !r.IsNode() {
+			warnIfMember(cmd, to.Directory())
 		}
+		warnOfLosses(ctx, cmd, to, r.Replaced.Revision, state.Revision+min(r.Bump, math.MaxInt64-state.Revision))
+	}
+	if err = r.write(ctx, cmd, src, from, to); r.DryRun {
+		return cmp.Or(err, wouldRefuse(refused))
+	}
+	return errors.Join(err, restore.GiveToOwner(r.To, r.Config.Cluster.WALDir)) // a failure leaves files, too
+}
+
+// checkTarget returns why any backup would be refused.
+func (r *restoreCommand) checkTarget(ctx context.Context, cmd *cobra.Command, to cli.Location) error {
+	target, err := r.Target()
+	if err == nil {
+		err = cmp.Or(to.CheckSink(ctx, datalog.NewSink(target, datalog.Options{})), restore.CheckWALDir(r.Config.Cluster.WALDir))
+	}
+	if err != nil {
+		return err
+	}
+	defer to.StartWait(ctx).End()
+	if exposes, err := r.ExposesKeys(ctx, replacedLogger(cmd)); !exposes {
+		return err
+	}
+	return fmt.Errorf("nothing was changed: servers use %s, and --without-auth would make them serve every key without a login: "+
+		"stop them all, and try again; a server that has crashed counts for up to 15 s", to)
+}
+
+func (r *restoreCommand) checkNotTenant(ctx context.Context, cmd *cobra.Command, to cli.Location, backup snapshot.State) error {
+	defer to.StartWait(ctx).End()
+	tenant, err := r.LoneTenant(ctx, backup, replacedLogger(cmd))
+	if tenant == "" {
+		return err
+	}
+	return fmt.Errorf("nothing was changed: the backup has only the tenant %s, and would replace everything in %s: "+
+		"start the server and use keelson tenant restore, or restore into a new place", tenant, to)
+}
+
+// write copies src, and prints the result.
+func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src snapshot.Source, from, to cli.Location) error {
+	sink, kept, err := r.Sink(src)
+	if err != nil {
+		return err
+	}
+	into, verb := snapshot.Sink(sink), "restoring"
+	if r.DryRun {
+		into, verb = sink.DryRun(), "checking"
+	}
+	count, err := copyAll(ctx, cmd, kept, into, verb)
+	if errors.Is(err, snapshot.ErrInvalid) {
+		return fmt.Errorf("%s: nothing was changed: %w", from, err)
+	}
+	if r.copying = true; err != nil {
 		return to.Explain(err)
 	}
-	warnIfAuthOff(cmd, r.force || slices.ContainsFunc([]string{"at", "revision", "timeline"}, cmd.Flags().Changed), kept)
+	warnIfAuthOff(cmd, r.Replace || slices.ContainsFunc([]string{"at", "revision", "timeline"}, cmd.Flags().Changed), kept)
 	warnOfQuota(cmd, count, r.data.Config.Server.QuotaBackendBytes)
 	current, compacted := sink.Revision()
-	if r.dryRun {
+	if r.DryRun {
 		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)
-		return wouldRefuse(refused)
+		return nil
 	}
-	if seed.Data != "" {
-		_ = seed.Save(to.Directory()) // otherwise the new timeline can be restored once it has a full copy
-	}
-	if r.plan != nil {
-		if err := r.plan.Finish(ctx); err != nil {
-			return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
-		}
+	if err := r.Finish(ctx); err != nil {
+		return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
 	}
 	for _, a := range sink.Dropped() {
 		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
@@ -213,47 +209,16 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, from, to c
 	return nil
 }
 
-// seeding returns the target to restore into. Afterwards, seed tells a single server where its data came from.
-func (r *restoreCommand) seeding(src snapshot.Source, to cli.Location, target datalog.Target, seed *continuous.Seed) datalog.Target {
-	switch from, ok := src.(*continuous.Source); {
-	case to.Directory() == "" || r.data.Flags.Changed("initial-cluster"):
-	case !ok:
-		*seed = continuous.SnapshotSeed(r.name, src.State().Revision)
-	case !r.withoutAuth:
-		return from.Seeding(target, r.name, seed)
-	}
-	return target
-}
-
-// warnOfForce says what is lost besides keys. revision is that of the backup.
-func (r *restoreCommand) warnOfForce(ctx context.Context, cmd *cobra.Command, to cli.Location, revision int64) {
-	if !r.data.Flags.Changed("initial-cluster") {
-		warnIfMember(cmd, to.Directory())
-	}
-	warnOfLosses(ctx, cmd, to, r.replaced.Revision, revision+min(int64(r.bumpRevision), math.MaxInt64-revision))
-}
-
-// reset is a source without users and roles. Its auth revision continues, so that JWTs of the
-// old users are too old for new users of the same names.
-type reset struct{ snapshot.Source }
-
-func (r reset) State() snapshot.State {
-	state := r.Source.State()
-	state.Auth, _ = auth.Load(false, state.Auth.Revision(), nil, nil) // the source has checked the revision
-	return state
-}
-
 // open opens and verifies the data. With an error, the result may be a typed nil.
 func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (snapshot.Source, error) {
-	if r.continuous != nil {
+	if r.Backup != nil {
 		return r.readContinuous(ctx, cmd, to)
 	}
 	if from.Kind == cli.KindFile {
 		return cli.OpenFile(ctx, cmd, from.Address, r.skipHashCheck)
 	}
 	access := cli.AccessFlags{TempDir: to.TempDir()}
-	fetched, err := access.OpenS3(ctx, cmd, from)
-	src, _ := fetched.(*etcdfile.Reader) // nil after an error
+	src, err := access.OpenS3(ctx, cmd, from)
 	return cli.Verified(ctx, cmd, from.Address, src, err, r.skipHashCheck)
 }
 

@@ -5,22 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -79,7 +77,7 @@ func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, enviro
 	s.server.Endpoints[0] = cli.ServerLocation(s.server.Endpoints[0]).Address
 	began := time.Now()
 	version := ""
-	size, err := s.write(file, func(part *os.File) error {
+	size, err := savefile.Write(file, s.force, func(part *os.File) error {
 		client, leader, err := remote.Connect(ctx, s.server.Config, cli.ElectionWait)
 		if errors.Is(err, remote.ErrNoLeader) {
 			err = fmt.Errorf("%w; to save this node's data anyway, use a client certificate that names root, or stop the node and use --data-dir", err)
@@ -116,7 +114,7 @@ func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, enviro
 
 // fromData saves keelson's data without a server.
 func (s *saveCommand) fromData(ctx context.Context, cmd *cobra.Command, from cli.Location, file string) error {
-	count, size, err := s.writeData(ctx, cmd, from, file, cli.QuietLogger(cmd))
+	count, size, err := writeData(ctx, cmd, from, file, s.force, cli.QuietLogger(cmd))
 	if err != nil {
 		return interrupted(ctx, err, file)
 	}
@@ -125,8 +123,8 @@ func (s *saveCommand) fromData(ctx context.Context, cmd *cobra.Command, from cli
 }
 
 // writeData is fromData without the report.
-func (s *saveCommand) writeData(ctx context.Context, cmd *cobra.Command, from cli.Location, file string, log *logrus.Entry) (count *tally, size int64, err error) {
-	size, err = s.write(file, func(part *os.File) (err error) {
+func writeData(ctx context.Context, cmd *cobra.Command, from cli.Location, file string, force bool, log *logrus.Entry) (count *tally, size int64, err error) {
+	size, err = savefile.Write(file, force, func(part *os.File) (err error) {
 		wait := from.StartWait(ctx)
 		src, err := from.Data.Source(ctx, snapshot.Aside{}, log)
 		wait.End()
@@ -154,80 +152,4 @@ func interrupted(ctx context.Context, err error, file string) error {
 		return fmt.Errorf("interrupted: %s was not written", file)
 	}
 	return err
-}
-
-// write lets fill write a temporary file, and renames it to file when it is durable. It
-// returns the file's size.
-func (s *saveCommand) write(file string, fill func(part *os.File) error) (int64, error) {
-	if err := s.checkWritable(file); err != nil {
-		return 0, err
-	}
-	part, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".part-*")
-	if err != nil {
-		return 0, err
-	}
-	size, err := s.fill(part, file, fill)
-	if err != nil {
-		return 0, errors.Join(err, os.Remove(part.Name()))
-	}
-	return size, durable.Sync(filepath.Dir(file))
-}
-
-// fill is the part of write after the temporary file was created.
-func (s *saveCommand) fill(part *os.File, file string, fill func(part *os.File) error) (size int64, err error) {
-	if err = fill(part); err == nil {
-		err = part.Sync()
-	}
-	info, statErr := part.Stat()
-	if err := errors.Join(err, statErr, part.Close()); err != nil {
-		return 0, err
-	}
-	if err := s.checkWritable(file); err != nil {
-		return 0, err
-	}
-	return info.Size(), os.Rename(part.Name(), file)
-}
-
-// checkWritable returns an error if file must not be replaced, or cannot be created.
-func (s *saveCommand) checkWritable(file string) error {
-	if file == "-" {
-		return errors.New("a snapshot cannot go to stdout: it must be synced and verified in a file; for a file with the name - write ./-")
-	}
-	if isDatabaseFile(file) {
-		return fmt.Errorf("%s is a file of a SQLite database, such as that of a data directory, so a snapshot never replaces it: choose another name", file)
-	}
-	if isServerFile(file) {
-		return fmt.Errorf("%s is among a server's own files, such as its Raft log or history, so no snapshot is written there: choose another location", file)
-	}
-	info, err := os.Lstat(file)
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && !os.IsPathSeparator(file[len(file)-1]):
-		if _, err := os.Stat(filepath.Dir(file)); errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("the directory %s does not exist: create it first", filepath.Dir(file))
-		}
-		return nil
-	case errors.Is(err, fs.ErrNotExist), err == nil && info.IsDir():
-		return fmt.Errorf("%s is a directory: name a file in it", file)
-	case err != nil:
-		return err
-	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is not a regular file, so it is not replaced: choose another name", file)
-	case !s.force:
-		return fmt.Errorf("%s already exists: choose another name, or replace it with --force", file)
-	}
-	return nil
-}
-
-// isDatabaseFile reports whether file is a SQLite database, or has the name of a file that
-// belongs to one. The name alone proves nothing: backups are called keelson.db, too.
-func isDatabaseFile(file string) bool {
-	for _, suffix := range []string{"", "-wal", "-shm", "-journal", "-batches", "-lazy", ".lock"} {
-		if database, ok := strings.CutSuffix(file, suffix); ok {
-			_, err := os.Lstat(database + "-wal") // the database's header may be damaged
-			if err == nil || kine.IsFile(database) {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -14,9 +14,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
@@ -84,10 +83,8 @@ func readStatus(ctx context.Context, cmd *cobra.Command, file string, found inve
 		cli.Notef(cmd, "the newest snapshot is %s", file)
 	}
 	var src *etcdfile.Reader
-	if strings.HasPrefix(file, backup.S3Scheme) {
-		var fetched snapshot.Source
-		fetched, err = new(cli.AccessFlags).OpenS3(ctx, cmd, cli.Location{Kind: cli.KindS3, Address: file})
-		src, _ = fetched.(*etcdfile.Reader) // nil after an error
+	if objstore.IsS3(file) {
+		src, err = new(cli.AccessFlags).OpenS3(ctx, cmd, cli.Location{Kind: cli.KindS3, Address: file})
 	} else {
 		src, err = cli.VerifyPath(ctx, cmd, file)
 	}
@@ -95,10 +92,7 @@ func readStatus(ctx context.Context, cmd *cobra.Command, file string, found inve
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	count := newTally(nil)
-	p := cli.StartProgress(cmd.ErrOrStderr(), "reading", src.State().Records)
-	_, err = snapshot.Copy(ctx, count, src, p.Report)
-	p.End()
+	count, err := copyAll(ctx, cmd, src, nil, "reading")
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
@@ -138,32 +132,14 @@ var statusFormats = map[string]func(io.Writer, *fileStatus) error{
 	"json": func(w io.Writer, s *fileStatus) error { return json.NewEncoder(w).Encode(s) },
 	"table": func(w io.Writer, s *fileStatus) error {
 		titles, texts := s.row()
-		var b strings.Builder
-		line := func(left, between, right string) {
-			b.WriteString(left)
-			for i := range titles {
-				if i > 0 {
-					b.WriteString(between)
-				}
-				b.WriteString(strings.Repeat("─", max(len(titles[i]), len(texts[i]))+2))
-			}
-			b.WriteString(right + "\n")
-		}
-		cells := func(cells []string) {
-			for i, cell := range cells {
-				fmt.Fprintf(&b, "│ %*s ", max(len(titles[i]), len(texts[i])), cell)
-			}
-			b.WriteString("│\n")
-		}
-		line("┌", "┬", "┐")
+		var rules []string
 		for i := range titles {
-			titles[i] = strings.ToUpper(titles[i])
+			width := max(len(titles[i]), len(texts[i]))
+			titles[i], texts[i] = fmt.Sprintf(" %*s ", width, strings.ToUpper(titles[i])), fmt.Sprintf(" %*s ", width, texts[i])
+			rules = append(rules, strings.Repeat("─", width+2))
 		}
-		cells(titles)
-		line("├", "┼", "┤")
-		cells(texts)
-		line("└", "┴", "┘")
-		_, err := io.WriteString(w, b.String())
+		_, err := fmt.Fprintf(w, "┌%s┐\n│%s│\n├%s┤\n│%s│\n└%s┘\n",
+			strings.Join(rules, "┬"), strings.Join(titles, "│"), strings.Join(rules, "┼"), strings.Join(texts, "│"), strings.Join(rules, "┴"))
 		return err
 	},
 }

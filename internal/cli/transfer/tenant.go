@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
@@ -209,7 +210,7 @@ func (c *tenantCommand) backup(ctx context.Context) error {
 		return config.Usagef("name a file, not a URL: %s", c.cmd.UseLine())
 	}
 	var count *tally
-	size, err := (&saveCommand{force: c.force}).write(file, func(part *os.File) error {
+	size, err := savefile.Write(file, c.force, func(part *os.File) error {
 		src, err := c.server.Backup(ctx, name, snapshot.Aside{Beside: filepath.Dir(file)})
 		if err == nil {
 			count, err = writeSnapshot(ctx, c.cmd, src, part, etcdfile.DefaultVersion, "saving")

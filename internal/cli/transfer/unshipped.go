@@ -18,11 +18,11 @@ import (
 // as a snapshot. It saves even if it finds none: data that started empty or from an old copy has
 // other writes under the same revisions. Replaced data is often damaged, so a failed save is only a warning.
 func (r *restoreCommand) keepUnshipped(ctx context.Context, cmd *cobra.Command, to cli.Location) error {
-	if r.continuous == nil || r.replaced.Revision <= 1 {
+	if r.Backup == nil || r.Replaced.Revision <= 1 {
 		return nil
 	}
-	last := r.replaced.Revision
-	count, exact, err := r.continuous.Unshipped(ctx, last, r.replaced.Compacted)
+	last := r.Replaced.Revision
+	count, exact, err := r.Backup.Unshipped(ctx, last, r.Replaced.Compacted)
 	if err != nil || count == 0 && exact && to.Directory() == "" {
 		return err
 	}
@@ -41,7 +41,7 @@ func (r *restoreCommand) keepUnshipped(ctx context.Context, cmd *cobra.Command, 
 	switch {
 	case to.Directory() == "":
 		cli.Warnf(cmd, "%s. The restore discards them, and keeps no copy of a database", found)
-	case r.dryRun:
+	case r.DryRun:
 		if why := obstacle(ctx, to); why != "" {
 			cli.Warnf(cmd, "%s. Expect the restore to discard them and keep no copy, because %s. If you may need them, copy the whole directory first", found, why)
 		} else {
@@ -91,7 +91,7 @@ func saveReplaced(ctx context.Context, cmd *cobra.Command, data cli.Location, fi
 	for _, part := range killed {
 		_ = os.Remove(part)
 	}
-	_, size, err := (&saveCommand{force: true}).writeData(ctx, cmd, data, file, replacedLogger(cmd))
+	_, size, err := writeData(ctx, cmd, data, file, true, replacedLogger(cmd))
 	if err != nil {
 		return err
 	}
