@@ -2,10 +2,10 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"io"
 	"os"
-	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -20,30 +20,22 @@ const IdentityFlag = "backup-identity-file"
 
 const identityVariable = config.EnvPrefix + "BACKUP_IDENTITY_FILE"
 
-// nameIdentity makes err name the variable if cmd lacks IdentityFlag.
-func nameIdentity(cmd *cobra.Command, err error) error {
-	if cmd.Flags().Lookup(IdentityFlag) != nil || !strings.Contains(err.Error(), "--"+IdentityFlag) {
-		return err
-	}
-	return errors.New(strings.ReplaceAll(err.Error(), "--"+IdentityFlag, identityVariable))
-}
-
 // pipedKeys has the keys that came from a pipe, by its name. A pipe can be read only once.
 var pipedKeys sync.Map
 
 // Keys returns the private keys that cmd's IdentityFlag names, or else its variable.
 func Keys(cmd *cobra.Command) (agekey.Keys, error) {
-	file := os.Getenv(identityVariable)
-	if f := cmd.Flags().Lookup(IdentityFlag); f != nil && f.Value.String() != "" {
-		file = f.Value.String()
+	setting, file := identityVariable, os.Getenv(identityVariable)
+	if f := cmd.Flags().Lookup(IdentityFlag); f != nil {
+		setting, file = "--"+IdentityFlag, cmp.Or(f.Value.String(), file)
 	}
 	piped, _ := pipedKeys.Load(file)
 	if keys, ok := piped.(agekey.Keys); ok {
 		return keys, nil
 	}
-	keys, err := agekey.Load("", file)
+	keys, err := agekey.Keys{}.WithIdentities(setting, file)
 	if err != nil {
-		return keys, config.Usagef("%s", nameIdentity(cmd, err))
+		return keys, config.Usagef("%s", err)
 	}
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		pipedKeys.Store(file, keys)
@@ -75,7 +67,7 @@ func decrypted(cmd *cobra.Command, file *os.File) (*os.File, error) {
 		decrypt = keys.DecryptArmored
 	}
 	if err := decrypt(plain, bufio.NewReader(io.NewSectionReader(file, 0, info.Size()))); err != nil {
-		return nil, errors.Join(nameIdentity(cmd, err), plain.Close())
+		return nil, errors.Join(err, plain.Close())
 	}
 	return plain, nil
 }

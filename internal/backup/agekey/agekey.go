@@ -3,6 +3,7 @@ package agekey
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/fips140"
 	"crypto/sha256"
 	"errors"
@@ -14,6 +15,8 @@ import (
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // Magic begins every file that age has encrypted, and ArmorMagic one from age --armor.
@@ -26,18 +29,13 @@ const (
 const Suffix = ".age"
 
 // ErrNoKey: the data is encrypted, and no available private key opens it.
-var ErrNoKey = errors.New("it is encrypted, and no private key fits: set --backup-identity-file to a file with the age key that was in use when it was written. Only one file counts, but it may hold several keys")
+var ErrNoKey = errors.New("it is encrypted, and no private key fits")
+
+const identityFlag = "--backup-identity-file"
 
 var errSSH = errors.New("SSH keys are not supported: create a key with age-keygen, and use its public key (age1…)")
 
 const fipsAdvice = "GODEBUG=fips140=only forbids the algorithms of age: use fips140=on"
-
-// fipsError counts as ErrNoKey, since age's own error would pass for damage.
-type fipsError struct{}
-
-func (fipsError) Error() string { return "it is encrypted, and " + fipsAdvice }
-
-func (fipsError) Is(target error) bool { return target == ErrNoKey }
 
 // maxRecipients is how many keys age accepts when it decrypts. It encrypts to any number.
 const maxRecipients = 1024
@@ -46,6 +44,7 @@ const maxRecipients = 1024
 type Keys struct {
 	recipients []age.Recipient
 	identities []age.Identity
+	setting    string // the flag or variable that names their file
 
 	// Fingerprint identifies the set of public keys. It is empty if there are none.
 	Fingerprint string
@@ -77,21 +76,26 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 		slices.Sort(names)
 		k.Fingerprint = fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(names, ","))))
 	}
-	if identityFile == "" {
+	return k.WithIdentities(identityFlag, identityFile)
+}
+
+// WithIdentities adds the private keys in a file, which may be "". Errors name setting as its source.
+func (k Keys) WithIdentities(setting, identityFile string) (Keys, error) {
+	if k.setting = setting; identityFile == "" {
 		return k, nil
 	}
 	if IsPrivate(identityFile) {
-		return k, errors.New("--backup-identity-file takes the path of a file, not the key itself")
+		return k, errors.New(setting + " takes the path of a file, not the key itself")
 	}
 	text, err := os.ReadFile(identityFile)
 	if err != nil {
-		return k, fmt.Errorf("--backup-identity-file: %w", err)
+		return k, fmt.Errorf("%s: %w", setting, err)
 	}
 	if fips140.Enforced() { // no key can be used, and age would never finish parsing a post-quantum one
 		return k, nil
 	}
 	if k.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
-		return k, fmt.Errorf("--backup-identity-file: %s is not a file of private keys as age-keygen writes it", identityFile)
+		return k, fmt.Errorf("%s: %s is not a file of private keys as age-keygen writes it", setting, identityFile)
 	}
 	return k, nil
 }
@@ -138,14 +142,12 @@ func (k Keys) Encrypt(dst io.Writer, src io.Reader) error {
 // Decrypt copies src to dst, decrypted. The error is ErrNoKey if no private key fits.
 func (k Keys) Decrypt(dst io.Writer, src io.Reader) error {
 	if fips140.Enforced() {
-		return fipsError{}
-	}
-	if len(k.identities) == 0 {
-		return ErrNoKey
+		return advice.Tag(errors.New("it is encrypted, and "+fipsAdvice), ErrNoKey) // age's own error would pass for damage
 	}
 	r, err := age.Decrypt(src, k.identities...)
-	if noMatch := (*age.NoIdentityMatchError)(nil); errors.As(err, &noMatch) {
-		return ErrNoKey
+	if _, noMatch := errors.AsType[*age.NoIdentityMatchError](err); noMatch || len(k.identities) == 0 {
+		return advice.Hint(ErrNoKey, ": set %s to a file with the age key that was in use when it was written. "+
+			"Only one file counts, but it may hold several keys", cmp.Or(k.setting, identityFlag))
 	}
 	if err == nil {
 		_, err = io.Copy(dst, r)
