@@ -39,9 +39,7 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
-	// Of the newest generation; nil without a continuous backup. It belongs to keep while that runs.
-	shipping *shipping
-	// Of the newest log; nil unless the database is shared. It has the same owner.
+	// Of the newest log; nil unless the database is shared. It belongs to keep while that runs.
 	turns eventlog.TurnFunc
 
 	jobs        *jobs.Monitor
@@ -172,7 +170,7 @@ func (b *backend) run(ready func(bool), failed func(error)) {
 	workers, endWorkers := context.WithCancel(b.jobs.Context(context.Background()))
 	b.endKeeping, b.endWorkers = endKeeping, endWorkers
 	b.newest().run()
-	b.shipping.start(b.newest())
+	b.newest().ship()
 	b.keeping.Go(func() error {
 		failed(b.keep(keeping, ready))
 		return nil
@@ -226,7 +224,7 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 				"If that is not intended, turn it on again (docs/auth.md#after-a-restore-or-repair)")
 		}
 		next.run()
-		b.shipping.start(next)
+		next.ship()
 		b.reopened.Add(1)
 		b.enter(driver.Serving, next)
 		ready(true)
@@ -257,7 +255,7 @@ func (b *backend) logFailure(cause error) {
 // or with an error that will not go away.
 func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration) (*generation, error) {
 	g.endWatches()
-	b.shipping.stop()
+	b.set.backups.StopShipping()
 	_ = g.stop() // why it failed is known
 	defer b.reopenErr.Store(nil)
 	said := ""
@@ -335,7 +333,7 @@ func (b *backend) stop() error {
 	var err error
 	if b.endWorkers != nil {
 		b.settle()
-		b.shipping.stop()
+		b.set.backups.StopShipping()
 		b.endWorkers()
 		err = b.workers.Wait()
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -194,10 +194,7 @@ type settings struct {
 	origins        *http.CrossOriginProtection // of CORS
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
 	policy         compactor.Policy
-	backup         *backupSettings // nil: none are made
-	backupKeys     agekey.Keys
-	plainGuard     plainGuard
-	continuous     continuousSettings
+	backups        *service.Service
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration
 }

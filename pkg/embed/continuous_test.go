@@ -1,11 +1,9 @@
 package embed
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -81,41 +79,6 @@ func TestRestoreIfEmpty(t *testing.T) {
 	})
 }
 
-func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "backup")
-	refused := func(dataDir, why string) {
-		t.Helper()
-		s, err := Start(t.Context(), Config{
-			DataDir: dataDir, ListenClientURLs: []string{"unix://" + dataDir + "/k.sock"}, Logger: testaid.NoLog(),
-			Backup: BackupConfig{Continuous: dir, RestoreIfEmpty: true},
-		})
-		if err == nil {
-			err = s.Close()
-		}
-		if err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("got %v, want %q", err, why)
-		}
-	}
-	refused(shortDir(t), "mount the volume")
-	noError(t, os.Mkdir(dir, 0o700))
-	s, _ := start(t, Config{Backup: BackupConfig{Continuous: dir, RestoreIfEmpty: true}})
-	awaitShipped(t, dir, putSome(t, clientOf(t, s), "a"))
-	noError(t, s.Close())
-
-	unused := Config{DataDir: shortDir(t)}
-	s, _ = start(t, unused)
-	noError(t, s.Close())
-	refused(unused.DataDir, "a database without data")
-
-	fulls, err := filepath.Glob(filepath.Join(dir, "*-full-*"))
-	noError(t, err)
-	for _, file := range fulls {
-		noError(t, os.Truncate(file, 20))
-	}
-	refused(shortDir(t), "truncated")
-}
-
 // The next leader ships what the previous one had not, on the same timeline.
 func TestContinuousBackupOfCluster(t *testing.T) {
 	t.Parallel()
@@ -139,7 +102,7 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 	}
 	before := awaitShipped(t, place, put("a"))
 	put("/registry/leases/a")
-	leader.backend.shipping.stop() // as if it had crashed
+	leader.backend.set.backups.StopShipping() // as if it had crashed
 	noError(t, leader.Close())
 	revision := put("b")
 	if after := awaitShipped(t, place, revision); after[len(after)-1].Number != before[len(before)-1].Number {
@@ -149,25 +112,54 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 	expectKeys(t, clientOf(t, restored), revision, "/registry/leases/a", "a", "b")
 }
 
-func TestContinuousBackupConfig(t *testing.T) {
+// A restored node's own name is not that of its cluster, which ships.
+func TestRestoredClusterTakesOverItsBackup(t *testing.T) {
 	t.Parallel()
-	const key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
-	for want, b := range map[string]BackupConfig{
-		"needs --continuous-backup":    {RestoreIfEmpty: true},
-		"or --snapshot-schedule":       {EncryptTo: key},
-		"needs --backup-identity-file": {Continuous: "dir", RestoreIfEmpty: true, EncryptTo: key},
-		"use a directory or s3://":     {Continuous: "gs://bucket"},
-		"use at least 1h":              {Continuous: "dir", ContinuousRetention: time.Second},
-		"use AES256":                   {Continuous: "s3://bucket", S3Endpoint: "http://127.0.0.1:1", S3SSE: "yes"},
-		`"aws:kms:dsse" is unknown`:    {Continuous: "s3://bucket", S3Endpoint: "http://127.0.0.1:1", S3SSE: "aws:kms:dsse"},
-	} {
-		if err := (Config{DataDir: t.TempDir(), Backup: b}).Validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+	dir, settings := shortDir(t), BackupConfig{Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond}
+	s, _ := start(t, Config{Backup: settings})
+	awaitShipped(t, settings.Continuous, putSome(t, clientOf(t, s), "a"))
+	noError(t, s.Close())
+
+	cfg := nodeConfig(dir, 0, ClusterStateNew, 0)
+	cfg.Backup = settings
+	cfg.Backup.RestoreIfEmpty = true
+	node := startNode(t, cfg)
+	var revision int64
+	testaid.Eventually(t, "a put succeeds", func() bool {
+		resp, err := node.client.Put(timeout(t), "b", "")
+		if err == nil {
+			revision = resp.Header.Revision
 		}
+		return err == nil
+	})
+	if timelines := awaitShipped(t, settings.Continuous, revision); len(timelines) != 2 {
+		t.Errorf("timelines: %+v", timelines)
 	}
-	node := nodeConfig(shortDir(t), 0, ClusterStateNew, 0, 1, 2)
-	node.Backup = BackupConfig{Continuous: "dir", RestoreIfEmpty: true}
-	if err := node.Validate(); !errors.Is(err, ErrConfig) {
-		t.Errorf("a node: %v", err)
-	}
+}
+
+// On a slow uplink, a restored server can stop before its first full copy is uploaded.
+func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
+	t.Parallel()
+	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
+		dir := t.TempDir()
+		db.cfg.Backup = BackupConfig{Continuous: dir, RestoreIfEmpty: true}
+		first, _ := start(t, Config{Backup: db.cfg.Backup})
+		awaitShipped(t, dir, 1)
+		putSome(t, clientOf(t, first), "a")
+		noError(t, first.Close())
+
+		second, _ := start(t, db.cfg)
+		revision := putSome(t, clientOf(t, second), "b")
+		awaitShipped(t, dir, 1e9)
+		noError(t, second.Close())
+		copies, err := filepath.Glob(dir + "/t00000002-full-*")
+		noError(t, err)
+		for _, file := range copies {
+			noError(t, os.Remove(file))
+		}
+		noError(t, os.WriteFile(dir+"/pending-00000002", nil, 0o600))
+
+		third, _ := start(t, Config{Backup: db.cfg.Backup})
+		expectKeys(t, clientOf(t, third), revision, "a", "b")
+	})
 }

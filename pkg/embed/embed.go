@@ -44,7 +44,6 @@ type Server struct {
 	reporter  *health.Reporter
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
-	backups   *backups         // nil: none are made
 	traces    *traces          // nil: none are exported
 
 	mux, metricsMux *listen.Mux  // of the client and of the metrics URLs
@@ -154,7 +153,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
-	if err := s.set.restoreIfEmpty(ctx); err != nil {
+	if err := s.set.backups.Restore(ctx, s.set.data); err != nil {
 		return err
 	}
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
@@ -180,7 +179,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.backend.load(ctx); err != nil {
 		return err
 	}
-	if err := s.backend.refuseEmpty(ctx); err != nil {
+	if err := s.set.backups.RefuseEmpty(ctx, s.backend.forBackups()); err != nil {
 		return err
 	}
 	s.logIfEmpty()

@@ -50,10 +50,7 @@ func (b *backend) newGeneration(data driver.Log) *generation {
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()
 	b := g.backend
-	log, turns := b.tapped(g.data), b.turns
-	if turns != nil && b.shipping != nil {
-		turns = b.shipping.tap.Turns(turns)
-	}
+	log, turns := b.set.backups.Tap(g.data, b.turns)
 	var syncLog func(context.Context, eventlog.Position) error
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
 		syncLog = b.timedSync(log)

@@ -37,8 +37,7 @@ func TestLazySyncPowerCut(t *testing.T) {
 	_, err := c.Compact(timeout(t), 3, clientv3.WithCompactPhysical())
 	noError(t, err)
 	awaitShipped(t, cfg.Backup.Continuous, putSome(t, c, "/registry/events/shipped"))
-	s.backend.shipping.stop()
-	s.backend.shipping = nil
+	s.backend.set.backups.StopShipping()
 	seen := putSome(t, c, "/registry/events/lost")
 
 	cut := shortDir(t)

@@ -15,7 +15,7 @@ func TestForceBesideOtherHistory(t *testing.T) {
 	backupID := func(nodes []clusterNode) (id string) {
 		t.Helper()
 		for i, n := range nodes {
-			got, err := n.backend.backupID(timeout(t))
+			got, err := n.backend.newest().data.Name(timeout(t))
 			if err != nil || i > 0 && got != id {
 				t.Fatalf("the backup ID of %s is %s, %v; another node has %s", n.set.Name, got, err, id)
 			}

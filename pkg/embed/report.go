@@ -39,8 +39,8 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	if s.set.place.Directory() == "" {
 		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")
 	}
-	if s.set.backup != nil {
-		p.NextBackup = s.set.backup.schedule.Next
+	if s.set.Backup.Schedule != "" {
+		p.NextBackup = s.set.backups.NextSnapshot
 	}
 	if _, ok := b.newest().data.(hasRoster); ok {
 		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }

@@ -34,11 +34,8 @@ func (s *Server) build() error {
 	set := s.set
 	registry := newRegistry(s.backend)
 	registry.MustRegister(expiryCollector{s})
-	if c := set.continuous; c.bucket != nil {
-		registry.MustRegister(c.metrics.Collectors()...)
-	}
-	var err error
-	if s.backups, err = newBackups(s.backend, registry); err != nil {
+	err := set.backups.Attach(s.backend.forBackups(), registry)
+	if err != nil {
 		return err
 	}
 	s.reporter = s.newReporter(registry)
@@ -146,7 +143,7 @@ func (s *Server) serve() {
 	s.serving.Go(s.publishFacts)
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
-	s.backups.start(s.backend.jobs.Context(context.Background()))
+	s.set.backups.Start(s.backend.jobs.Context(context.Background()))
 }
 
 // shutdown stops everything from the clients to the disk.
@@ -154,7 +151,7 @@ func (s *Server) shutdown() error {
 	start := time.Now()
 	close(s.closing)
 	s.closeListeners()
-	s.backups.cancel()
+	s.set.backups.Cancel()
 	s.backend.settle() // from here on nothing makes the server ready again
 	s.backend.handOver()
 	s.api.Stop()
@@ -168,12 +165,8 @@ func (s *Server) shutdown() error {
 	_ = s.mux.Close()
 	_ = s.metricsMux.Close()
 	s.serving.Wait()
+	s.set.backups.Finish()
 	var flushing sync.WaitGroup
-	flushing.Go(s.backend.shipping.flush)
-	if !s.backups.wait() {
-		s.log.WithField("after", backupStopTimeout.String()).Warn("a backup does not finish; the server stops without it")
-	}
-	flushing.Wait()
 	flushing.Go(s.traces.stop)
 	err := s.backend.stop()
 	flushing.Wait()

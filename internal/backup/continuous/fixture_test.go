@@ -144,7 +144,7 @@ func newServer(t *testing.T, bucket Bucket, name string) *server {
 
 // restart replaces the shipper, which forgets all that is not in the bucket.
 func (s *server) restart(opt Options) {
-	opt.Metrics = NewMetrics()
+	opt.Metrics = NewMetrics(nil)
 	s.Shipper = NewShipper(opt)
 	s.keeper = &keeper{Shipper: s.Shipper}
 }

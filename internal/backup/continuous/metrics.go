@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 )
@@ -18,27 +19,21 @@ type Metrics struct {
 	failures, requests, bytes                                  prometheus.Counter
 
 	proven, checked timeGauge
-
-	collectors []prometheus.Collector
 }
 
-// NewMetrics returns metrics that are not registered yet.
-func NewMetrics() *Metrics {
+// NewMetrics returns metrics, and registers them unless registry is nil.
+func NewMetrics(registry prometheus.Registerer) *Metrics {
 	const prefix = "keelson_continuous_backup_"
 	m := &Metrics{}
+	auto := promauto.With(registry)
 	gauge := func(name, help string) prometheus.Gauge {
-		g := prometheus.NewGauge(prometheus.GaugeOpts{Name: prefix + name, Help: help})
-		m.collectors = append(m.collectors, g)
-		return g
+		return auto.NewGauge(prometheus.GaugeOpts{Name: prefix + name, Help: help})
 	}
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Name: prefix + name, Help: help})
-		m.collectors = append(m.collectors, c)
-		return c
+		return auto.NewCounter(prometheus.CounterOpts{Name: prefix + name, Help: help})
 	}
 	timestamp := func(g *timeGauge, name, help string) {
-		g.GaugeFunc = prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, g.value)
-		m.collectors = append(m.collectors, g.GaugeFunc)
+		g.GaugeFunc = auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, g.value)
 	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
 	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
@@ -51,19 +46,16 @@ func NewMetrics() *Metrics {
 	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")
 	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
-	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup.",
 	}, func() float64 {
 		if oldest := m.oldest.Load(); oldest != nil {
 			return time.Since(*oldest).Seconds()
 		}
 		return 0
-	}))
+	})
 	return m
 }
-
-// Collectors returns the metrics for a registry.
-func (m *Metrics) Collectors() []prometheus.Collector { return m.collectors }
 
 func (m *Metrics) behind(since time.Time) { m.oldest.CompareAndSwap(nil, &since) }
 func (m *Metrics) caughtUp()              { m.oldest.Store(nil) }

@@ -11,6 +11,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
+// TimelinePrefix begins the name of at least one object of every backup.
+const TimelinePrefix = "timeline-"
+
 // The names of objects. A log object is named by its start alone, so that two writers collide.
 const (
 	usedName     = "not-empty"       // a change was shipped, so the location must never pass for a new one
@@ -18,7 +21,7 @@ const (
 	pendingName  = "pending-%08d"    // the timeline has not had its first full copy yet
 	restoreName  = "restore-r%d-%d-%d"
 	writerName   = "writer-%08d"
-	timelineName = "timeline-%08d"
+	timelineName = TimelinePrefix + "%08d"
 	logName      = "t%08d-log-%016d"
 	mergedName   = "t%08d-merged-%016d-%016d"
 	fullName     = "t%08d-full-%016d-r%d-%d-w%d-p%d" // the manifest; the rest are suffixes of it

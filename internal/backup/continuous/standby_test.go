@@ -17,7 +17,7 @@ import (
 // stopStandby stops a server that has the same log and never leads.
 func (s *server) stopStandby(bucket Bucket) (complete bool) {
 	opt := s.Options
-	opt.Bucket, opt.Metrics, opt.Shared = bucket, NewMetrics(), true
+	opt.Bucket, opt.Metrics, opt.Shared = bucket, NewMetrics(nil), true
 	opt.Leads = func() (bool, error) { return false, nil }
 	finish := make(chan struct{})
 	close(finish)
@@ -62,7 +62,7 @@ func TestStandbyReportsIdleLeader(t *testing.T) {
 		logger, hook := test.NewNullLogger()
 		var checks atomic.Int64
 		opt := s.Options
-		opt.Metrics, opt.Shared, opt.Log, opt.Interval = NewMetrics(), true, logrus.NewEntry(logger), time.Hour
+		opt.Metrics, opt.Shared, opt.Log, opt.Interval = NewMetrics(nil), true, logrus.NewEntry(logger), time.Hour
 		opt.Leads = func() (bool, error) { checks.Add(1); return false, nil }
 		standby := NewShipper(opt)
 		standby.standbyPause = time.Millisecond
@@ -92,7 +92,7 @@ func TestLosingLeadershipIsNoRecovery(t *testing.T) {
 		return slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool { return strings.Contains(e.Message, text) })
 	}
 	opt := s.Options
-	opt.Metrics, opt.Log = NewMetrics(), logrus.NewEntry(logger)
+	opt.Metrics, opt.Log = NewMetrics(nil), logrus.NewEntry(logger)
 	opt.Leads = func() (bool, error) { return !logged("the continuous backup fails"), nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan bool)

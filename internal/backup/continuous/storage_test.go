@@ -54,7 +54,7 @@ func TestHungCallIsReported(t *testing.T) {
 		reports := make(chan struct{}, 2)
 		for _, wait := range []time.Duration{time.Second, time.Hour} {
 			slow := &hooked{newMemBucket(), func(string, int) error { time.Sleep(wait); return nil }}
-			must(t, counted{slow, NewMetrics(), func() { reports <- struct{}{} }}.Create(t.Context(), "a", nil))
+			must(t, counted{slow, NewMetrics(nil), func() { reports <- struct{}{} }}.Create(t.Context(), "a", nil))
 		}
 		if len(reports) != 1 {
 			t.Errorf("%d reports", len(reports))

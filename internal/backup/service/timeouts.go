@@ -1,4 +1,4 @@
-package embed
+package service
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -19,27 +20,53 @@ const sideTimeout = 10 * time.Second
 var errNoAnswer = errors.New("it does not answer")
 
 // within returns the result of fn, or abandons it after limit.
-func within[T any](ctx context.Context, limit time.Duration, fn func(context.Context) (T, error)) (none T, _ error) {
+func within[T any](ctx context.Context, limit time.Duration, fn func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoAnswer)
 	defer cancel()
-	var result T
-	done := make(chan error, 1)
+	return objstore.Await(ctx, func() (T, error) { return fn(ctx) })
+}
+
+// stopTimeout is how long shutdown waits for a running backup or restore.
+const stopTimeout = 10 * time.Second
+
+// task is a goroutine that may never return. A nil task has finished.
+type task struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+func startTask(ctx context.Context, run func(context.Context)) *task {
+	ctx, cancel := context.WithCancel(ctx)
+	t := &task{cancel, make(chan struct{})}
 	go func() {
-		var err error
-		result, err = fn(ctx)
-		done <- err
+		defer close(t.done)
+		run(ctx)
 	}()
+	return t
+}
+
+func (t *task) stop() {
+	if t != nil {
+		t.cancel()
+	}
+}
+
+// wait reports whether the task has finished within limit.
+func (t *task) wait(limit time.Duration) bool {
+	if t == nil {
+		return true
+	}
 	select {
-	case err := <-done:
-		return result, err
-	case <-ctx.Done():
-		return none, context.Cause(ctx)
+	case <-t.done:
+		return true
+	case <-time.After(limit):
+		return false
 	}
 }
 
 // awaitRestore runs a step of --restore-if-empty, without which the server must not serve. It logs
 // a long wait, and abandons a step that does not return after ctx has ended.
-func (s *settings) awaitRestore(ctx context.Context, step func(context.Context) error) error {
+func (s *Service) awaitRestore(ctx context.Context, step func(context.Context) error) error {
 	done := make(chan error, 1)
 	go func() { done <- step(ctx) }()
 	for pause := sideTimeout; ctx.Err() == nil; pause = time.Minute {
@@ -47,14 +74,14 @@ func (s *settings) awaitRestore(ctx context.Context, step func(context.Context) 
 		case err := <-done:
 			return err
 		case <-time.After(pause):
-			s.Logger.WithField("backup", s.Backup.Continuous).Warn("--restore-if-empty is still waiting for the continuous backup: it is large, or its storage does not answer")
+			s.Log.WithField("backup", s.Continuous).Warn("--restore-if-empty is still waiting for the continuous backup: it is large, or its storage does not answer")
 		case <-ctx.Done():
 		}
 	}
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(backupStopTimeout):
+	case <-time.After(stopTimeout):
 		return ctx.Err()
 	}
 }

@@ -1,4 +1,4 @@
-package embed
+package service
 
 import (
 	"context"
@@ -15,50 +15,19 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/drivers"
 )
 
-// origin lets the backups notice that the server has started with new data after a loss.
-func (b *backend) origin() *backup.Origin {
-	server := b.set.place.String()
-	switch {
-	case b.set.Backup.Dir == "": // the backups are in the data directory
-		server = ""
-	case b.set.place.Directory() != "": // the instances of a database come and go, so their names do not count
-		server = b.set.Name + "\x00" + server
-	}
-	return &backup.Origin{
-		Server: server,
-		Oldest: func(ctx context.Context) (int64, time.Time, error) {
-			s, err := b.Serving(ctx)
-			if err == nil {
-				err = s.Fence(ctx) // a node that joins is empty until it has caught up
-			}
-			if err != nil {
-				return 0, time.Time{}, err
-			}
-			return s.Oldest(ctx)
-		},
-		Revision: func() int64 {
-			current, _ := b.newest().store.Revision()
-			return current
-		},
-		Restore: b.set.restoreCommand,
-		Newer:   b.newerBackup,
-	}
-}
-
 // newerBackup returns the location of the continuous backup, unless a snapshot of the data with
 // this ID and revision has more.
-func (b *backend) newerBackup(ctx context.Context, id string, revision int64) string {
-	bucket := b.set.continuous.bucket
+func (s *Service) newerBackup(ctx context.Context, id string, revision int64) string {
+	bucket := s.logStore
 	if bucket == nil {
 		return ""
 	}
 	reaches, err := within(ctx, time.Minute, func(ctx context.Context) (bool, error) {
-		found, err := continuous.Open(ctx, bucket, b.set.backupKeys)
+		found, err := continuous.Open(ctx, bucket, s.keys)
 		if err != nil {
 			return false, err
 		}
@@ -67,7 +36,7 @@ func (b *backend) newerBackup(ctx context.Context, id string, revision int64) st
 	switch {
 	case errors.Is(err, continuous.ErrNoBackup):
 	case err != nil:
-		b.log.WithError(err).Warn("the continuous backup cannot be read, and may be newer than the snapshots: check it with keelson snapshot status before you restore a snapshot")
+		s.Log.WithError(err).Warn("the continuous backup cannot be read, and may be newer than the snapshots: check it with keelson snapshot status before you restore a snapshot")
 	case reaches:
 		return bucket.String()
 	}
@@ -85,16 +54,16 @@ func withSchema(datastore string) string {
 }
 
 // restoreCommand returns the shell command that replaces this server's data with a backup.
-func (s *settings) restoreCommand(file string) string {
+func (s *Service) restoreCommand(file string) string {
 	var words []string
 	add := func(name, value string) {
 		if value != "" {
 			words = append(words, name+"="+shellquote.Word(value))
 		}
 	}
-	add("AWS_ENDPOINT_URL_S3", s.Backup.S3Endpoint)
-	add("AWS_REGION", s.Backup.S3Region)
-	add("AWS_CA_BUNDLE", absolute(s.Backup.S3CAFile))
+	add("AWS_ENDPOINT_URL_S3", s.S3Endpoint)
+	add("AWS_REGION", s.S3Region)
+	add("AWS_CA_BUNDLE", absolute(s.S3CAFile))
 	if strings.HasPrefix(strings.ToLower(s.Datastore), "postgres") {
 		// They complete the URL. Without them, an operator's shell may replace another database.
 		for _, name := range []string{"PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGUSER", "PGSERVICE"} {
@@ -105,12 +74,12 @@ func (s *settings) restoreCommand(file string) string {
 		}
 	}
 	words = append(words, "keelson snapshot restore", shellquote.Word(file))
-	add("--backup-identity-file", absolute(s.Backup.IdentityFile))
-	if s.Backup.IdentityFile == "" && (strings.HasSuffix(file, agekey.Suffix) || s.Backup.EncryptTo != "" && !strings.Contains(filepath.Base(file), ".db")) {
+	add("--backup-identity-file", absolute(s.IdentityFile))
+	if s.IdentityFile == "" && (strings.HasSuffix(file, agekey.Suffix) || s.EncryptTo != "" && !strings.Contains(filepath.Base(file), ".db")) {
 		words = append(words, `--backup-identity-file="${KEY_FILE:?set it to the file with the private key of the backup}"`)
 	}
-	add("--snapshot-s3-sse", s.Backup.S3SSE)
-	dir, walDir := s.place.Directory(), ""
+	add("--snapshot-s3-sse", s.S3SSE)
+	dir, walDir := s.Location.Directory(), ""
 	switch {
 	case dir != "":
 		add("--datastore", "sqlite")
@@ -130,7 +99,7 @@ func (s *settings) restoreCommand(file string) string {
 		add("--name", s.Name)
 		add("--initial-cluster", c.InitialCluster)
 		add("--wal-dir", walDir)
-		if c.InitialClusterToken != datastore.DefaultClusterToken {
+		if c.InitialClusterToken != driver.DefaultClusterToken {
 			add("--initial-cluster-token", c.InitialClusterToken)
 		}
 	}

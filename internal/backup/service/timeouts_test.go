@@ -1,4 +1,4 @@
-package embed
+package service
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -43,8 +45,8 @@ func TestHungSnapshotReleasesExport(t *testing.T) {
 func TestHungRestoreIsLoggedAndStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logger, hook := test.NewNullLogger()
-		var s settings
-		s.Logger = logrus.NewEntry(logger)
+		var s Service
+		s.Log = logrus.NewEntry(logger)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := s.awaitRestore(ctx, func(context.Context) error { <-t.Context().Done(); return nil })
@@ -55,7 +57,7 @@ func TestHungRestoreIsLoggedAndStops(t *testing.T) {
 }
 
 type hungPlace struct {
-	backup.Place
+	objstore.Store
 	until <-chan struct{}
 }
 
@@ -63,12 +65,13 @@ func (h hungPlace) List(context.Context, string) ([]string, error) { <-h.until; 
 
 func TestHungLocationDoesNotStopTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hung := &backupLocation{place: hungPlace{until: t.Context().Done()}}
-		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {place: backup.Directory(t.TempDir())}}
+		hung := &location{store: hungPlace{until: t.Context().Done()}}
+		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {store: backup.Directory(t.TempDir())}}
 		if _, err := g.refusePlain(t.Context(), continuousFlag); !errors.Is(err, errNoAnswer) {
 			t.Errorf("while it may have encrypted backups: %v", err)
 		}
-		hung.plain.Store(true)
-		noError(t, errorOf(g.refusePlain(t.Context(), continuousFlag)))
+		hung.found.Store(foundPlain)
+		_, err := g.refusePlain(t.Context(), continuousFlag)
+		testaid.Must(t, err)
 	})
 }

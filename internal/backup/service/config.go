@@ -1,0 +1,118 @@
+package service
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/backup"
+)
+
+// DefaultRetention is how many scheduled snapshots are kept.
+const DefaultRetention = "7"
+
+const snapshotDirFlag, continuousFlag = "--snapshot-dir", "--continuous-backup"
+
+// Config is embed.BackupConfig, so its fields are public.
+type Config struct {
+	Schedule  string // --snapshot-schedule: as for cron; empty is never
+	Dir       string // --snapshot-dir: a directory or s3://bucket/prefix; <data-dir>/snapshots if empty
+	Retention string // --snapshot-retention: a number such as 7, or an age such as 30d
+
+	// What follows is for s3:// only; credentials are AWS's variables and files.
+	S3Endpoint  string // --snapshot-s3-endpoint: URL; AWS if empty
+	S3Region    string // --snapshot-s3-region
+	S3CAFile    string // --snapshot-s3-ca-file
+	S3PathStyle bool   // --snapshot-s3-path-style
+	S3SSE       string // --snapshot-s3-sse: AES256, aws:kms or aws:kms:KEY-ID
+
+	Continuous             string        // --continuous-backup: a directory or s3://bucket/prefix; empty is off
+	ContinuousInterval     time.Duration // --continuous-backup-interval
+	ContinuousLazyInterval time.Duration // --continuous-backup-lazy-interval
+	ContinuousRetention    time.Duration // --continuous-backup-retention
+	RestoreIfEmpty         bool          // --restore-if-empty
+
+	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
+	IdentityFile string // --backup-identity-file: age private keys
+}
+
+func (c *Config) s3Options() objstore.S3Options {
+	return objstore.S3Options{Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, PathStyle: c.S3PathStyle, SSE: c.S3SSE}
+}
+
+// strayS3 reports whether S3 settings exist although the continuous backup does not use them.
+func (c *Config) strayS3() bool {
+	return c.s3Options() != objstore.S3Options{} && !objstore.IsS3(c.Continuous)
+}
+
+func (s *Service) parseContinuous() (err error) {
+	members, _ := s.Cluster.Members() // the server has checked them
+	joins := s.Cluster.DiscoverySRV != "" || len(s.Cluster.Join) > 0 || s.Cluster.InitialClusterState == driver.ClusterStateExisting
+	switch {
+	case s.EncryptTo != "" && s.Continuous == "" && s.Schedule == "":
+		return errors.New("--backup-encrypt-to needs --continuous-backup or --snapshot-schedule")
+	case s.RestoreIfEmpty && s.Continuous == "":
+		return errors.New("--restore-if-empty needs --continuous-backup")
+	case s.Continuous == "":
+		return nil
+	case slices.Contains([]string{"true", "false", "on", "off", "yes", "no", "none"}, strings.ToLower(s.Continuous)):
+		return fmt.Errorf("--continuous-backup=%s: name a directory or an s3:// URL, or remove the flag; for a directory of that name, write ./%[1]s", s.Continuous)
+	case s.ContinuousInterval < 10*time.Millisecond || s.ContinuousLazyInterval < 0:
+		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
+	case s.ContinuousRetention < time.Hour:
+		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", s.ContinuousRetention)
+	case s.RestoreIfEmpty && (len(members) > 1 || joins):
+		return errors.New("--restore-if-empty is not for the nodes of a cluster, since an empty node must get its data from the others: remove the flag")
+	case s.RestoreIfEmpty && s.keys.Encrypts() && !s.keys.CanDecrypt():
+		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")
+	}
+	s.logStore, err = objstore.Open(s.Continuous, s.s3Options())
+	return flagError(continuousFlag, err)
+}
+
+func (s *Service) parseSnapshots() (err error) {
+	if s.Schedule == "" {
+		if s.Dir != "" || s.Retention != DefaultRetention || s.strayS3() {
+			return errors.New("--snapshot-dir, --snapshot-retention and --snapshot-s3-… need --snapshot-schedule, such as @daily; " +
+				"--snapshot-s3-… also applies to a --continuous-backup in S3")
+		}
+		return nil
+	}
+	if s.schedule, err = backup.ParseSchedule(s.Schedule); err != nil {
+		return flagError("--snapshot-schedule", err)
+	}
+	if s.retention, err = backup.ParseRetention(s.Retention); err != nil {
+		return flagError("--snapshot-retention", err)
+	}
+	switch {
+	case objstore.IsS3(s.Dir):
+		s.snapshotStore, err = objstore.Open(s.Dir, s.s3Options())
+		return flagError("--snapshot-dir and --snapshot-s3-…", err)
+	case s.strayS3():
+		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")
+	case strings.Contains(s.Dir, "://"):
+		return errors.New("--snapshot-dir: use a directory or s3://bucket/prefix")
+	case s.Dir == "" && s.Location.Directory() == "":
+		return errors.New("--snapshot-schedule needs --snapshot-dir in kine mode (KEELSON_SNAPSHOT_DIR), and where the data is not in a directory: " +
+			"a directory that all instances share, or s3://bucket/prefix")
+	}
+	dir, err := filepath.Abs(cmp.Or(s.Dir, filepath.Join(s.DataDir, layout.Snapshots)))
+	s.snapshotStore = objstore.Directory(dir)
+	return flagError(snapshotDirFlag, err)
+}
+
+// flagError names the flag that an error is about, if there is an error.
+func flagError(flag string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %s", flag, advice.Detail(err, objstore.ErrUsage))
+}

@@ -1,0 +1,117 @@
+package service_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// start starts a server on cfg, in a directory of its own unless cfg has one,
+// and on a unix socket there unless cfg says where.
+func start(t *testing.T, cfg embed.Config) (*embed.Server, *test.Hook) {
+	t.Helper()
+	if cfg.DataDir == "" {
+		cfg.DataDir = clitest.ShortDir(t)
+	}
+	if cfg.ListenClientURLs == nil {
+		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}
+	}
+	logger, hook := test.NewNullLogger()
+	cfg.Logger = logrus.NewEntry(logger)
+	s, err := embed.Start(context.Background(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Errorf("close: %v", err)
+		}
+	})
+	return s, hook
+}
+
+// metricsOf returns what /metrics of s shows.
+func metricsOf(t *testing.T, s *embed.Server) string {
+	t.Helper()
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.Endpoint(), "unix://"))
+	}}
+	defer transport.CloseIdleConnections()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://keelson/metrics", http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := (&http.Client{Transport: transport}).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(body)
+}
+
+func countLog(hook *test.Hook, text string) (n int) {
+	for _, e := range hook.AllEntries() {
+		if line, err := e.String(); err == nil && strings.Contains(line, text) {
+			n++
+		}
+	}
+	return n
+}
+
+// putSome puts keys and returns the revision after that.
+func putSome(t *testing.T, c *clientv3.Client, keys ...string) int64 {
+	t.Helper()
+	var revision int64
+	for _, key := range keys {
+		resp, err := c.Put(t.Context(), key, strings.Repeat(key, 100))
+		if err != nil {
+			t.Fatal(err)
+		}
+		revision = resp.Header.Revision
+	}
+	return revision
+}
+
+// awaitShipped waits until the backup in dir can restore a revision, and returns its timelines.
+func awaitShipped(t *testing.T, dir string, revision int64) (timelines []continuous.Timeline) {
+	t.Helper()
+	testaid.Eventually(t, fmt.Sprint("revision ", revision, " is shipped"), func() bool {
+		b, err := continuous.Open(t.Context(), objstore.Directory(dir), agekey.Keys{})
+		if err == nil {
+			timelines, err = b.Timelines(t.Context())
+		}
+		last := len(timelines) - 1
+		return err == nil && len(timelines[last].FullCopies) > 0 && timelines[last].Newest.Revision >= revision
+	})
+	return timelines
+}
+
+func clientOf(t *testing.T, s *embed.Server) *clientv3.Client {
+	return clitest.Connect(t, s.Endpoint())
+}
+
+// awaitLog waits until n lines with the text are logged.
+func awaitLog(t *testing.T, hook *test.Hook, text string, n int) {
+	t.Helper()
+	testaid.Eventually(t, text, func() bool { return countLog(hook, text) >= n })
+}

@@ -1,0 +1,136 @@
+package service_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+func TestRestoreIfEmptyWithOnlyUsers(t *testing.T) {
+	t.Parallel()
+	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+	first, _ := start(t, embed.Config{Backup: settings})
+	awaitShipped(t, settings.Continuous, 1)
+	_, err := clientOf(t, first).UserAddWithOptions(t.Context(), "alice", "", &clientv3.UserAddOptions{NoPassword: true})
+	testaid.Must(t, err)
+	testaid.Eventually(t, "the user is shipped", func() bool { return !awaitShipped(t, settings.Continuous, 1)[0].Empty() })
+	testaid.Must(t, first.Close())
+	second, _ := start(t, embed.Config{Backup: settings})
+	_, err = clientOf(t, second).UserGet(t.Context(), "alice")
+	testaid.Must(t, err)
+}
+
+func TestRestoreIfEmptyWithOnlySnapshots(t *testing.T) {
+	t.Parallel()
+	dir, dataDir := t.TempDir(), clitest.ShortDir(t)
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, "keelson-0123456789abcdef-2-20260101T000000Z.db"), nil, 0o600))
+	s, err := embed.Start(t.Context(), embed.Config{
+		DataDir: dataDir, ListenClientURLs: []string{"unix://" + dataDir + "/k.sock"}, Logger: testaid.NoLog(),
+		Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
+	})
+	if err == nil {
+		err = s.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "has scheduled snapshots") {
+		t.Error(err)
+	}
+}
+
+func TestRestoreIfEmptyNamesNewerSnapshot(t *testing.T) {
+	t.Parallel()
+	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+	first, _ := start(t, embed.Config{Backup: settings})
+	awaitShipped(t, settings.Continuous, 1)
+	_, err := clientOf(t, first).Put(t.Context(), "a", "v")
+	testaid.Must(t, err)
+	awaitShipped(t, settings.Continuous, 2)
+	testaid.Must(t, first.Close())
+	const newer = "keelson-0123456789abcdef-9-20990101T000000Z.db"
+	settings.Schedule, settings.Dir = "@daily", t.TempDir()
+	testaid.Must(t, os.WriteFile(filepath.Join(settings.Dir, newer), nil, 0o600))
+	_, logged := start(t, embed.Config{Backup: settings})
+	if !slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool {
+		return e.Level == logrus.WarnLevel && strings.Contains(e.Message, newer+" in "+settings.Dir+" is newer")
+	}) {
+		t.Error("no warning names the newer snapshot")
+	}
+}
+func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "backup")
+	refused := func(dataDir, why string) {
+		t.Helper()
+		s, err := embed.Start(t.Context(), embed.Config{
+			DataDir: dataDir, ListenClientURLs: []string{"unix://" + dataDir + "/k.sock"}, Logger: testaid.NoLog(),
+			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
+		})
+		if err == nil {
+			err = s.Close()
+		}
+		if err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("got %v, want %q", err, why)
+		}
+	}
+	refused(clitest.ShortDir(t), "mount the volume")
+	testaid.Must(t, os.Mkdir(dir, 0o700))
+	s, _ := start(t, embed.Config{Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true}})
+	awaitShipped(t, dir, putSome(t, clientOf(t, s), "a"))
+	testaid.Must(t, s.Close())
+
+	unused := embed.Config{DataDir: clitest.ShortDir(t)}
+	s, _ = start(t, unused)
+	testaid.Must(t, s.Close())
+	refused(unused.DataDir, "a database without data")
+
+	fulls, err := filepath.Glob(filepath.Join(dir, "*-full-*"))
+	testaid.Must(t, err)
+	for _, file := range fulls {
+		testaid.Must(t, os.Truncate(file, 20))
+	}
+	refused(clitest.ShortDir(t), "truncated")
+}
+
+func TestRestoreIfEmptyRefusesRemains(t *testing.T) {
+	t.Parallel()
+	whole := t.TempDir()
+	s, _ := start(t, embed.Config{Backup: embed.BackupConfig{Continuous: whole}})
+	awaitShipped(t, whole, 1)
+	putSome(t, clientOf(t, s), "a")
+	testaid.Must(t, s.Close())
+	for _, lost := range [][]string{{"t*"}, {"t*", "not-empty"}, {"t*", "writer-*"}, {"t0*"}, {"*-log-*", "*-merged-*"}} {
+		dir := t.TempDir()
+		testaid.Must(t, os.CopyFS(dir, os.DirFS(whole)))
+		for _, pattern := range lost {
+			files, err := filepath.Glob(filepath.Join(dir, pattern))
+			testaid.Must(t, err)
+			for _, file := range files {
+				testaid.Must(t, os.Remove(file))
+			}
+		}
+		data := clitest.ShortDir(t)
+		cfg := embed.Config{
+			DataDir: data, ListenClientURLs: []string{"unix://" + data + "/k.sock"}, Logger: testaid.NoLog(),
+			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
+		}
+		s, err := embed.Start(t.Context(), cfg)
+		if err == nil {
+			testaid.Must(t, s.Close())
+		}
+		if err == nil || !strings.Contains(err.Error(), "set --continuous-backup to an empty location") {
+			t.Errorf("without %q: %v", lost, err)
+		}
+		cfg.Backup.Continuous = t.TempDir() // as the error advises
+		s, err = embed.Start(t.Context(), cfg)
+		testaid.Must(t, err)
+		testaid.Must(t, s.Close())
+	}
+}

@@ -1,0 +1,127 @@
+// Package service runs the backups of a server: scheduled snapshots, the continuous backup and
+// --restore-if-empty. It also has the rules that span both kinds, such as that no unencrypted backup
+// joins an encrypted one. A server calls, in this order:
+//
+//	New, Restore                before it opens the data
+//	RefuseEmpty, Attach, Start  once the data is loaded
+//	Cancel, Finish              at the beginning and the end of its shutdown
+//
+// It also calls Tap, Ship and StopShipping for each generation of its log.
+package service
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// Options are the settings of the backups and of their server.
+type Options struct {
+	Config
+
+	Name, DataDir, Datastore string          // as in the server's flags
+	Location                 driver.Location // of the data
+	Cluster                  driver.ClusterConfig
+	MemoryBytes              int64            // 0: unlimited
+	Now                      func() time.Time // the clock of the records; nil: the machine's
+	Log                      *logrus.Entry
+}
+
+// Server is a running server.
+type Server struct {
+	driver.Server
+	Newest func() *store.Store // of the newest generation, even if that is not served
+	IsNode bool
+}
+
+// Service runs the backups that are configured, which may be none.
+type Service struct {
+	Options
+	keys   agekey.Keys
+	guard  plainGuard
+	server Server
+
+	snapshotStore objstore.Store // nil without scheduled snapshots
+	schedule      backup.Schedule
+	retention     backup.Retention
+	scheduler     *backup.Backups
+	scheduling    *task
+
+	logStore objstore.Store // nil without a continuous backup
+	metrics  *continuous.Metrics
+	seed     continuous.Seed // set by Restore
+
+	// These are of the newest generation, and belong to the goroutine that replaces it.
+	tap      *continuous.Tap
+	shipping *task
+	flush    chan struct{} // closed to ship what is left
+}
+
+// New checks the settings. It accesses no backup.
+func New(opt Options) (s *Service, err error) {
+	s = &Service{Options: opt}
+	s.Continuous = strings.TrimSpace(s.Continuous) // with a stray space, --restore-if-empty would find no backup
+	if s.Now == nil {
+		s.Now = time.Now
+	}
+	if s.keys, err = agekey.Load(s.EncryptTo, s.IdentityFile); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.parseContinuous(), s.parseSnapshots()); err != nil {
+		return nil, err
+	}
+	if !s.keys.Encrypts() {
+		s.guard = plainGuard{snapshotDirFlag: {store: s.snapshotStore}, continuousFlag: {store: s.logStore}}
+		maps.DeleteFunc(s.guard, func(_ string, l *location) bool { return l.store == nil })
+	}
+	return s, nil
+}
+
+// Attach prepares the backups of server, and registers their metrics.
+func (s *Service) Attach(server Server, registry prometheus.Registerer) error {
+	s.server = server
+	if s.logStore != nil {
+		s.metrics = continuous.NewMetrics(registry)
+	}
+	if s.snapshotStore != nil {
+		return s.prepareSnapshots(registry)
+	}
+	return nil
+}
+
+// NextSnapshot returns the first scheduled time after t. It needs a schedule.
+func (s *Service) NextSnapshot(t time.Time) time.Time { return s.schedule.Next(t) }
+
+// Start begins the scheduled snapshots.
+func (s *Service) Start(ctx context.Context) {
+	if s.scheduler != nil {
+		s.scheduling = startTask(ctx, func(ctx context.Context) { _ = s.scheduler.Run(ctx) }) // the result is always nil
+	}
+}
+
+// Cancel ends the scheduled snapshots, including one in flight.
+func (s *Service) Cancel() { s.scheduling.stop() }
+
+// Finish ships what is left, and waits for both kinds of backup for a limited time.
+func (s *Service) Finish() {
+	if s.shipping != nil {
+		close(s.flush)
+	}
+	deadline := time.Now().Add(stopTimeout)
+	if !s.scheduling.wait(stopTimeout) {
+		s.Log.WithField("after", stopTimeout.String()).Warn("a backup does not finish; the server stops without it")
+	}
+	s.shipping.wait(time.Until(deadline))
+}

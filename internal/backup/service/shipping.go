@@ -1,0 +1,109 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// tapBytes is the memory for batches that are not shipped yet.
+const tapBytes = 16 << 20
+
+// Tap returns the log and the turns that the store of a new generation must use. turns may be nil.
+func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc) (eventlog.Log, eventlog.TurnFunc) {
+	if s.logStore == nil {
+		return log, turns
+	}
+	limit := int64(tapBytes)
+	if s.MemoryBytes > 0 {
+		limit = min(limit, s.MemoryBytes/32)
+	}
+	s.tap, s.shipping = continuous.NewTap(log, int(limit)), nil
+	if turns != nil {
+		turns = s.tap.Turns(turns)
+	}
+	return s.tap, turns
+}
+
+// Ship starts the continuous backup of the generation that was tapped last.
+func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
+	if s.logStore == nil {
+		return
+	}
+	host, _ := os.Hostname()
+	dir := s.Location.Directory()
+	opt := continuous.Options{
+		Bucket: s.logStore, Keys: s.keys, Metrics: s.metrics, Log: s.Log, Server: s.Name + " on " + cmp.Or(host, "an unknown host"),
+		Interval: s.ContinuousInterval, LazyInterval: s.ContinuousLazyInterval, Retention: s.ContinuousRetention,
+		Store: st, Tap: s.tap, Name: data.Name, Leads: data.Leads, Shared: s.server.IsNode || sharedDatabase,
+		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.seed,
+		RefusePlain: func(ctx context.Context) (bool, error) { return s.guard.refusePlain(ctx, continuousFlag) },
+	}
+	if s.server.IsNode {
+		name, err := os.ReadFile(filepath.Join(dir, layout.BackupID))
+		opt.NodeName = string(name)
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // only restored nodes have one
+			opt.Name = func(context.Context) (string, error) { return "", advice.Hint(err, ": fix that, and restart") }
+		}
+	}
+	if s.IdentityFile != "" && s.keys.Encrypts() && !s.keys.CanDecrypt() {
+		s.Log.Warn("--backup-identity-file has no private key for --backup-encrypt-to, so it cannot restore what is shipped now")
+	}
+	if s.exposes(s.logStore) {
+		s.Log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
+	}
+	flush := make(chan struct{})
+	s.flush = flush
+	s.shipping = startTask(context.Background(), func(ctx context.Context) {
+		var checking sync.WaitGroup
+		defer checking.Wait()
+		checking.Go(s.warnIfInsideData) // the share may hang
+		complete := continuous.NewShipper(opt).Run(ctx, flush)
+		select {
+		case <-flush:
+			if !complete {
+				s.Log.Error("the server stops, and the continuous backup lacks its newest changes")
+			}
+		default:
+		}
+	})
+}
+
+// StopShipping does not wait long, since a call to a network file system cannot be canceled.
+func (s *Service) StopShipping() {
+	s.shipping.stop()
+	s.shipping.wait(2 * time.Second)
+}
+
+func (s *Service) warnIfInsideData() {
+	if objstore.IsS3(s.Continuous) {
+		return
+	}
+	if rel, err := filepath.Rel(realPath(s.DataDir), realPath(s.logStore.String())); err == nil && filepath.IsLocal(rel) {
+		s.Log.Warn("the continuous backup is inside the data directory, and would be lost with it")
+	}
+}
+
+// realPath resolves the symbolic links in the part of path that exists.
+func realPath(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(realPath(parent), filepath.Base(path))
+	}
+	return path
+}

@@ -1,0 +1,185 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/pkg/space"
+)
+
+func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
+	id := func(ctx context.Context) (string, error) { return s.server.Now().Log.Name(ctx) }
+	if !s.server.IsNode { // a cluster has to form first
+		if _, err := id(context.Background()); s.Location.Directory() != "" && err != nil { // a database may come later
+			return fmt.Errorf("name the backups: %w", err)
+		}
+	}
+	if s.exposes(s.snapshotStore) {
+		s.Log.WithField("place", s.snapshotStore.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
+	}
+	if age := s.retention.Age; age > 0 && age < time.Hour {
+		s.Log.Warnf("--snapshot-retention keeps backups for only %s, because m means minutes: for months, write days, such as 180d", age)
+	}
+	work := filepath.Join(s.DataDir, layout.Snapshots)
+	place := encryptingPlace{Place: s.snapshotStore, keys: s.keys, dir: work, encrypted: make(map[string]bool)}
+	if !objstore.IsS3(s.Dir) { // a directory takes files by renaming them
+		place.dir = s.snapshotStore.String()
+	}
+	if !s.keys.Encrypts() {
+		work = place.dir
+	}
+	s.scheduler = backup.New(backup.Options{
+		Schedule: s.schedule, Retention: s.retention, Place: place, Dir: work,
+		ID:       id,
+		Write:    s.writeSnapshot,
+		Verify:   readSnapshot,
+		Size:     func() int64 { return s.server.Newest().Size().InUse },
+		Mine:     s.isBackupLeader,
+		Doubt:    s.retentionHold,
+		Origin:   s.origin(),
+		FileName: place.stored,
+		Metrics:  backup.NewMetrics(registry),
+		Log:      s.Log,
+	})
+	return nil
+}
+
+// origin lets the backups notice that the server has started with new data after a loss.
+func (s *Service) origin() *backup.Origin {
+	server := s.Location.String()
+	switch {
+	case s.Dir == "": // the backups are in the data directory
+		server = ""
+	case s.Location.Directory() != "": // the instances of a database come and go, so their names do not count
+		server = s.Name + "\x00" + server
+	}
+	return &backup.Origin{
+		Server: server,
+		Oldest: func(ctx context.Context) (int64, time.Time, error) {
+			st, err := s.server.Serving(ctx)
+			if err == nil {
+				err = st.Fence(ctx) // a node that joins is empty until it has caught up
+			}
+			if err != nil {
+				return 0, time.Time{}, err
+			}
+			return st.Oldest(ctx)
+		},
+		Revision: func() int64 {
+			current, _ := s.server.Newest().Revision()
+			return current
+		},
+		Restore: s.restoreCommand,
+		Newer:   s.newerBackup,
+	}
+}
+
+// isBackupLeader reports whether this is the server that takes the backups. The error says
+// why no server can at the moment.
+func (s *Service) isBackupLeader() (bool, error) {
+	now := s.server.Now()
+	if now.Phase != driver.Serving {
+		return false, errors.New("the server is not serving the data now")
+	}
+	return now.Log.Leads()
+}
+
+// retentionHold returns a reason to keep older backups regardless of the retention, if any.
+func (s *Service) retentionHold() string {
+	for _, a := range s.server.Newest().Alarms() {
+		if a.Alarm == pb.AlarmType_CORRUPT {
+			return "the alarm CORRUPT is raised: the data of the nodes differs, and you may need an older backup"
+		}
+	}
+	return ""
+}
+
+// writeSnapshot writes the current data to a new file.
+func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
+	if _, err := s.guard.refusePlain(ctx, snapshotDirFlag); err != nil {
+		return c, err
+	}
+	st, err := s.server.Serving(ctx)
+	if err != nil {
+		return c, err
+	}
+	export, err := st.Export(ctx)
+	if err != nil {
+		return c, err
+	}
+	src := newRelay(ctx, export)
+	defer func() { err = errors.Join(err, src.Close()) }()
+	file, err := etcdfile.Create(path, etcdfile.Options{})
+	if err != nil {
+		return c, err
+	}
+	sink := &hashingSink{Sink: file, hash: snapshot.NewHasher(), dir: filepath.Dir(path)}
+	done, err := snapshot.Copy(ctx, sink, src, nil)
+	c = contents(src.State())
+	c.Records, c.Hash = done.Records, sink.hash.Sum()
+	return c, err
+}
+
+// contents returns what a state says of a snapshot. The caller counts the records.
+func contents(s snapshot.State) backup.Contents {
+	return backup.Contents{Revision: s.Revision, Compacted: s.Compacted, Leases: len(s.Leases)}
+}
+
+// readSnapshot reads all of a file, and compares its checksum.
+func readSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
+	file, err := etcdfile.Open(ctx, path, etcdfile.OpenOptions{})
+	if err != nil {
+		return c, err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if !file.HasChecksum() {
+		return c, fmt.Errorf("%w: the checksum at the end is missing", snapshot.ErrInvalid)
+	}
+	hash := snapshot.NewHasher()
+	c = contents(file.State())
+	err = file.Records(ctx, func(r *eventlog.Record) error {
+		c.Records++
+		hash.Add(r)
+		return nil
+	})
+	c.Hash = hash.Sum()
+	return c, err
+}
+
+// hashingSink hashes what is added to a file in dir. It fails when the disk is nearly full,
+// whoever fills it. The file is then removed, so that the data gets the space.
+type hashingSink struct {
+	snapshot.Sink
+	hash  *snapshot.Hasher
+	dir   string
+	added int // bytes since the last look at the disk
+}
+
+// diskCheckBytes is how much is written between two checks of the free disk space.
+const diskCheckBytes = 1 << 20
+
+// Add implements snapshot.Sink.
+func (s *hashingSink) Add(ctx context.Context, r *eventlog.Record) error {
+	s.hash.Add(r)
+	if s.added += len(r.Key) + len(r.Value); s.added >= diskCheckBytes {
+		s.added = 0
+		if err := durable.CheckRoom(s.dir, 0, space.Spare(s.dir)/2); err != nil {
+			return err
+		}
+	}
+	return s.Sink.Add(ctx, r)
+}
