@@ -49,26 +49,23 @@ func SnapshotSeed(name string, revision int64) Seed {
 	return Seed{Data: name, Parent: parent{Revision: revision}, Newest: true}
 }
 
-// SeedFile, in a data directory, passes a Seed from a restore to the next server that ships.
-const SeedFile = layout.RestoredFrom
-
-// Save writes SeedFile. Root may call it, so it follows no link that the owner of dir has put there.
+// Save writes layout.RestoredFrom. Root may call it, so it follows no link that the owner of dir has put there.
 func (s Seed) Save(dir string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	text, _ := json.Marshal(s) // has only strings and numbers
-	_ = root.Remove(SeedFile)
-	return errors.Join(root.WriteFile(SeedFile, text, 0o600), root.Close())
+	_ = root.Remove(layout.RestoredFrom)
+	return errors.Join(root.WriteFile(layout.RestoredFrom, text, 0o600), root.Close())
 }
 
-// takeSeed moves SeedFile into memory, since it is only valid until the data is changed by other means.
+// takeSeed moves layout.RestoredFrom into memory, since it is only valid until the data is changed by other means.
 func (o *Options) takeSeed() {
 	if o.DataDir == "" {
 		return
 	}
-	file := filepath.Join(o.DataDir, SeedFile)
+	file := filepath.Join(o.DataDir, layout.RestoredFrom)
 	var seed Seed
 	if text, err := os.ReadFile(file); err == nil && os.Remove(file) == nil && json.Unmarshal(text, &seed) == nil && o.Seed.Data == "" {
 		o.Seed = seed

@@ -13,15 +13,13 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // An unmounted volume looks like a new, empty directory. So each volume describes the other: the
 // data directory names the backup, and a writer's claim names the data directory.
 
-// locationFile, in the data directory, has the location that the data was last shipped to.
-const locationFile = layout.BackupLocation
-
-// lostSuffix ends locationFile while another server's data has taken over that location.
+// lostSuffix ends layout.BackupLocation while another server's data has taken over that location.
 const lostSuffix = "\ntaken over"
 
 // home is where a server keeps its data. It is zero for a remote database.
@@ -137,13 +135,13 @@ func (s *Shipper) lastLocation() string {
 	if s.DataDir == "" {
 		return ""
 	}
-	location, _ := os.ReadFile(filepath.Join(s.DataDir, locationFile)) // writeLocation reports a failure
+	location, _ := os.ReadFile(filepath.Join(s.DataDir, layout.BackupLocation)) // writeLocation reports a failure
 	return string(location)
 }
 
 func (s *Shipper) writeLocation(text string) {
 	if s.DataDir != "" && s.lastLocation() != text {
-		if err := os.WriteFile(filepath.Join(s.DataDir, locationFile), []byte(text), 0o600); err != nil {
+		if err := durable.Write(filepath.Join(s.DataDir, layout.BackupLocation), []byte(text)); err != nil {
 			s.Log.WithError(err).Warn("cannot record the location of the continuous backup, so the next start cannot tell whether it has vanished")
 		}
 	}

@@ -1,10 +1,14 @@
 package continuous
 
 import (
+	"io"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // Without a data directory, only a running server can tell.
@@ -48,4 +52,21 @@ func TestDataLeavesBackupToCopyElsewhere(t *testing.T) {
 	}
 	s.sync()
 	s.expect(Query{}, s.live())
+}
+
+// A file that is rewritten in place can be empty after a power cut, and a takeover then passes for a gap.
+func TestTakeoverIsRecordedAtomically(t *testing.T) {
+	s := newServer(t, newMemBucket(), "a")
+	s.DataDir = t.TempDir()
+	s.sync()
+	before, err := os.Open(filepath.Join(s.DataDir, layout.BackupLocation))
+	must(t, err)
+	defer before.Close()
+	s.rememberLoss()
+	if text, err := io.ReadAll(before); string(text) != "bucket" {
+		t.Errorf("the marker was rewritten in place: %q, %v", text, err)
+	}
+	if s.restart(s.Options); !s.hasLost() {
+		t.Error("a restart forgets the takeover")
+	}
 }
