@@ -3,12 +3,12 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -36,7 +36,7 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old,
 	defer to.StartWait(ctx).End()
 	if old > revision {
 		cli.Warnf(cmd, "the revision goes back from %d to %d, so clients that have seen later revisions would miss changes. Before clients connect, use keelson snapshot restore with --force --bump-revision=%d --mark-compacted. In a cluster, use the same number on every node: the largest that any of them prints",
-			old, revision, max(time.Now().UnixMilli(), old+1))
+			old, revision, max(bump.ByClock(), old+1))
 	}
 	if history := to.Data.History(); history != nil {
 		if segments, err := history.List(ctx); err == nil && len(segments) > 0 {

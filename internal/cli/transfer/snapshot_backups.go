@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -124,7 +125,7 @@ func (r *restoreCommand) raise(ctx context.Context, cmd *cobra.Command, src *con
 	switch {
 	case errors.Is(err, restore.ErrUnrecorded):
 		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
-			"or restore every node with --bump-revision=%d --mark-compacted", err, time.Now().UnixMilli())
+			"or restore every node with --bump-revision=%d --mark-compacted", err, bump.ByClock())
 	case err != nil:
 		return err
 	case raised.Unrecorded != nil:

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -224,9 +223,9 @@ func (c *tenantCommand) backup(ctx context.Context) error {
 }
 
 func (c *tenantCommand) restore(ctx context.Context) (err error) {
-	bump, _ := c.cmd.Flags().GetInt64("bump-revision") // the flag exists
-	if bump < 0 || bump > rolemark.MaxRevision/2 {
-		return config.Usagef("--bump-revision %d: use a number from 0 to %d", bump, int64(rolemark.MaxRevision/2))
+	by, _ := c.cmd.Flags().GetInt64("bump-revision") // the flag exists
+	if by < 0 || by > rolemark.MaxRevision/2 {
+		return config.Usagef("--bump-revision %d: use a number from 0 to %d", by, int64(rolemark.MaxRevision/2))
 	}
 	from, err := cli.ParseLocation(c.args[1])
 	if err != nil {
@@ -241,8 +240,8 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
 	// Restores may have raised the tenant's last server. The clock orders them without a shared counter.
-	bump = max(bump, time.Now().UnixMilli()-src.State().Revision)
-	opt := tenant.RestoreOptions{Force: c.force, Bump: bump, Relist: c.cmd.Flags().Changed("bump-revision")}
+	by = max(by, bump.ByClock()-src.State().Revision)
+	opt := tenant.RestoreOptions{Force: c.force, Bump: by, Relist: c.cmd.Flags().Changed("bump-revision")}
 	opt.Granting = func(granted, withheld []string) {
 		if len(granted) > 0 {
 			cli.Warnf(c.cmd, "the restore gives the role %s to the users in the backup (%s): review them, because deleted users may be back. %s",
