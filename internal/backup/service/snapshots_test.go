@@ -53,6 +53,7 @@ func backupsIn(t *testing.T, dir string) (found, others []string) {
 
 // TestBackups: of a server that is stopped and started again.
 func TestBackups(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
@@ -99,6 +100,7 @@ func TestBackups(t *testing.T) {
 // TestBackupsOfOtherData: backups of what was there before a restore, or before
 // the database was taken away, are left alone.
 func TestBackupsOfOtherData(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
@@ -250,6 +252,7 @@ func TestForgottenEncryptionIsRefused(t *testing.T) {
 }
 
 func TestNoPlainSnapshotBesideEncryptedContinuousBackup(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	key, err := age.GenerateX25519Identity()
 	testaid.Must(t, err)

@@ -3,6 +3,7 @@ package objstore
 import (
 	"bytes"
 	"encoding/pem"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -11,9 +12,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/minio/minio-go/v7"
 )
 
 const (
@@ -21,6 +24,15 @@ const (
 	secretKey = "correct-horse-battery-staple"
 	bucket    = "backups"
 )
+
+func TestMain(m *testing.M) {
+	minio.DefaultRetryUnit = time.Millisecond
+	// Unlike t.Setenv, this allows parallel tests.
+	if err := errors.Join(os.Setenv("AWS_ACCESS_KEY_ID", accessKey), os.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // storage is an S3 server that can fail.
 type storage struct {
@@ -33,8 +45,6 @@ type storage struct {
 
 func newStorage(t *testing.T, secure bool, options ...gofakes3.Option) *storage {
 	t.Helper()
-	t.Setenv("AWS_ACCESS_KEY_ID", accessKey)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)
 	s := &storage{backend: s3mem.New()}
 	if err := s.backend.CreateBucket(bucket); err != nil {
 		t.Fatal(err)

@@ -21,13 +21,14 @@ import (
 // TestS3InParts uploads more than one request can carry. Without TLS, the server would
 // not understand how minio signs the parts.
 func TestS3InParts(t *testing.T) {
+	t.Parallel()
 	s := newStorage(t, true)
-	path := file(t, 40<<20)
+	path := file(t, 18<<20)
 	if err := s.place(t, S3Options{}).Keep(t.Context(), path, "large"); err != nil {
 		t.Fatal(err)
 	}
 	object, err := s.backend.GetObject(bucket, "some/prefix/large", nil)
-	if err != nil || object.Size != 40<<20 {
+	if err != nil || object.Size != 18<<20 {
 		t.Errorf("%+v, %v", object, err)
 	}
 }
@@ -35,6 +36,7 @@ func TestS3InParts(t *testing.T) {
 // TestS3Fails: after each failure nothing of the backup remains, and the error says what
 // has failed and where.
 func TestS3Fails(t *testing.T) {
+	t.Parallel()
 	put := func(r *http.Request) bool { return r.Method == http.MethodPut || r.Method == http.MethodPost }
 	for name, tt := range map[string]struct {
 		size  int
@@ -66,7 +68,7 @@ func TestS3Fails(t *testing.T) {
 				return put(r)
 			}
 		}, "upload: Put"},
-		"cut off": {40 << 20, func(*storage) func(http.ResponseWriter, *http.Request) bool {
+		"cut off": {18 << 20, func(*storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(_ http.ResponseWriter, r *http.Request) bool {
 				if put(r) && r.URL.Query().Get("partNumber") == "2" {
 					_, _ = io.CopyN(io.Discard, r.Body, 1<<20)
@@ -101,6 +103,7 @@ func TestS3Fails(t *testing.T) {
 		}, "check the credentials and their permissions"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newStorage(t, name == "cut off")
 			s.setFault(tt.fault(s))
 			opt := S3Options{}
@@ -187,8 +190,10 @@ func TestS3Refuses(t *testing.T) {
 // TestS3Stop: a stop does not wait for a server that hangs, either in the first request
 // or in the removal of the upload.
 func TestS3Stop(t *testing.T) {
+	t.Parallel()
 	for name, size := range map[string]int{"one request": 8, "in parts": 20 << 20} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newStorage(t, true)
 			hangs := make(chan struct{}, 10)
 			s.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
