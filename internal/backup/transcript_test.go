@@ -46,9 +46,9 @@ func TestSnapshotCommands(t *testing.T) {
 	s.Stop()
 	run(`
 		snapshot save DIR/daily/keelson-00000000000000aa-7-20260104T000000Z.db --data-dir=DATA
-		snapshot status DIR/a.db
-		snapshot status DIR/a.db -w table
-		snapshot status DIR/a.db -w fields
+		snapshot status DIR/daily
+		snapshot status DIR/daily -w table
+		snapshot status DIR/daily -w fields
 		snapshot status DIR/daily -w json
 		snapshot status DIR/log
 		snapshot status DIR/sealed.db.age
