@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -75,18 +74,6 @@ func (n *Node) serveEarly(server *grpc.Server) (stop func()) {
 			_ = l.SetDeadline(time.Time{})
 		}
 	}
-}
-
-// urlOf is the reverse of addresses.
-func (n *Node) urlOf(address string) string {
-	scheme := "http"
-	if path, local := strings.CutPrefix(address, "unix:"); local {
-		scheme, address = "unix", path
-	}
-	if n.certs != nil {
-		scheme += "s"
-	}
-	return scheme + "://" + address
 }
 
 type deadlineListener interface {

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -46,4 +48,14 @@ func withRescue(err error) error {
 		return err
 	}
 	return fmt.Errorf(`%w. Keep this data directory. Replace the node if the others have a majority; if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`, err)
+}
+
+// late returns err, of a call to another node with a time limit. If the limit was the
+// reason, the error says so. The other node knows the limit, too, and may end the call
+// a little before ctx does.
+func late(ctx context.Context, limit time.Duration, err error) error {
+	if deadline, limited := ctx.Deadline(); err != nil && limited && time.Until(deadline) < min(limit/10, time.Second) {
+		return fmt.Errorf("no answer within %v: %w", limit, err)
+	}
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -142,3 +143,6 @@ func (n *Node) Reach(ctx context.Context, revision int64) error {
 		}
 	}
 }
+
+// PeerConn returns the connection to the peer port of another member, or nil if there is none.
+func (n *Node) PeerConn(id uint64) *grpc.ClientConn { return n.peers.Conn(id) }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -298,40 +296,6 @@ func (n *Node) resumeJoin(ctx context.Context) error {
 		}
 		return errors.Join(fmt.Errorf("this node was added to a cluster, but has no data yet, and no member lists it: if it was removed, or that cluster is gone, move %s aside and start again", n.dir), s.err())
 	})
-}
-
-// retry repeats try until it succeeds or returns a driver.ErrConfig, and logs each new reason,
-// and the same one again every minute.
-func (n *Node) retry(ctx context.Context, try func() error) error {
-	said, saidAt := "", time.Now()
-	for {
-		err := try()
-		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-		if why := err.Error(); why != said || time.Since(saidAt) > time.Minute {
-			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
-			said, saidAt = why, time.Now()
-		}
-		select {
-		case <-time.After(joinPause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// hasData reports whether a single server has written to the data directory.
-func (n *Node) hasData(ctx context.Context) (bool, error) {
-	if !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
-		return false, nil
-	}
-	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})
-	if err != nil {
-		return false, err
-	}
-	head, err := log.Head(ctx)
-	return head > 0, errors.Join(err, log.Close())
 }
 
 func (n *Node) errOwnData() error {

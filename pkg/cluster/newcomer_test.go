@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
-
-	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 // simNewcomer is a newcomer whose survey advances one call at a time.
@@ -118,41 +115,5 @@ func TestRestartDuringSurvey(t *testing.T) {
 	ask(empty, a)
 	if err := a.found(ask(a, a, empty), 2); err != nil {
 		t.Errorf("once that node is empty again: %v", err)
-	}
-}
-
-func TestJoinSettings(t *testing.T) {
-	set(t, &hostname, func() (string, error) { return "keelson-1.example", nil })
-	type config = driver.ClusterConfig
-	own, other := []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.1:2380"}
-	for _, tt := range []struct {
-		config config
-		want   string
-	}{
-		{config{TokenFile: "t", ListenPeerURLs: own}, "keelson-1.example [https://10.0.0.2:2380]"},
-		{config{TokenFile: "t", ListenPeerURLs: own, Join: other, InitialClusterState: "existing"}, "keelson-1.example [https://10.0.0.2:2380]"},
-		{config{TokenFile: "t", InitialCluster: "default=" + own[0]}, "default [https://10.0.0.2:2380]"},
-		{
-			config{TokenFile: "t", ListenPeerURLs: []string{"https://0.0.0.0:2380"}, Join: []string{"https://keelson.ns.svc:2380"}, ClusterSize: 3},
-			"keelson-1.example [https://keelson-1.keelson.ns.svc:2380]",
-		},
-		{config{TokenFile: "t", Join: other}, "--join needs --listen-peer-urls"},
-		{config{TokenFile: "t", ListenPeerURLs: own, Join: []string{"10.0.0.1:2380"}}, "--join: \"10.0.0.1:2380\" is not a URL"},
-		{config{TokenFile: "t", ListenPeerURLs: own, Join: []string{"http://10.0.0.1:2380"}}, "use https:// for all peer URLs"},
-		{config{TokenFile: "t", ListenPeerURLs: []string{"http://10.0.0.2:2380"}}, "--token-file is set, but http://10.0.0.2:2380 has no TLS"},
-		{config{ListenPeerURLs: own, Join: other}, "or --token-file"},
-		{config{TokenFile: "t", ListenPeerURLs: own, ClusterSize: 3}, "--cluster-size needs --join"},
-		{config{TokenFile: "t", ListenPeerURLs: own, Join: other, ClusterSize: -1}, "use the number of nodes"},
-		{config{TokenFile: "t", InitialCluster: "default=" + own[0], Join: other}, "--join replaces --initial-cluster"},
-	} {
-		tt.config.SetDefaults()
-		c, err := resolve(t.TempDir(), &driver.Config{Name: defaultName, Cluster: tt.config})
-		got := fmt.Sprint(err)
-		if err == nil {
-			got = fmt.Sprint(c.self.Name, " ", c.self.PeerURLs)
-		}
-		if !strings.Contains(got, tt.want) {
-			t.Errorf("%+v: %s, want %s", tt.config, got, tt.want)
-		}
 	}
 }

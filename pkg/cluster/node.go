@@ -4,13 +4,10 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,8 +20,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -104,79 +99,6 @@ type Node struct {
 
 var _ datastore.Node = (*Node)(nil)
 
-// Is reports whether a server with cfg and its data in dir is a node of a cluster. The
-// error says which setting of cfg cannot work.
-func Is(dir string, cfg *driver.Config) (bool, error) {
-	set, err := resolve(dir, cfg)
-	return set != nil, err
-}
-
-// Open finds out who the node is whose data is in dir, and listens for the others.
-func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Server) (*Node, error) {
-	set, err := resolve(dir, cfg)
-	if err == nil && !set.known && set.DiscoverySRV != "" {
-		found := *cfg
-		if err := discover(ctx, cfg.Name, &found.Cluster); err != nil {
-			return nil, err
-		}
-		set, err = resolve(dir, &found)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
-	}
-	n := &Node{
-		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
-		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(),
-	}
-	n.waitsFor.Store(new(waitsForLeader))
-	if err := n.checkClaimed(); err != nil {
-		return nil, err
-	}
-	if set.makes && set.tls.TrustedCAFile != "" {
-		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
-	}
-	if set.makes {
-		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, layout.Certificates, "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
-			return nil, durable.Explain(err, dir)
-		}
-	}
-	if set.secure {
-		if n.certs, err = listen.LoadCertsPatiently(ctx, set.tls, n.log); err != nil {
-			return nil, fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
-		}
-	}
-	awaitWitness := func(ctx context.Context) error {
-		return n.retry(ctx, func() error { return n.checkWitnessUnused(ctx) })
-	}
-	steps := []func(context.Context) error{awaitWitness, n.identify, n.adoptClusterID, n.listen}
-	if !set.known && set.automatic {
-		steps = []func(context.Context) error{n.listen, n.findCluster, n.adoptClusterID}
-	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return nil, errors.Join(err, n.closeListeners())
-		}
-	}
-	n.self.ID = n.id.Node
-	n.suspect = make(chan struct{}, 1)
-	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
-		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
-		OnDamage: n.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
-	})
-	return n, nil
-}
-
-func (n *Node) listen(ctx context.Context) error {
-	for _, u := range n.set.listen {
-		l, err := listen.Patiently(ctx, u, listen.SocketOptions{ReusePort: n.cfg.ReusePort}, n.log)
-		if err != nil {
-			return err
-		}
-		n.listeners = append(n.listeners, l)
-	}
-	return nil
-}
-
 // IDs implements datastore.Node.
 func (n *Node) IDs() (cluster, node uint64) { return n.id.Cluster, n.id.Node }
 
@@ -204,58 +126,6 @@ func (n *Node) credentials() credentials.TransportCredentials {
 		return nil
 	}
 	return &noting{TransportCredentials: n.certs.Credentials(), gate: &n.gate}
-}
-
-// Open implements driver.Backend.
-func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
-	opt := raftlog.Options{
-		Dir:               n.dir,
-		WALDir:            n.set.WALDir,
-		Cluster:           n.id.Cluster,
-		ID:                n.id.Node,
-		Members:           n.first,
-		OnMembers:         n.connect,
-		Transport:         n.peers,
-		HeartbeatInterval: n.set.HeartbeatInterval,
-		ElectionTimeout:   n.set.ElectionTimeout,
-		SnapshotCount:     n.set.SnapshotCount,
-		Space:             n.space,
-		Logger:            n.log,
-	}
-	starting := !n.opened
-	if starting {
-		if err := n.force(ctx, opt); err != nil {
-			return nil, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
-		}
-		n.opened = true
-	}
-	log, err := onceThereIsRoom(ctx, n.log, func() (*raftlog.Log, error) { return raftlog.Open(ctx, opt) })
-	if err != nil {
-		return nil, withRescue(err)
-	}
-	if starting {
-		if err := n.checkMoved(ctx, log); err != nil {
-			return nil, errors.Join(err, log.Close())
-		}
-	}
-	if len(log.Members().Members) == 0 {
-		if n.joined == nil {
-			if err := n.join(ctx); err != nil {
-				return nil, errors.Join(err, log.Close())
-			}
-		}
-		n.connect(raftlog.Members{Members: n.joined})
-	}
-	id, err := log.StoredClusterID(ctx)
-	if err != nil {
-		return nil, errors.Join(err, log.Close())
-	}
-	n.cfg.ReportClusterID(cmp.Or(id, n.id.Cluster))
-	if err := etcddir.Mark(n.dir); err != nil {
-		n.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
-	}
-	n.peers.Use(log)
-	return &nodeLog{Log: log, node: n}, nil
 }
 
 // connect opens connections to the members, and closes those to removed nodes.

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,4 +113,36 @@ func (n *Node) missing() string {
 	default:
 		return waitsForRest
 	}
+}
+
+// becomeVoter has the leader promote this node, which has caught up.
+func (n *Node) becomeVoter(ctx context.Context) {
+	_ = n.retry(ctx, func() error { // fails only when ctx ends
+		log := n.newest()
+		if self, _ := log.Members().Member(n.id.Node); !self.Learner {
+			return nil
+		}
+		n.waitsFor.Store(new(waitsForVote))
+		leader, known := log.Members().Member(log.Status().Leader)
+		if !known {
+			return errors.New("the cluster has no leader")
+		}
+		if _, err := n.callAny(ctx, leader.PeerURLs, methodPromote, profile{ID: n.id.Node}); err != nil {
+			return fmt.Errorf("the leader has not promoted this node: %w", err)
+		}
+		applying, cancel := context.WithTimeout(ctx, joinTimeout)
+		defer cancel()
+		_, err := log.Head(applying)
+		return err
+	})
+}
+
+// publishedName is the node's name. A default name that another member has gives way to the
+// address: machines that were installed from one image often share a host name.
+func (n *Node) publishedName(self raftlog.Member) string {
+	taken := func(m raftlog.Member) bool { return m.ID != self.ID && m.Name == n.self.Name }
+	if own := addresses(self.PeerURLs); n.set.hostNamed && len(own) > 0 && slices.ContainsFunc(n.newest().Members().Members, taken) {
+		return own[0]
+	}
+	return n.self.Name
 }

@@ -161,28 +161,6 @@ func (c *settings) checkSecure() error {
 	return nil
 }
 
-func urlStrings(urls []listen.URL) (all []string) {
-	for _, u := range urls {
-		all = append(all, u.String())
-	}
-	return all
-}
-
-// normalPeerURLs returns URLs of a member as they are stored: in order, each
-// written in one way.
-func normalPeerURLs(urls []string) ([]string, error) {
-	parsed, err := listen.ParseURLs(urls)
-	if err == nil && len(parsed) == 0 {
-		err = errors.New("no URL is given")
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", raftlog.ErrBadURLs, err)
-	}
-	all := urlStrings(parsed)
-	slices.Sort(all)
-	return all, nil
-}
-
 // checkSameSecurity refuses peer URLs at which the other nodes, which all have TLS or
 // none, could not reach a node.
 func (c *settings) checkSameSecurity(urls []string) error {
@@ -221,4 +199,34 @@ func (c *settings) resolveTLS() error {
 		return fmt.Errorf("--peer-cert-file is set, but %s has no TLS: use https:// for all peer URLs", c.listen[0])
 	}
 	return nil
+}
+
+// single returns the InitialCluster of a node that has peer URLs and is told of no
+// cluster: as in etcd, the node is a cluster of its own, to which others are added. It
+// is empty if there are no peer URLs.
+func single(name string, c *driver.ClusterConfig) (string, error) {
+	switch {
+	case c.DiscoverySRV != "" && len(c.InitialAdvertisePeerURLs) == 0:
+		return "", errors.New("--discovery-srv needs --initial-advertise-peer-urls, which says which of the nodes this one is")
+	case c.DiscoverySRV != "": // Open asks for the others
+	case c.InitialClusterState != driver.ClusterStateNew: // clients would find a server that is empty
+		return "", fmt.Errorf("--initial-cluster-state=%s needs --initial-cluster: list the nodes of the cluster to join, as comma-separated name=peer-URL", c.InitialClusterState)
+	}
+	urls, flag := c.InitialAdvertisePeerURLs, "--initial-advertise-peer-urls"
+	if len(urls) == 0 {
+		urls, flag = c.ListenPeerURLs, "--listen-peer-urls"
+	}
+	parsed, err := listen.ParseURLs(urls)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", flag, err)
+	}
+	var all []string
+	for _, u := range parsed {
+		if u.Wildcard() { // etcd's default, too; member update changes it
+			_, port, _ := net.SplitHostPort(u.Address)
+			u.Address = net.JoinHostPort("localhost", port)
+		}
+		all = append(all, name+"="+u.String())
+	}
+	return strings.Join(all, ","), nil
 }

@@ -3,10 +3,14 @@ package embed
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -77,4 +81,19 @@ func (expiryCollector) collect(ch chan<- prometheus.Metric, certs *listen.Certs,
 	if !ca.IsZero() {
 		ch <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, float64(ca.Unix()), caName)
 	}
+}
+
+// makeCertificate makes the certificate for clients if there is to be one (TLS.Auto).
+func (s *Server) makeCertificate() (err error) {
+	if s.set.tls.CertFile != "" {
+		return nil
+	}
+	urls := slices.Concat(s.set.client, s.set.metrics, s.set.http)
+	for _, text := range s.set.advertise {
+		if u, err := listen.ParseURL(text); err == nil {
+			urls = append(urls, u)
+		}
+	}
+	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(s.set.DataDir, layout.Certificates, "client"), urls, s.set.SelfSignedCertValidity)
+	return durable.Explain(err, s.set.DataDir)
 }

@@ -6,10 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -24,7 +21,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/gateway"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/server"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // Server is a running keelson.
@@ -57,15 +53,6 @@ type Server struct {
 	once    sync.Once
 	done    chan struct{} // closed when everything has ended; then err is set
 	err     error
-}
-
-// boundListener is a listener and its URL.
-type boundListener struct {
-	net.Listener            // nil if it is that of another URL: see both
-	url          listen.URL // with the port it got
-	metrics      bool
-	certs        *listen.Certs // nil without TLS
-	both         bool          // an https and an http URL have this address
 }
 
 // Start starts a server that runs until ctx ends, Close is called or its
@@ -184,140 +171,6 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.logIfEmpty()
 	return s.build()
-}
-
-func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) error {
-	for _, u := range urls {
-		if s.shareListener(u, metrics) {
-			continue
-		}
-		opt := listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, ReusePort: s.set.SocketReusePort}
-		l, err := listen.Patiently(ctx, u, opt, s.log)
-		for space.IsFull(err) && s.backend.data.MakeRoom() { // a unix socket takes an inode
-			l, err = listen.Patiently(ctx, u, opt, s.log)
-		}
-		if err != nil {
-			if u.Network() == "unix" {
-				err = durable.Explain(err, filepath.Dir(u.Address))
-			}
-			return err
-		}
-		b := boundListener{Listener: l, url: u, metrics: metrics}
-		if u.Network() == "tcp" {
-			_, port, err := net.SplitHostPort(l.Addr().String())
-			if err != nil {
-				return err
-			}
-			b.url.Address = net.JoinHostPort(u.Host(), port)
-		}
-		if u.Secure() {
-			b.certs = s.certs
-		}
-		s.addListener(b)
-	}
-	return nil
-}
-
-func (s *Server) addListener(b boundListener) {
-	s.listeners = append(s.listeners, b)
-	if !b.metrics {
-		s.endpoints = append(s.endpoints, reachable(b.url).String())
-	}
-}
-
-// shareListener reports whether an existing listener has the address of u, with only one of
-// the two using TLS. That listener then serves both.
-func (s *Server) shareListener(u listen.URL, metrics bool) bool {
-	i := slices.IndexFunc(s.listeners, func(b boundListener) bool {
-		return b.metrics == metrics && b.url.SamePlace(u) && b.url.Secure() != u.Secure()
-	})
-	if i < 0 {
-		return false
-	}
-	s.listeners[i].both, s.listeners[i].certs = true, s.certs
-	s.addListener(boundListener{url: u, metrics: metrics})
-	return true
-}
-
-// reachable is u as a client on this machine writes it.
-func reachable(u listen.URL) listen.URL {
-	if !u.Wildcard() {
-		return u
-	}
-	_, port, _ := net.SplitHostPort(u.Address)
-	host := "127.0.0.1"
-	if ip := net.ParseIP(u.Host()); ip != nil && ip.To4() == nil {
-		host = "::1"
-	}
-	u.Address = net.JoinHostPort(host, port)
-	return u
-}
-
-func (s *Server) closeListeners() {
-	for _, l := range s.listeners {
-		if l.Listener != nil {
-			_ = l.Close() // and removes unix sockets
-		}
-	}
-}
-
-// logWarnings warns about settings that are allowed but unwise.
-func (s *Server) logWarnings() {
-	if s.set.noSocket {
-		s.log.WithField("data-dir", s.set.DataDir).Warnf("no unix socket was created in the data directory: its path would exceed the system's limit of %d bytes; set a shorter one with --listen-client-urls=unix:///run/keelson.sock,%s", listen.MaxSocketPath, DefaultClientURL)
-	}
-	if len(s.set.unreachable) > 0 {
-		s.log.WithField("advertise", strings.Join(s.advertise, ",")).Warnf("clients cannot connect to %s, so the member list has other URLs: set --advertise-client-urls to an address that clients reach", strings.Join(s.set.unreachable, ","))
-	}
-	if len(s.set.weakSuites) > 0 {
-		s.log.WithField("cipher-suites", strings.Join(s.set.weakSuites, ",")).Warn("these cipher suites are insecure, and keelson does not offer them")
-	}
-	for _, b := range s.listeners {
-		s.warnOfSocketDir(b.url)
-		if b.url.Secure() || b.url.Loopback() {
-			if b.url.Secure() && s.set.TLS.TrustedCAFile == "" && !b.url.Loopback() && !b.metrics {
-				s.log.WithField("url", b.url.String()).Warn("every machine that reaches this address can read and write everything: require client certificates with --client-cert-auth and --trusted-ca-file")
-			}
-			continue
-		}
-		if !b.metrics {
-			s.log.WithField("url", b.url.String()).Warn("every machine that reaches this address can read and write everything, unencrypted: use https:// with --cert-file, --key-file and --client-cert-auth, or listen on 127.0.0.1 or a unix socket")
-		}
-	}
-	if n := s.backend.node; n != nil {
-		for _, u := range n.PeerURLs() {
-			if (!u.Secure() || s.set.peersUnverified()) && !u.Loopback() {
-				s.log.WithField("url", u.String()).Warn("every machine that reaches this address can write everything as a node of the cluster would: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
-			}
-		}
-	}
-	if info, err := os.Stat(s.set.DataDir); err == nil && info.Mode().Perm()&0o077 != 0 {
-		s.log.WithFields(logrus.Fields{"data-dir": s.set.DataDir, "mode": fmt.Sprintf("%04o", info.Mode().Perm())}).Warn("other users of this machine can read the data directory: run chmod 700 on it")
-	}
-}
-
-// logIfEmpty logs that the store is empty, so that an operator who expected data can look
-// for it elsewhere.
-func (s *Server) logIfEmpty() {
-	if revision, _ := s.backend.newest().store.Revision(); revision > 1 || s.backend.node != nil && !s.backend.node.IsNew() {
-		return
-	}
-	field := "datastore"
-	if s.set.place.Directory() != "" {
-		field = "data-dir"
-	}
-	s.log.WithField(field, s.set.place.String()).Info("new, empty data: nothing was ever written here; if you expected data, check --data-dir and --datastore")
-}
-
-// warnOfSocketDir warns if other users may access a socket but not its directory.
-func (s *Server) warnOfSocketDir(u listen.URL) {
-	if u.Network() != "unix" || s.set.SocketGroup == "" && s.set.SocketMode&0o066 == 0 {
-		return
-	}
-	dir := filepath.Dir(u.Address)
-	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o011 == 0 {
-		s.log.WithField("url", u.String()).Warnf("the socket's mode lets other users connect, but they have no access to %s: put the socket into another directory with --listen-client-urls", dir)
-	}
 }
 
 // deriveID derives a member or cluster id from a name. Invariant: never 0,

@@ -1,57 +1,13 @@
 package embed
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
-
-// checkEtcdDefaultDir refuses to start empty next to the data of an etcd that was started
-// with the same command line.
-func (s *settings) checkEtcdDefaultDir() error {
-	if s.etcdDefaultDir == "" || s.etcd != "" || s.place.Directory() == "" {
-		return nil
-	}
-	return drivers.CheckBeside(s.place.Directory(), s.etcdDefaultDir)
-}
-
-// listenHTTP opens the sockets of ListenClientHTTPURLs, which are neither endpoints nor
-// advertised.
-func (s *Server) listenHTTP(ctx context.Context) error {
-	told := s.endpoints
-	err := s.listen(ctx, s.set.http, false)
-	s.endpoints = told
-	return err
-}
-
-// makeCertificate makes the certificate for clients if there is to be one (TLS.Auto).
-func (s *Server) makeCertificate() (err error) {
-	if s.set.tls.CertFile != "" {
-		return nil
-	}
-	urls := slices.Concat(s.set.client, s.set.metrics, s.set.http)
-	for _, text := range s.set.advertise {
-		if u, err := listen.ParseURL(text); err == nil {
-			urls = append(urls, u)
-		}
-	}
-	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(s.set.DataDir, layout.Certificates, "client"), urls, s.set.SelfSignedCertValidity)
-	return durable.Explain(err, s.set.DataDir)
-}
-
-// peersUnverified reports whether peers are accepted with any certificate or none, because
-// no CA is configured for them.
-func (s *settings) peersUnverified() bool {
-	return s.Cluster.PeerTLS.TrustedCAFile == "" && s.Cluster.TokenFile == ""
-}
 
 // wildcard matches every host or origin, as in etcd.
 const wildcard = "*"

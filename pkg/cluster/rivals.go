@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,8 +15,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -133,52 +132,6 @@ func (n *Node) checkClaimed() error {
 	return nil
 }
 
-// checkWitnessUnused returns why a node must not found a cluster of one yet. If it is empty, records
-// at --witness show that it has lost its data, even while its peer is down.
-func (n *Node) checkWitnessUnused(ctx context.Context) error {
-	if n.set.known || len(n.set.members) != 1 || !n.set.namesWitness() {
-		return nil
-	}
-	if hasData, err := n.hasData(ctx); hasData || err != nil {
-		return err
-	}
-	switch used, err := n.witnessUsed(ctx); {
-	case err != nil:
-		return fmt.Errorf("this node is empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
-	case used:
-		return fmt.Errorf("this node is empty, but --witness %s has the records of a cluster: check --data-dir, and that its disk is mounted. "+
-			"If the data is lost, start the other node, and name it in this node's --join. To create a new cluster, set --witness to an empty location", n.set.Witness)
-	}
-	return nil
-}
-
-// checkNotAllWiped is checkWitnessUnused for nodes with --cluster-size. They have all answered, which
-// is enough to found a cluster if the witness cannot be read.
-func (n *Node) checkNotAllWiped(ctx context.Context) error {
-	switch used, err := n.witnessUsed(ctx); {
-	case errors.Is(err, witnessbucket.ErrHidden):
-		return fmt.Errorf("all nodes are empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
-	case err != nil:
-		n.log.WithError(err).Warn("all nodes are empty, and --witness cannot be checked for an existing cluster, so a new one may be created. " +
-			"If you expected data, stop all nodes, and check --data-dir and that the disks are mounted")
-	case used:
-		return fmt.Errorf("all nodes are empty, but --witness %s has the records of a cluster: check --data-dir, and that the disks are mounted. "+
-			"If the data is lost, restore a backup on one node. To create an empty cluster, set --witness to an empty location on all nodes", n.set.Witness)
-	}
-	return nil
-}
-
-// witnessUsed reports whether --witness has the records of a cluster.
-func (n *Node) witnessUsed(ctx context.Context) (bool, error) {
-	slow := time.AfterFunc(waiting.Patience, func() {
-		n.log.WithField("witness", n.set.Witness).Warn("waiting for the witness, to check it for an existing cluster")
-	})
-	defer slow.Stop()
-	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
-	defer cancel()
-	return witnessbucket.Open(n.set.Witness).HasRecords(ctx)
-}
-
 // Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.
 func (n *Node) Formation() (size int, rival string) {
 	if found := n.rival.Load(); found != nil {
@@ -193,4 +146,43 @@ func (n *Node) Formation() (size int, rival string) {
 func (n *Node) alwaysAlone() bool {
 	ms := n.newest().Members()
 	return len(ms.Members) == 1 && ms.Members[0].ID == n.id.Node && len(ms.Removed) == 0
+}
+
+// The time between the checks of watchRivals, which are rare in a cluster that is complete.
+const (
+	rivalPause     = 5 * time.Second
+	rareRivalPause = time.Minute
+)
+
+// watchRivals notices that --join leads to another cluster, as when the flag was forgotten at the
+// first start. A node that has never had other members then stops, unless the other cluster may be the
+// mistake: with --cluster-size, a node that has writes was not told to give way. Any other node only
+// reports it.
+func (n *Node) watchRivals(ctx context.Context) error {
+	for {
+		own, found := n.profile(), n.survey(ctx, addresses(n.set.Join), profile{}).members
+		pause := rivalPause
+		isRival := func(p profile) bool { return own.otherCluster(p) || !n.alwaysAlone() && own.splitFrom(p) }
+		switch at := slices.IndexFunc(found, isRival); {
+		case at < 0:
+			n.rival.Store(nil)
+			if !n.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
+				pause = rareRivalPause
+			}
+		case n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)):
+			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", n.errOwnData(), found[at])
+		case n.rival.Swap(&found[at]) == nil:
+			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (n *Node) unwritten(ctx context.Context) bool {
+	head, err := n.newest().Head(ctx)
+	return err == nil && head == 0
 }

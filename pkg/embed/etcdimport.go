@@ -132,3 +132,12 @@ func (s *settings) checkMembers(src *etcdfile.Reader) error {
 	}
 	return fmt.Errorf("%w: this etcd is one of %d members, and the others would continue without it: remove the others first, or restore one snapshot on every node", ErrConfig, members)
 }
+
+// checkEtcdDefaultDir refuses to start empty next to the data of an etcd that was started
+// with the same command line.
+func (s *settings) checkEtcdDefaultDir() error {
+	if s.etcdDefaultDir == "" || s.etcd != "" || s.place.Directory() == "" {
+		return nil
+	}
+	return drivers.CheckBeside(s.place.Directory(), s.etcdDefaultDir)
+}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/waiting"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -153,27 +155,48 @@ func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, 
 	return cluster, members, nil
 }
 
-// late returns err, of a call to another node with a time limit. If the limit was the
-// reason, the error says so. The other node knows the limit, too, and may end the call
-// a little before ctx does.
-func late(ctx context.Context, limit time.Duration, err error) error {
-	if deadline, limited := ctx.Deadline(); err != nil && limited && time.Until(deadline) < min(limit/10, time.Second) {
-		return fmt.Errorf("no answer within %v: %w", limit, err)
+// checkWitnessUnused returns why a node must not found a cluster of one yet. If it is empty, records
+// at --witness show that it has lost its data, even while its peer is down.
+func (n *Node) checkWitnessUnused(ctx context.Context) error {
+	if n.set.known || len(n.set.members) != 1 || !n.set.namesWitness() {
+		return nil
 	}
-	return err
+	if hasData, err := n.hasData(ctx); hasData || err != nil {
+		return err
+	}
+	switch used, err := n.witnessUsed(ctx); {
+	case err != nil:
+		return fmt.Errorf("this node is empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
+	case used:
+		return fmt.Errorf("this node is empty, but --witness %s has the records of a cluster: check --data-dir, and that its disk is mounted. "+
+			"If the data is lost, start the other node, and name it in this node's --join. To create a new cluster, set --witness to an empty location", n.set.Witness)
+	}
+	return nil
 }
 
-// addresses are where package raftlog reaches a node with these peer URLs.
-func addresses(peerURLs []string) (all []string) {
-	for _, text := range peerURLs {
-		u, err := listen.ParseURL(text)
-		switch {
-		case err != nil: // such as an earlier keelson let in
-		case u.Network() == "unix":
-			all = append(all, "unix:"+u.Address)
-		default:
-			all = append(all, u.Address)
-		}
+// checkNotAllWiped is checkWitnessUnused for nodes with --cluster-size. They have all answered, which
+// is enough to found a cluster if the witness cannot be read.
+func (n *Node) checkNotAllWiped(ctx context.Context) error {
+	switch used, err := n.witnessUsed(ctx); {
+	case errors.Is(err, witnessbucket.ErrHidden):
+		return fmt.Errorf("all nodes are empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
+	case err != nil:
+		n.log.WithError(err).Warn("all nodes are empty, and --witness cannot be checked for an existing cluster, so a new one may be created. " +
+			"If you expected data, stop all nodes, and check --data-dir and that the disks are mounted")
+	case used:
+		return fmt.Errorf("all nodes are empty, but --witness %s has the records of a cluster: check --data-dir, and that the disks are mounted. "+
+			"If the data is lost, restore a backup on one node. To create an empty cluster, set --witness to an empty location on all nodes", n.set.Witness)
 	}
-	return all
+	return nil
+}
+
+// witnessUsed reports whether --witness has the records of a cluster.
+func (n *Node) witnessUsed(ctx context.Context) (bool, error) {
+	slow := time.AfterFunc(waiting.Patience, func() {
+		n.log.WithField("witness", n.set.Witness).Warn("waiting for the witness, to check it for an existing cluster")
+	})
+	defer slow.Stop()
+	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
+	defer cancel()
+	return witnessbucket.Open(n.set.Witness).HasRecords(ctx)
 }
