@@ -4,19 +4,19 @@ import (
 	"context"
 	"fmt"
 
+	"google.golang.org/grpc"
+
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// joinHandlers are a member's side of --join.
-func (n *Node) joinHandlers() map[string]func(context.Context, profile) (profile, error) {
-	return map[string]func(context.Context, profile) (profile, error){
-		methodDescribe: func(context.Context, profile) (profile, error) { return n.profile(), nil },
-		methodAdd:      n.addNewcomer,
-		methodPromote: func(ctx context.Context, p profile) (profile, error) {
-			return profile{}, n.PromoteMember(ctx, p.ID)
-		},
-	}
+// serveJoin is a member's side of --join.
+func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
+	describe := func(context.Context, profile) (profile, error) { return n.profile(), nil }
+	promote := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.PromoteMember(ctx, p.ID) }
+	raftpeer.Serve(s, joinService,
+		raftpeer.Method(methodDescribe, describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, promote))
 }
 
 func (n *Node) profile() profile {

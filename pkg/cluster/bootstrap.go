@@ -14,29 +14,42 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// identify sets the ids of the cluster and of this node.
-func (n *Node) identify(ctx context.Context) error {
+// resume sets the IDs of a node that has been up before.
+func (n *Node) resume(ctx context.Context) error {
+	n.id = n.set.identity
+	// It may have been stopped before it had written the members. A node that has replaced
+	// one of the first members may have the same settings, but has another ID.
 	cluster, members := raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
-	if n.set.known {
-		n.id = n.set.identity
-		// It may have been stopped before it had written them. A node that has replaced
-		// one of the first members may have the same settings, but has another ID.
-		founder := slices.ContainsFunc(members, func(m raftlog.Member) bool { return m.ID == n.id.Node })
-		if n.set.InitialClusterState == driver.ClusterStateNew && cluster == n.id.Cluster && founder {
-			n.first = members
-		}
-		return nil
+	if n.set.InitialClusterState == driver.ClusterStateNew && cluster == n.id.Cluster && hasMember(members, n.id.Node) {
+		n.first = members
 	}
-	if n.set.InitialClusterState != driver.ClusterStateNew {
-		return n.join(ctx)
-	}
-	n.first, n.id.Cluster = members, cluster
-	for _, m := range members {
+	return ctx.Err()
+}
+
+// bootstrap derives the IDs of a new cluster from its list of nodes.
+//
+// This node must be new, as far as the running nodes know: a node that has lost its data must not
+// vote with its old ID, nor found a second cluster. The members of a restored or grown cluster have
+// other IDs than the flags yield, but the same URLs.
+func (n *Node) bootstrap(ctx context.Context) error {
+	n.id.Cluster, n.first = raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
+	for _, m := range n.first {
 		if m.Name == n.self.Name {
 			n.id.Node = m.ID
 		}
 	}
-	return n.checkUnused(ctx)
+	asking, cancel := context.WithTimeout(ctx, unusedTimeout)
+	defer cancel()
+	lists := crawl(memberAddresses(without(n.first, n.id.Node)), byAddress, func(address string) ([]raftlog.Member, []string) {
+		_, members, _ := raftlog.AskCluster(asking, address, n.credentials(), false) // in a new cluster it may not be up yet
+		return members, nil
+	})
+	for _, m := range slices.Concat(lists...) {
+		if (m.ID == n.id.Node || n.isSelf(m)) && hasBeenUp(m) {
+			return n.errUsed(ctx)
+		}
+	}
+	return nil
 }
 
 // errUsed: the member has been up before. Without its data it could break promises that
@@ -48,31 +61,6 @@ func (n *Node) errUsed(ctx context.Context) error {
 			"To keep the data of the running nodes instead, move this directory aside and replace the node (docs/cluster.md#replace-a-lost-node)", driver.ErrConfig, n.self.PeerURLs)
 	}
 	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, then member add --learner), start it with --initial-cluster-state=existing, and promote it", driver.ErrConfig, n.self.PeerURLs)
-}
-
-// checkUnused makes sure that this node is new, as far as the running nodes know: a
-// node that has lost its data must not vote with its old id, nor found a second cluster. The
-// members of a restored or grown cluster have other IDs than the flags yield, but the same URLs.
-func (n *Node) checkUnused(ctx context.Context) error {
-	for _, m := range n.first {
-		if m.ID == n.id.Node {
-			continue
-		}
-		for _, address := range addresses(m.PeerURLs) {
-			asking, cancel := context.WithTimeout(ctx, unusedTimeout)
-			_, members, err := raftlog.AskCluster(asking, address, n.credentials(), false)
-			cancel()
-			if err != nil {
-				continue // it is not up yet: the cluster begins
-			}
-			for _, known := range members {
-				if (known.ID == n.id.Node || n.isSelf(known)) && len(known.ClientURLs) > 0 {
-					return n.errUsed(ctx)
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // errNotMember: nobody has added this node, or it was removed.
@@ -97,29 +85,25 @@ func (n *Node) join(ctx context.Context) error {
 	})
 }
 
-// askToJoin is one try of join. An driver.ErrConfig is an answer.
+// askToJoin is one try of join. A driver.ErrConfig is an answer.
 func (n *Node) askToJoin(ctx context.Context) error {
 	var errs []error
-	for _, m := range n.set.members {
-		if m.Name == n.self.Name {
+	others := slices.DeleteFunc(slices.Clone(n.set.members), func(m raftlog.Member) bool { return m.Name == n.self.Name })
+	for _, address := range memberAddresses(others) { // in turn, since the first answer decides
+		id, members, err := n.askMembers(ctx, address)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", address, err))
 			continue
 		}
-		for _, address := range addresses(m.PeerURLs) {
-			id, members, err := n.askMembers(ctx, address)
-			if err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", address, err))
-				continue
-			}
-			at := slices.IndexFunc(members, n.isSelf)
-			if at < 0 {
-				return fmt.Errorf("%w: %v", errNotMember, n.self.PeerURLs)
-			}
-			if !n.set.known && len(members[at].ClientURLs) > 0 {
-				return n.errUsed(ctx)
-			}
-			n.id, n.joined = raftlog.Identity{Cluster: id, Node: members[at].ID}, members
-			return nil
+		at := slices.IndexFunc(members, n.isSelf)
+		if at < 0 {
+			return fmt.Errorf("%w: %v", errNotMember, n.self.PeerURLs)
 		}
+		if !n.set.known && hasBeenUp(members[at]) {
+			return n.errUsed(ctx)
+		}
+		n.id, n.joined = raftlog.Identity{Cluster: id, Node: members[at].ID}, members
+		return nil
 	}
 	if len(errs) == 0 {
 		return fmt.Errorf("%w: --initial-cluster names no other node: add a running one, as name=peer-URL", driver.ErrConfig)
@@ -128,9 +112,7 @@ func (n *Node) askToJoin(ctx context.Context) error {
 }
 
 // isSelf reports whether m is this node, which does not know its id yet.
-func (n *Node) isSelf(m raftlog.Member) bool {
-	return slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(n.self.PeerURLs, u) })
-}
+func (n *Node) isSelf(m raftlog.Member) bool { return overlap(m.PeerURLs, n.self.PeerURLs) }
 
 // askMembers asks the node at address for its cluster and the members. The answer is
 // certain: a majority knows it, or that node and this one are the only voters. In the
@@ -147,9 +129,8 @@ func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, 
 	again, cancelAgain := context.WithTimeout(ctx, unusedTimeout)
 	defer cancelAgain()
 	cluster, members, failed := raftlog.AskCluster(again, address, n.credentials(), false)
-	voters := slices.DeleteFunc(slices.Clone(members), func(m raftlog.Member) bool { return m.Learner })
-	if failed != nil || len(voters) != 2 || !slices.ContainsFunc(voters, n.isSelf) ||
-		!slices.ContainsFunc(voters, func(m raftlog.Member) bool { return slices.Contains(addresses(m.PeerURLs), address) }) {
+	voters := votersOf(members)
+	if failed != nil || len(voters) != 2 || !slices.ContainsFunc(voters, n.isSelf) || !slices.Contains(memberAddresses(voters), address) {
 		return 0, nil, err
 	}
 	return cluster, members, nil
@@ -158,7 +139,7 @@ func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, 
 // checkWitnessUnused returns why a node must not found a cluster of one yet. If it is empty, records
 // at --witness show that it has lost its data, even while its peer is down.
 func (n *Node) checkWitnessUnused(ctx context.Context) error {
-	if n.set.known || len(n.set.members) != 1 || !n.set.namesWitness() {
+	if len(n.set.members) != 1 || !n.set.namesWitness() {
 		return nil
 	}
 	if hasData, err := n.hasData(ctx); hasData || err != nil {

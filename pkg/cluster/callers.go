@@ -29,15 +29,14 @@ const (
 func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
 	var mu sync.Mutex
 	calling := make(map[uint64][]string)
-	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+	stop := n.serveEarly(func(call context.Context) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if id, at := raftpeer.Advertised(s.Context(), n.id.Cluster, n.id.Node); len(at) > 0 && len(calling) < maxCallers {
+		if id, at := raftpeer.Advertised(call, n.id.Cluster, n.id.Node); len(at) > 0 && len(calling) < maxCallers {
 			calling[id] = at
 		}
 		return status.Error(codes.Unavailable, "this node is starting")
-	}))
-	stop := n.serveEarly(server)
+	})
 	<-ctx.Done()
 	stop()
 	for id, addresses := range calling {
@@ -50,8 +49,12 @@ func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
 	return found
 }
 
-// serveEarly serves the peer port before Serve does. stop leaves the listeners open.
-func (n *Node) serveEarly(server *grpc.Server) (stop func()) {
+// serveEarly serves the peer port before Serve does: these methods of joinService, and refuse for
+// every other call. stop leaves the listeners open.
+func (n *Node) serveEarly(refuse func(context.Context) error, methods ...grpc.MethodDesc) (stop func()) {
+	server := grpc.NewServer(grpc.WaitForHandlers(true),
+		grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error { return refuse(s.Context()) }))
+	raftpeer.Serve(server, joinService, methods...)
 	mux := listen.NewMux(n.log, 0, peerConns)
 	var accepting, serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(mux.GRPC()) })

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -74,10 +75,7 @@ func (n *Node) Compare(ctx context.Context) error {
 		return err
 	}
 	having := map[uint32][]uint64{own.Hash: {n.id.Node}} // nodes by their hash
-	for _, m := range n.newest().Members().Members {
-		if m.ID == n.id.Node {
-			continue
-		}
+	for _, m := range without(n.newest().Members().Members, n.id.Node) {
 		hash, err := n.hashOf(ctx, m.ID, own, limit)
 		if errors.Is(err, errDamaged) {
 			if err := n.alarm(ctx, st, m.ID, err); err != nil {
@@ -140,10 +138,7 @@ func (n *Node) compareFirst(ctx context.Context) error {
 		return nil
 	}
 	limit, same, other := patience(time.Since(start)), 1, 0
-	for _, m := range n.newest().Members().Members {
-		if m.ID == n.id.Node {
-			continue
-		}
+	for _, m := range without(n.newest().Members().Members, n.id.Node) {
 		switch hash, err := n.hashOf(ctx, m.ID, own, limit); {
 		case err != nil:
 			n.log.WithError(err).WithField("node", fmt.Sprintf("%x", m.ID)).Info("this node's data could not be compared with that of another node")
@@ -214,17 +209,13 @@ const hashService = "keelson.embed.v1.Data"
 
 // serveHash answers the others.
 func (n *Node) serveHash(s grpc.ServiceRegistrar) {
-	s.RegisterService(&grpc.ServiceDesc{
-		ServiceName: hashService,
-		HandlerType: (*any)(nil),
-		Methods: []grpc.MethodDesc{{MethodName: "HashKV", Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			request := new(pb.HashKVRequest)
-			if err := decode(request); err != nil {
-				return nil, err
-			}
-			return n.hash(ctx, request.Revision)
-		}}},
-	}, n)
+	raftpeer.Serve(s, hashService, raftpeer.Unary("HashKV", func(ctx context.Context, decode func(any) error) (any, error) {
+		request := new(pb.HashKVRequest)
+		if err := decode(request); err != nil {
+			return nil, err
+		}
+		return n.hash(ctx, request.Revision)
+	}))
 }
 
 // hash returns this node's hash at revision, one of damagedRevision, or an empty one

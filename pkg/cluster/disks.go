@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -39,9 +40,7 @@ func (n *Node) watchDisks(ctx context.Context) {
 		} else {
 			n.noRoom.Store(false)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -97,14 +96,10 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 // which decides about writes, raises it if no majority of the nodes has room. Other
 // nodes raise it for their own disk.
 func (n *Node) Full() bool {
-	switch log := n.newest(); {
-	case !log.Status().Leads:
+	if log := n.newest(); !log.Status().Leads || len(log.Members().Members) == 1 {
 		return log.Disk() != raftlog.DiskHasRoom
-	case len(log.Members().Members) == 1:
-		return log.Disk() != raftlog.DiskHasRoom
-	default:
-		return n.noRoom.Load()
 	}
+	return n.noRoom.Load()
 }
 
 // behind reports whether this node lacks entries of the others because its disk is

@@ -20,8 +20,7 @@ import (
 // force obeys --force-new-cluster, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	used := filepath.Join(n.dir, layout.ForceUsed)
-	confirmation := filepath.Join(n.dir, layout.ForceConfirmed)
-	confirmed := os.Remove(confirmation) == nil
+	confirmed := os.Remove(filepath.Join(n.dir, layout.ForceConfirmed)) == nil
 	_, err := os.Stat(used)
 	switch {
 	case err == nil && n.set.ForceNewCluster:
@@ -38,23 +37,11 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err != nil {
 		return err
 	}
-	// A node that was forced a moment earlier refuses and exits while this one listens for callers.
-	accepted := n.accepting(ctx, members.Members)
-	var callers []raftlog.Member
-	if len(members.Members)+len(members.Removed) > 1 {
-		listening, cancel := context.WithTimeout(ctx, callersTime)
-		callers = n.callers(listening)
-		cancel()
-	}
-	found := n.probeAll(ctx, slices.Concat(members.Members, callers), accepted)
+	found := n.probeCluster(ctx, members)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	why := found.running(n.id.Node, members.Members)
-	if silent := found.names(probeSilent); why == "" && silent != "" && !confirmed {
-		why = fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. Use the flag on one node only, and only if the majority is permanently lost. In that case stop the other nodes, delete %s, and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
-			silent, used, confirmation)
-	}
+	why := found.objection(n.dir, n.id.Node, members.Members, confirmed)
 	if why == "" {
 		if why, err = n.newerSurvivor(ctx, found); err != nil {
 			return err
@@ -106,58 +93,51 @@ func (n *Node) newerSurvivor(ctx context.Context, found probes) (string, error) 
 // warnOfOldPeerURLs warns if the settings name none of the peer URLs that forcing has kept.
 func (n *Node) warnOfOldPeerURLs(members raftlog.Members) {
 	m, ok := members.Member(n.id.Node)
-	if !ok || slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(n.self.PeerURLs, u) }) {
+	if !ok || n.isSelf(m) {
 		return
 	}
 	n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, new nodes cannot reach it. Before you add one, run this with the URLs at which they reach it: etcdctl member update %[3]x --peer-urls=%[2]s",
 		strings.Join(m.PeerURLs, ","), strings.Join(n.self.PeerURLs, ","), m.ID)
 }
 
-// running returns the evidence that the cluster works without forcing, with advice, or "".
-func (all probes) running(self uint64, own []raftlog.Member) string {
-	if up := all.majority(self, own); up != "" {
-		if !all.list(self) {
-			return fmt.Sprintf("this node was removed from the cluster, which is running (%s). Remove the flag, and keep this data directory: if another node was forced, it may hold the only copy of acknowledged writes. To find out, see \"When the majority is lost for good\" in docs/cluster.md. To keep the cluster's data, leave those nodes running, and add this node again with an empty directory", up)
-		}
-		return fmt.Sprintf("the cluster has a majority without forcing (%s), and acknowledged writes could be lost: remove the flag. If those nodes started with empty directories, see \"Nodes that started empty\" in docs/cluster.md", up)
-	}
-	if up := all.names(probeRejects); up != "" {
-		return fmt.Sprintf("the cluster is running and rejects this node: %s. Leave those nodes running, and remove the flag. If this node was removed, add it again with an empty data directory", up)
-	}
-	if up := all.names(probeBadTLS); up != "" {
-		return fmt.Sprintf("members are running, but TLS fails between them and this node: %s. They may have a majority: fix the TLS error, and remove the flag", up)
+// objection decides whether node self, whose log in dir has the members own, may be forced. It returns
+// the evidence that the cluster may work without that, with advice, or "". confirmed is layout.ForceConfirmed.
+func (all probes) objection(dir string, self uint64, own []raftlog.Member, confirmed bool) string {
+	quorum := all.quorum(self, own) || slices.ContainsFunc(all, func(p probe) bool { return all.quorum(self, p.members) })
+	listed := slices.ContainsFunc(all, func(p probe) bool { return hasMember(p.members, self) })
+	running, rejecting, badTLS, silent := all.names(probeAnswers), all.names(probeRejects), all.names(probeBadTLS), all.names(probeSilent)
+	switch {
+	case running != "" && quorum && !listed:
+		return fmt.Sprintf("this node was removed from the cluster, which is running (running: %s). "+
+			"Remove the flag, and keep this data directory: if another node was forced, it may hold the only copy of acknowledged writes. "+
+			`To find out, see "When the majority is lost for good" in docs/cluster.md. `+
+			"To keep the cluster's data, leave those nodes running, and add this node again with an empty directory", running)
+	case running != "" && quorum:
+		return fmt.Sprintf("the cluster has a majority without forcing (running: %s), and acknowledged writes could be lost: remove the flag. "+
+			`If those nodes started with empty directories, see "Nodes that started empty" in docs/cluster.md`, running)
+	case rejecting != "":
+		return fmt.Sprintf("the cluster is running and rejects this node: %s. Leave those nodes running, and remove the flag. "+
+			"If this node was removed, add it again with an empty data directory", rejecting)
+	case badTLS != "":
+		return fmt.Sprintf("members are running, but TLS fails between them and this node: %s. "+
+			"They may have a majority: fix the TLS error, and remove the flag", badTLS)
+	case silent != "" && !confirmed:
+		return fmt.Sprintf("members accept connections without answering, and may be starting, perhaps with this flag: %s. "+
+			"Use the flag on one node only, and only if the majority is permanently lost. In that case stop the other nodes, delete %s, "+
+			"and try again. If they are stopped and only a proxy accepts the connections, rename that file to %s instead",
+			silent, filepath.Join(dir, layout.ForceUsed), filepath.Join(dir, layout.ForceConfirmed))
 	}
 	return ""
 }
 
-// list reports whether any answer has node id as a member.
-func (all probes) list(id uint64) bool {
-	return slices.ContainsFunc(all, func(p probe) bool {
-		return slices.ContainsFunc(p.members, func(m raftlog.Member) bool { return m.ID == id })
-	})
-}
-
-// majority describes the members that answer if they, with node self, are a majority of the
-// voters in own or in one of their lists. Such a cluster works if self simply starts.
-func (all probes) majority(self uint64, own []raftlog.Member) string {
-	lists := [][]raftlog.Member{own}
-	for _, p := range all {
-		lists = append(lists, p.members)
-	}
-	for _, list := range lists {
-		voters, up := 0, 0
-		for _, m := range list {
-			if m.Learner {
-				continue
-			}
-			voters++
-			if m.ID == self || slices.ContainsFunc(all, func(p probe) bool { return p.member.ID == m.ID && p.result == probeAnswers }) {
-				up++
-			}
-		}
-		if names := all.names(probeAnswers); names != "" && up >= majority(voters) {
-			return "running: " + names
+// quorum reports whether the nodes that answer, with node self, are a majority of the voters among
+// members. Such a cluster works if self simply starts.
+func (all probes) quorum(self uint64, members []raftlog.Member) bool {
+	voters, up := votersOf(members), 0
+	for _, m := range voters {
+		if m.ID == self || slices.ContainsFunc(all, func(p probe) bool { return p.member.ID == m.ID && p.result == probeAnswers }) {
+			up++
 		}
 	}
-	return ""
+	return up >= majority(len(voters))
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -92,17 +93,14 @@ func (l *nodeLog) Answers() (lost <-chan struct{}, ok bool) { return l.node.answ
 // Name implements driver.Log: all nodes have the same. In a new cluster it waits for the origin,
 // which comes with the first member that publishes itself.
 func (l *nodeLog) Name(ctx context.Context) (string, error) {
-	published := func(m raftlog.Member) bool { return len(m.ClientURLs) > 0 }
 	for {
 		log := l.node.newest()
-		formed := l.node.WaitsFor() == "" || slices.ContainsFunc(log.Members().Members, published)
+		formed := l.node.WaitsFor() == "" || slices.ContainsFunc(log.Members().Members, hasBeenUp)
 		if id, certain := log.DataID(l.node.id.Cluster); certain || formed {
 			return fmt.Sprintf("%016x", id), nil
 		}
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, l.node.set.HeartbeatInterval) {
 			return "", ctx.Err()
-		case <-time.After(l.node.set.HeartbeatInterval):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -75,7 +76,7 @@ func (n *Node) UpdateMember(ctx context.Context, id uint64, peerURLs []string) e
 	peerURLs, err := normalPeerURLs(peerURLs)
 	if err == nil {
 		voters := n.voters()
-		err = n.checkReach(peerURLs, len(voters) > 1 && slices.ContainsFunc(voters, func(m raftlog.Member) bool { return m.ID == id }))
+		err = n.checkReach(peerURLs, len(voters) > 1 && hasMember(voters, id))
 	}
 	if err != nil {
 		return memberStatus(err)
@@ -136,9 +137,7 @@ func (n *Node) Reach(ctx context.Context, revision int64) error {
 		if failed := now.Log.Err(); now.Phase == driver.Ended || failed != nil && !now.Log.Reopens(failed) {
 			return err
 		}
-		select { // the log is opened again
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, 10*time.Millisecond) { // the log is opened again
 			return ctx.Err()
 		}
 	}
@@ -146,3 +145,20 @@ func (n *Node) Reach(ctx context.Context, revision int64) error {
 
 // PeerConn returns the connection to the peer port of another member, or nil if there is none.
 func (n *Node) PeerConn(id uint64) *grpc.ClientConn { return n.peers.Conn(id) }
+
+func (n *Node) voters() []raftlog.Member { return votersOf(n.newest().Members().Members) }
+
+func votersOf(members []raftlog.Member) []raftlog.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m raftlog.Member) bool { return m.Learner })
+}
+
+func without(members []raftlog.Member, ids ...uint64) []raftlog.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m raftlog.Member) bool { return slices.Contains(ids, m.ID) })
+}
+
+func hasMember(members []raftlog.Member, id uint64) bool {
+	return slices.ContainsFunc(members, func(m raftlog.Member) bool { return m.ID == id })
+}
+
+// hasBeenUp reports whether m has published its client URLs.
+func hasBeenUp(m raftlog.Member) bool { return len(m.ClientURLs) > 0 }

@@ -22,8 +22,10 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	m, ok := members.Member(n.id.Node)
 	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
 	member := addresses(m.PeerURLs)
-	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) ||
-		slices.ContainsFunc(addresses(n.self.PeerURLs), func(address string) bool { return slices.Contains(member, address) }) {
+	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) {
+		return nil // there is nothing to compare, or nobody to mislead
+	}
+	if overlap(addresses(n.self.PeerURLs), member) {
 		return nil
 	}
 	if err := n.checkOthersURL(members); err != nil {
@@ -55,7 +57,7 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 func (n *Node) checkOthersURL(members raftlog.Members) error {
 	own := addresses(n.self.PeerURLs)
 	for _, m := range members.Members {
-		if members.Witness != nil && slices.ContainsFunc(addresses(m.PeerURLs), func(address string) bool { return slices.Contains(own, address) }) {
+		if members.Witness != nil && overlap(addresses(m.PeerURLs), own) {
 			return fmt.Errorf("%w: %s has the data of member %x, but this node has the peer URL of member %x. If the directory is a copy, move it aside, and start this node with --join and an empty data directory. If it is the original, use its old peer URL, or one that no member has",
 				driver.ErrConfig, n.dir, n.id.Node, m.ID)
 		}

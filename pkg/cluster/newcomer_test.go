@@ -117,3 +117,11 @@ func TestRestartDuringSurvey(t *testing.T) {
 		t.Errorf("once that node is empty again: %v", err)
 	}
 }
+
+// found decides and claims, as Node.form does.
+func (c *newcomer) found(s *survey, size int) error {
+	if _, err := (formation{self: c.self, size: size}).decide(s); err != nil {
+		return err
+	}
+	return c.claim(s)
+}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -67,7 +68,7 @@ type Node struct {
 	admitting sync.Mutex // held by addNewcomer
 
 	founded  time.Time    // when this process began with an empty data directory; else zero
-	strayLog atomic.Int64 // when a node of another cluster was last logged, in Unix seconds
+	strayLog jobs.Limiter // of calls from a node of another cluster
 
 	strayAt atomic.Pointer[time.Time] // when such a node last called
 	rival   atomic.Pointer[profile]   // a node of another cluster that answers at --join
@@ -122,10 +123,14 @@ func (n *Node) WaitsFor() string { return *n.waitsFor.Load() }
 
 // credentials are those of connections to other nodes; nil without TLS.
 func (n *Node) credentials() credentials.TransportCredentials {
+	return n.reportingCredentials(new(atomic.Pointer[error]))
+}
+
+func (n *Node) reportingCredentials(failed *atomic.Pointer[error]) credentials.TransportCredentials {
 	if n.certs == nil {
 		return nil
 	}
-	return &noting{TransportCredentials: n.certs.Credentials(), gate: &n.gate}
+	return &noting{TransportCredentials: n.certs.Credentials(), gate: &n.gate, failed: failed}
 }
 
 // connect opens connections to the members, and closes those to removed nodes.
@@ -142,10 +147,7 @@ func (n *Node) connect(ms raftlog.Members) {
 	if self, ok := ms.Member(n.id.Node); ok {
 		n.peers.Advertise(addresses(self.PeerURLs)...)
 	}
-	for _, m := range ms.Members {
-		if m.ID == n.id.Node {
-			continue
-		}
+	for _, m := range without(ms.Members, n.id.Node) {
 		if err := n.peers.Set(m.ID, addresses(m.PeerURLs)...); err != nil {
 			n.log.WithError(err).Error("a node has a peer URL that cannot be used")
 		}
@@ -173,7 +175,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveHash(n.grpc)
 	n.serveWitness(n.grpc)
 	n.serveRemoval(n.grpc)
-	serveJoin(n.grpc, n.joinHandlers())
+	n.serveJoin(n.grpc)
 	n.peers.Serve(n.grpc, n.newest())
 	n.mux = listen.NewMux(n.log, 0, peerConns)
 	plain := http.NewServeMux()

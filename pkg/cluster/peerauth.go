@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -40,15 +42,16 @@ const (
 // So a caller is a node if a member has served its certificate, whatever address it calls from.
 type gate struct {
 	mu      sync.Mutex
-	served  map[string]*served // mu; by the certificate in DER
-	removed int                // mu; how many members had been removed at the last prune
-	looking bool               // mu; lookAgain is running
-	looked  time.Time          // mu; when it last began
-	warned  time.Time          // mu
+	served  map[string]*peerCert // mu; by the certificate in DER
+	removed int                  // mu; how many members had been removed at the last prune
+	looking bool                 // mu; lookAgain is running
+	looked  time.Time            // mu; when it last began
+
+	refusals jobs.Limiter
 }
 
-// served is a certificate that a peer URL has served. The gate's mu guards the fields.
-type served struct {
+// peerCert is a certificate that a peer URL has served. The gate's mu guards the fields.
+type peerCert struct {
 	name  string // its common name
 	conns int    // open connections on which it was served
 
@@ -63,12 +66,12 @@ func (g *gate) note(cert *x509.Certificate) (closed func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.served == nil {
-		g.served = make(map[string]*served)
+		g.served = make(map[string]*peerCert)
 	}
 	der := string(cert.Raw)
 	s := g.served[der]
 	if s == nil {
-		s = &served{name: cert.Subject.CommonName}
+		s = &peerCert{name: cert.Subject.CommonName}
 		g.served[der] = s
 	}
 	s.conns, s.suspect = s.conns+1, false
@@ -112,12 +115,16 @@ func (c *notedConn) Close() error {
 // noting are credentials that tell the gate which certificates the members serve.
 type noting struct {
 	credentials.TransportCredentials
-	gate *gate
+	gate   *gate
+	failed *atomic.Pointer[error] // receives a TLS error, which gRPC would turn into text
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (c *noting) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if errors.Is(err, listen.ErrHandshake) {
+		c.failed.Store(&err)
+	}
 	if cert := leafOf(info); err == nil && cert != nil {
 		conn = &notedConn{Conn: conn, closed: c.gate.note(cert)}
 	}
@@ -126,7 +133,7 @@ func (c *noting) ClientHandshake(ctx context.Context, authority string, raw net.
 
 // Clone implements credentials.TransportCredentials.
 func (c *noting) Clone() credentials.TransportCredentials {
-	return &noting{TransportCredentials: c.TransportCredentials.Clone(), gate: c.gate}
+	return &noting{TransportCredentials: c.TransportCredentials.Clone(), gate: c.gate, failed: c.failed}
 }
 
 func leafOf(info credentials.AuthInfo) *x509.Certificate {
@@ -156,7 +163,7 @@ func (n *Node) admit(ctx context.Context, call *tap.Info) (context.Context, erro
 		n.lookAgain(func() {
 			// --join often names this node, and watchRivals needs no answer from it.
 			own := cert.Equal(n.certs.Client().Certificates[0].Leaf)
-			if !own && !n.gate.hasServed(cert) && n.gate.mayWarn() {
+			if !own && !n.gate.hasServed(cert) && n.gate.refusals.Allow("", time.Minute) {
 				n.log.WithError(err).WithField("remote-addr", from.Addr.String()).Warn("refused a request on the peer port")
 			}
 		})
@@ -167,12 +174,7 @@ func (n *Node) admit(ctx context.Context, call *tap.Info) (context.Context, erro
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(recheckPause):
-			}
+		for jobs.Sleep(ctx, recheckPause) {
 			if n.checkCaller(cert, call.FullMethodName) != nil {
 				return
 			}
@@ -242,28 +244,15 @@ func (n *Node) lookAgain(done func()) {
 func (n *Node) visit(known raftlog.Members) {
 	ctx, cancel := context.WithTimeout(context.Background(), unusedTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	var asked sync.Map // by address
-	var ask func([]raftlog.Member)
-	ask = func(members []raftlog.Member) {
-		for _, m := range members {
-			if m.ID == n.id.Node || slices.Contains(known.Removed, m.ID) {
-				continue
-			}
-			for _, address := range addresses(m.PeerURLs) {
-				if _, again := asked.LoadOrStore(address, true); again {
-					continue
-				}
-				asking.Go(func() {
-					if cluster, more, err := raftlog.AskCluster(ctx, address, n.credentials(), false); err == nil && cluster == n.id.Cluster {
-						ask(more)
-					}
-				})
-			}
-		}
+	others := func(members []raftlog.Member) []string {
+		return memberAddresses(without(without(members, known.Removed...), n.id.Node))
 	}
-	ask(known.Members)
-	asking.Wait()
+	crawl(others(known.Members), byAddress, func(address string) (_ struct{}, more []string) {
+		if cluster, members, err := raftlog.AskCluster(ctx, address, n.credentials(), false); err == nil && cluster == n.id.Cluster {
+			more = others(members)
+		}
+		return struct{}{}, more
+	})
 }
 
 // whyNoNode returns why cert cannot be that of one of members, or "" if it can.
@@ -271,15 +260,13 @@ func whyNoNode(cert *x509.Certificate, members []raftlog.Member) string {
 	if usages := cert.ExtKeyUsage; len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
 		return "it lacks the extended key usage serverAuth"
 	}
-	for _, m := range members {
-		for _, address := range addresses(m.PeerURLs) {
-			host, _, err := net.SplitHostPort(address)
-			if err != nil || strings.HasPrefix(address, "unix:") {
-				host = "localhost"
-			}
-			if cert.VerifyHostname(host) == nil {
-				return ""
-			}
+	for _, address := range memberAddresses(members) {
+		host, _, err := net.SplitHostPort(address)
+		if err != nil || strings.HasPrefix(address, "unix:") {
+			host = "localhost"
+		}
+		if cert.VerifyHostname(host) == nil {
+			return ""
 		}
 	}
 	return "it is not valid for the peer URL of any member"
@@ -312,15 +299,4 @@ func (g *gate) hasServedName(name string) bool {
 		}
 	}
 	return false
-}
-
-// mayWarn allows one warning a minute.
-func (g *gate) mayWarn() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if time.Since(g.warned) < time.Minute {
-		return false
-	}
-	g.warned = time.Now()
-	return true
 }

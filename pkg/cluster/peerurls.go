@@ -76,3 +76,15 @@ func normalPeerURLs(urls []string) ([]string, error) {
 	slices.Sort(all)
 	return all, nil
 }
+
+func memberAddresses(members []raftlog.Member) (all []string) {
+	for _, m := range members {
+		all = append(all, addresses(m.PeerURLs)...)
+	}
+	return all
+}
+
+// overlap reports whether a and b have a string in common.
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
+}

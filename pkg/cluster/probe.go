@@ -2,19 +2,15 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -43,50 +39,46 @@ type probe struct {
 
 type probes []probe
 
+// probeCluster looks for the other nodes of a cluster that is about to be forced.
+func (n *Node) probeCluster(ctx context.Context, members raftlog.Members) probes {
+	// A node that was forced a moment earlier refuses and exits while this one listens for callers.
+	accepted := n.accepting(ctx, members.Members)
+	var callers []raftlog.Member
+	if len(members.Members)+len(members.Removed) > 1 {
+		listening, cancel := context.WithTimeout(ctx, callersTime)
+		callers = n.callers(listening)
+		cancel()
+	}
+	return n.probeAll(ctx, slices.Concat(members.Members, callers), accepted)
+}
+
 // probeAll asks the other members, and those that their answers name: this node's list may
 // be out of date. The node already listens, so of two nodes that are forced at the same
 // time at least one sees the other. accepted are addresses that accepted a connection before.
-func (n *Node) probeAll(ctx context.Context, members []raftlog.Member, accepted []string) (all probes) {
-	for len(members) > 0 {
-		first := len(all)
-		for _, m := range members {
-			if m.ID != n.id.Node && !slices.ContainsFunc(all, func(p probe) bool { return p.member.ID == m.ID }) {
-				all = append(all, probe{member: m})
-			}
-		}
-		var asking sync.WaitGroup
-		for i := first; i < len(all); i++ {
-			asking.Go(func() { n.ask(ctx, &all[i], accepted) })
-		}
-		asking.Wait()
-		members = nil
-		for _, p := range all[first:] {
-			members = append(members, p.members...)
-		}
-	}
-	return all
+func (n *Node) probeAll(ctx context.Context, members []raftlog.Member, accepted []string) probes {
+	byID := func(m raftlog.Member) uint64 { return m.ID }
+	return crawl(without(members, n.id.Node), byID, func(m raftlog.Member) (probe, []raftlog.Member) {
+		p := n.probe(ctx, m, accepted)
+		return p, without(p.members, n.id.Node)
+	})
 }
 
-// ask fills in p. A member is down only if none of its URLs accepts a connection, or if
+// probe asks m. A member is down only if none of its URLs accepts a connection, or if
 // another cluster or a node without data answers there.
-func (n *Node) ask(ctx context.Context, p *probe, before []string) {
-	for _, address := range addresses(p.member.PeerURLs) {
+func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) probe {
+	p := probe{member: m}
+	for _, address := range addresses(m.PeerURLs) {
 		// A node that refuses the flag itself exits while it is being asked.
 		accepted := slices.Contains(before, address) || accepts(ctx, address)
-		creds, badTLS := n.credentials(), new(atomic.Pointer[error])
-		if creds != nil {
-			creds = &probing{TransportCredentials: creds, failed: badTLS}
-		}
+		var badTLS atomic.Pointer[error]
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
-		cluster, members, other, err := raftlog.AskHistory(asking, n.dir, address, creds)
+		cluster, members, other, err := raftlog.AskHistory(asking, n.dir, address, n.reportingCredentials(&badTLS))
 		cancel()
 		switch {
 		case err == nil && cluster == n.id.Cluster && other:
-			p.result, p.problem = probeOtherHistory, ""
-			return
+			return probe{member: m, result: probeOtherHistory}
 		case err == nil && cluster == n.id.Cluster:
-			p.result, p.members, p.problem = probeAnswers, members, ""
-			return
+			return probe{member: m, result: probeAnswers, members: members}
 		case err == nil, status.Code(err) == noDataCode:
 		case status.Code(err) == codes.PermissionDenied:
 			p.result, p.problem = probeRejects, status.Convert(err).Message()
@@ -100,45 +92,17 @@ func (n *Node) ask(ctx context.Context, p *probe, before []string) {
 			n.log.WithError(err).WithField("address", address).Info("a member does not answer")
 		}
 	}
-}
-
-// probing are credentials that keep a TLS error, which gRPC would turn into text.
-type probing struct {
-	credentials.TransportCredentials
-	failed *atomic.Pointer[error]
-}
-
-// ClientHandshake implements credentials.TransportCredentials.
-func (c *probing) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
-	if errors.Is(err, listen.ErrHandshake) {
-		c.failed.Store(&err)
-	}
-	return conn, info, err
-}
-
-// Clone implements credentials.TransportCredentials.
-func (c *probing) Clone() credentials.TransportCredentials {
-	return &probing{TransportCredentials: c.TransportCredentials.Clone(), failed: c.failed}
+	return p
 }
 
 // accepting returns the addresses of other members at which anything listens.
-func (n *Node) accepting(ctx context.Context, members []raftlog.Member) (found []string) {
-	var mu sync.Mutex
-	var dialing sync.WaitGroup
-	for _, m := range members {
-		for _, address := range addresses(m.PeerURLs) {
-			dialing.Go(func() {
-				if m.ID != n.id.Node && accepts(ctx, address) {
-					mu.Lock()
-					defer mu.Unlock()
-					found = append(found, address)
-				}
-			})
+func (n *Node) accepting(ctx context.Context, members []raftlog.Member) []string {
+	return slices.Concat(crawl(memberAddresses(without(members, n.id.Node)), byAddress, func(address string) (open, _ []string) {
+		if accepts(ctx, address) {
+			open = []string{address}
 		}
-	}
-	dialing.Wait()
-	return found
+		return open, nil
+	})...)
 }
 
 // accepts reports whether anything listens at address.

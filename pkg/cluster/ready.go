@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -51,7 +52,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 // catchUp returns when this node answers linearizable reads for the first time and is
 // published, or when ctx ends. It logs what it waits for until then.
 func (n *Node) catchUp(ctx context.Context) {
-	said := ""
+	var limit jobs.Limiter
 	for patience := n.set.ElectionTimeout; ; patience = min(2*patience, maxPatience) {
 		trying, cancel := context.WithTimeout(ctx, patience)
 		st, err := n.server.Serving(trying)
@@ -68,15 +69,12 @@ func (n *Node) catchUp(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		if missing != said && ctx.Err() == nil {
+		if ctx.Err() == nil && limit.Allow(missing, jobs.Never) {
 			n.waitsFor.Store(&missing)
 			n.log.Info("not ready yet: waiting for " + missing)
-			said = missing
 		}
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, n.set.HeartbeatInterval) {
 			return
-		case <-time.After(n.set.HeartbeatInterval):
 		}
 	}
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -22,10 +21,7 @@ func (n *Node) checkSteady(needed func(voters int) int) error {
 	}
 	voters := usableWitnesses(n.newest())
 	steady := voters
-	for _, m := range n.newest().Members().Members {
-		if m.Learner {
-			continue
-		}
+	for _, m := range n.voters() {
 		voters++
 		if since := n.peers.HeardSince(m.ID); m.ID == n.id.Node || !since.IsZero() && time.Since(since) >= steadyTime {
 			steady++
@@ -67,9 +63,4 @@ func (n *Node) checkReach(peerURLs []string, needed bool) error {
 	}
 	n.log.WithError(err).Warn("the other nodes cannot reach the member: change its peer URLs with etcdctl member update")
 	return nil
-}
-
-// voters are the members that vote.
-func (n *Node) voters() []raftlog.Member {
-	return slices.DeleteFunc(slices.Clone(n.newest().Members().Members), func(m raftlog.Member) bool { return m.Learner })
 }

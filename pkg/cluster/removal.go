@@ -3,14 +3,12 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -26,9 +24,7 @@ const (
 // serveRemoval tells a leader whether this node, as its successor, would remove it.
 func (n *Node) serveRemoval(s grpc.ServiceRegistrar) {
 	check := func(_ context.Context, id uint64) (struct{}, error) { return struct{}{}, n.checkRemove(id) }
-	s.RegisterService(&grpc.ServiceDesc{
-		ServiceName: removalService, Methods: []grpc.MethodDesc{{MethodName: "Check", Handler: raftpeer.Handler(check)}},
-	}, nil)
+	raftpeer.Serve(s, removalService, raftpeer.Method("Check", check))
 }
 
 // checkSuccessors refuses the leader's own removal unless a majority of the other voters would accept
@@ -66,6 +62,6 @@ func (n *Node) acceptsRemoval(ctx context.Context, peer uint64) bool {
 	if conn == nil {
 		return false
 	}
-	err := conn.Invoke(ctx, "/"+removalService+"/Check", wrapperspb.Bytes(strconv.AppendUint(nil, n.id.Node, 10)), new(wrapperspb.BytesValue))
+	err := raftpeer.Invoke(ctx, conn, "/"+removalService+"/Check", n.id.Node, nil)
 	return err == nil || status.Code(err) == codes.Unimplemented // an older version decides after the handover
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -105,8 +106,7 @@ func (n *Node) claimed(ctx context.Context, unwritten bool) error {
 // noteStray records a call from another cluster for keelson status, and reports whether to log it.
 func (n *Node) noteStray() bool {
 	n.strayAt.Store(new(time.Now()))
-	now, last := time.Now().Unix(), n.strayLog.Load()
-	return now-last >= 60 && n.strayLog.CompareAndSwap(last, now)
+	return n.strayLog.Allow("", time.Minute)
 }
 
 // giveWay returns the error with which the node stops, and refuses later starts.
@@ -170,14 +170,12 @@ func (n *Node) watchRivals(ctx context.Context) error {
 				pause = rareRivalPause
 			}
 		case n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)):
-			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", n.errOwnData(), found[at])
+			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", errOwnData(n.dir), found[at])
 		case n.rival.Swap(&found[at]) == nil:
 			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])
 		}
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

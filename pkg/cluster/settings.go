@@ -60,10 +60,11 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(string) error{c.resolveMembers, c.resolvePeerURLs} {
-		if err := step(name); err != nil {
-			return nil, err
-		}
+	if c.members, err = c.Members(); err != nil {
+		return nil, err
+	}
+	if err := c.resolvePeerURLs(name); err != nil {
+		return nil, err
 	}
 	return c, c.resolveTLS()
 }
@@ -89,11 +90,6 @@ func (c *settings) minLeaseTTL() int64 {
 	ticks := int64(c.ElectionTimeout / c.HeartbeatInterval)
 	shortest := time.Duration(3*ticks/2) * c.HeartbeatInterval
 	return int64(math.Ceil(shortest.Seconds()))
-}
-
-func (c *settings) resolveMembers(string) (err error) {
-	c.members, err = c.Members()
-	return err
 }
 
 // resolvePeerURLs finds out where this node listens for others, and where they

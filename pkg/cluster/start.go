@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sirupsen/logrus"
-
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -21,6 +20,15 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
+
+// A node starts in this order:
+//
+//	inspect   resolve reads the node's identity, and checkClaimed the marker of an earlier stop
+//	decide    identify resumes, founds or joins a cluster; the rules of --join are in formation.go
+//	prepare   adoptClusterID and force change the closed data
+//	open      raftlog.Open locks the directory
+//	recheck   under that lock it checks the identity again, and that a joining node has no data;
+//	          checkMoved then looks for a running original of this directory
 
 // Is reports whether a server with cfg and its data in dir is a node of a cluster. The
 // error says which setting of cfg cannot work.
@@ -50,30 +58,11 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	if err := n.checkClaimed(); err != nil {
 		return nil, err
 	}
-	if set.makes && set.tls.TrustedCAFile != "" {
-		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
+	if err := n.loadCertificates(ctx); err != nil {
+		return nil, err
 	}
-	if set.makes {
-		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(dir, layout.Certificates, "peer"), set.listen, cfg.SelfSignedCertValidity); err != nil {
-			return nil, durable.Explain(err, dir)
-		}
-	}
-	if set.secure {
-		if n.certs, err = listen.LoadCertsPatiently(ctx, set.tls, n.log); err != nil {
-			return nil, fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
-		}
-	}
-	awaitWitness := func(ctx context.Context) error {
-		return n.retry(ctx, func() error { return n.checkWitnessUnused(ctx) })
-	}
-	steps := []func(context.Context) error{awaitWitness, n.identify, n.adoptClusterID, n.listen}
-	if !set.known && set.automatic {
-		steps = []func(context.Context) error{n.listen, n.findCluster, n.adoptClusterID}
-	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return nil, errors.Join(err, n.closeListeners())
-		}
+	if err := n.identify(ctx); err != nil {
+		return nil, errors.Join(err, n.closeListeners())
 	}
 	n.self.ID = n.id.Node
 	n.suspect = make(chan struct{}, 1)
@@ -82,6 +71,49 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		OnDamage: n.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
 	})
 	return n, nil
+}
+
+func (n *Node) loadCertificates(ctx context.Context) (err error) {
+	set := n.set
+	if set.makes && set.tls.TrustedCAFile != "" {
+		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
+	}
+	if set.makes {
+		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(n.dir, layout.Certificates, "peer"), set.listen, n.cfg.SelfSignedCertValidity); err != nil {
+			return durable.Explain(err, n.dir)
+		}
+	}
+	if set.secure {
+		if n.certs, err = listen.LoadCertsPatiently(ctx, set.tls, n.log); err != nil {
+			return fmt.Errorf("%w: peers: %w", driver.ErrConfig, err)
+		}
+	}
+	return nil
+}
+
+// identify sets the IDs of the cluster and of this node, and opens the listeners.
+func (n *Node) identify(ctx context.Context) error {
+	var steps []func(context.Context) error
+	switch {
+	case n.set.known:
+		steps = append(steps, n.resume, n.listen)
+	case n.set.automatic: // the other nodes call back
+		steps = append(steps, n.listen, n.findCluster, n.adoptClusterID)
+	case n.set.InitialClusterState == driver.ClusterStateNew:
+		steps = append(steps, n.awaitUnusedWitness, n.bootstrap, n.adoptClusterID, n.listen)
+	default:
+		steps = append(steps, n.awaitUnusedWitness, n.join, n.listen)
+	}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *Node) awaitUnusedWitness(ctx context.Context) error {
+	return n.retry(ctx, func() error { return n.checkWitnessUnused(ctx) })
 }
 
 func (n *Node) listen(ctx context.Context) error {
@@ -118,7 +150,7 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		}
 		n.opened = true
 	}
-	log, err := onceThereIsRoom(ctx, n.log, func() (*raftlog.Log, error) { return raftlog.Open(ctx, opt) })
+	log, err := openWhenSpace(ctx, opt)
 	if err != nil {
 		return nil, withRescue(err)
 	}
@@ -147,20 +179,19 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	return &nodeLog{Log: log, node: n}, nil
 }
 
-// onceThereIsRoom calls fn, which opens data, again until the disk is not full.
-func onceThereIsRoom[T any](ctx context.Context, log *logrus.Entry, fn func() (T, error)) (T, error) {
-	for said := false; ; said = true {
-		got, err := fn()
+// openWhenSpace opens the log, and waits while the disk is full.
+func openWhenSpace(ctx context.Context, opt raftlog.Options) (*raftlog.Log, error) {
+	var limit jobs.Limiter
+	for {
+		log, err := raftlog.Open(ctx, opt)
 		if !errors.Is(err, eventlog.ErrFull) && !space.IsFull(err) {
-			return got, err
+			return log, err
 		}
-		if !said {
-			log.WithError(err).Error("the disk is full, and the data cannot be opened: waiting for free space")
+		if limit.Allow("", jobs.Never) {
+			opt.Logger.WithError(err).Error("the disk is full, and the data cannot be opened: waiting for free space")
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return got, ctx.Err()
+		if !jobs.Sleep(ctx, time.Second) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -169,7 +200,7 @@ func onceThereIsRoom[T any](ctx context.Context, log *logrus.Entry, fn func() (T
 // that of a new cluster's node; see raftlog.Log.StoredClusterID. A node that begins alone
 // keeps the ID. One that begins with others is empty, and must agree with them.
 func (n *Node) adoptClusterID(ctx context.Context) error {
-	if n.set.known || len(n.first) == 0 || !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+	if len(n.first) == 0 || !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
 		return nil
 	}
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})
@@ -190,7 +221,8 @@ func (n *Node) adoptClusterID(ctx context.Context) error {
 	return errors.Join(err, log.Close())
 }
 
-// hasData reports whether a single server has written to the data directory.
+// hasData reports whether a single server has written to the data directory. The file names cannot
+// tell, because a server that was only started leaves the same ones.
 func (n *Node) hasData(ctx context.Context) (bool, error) {
 	if !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
 		return false, nil
@@ -206,19 +238,16 @@ func (n *Node) hasData(ctx context.Context) (bool, error) {
 // retry repeats try until it succeeds or returns a driver.ErrConfig, and logs each new reason,
 // and the same one again every minute.
 func (n *Node) retry(ctx context.Context, try func() error) error {
-	said, saidAt := "", time.Now()
+	var limit jobs.Limiter
 	for {
 		err := try()
 		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if why := err.Error(); why != said || time.Since(saidAt) > time.Minute {
+		if limit.Allow(err.Error(), time.Minute) {
 			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
-			said, saidAt = why, time.Now()
 		}
-		select {
-		case <-time.After(joinPause):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, joinPause) {
 			return ctx.Err()
 		}
 	}

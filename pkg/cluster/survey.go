@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
@@ -57,19 +56,7 @@ func (p profile) otherCluster(other profile) bool {
 // splitFrom reports whether p and other follow different leaders, and neither counts the other as a
 // member. A forced recovery can leave two such clusters, which share their ID and history.
 func (p profile) splitFrom(other profile) bool {
-	lists := func(a, b profile) bool {
-		return slices.ContainsFunc(a.Members, func(m raftlog.Member) bool { return m.ID == b.ID })
-	}
-	return p.Leader != 0 && other.Leader != 0 && p.Leader != other.Leader && !lists(p, other) && !lists(other, p)
-}
-
-// serveJoin registers handlers by method name.
-func serveJoin(s grpc.ServiceRegistrar, handlers map[string]func(context.Context, profile) (profile, error)) {
-	desc := &grpc.ServiceDesc{ServiceName: joinService}
-	for name, handler := range handlers {
-		desc.Methods = append(desc.Methods, grpc.MethodDesc{MethodName: name, Handler: raftpeer.Handler(handler)})
-	}
-	s.RegisterService(desc, nil)
+	return p.Leader != 0 && other.Leader != 0 && p.Leader != other.Leader && !hasMember(p.Members, other.ID) && !hasMember(other.Members, p.ID)
 }
 
 // call calls a method of joinService at address, which was resolved from named.
@@ -106,6 +93,13 @@ func (n *Node) callAny(ctx context.Context, peerURLs []string, method string, re
 	return response, err
 }
 
+// description is what an address has answered. A name may lead to several nodes, of which some fail.
+type description struct {
+	address string
+	nodes   []profile
+	err     error
+}
+
 // survey is the result of asking every node that this one can find to describe itself.
 type survey struct {
 	members  []profile        // nodes that belong to a cluster
@@ -116,35 +110,27 @@ type survey struct {
 
 // survey asks the nodes at targets, and the nodes that have called those.
 func (n *Node) survey(ctx context.Context, targets []string, self profile) *survey {
+	return newSurvey(crawl(targets, byAddress, func(target string) (_ description, callers []string) {
+		nodes, err := n.describeAll(ctx, target, self)
+		for _, p := range nodes {
+			callers = append(callers, p.Callers...)
+		}
+		return description{target, nodes, err}, callers
+	}))
+}
+
+func newSurvey(answers []description) *survey {
 	s := &survey{asked: map[string]bool{}, failures: map[string]error{}}
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	var ask func(targets []string) // the caller holds mu
-	ask = func(targets []string) {
-		for _, target := range targets {
-			if s.asked[target] {
-				continue
-			}
-			s.asked[target] = true
-			asking.Go(func() {
-				found, err := n.describeAll(ctx, target, self)
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil {
-					s.failures[target] = err
-				}
-				for _, p := range found {
-					s.add(p)
-					ask(p.Callers)
-				}
-			})
+	for _, d := range answers {
+		s.asked[d.address] = true
+		if d.err != nil {
+			s.failures[d.address] = d.err
+		}
+		for _, p := range d.nodes {
+			s.add(p)
 		}
 	}
-	mu.Lock()
-	ask(targets)
-	mu.Unlock()
-	asking.Wait()
-	for _, nodes := range [][]profile{s.members, s.waiting} { // so that messages repeat exactly
+	for _, nodes := range [][]profile{s.members, s.waiting} { // so that all nodes rank each other alike
 		slices.SortFunc(nodes, func(a, b profile) int { return cmp.Compare(a.String(), b.String()) })
 	}
 	return s

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -14,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
@@ -73,19 +72,16 @@ func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
 		}
 		return struct{}{}, err
 	}
-	s.RegisterService(&grpc.ServiceDesc{
-		ServiceName: witnessService, Methods: []grpc.MethodDesc{{MethodName: "Agree", Handler: raftpeer.Handler(agree)}},
-	}, nil)
+	raftpeer.Serve(s, witnessService, raftpeer.Method("Agree", agree))
 }
 
 // askPeer returns nil if peer has the same --witness, and can read record id there unless that is 0.
 func (n *Node) askPeer(ctx context.Context, peer raftlog.Member, id uint64) error {
 	conn := n.peers.Conn(peer.ID)
-	question, err := json.Marshal(witnessQuestion{Location: n.set.Witness, ID: id})
-	if conn == nil || err != nil {
-		return cmp.Or(err, errors.New("this node is not connected to the other one"))
+	if conn == nil {
+		return errors.New("this node is not connected to the other one")
 	}
-	err = conn.Invoke(ctx, "/"+witnessService+"/Agree", wrapperspb.Bytes(question), new(wrapperspb.BytesValue))
+	err := raftpeer.Invoke(ctx, conn, "/"+witnessService+"/Agree", witnessQuestion{Location: n.set.Witness, ID: id}, nil)
 	name := cmp.Or(peer.Name, fmt.Sprintf("%x", peer.ID))
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
@@ -118,9 +114,7 @@ func (n *Node) keepWitness(ctx context.Context) {
 		if err != nil || state.Err != nil || n.set.Witness == "" && state.ID == 0 {
 			pause = witnessRetry
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -165,10 +159,7 @@ func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witnes
 	case len(voters) != 2 || want == "" || want == cmp.Or(state.Location, witness.None) && !lost:
 		return nil
 	}
-	peer := voters[0]
-	if peer.ID == n.id.Node {
-		peer = voters[1]
-	}
+	peer := without(voters, n.id.Node)[0]
 	if err := n.askPeer(ctx, peer, 0); err != nil {
 		return err
 	}

@@ -46,9 +46,9 @@ type backend struct {
 	commits     *commitMetrics
 	compactions *compactionMetrics
 	responses   *server.ResponseBudget
-	open        *share.Room               // memory for what users keep open
-	reopened    atomic.Int64              // generations but the first
-	saidSlow    atomic.Pointer[time.Time] // when slow writes were last logged
+	open        *share.Room  // memory for what users keep open
+	reopened    atomic.Int64 // generations but the first
+	slowWrites  jobs.Limiter
 
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
@@ -258,11 +258,9 @@ func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration
 	b.set.backups.StopShipping()
 	_ = g.stop() // why it failed is known
 	defer b.reopenErr.Store(nil)
-	said := ""
+	var limit jobs.Limiter
 	for {
-		select {
-		case <-time.After(*wait):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, *wait) {
 			return nil, nil
 		}
 		*wait = min(max(2**wait, firstReopenPause), lastReopenPause)
@@ -274,8 +272,7 @@ func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration
 			return nil, err
 		}
 		b.reopenErr.Store(&err)
-		if err.Error() != said && ctx.Err() == nil {
-			said = err.Error()
+		if ctx.Err() == nil && limit.Allow(err.Error(), jobs.Never) {
 			b.log.WithError(err).Warn("opening the data again failed; retrying; clients get Unavailable")
 		}
 	}

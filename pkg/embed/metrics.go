@@ -173,8 +173,7 @@ func (b *backend) timedSync(log driver.LazyLog) func(context.Context, eventlog.P
 // waited records how long requests have waited for durability.
 func (b *backend) waited(requests int, took time.Duration) {
 	b.commits.observe(requests, took)
-	limit, said := b.set.WarningUnaryRequestDuration, b.saidSlow.Load()
-	if limit <= 0 || took <= limit || said != nil && time.Since(*said) < slowWriteLogInterval || !b.saidSlow.CompareAndSwap(said, new(time.Now())) {
+	if limit := b.set.WarningUnaryRequestDuration; limit <= 0 || took <= limit || !b.slowWrites.Allow("", slowWriteLogInterval) {
 		return
 	}
 	cause := "the database is slow"

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -85,9 +86,7 @@ func (d *disk) write(ctx context.Context, state *raftpb.HardState, entries []*ra
 		}
 		d.missed()
 		for range pauses {
-			select {
-			case <-time.After(fullPause):
-			case <-ctx.Done():
+			if !jobs.Sleep(ctx, fullPause) {
 				return ctx.Err()
 			}
 			if free, _ := durable.Free(d.walDir()); free > before {

@@ -44,7 +44,6 @@ func TestClocks(t *testing.T) {
 // numbers.
 var wallClock = map[string]string{
 	"cluster/members.go:UnixNano":           "the id of a new member is to be another one than before",
-	"cluster/rivals.go:Unix":                "a log line is repeated a little earlier or later",
 	"drivers/sqlite/lock.go:UTC":            "for people",
 	"drivers/sqlite/checkpoint.go:UnixNano": "an idle database is checkpointed a little earlier or later",
 	"drivers/sqlite/checkpoint.go:Unix":     "the same",

@@ -16,10 +16,6 @@ import (
 // certificate is checked against the host of named, from which address was resolved. A failed
 // TLS handshake is a listen.ErrHandshake.
 func Call(ctx context.Context, address, named string, creds credentials.TransportCredentials, method string, request, response any) error {
-	data, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
 	recorded := recording(creds)
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(recorded), grpc.WithAuthority(serverName(named)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return connect(ctx, address) }))
@@ -27,16 +23,33 @@ func Call(ctx context.Context, address, named string, creds credentials.Transpor
 		return err
 	}
 	defer conn.Close()
-	answer := new(wrapperspb.BytesValue)
-	if err := conn.Invoke(ctx, method, wrapperspb.Bytes(data), answer); err != nil {
+	if err := Invoke(ctx, conn, method, request, response); err != nil {
 		return cmp.Or(recorded.failed(), err)
+	}
+	return nil
+}
+
+// Invoke makes one call, with JSON messages, on conn. If response is nil, the answer is discarded.
+func Invoke(ctx context.Context, conn *grpc.ClientConn, method string, request, response any) error {
+	data, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	answer := new(wrapperspb.BytesValue)
+	if err := conn.Invoke(ctx, method, wrapperspb.Bytes(data), answer); err != nil || response == nil {
+		return err
 	}
 	return json.Unmarshal(answer.Value, response)
 }
 
-// Handler serves Call. Like the transport's own methods, it bypasses the server's interceptors.
-func Handler[Request, Response any](answer func(context.Context, Request) (Response, error)) grpc.MethodHandler {
-	return unary(func(ctx context.Context, decode func(any) error) (any, error) {
+// Serve registers a service with these methods.
+func Serve(s grpc.ServiceRegistrar, service string, methods ...grpc.MethodDesc) {
+	s.RegisterService(&grpc.ServiceDesc{ServiceName: service, Methods: methods}, nil)
+}
+
+// Method answers Call and Invoke. Like the transport's own methods, it bypasses the server's interceptors.
+func Method[Request, Response any](name string, answer func(context.Context, Request) (Response, error)) grpc.MethodDesc {
+	return Unary(name, func(ctx context.Context, decode func(any) error) (any, error) {
 		var request Request
 		message := new(wrapperspb.BytesValue)
 		if err := decode(message); err != nil {

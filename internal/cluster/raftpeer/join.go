@@ -77,11 +77,7 @@ func (ps *Peers) answerCluster(ctx context.Context, decode func(any) error) (any
 // SendMember passes member, which describes this node, to Membership.Publish on the leader.
 // conn is the connection to the leader.
 func SendMember(ctx context.Context, ps *Peers, conn *grpc.ClientConn, leader uint64, member any) error {
-	data, err := json.Marshal(member)
-	if err != nil {
-		return err
-	}
-	return conn.Invoke(ps.outgoing(ctx, leader), publishMethod, wrapperspb.Bytes(data), new(wrapperspb.BytesValue))
+	return Invoke(ps.outgoing(ctx, leader), conn, publishMethod, member, nil)
 }
 
 // answerPublish serves SendMember.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // route makes the connections to one node, and closes one that leads to the node's former address.
@@ -50,9 +52,7 @@ func (r *route) watch(ctx context.Context) {
 		if last := r.last.Load(); last != nil && r.moved(ctx, last) {
 			_ = last.conn.Close() // gRPC notices, and connects again
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, time.Second) {
 			return
 		}
 	}

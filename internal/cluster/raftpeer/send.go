@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // peer is the connection to another node.
@@ -206,9 +208,7 @@ func (ps *Peers) pump(p *peer, q *queue) {
 				drained = true
 			}
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-p.ctx.Done():
+		if !jobs.Sleep(p.ctx, 100*time.Millisecond) {
 			return
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -90,10 +91,7 @@ func (ps *Peers) sendSnapshot(p *peer) {
 
 // failLater reports a failed snapshot after a pause, because Raft retries at once.
 func (p *peer) failLater(node Snapshots) {
-	select {
-	case <-time.After(diskFullPause):
-	case <-p.ctx.Done():
-	}
+	jobs.Sleep(p.ctx, diskFullPause)
 	node.ReportSnapshot(p.id, false)
 }
 

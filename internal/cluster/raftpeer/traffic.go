@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // heartbeats counts late heartbeats: as in etcd, those sent more than two intervals after the
@@ -102,9 +104,7 @@ func (ps *Peers) ping(p *peer) {
 				ps.opt.OnRoundTrip(p.id, time.Since(start))
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-p.ctx.Done():
+		if !jobs.Sleep(p.ctx, pause) {
 			return
 		}
 	}

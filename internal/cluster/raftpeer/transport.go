@@ -243,9 +243,9 @@ func Register(s grpc.ServiceRegistrar, ps *Peers) {
 		ServiceName: serviceName,
 		HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{
-			{MethodName: "Cluster", Handler: unary(ps.answerCluster)},
-			{MethodName: "Publish", Handler: unary(ps.answerPublish)},
-			{MethodName: "Ping", Handler: unary(ps.answerPing)},
+			Unary("Cluster", ps.answerCluster),
+			Unary("Publish", ps.answerPublish),
+			Unary("Ping", ps.answerPing),
 		},
 		Streams: []grpc.StreamDesc{
 			{StreamName: "Messages", ClientStreams: true, ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return ps.receive(s) }},
@@ -254,11 +254,12 @@ func Register(s grpc.ServiceRegistrar, ps *Peers) {
 	}, ps)
 }
 
-// unary returns a handler that bypasses the server's interceptors, which count requests.
-func unary(answer func(context.Context, func(any) error) (any, error)) func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
-	return func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+// Unary returns a method that bypasses the server's interceptors, which count requests.
+func Unary(name string, answer func(ctx context.Context, decode func(any) error) (any, error)) grpc.MethodDesc {
+	handler := func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		return answer(ctx, decode)
 	}
+	return grpc.MethodDesc{MethodName: name, Handler: handler}
 }
 
 // Attach makes node the receiver of all calls. It may replace an earlier one, or be nil.
