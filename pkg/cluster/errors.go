@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -44,10 +45,11 @@ func memberStatus(err error) error {
 // withRescue adds the advice for a damaged node to err. Replacing the node is right only
 // while other nodes have the data.
 func withRescue(err error) error {
-	if !errors.Is(err, eventlog.ErrCorrupt) || strings.Contains(err.Error(), "docs/cluster.md") { // it has the advice already
+	if !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, runbook.Advised) {
 		return err
 	}
-	return fmt.Errorf(`%w. Keep this data directory. Replace the node if the others have a majority; if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`, err)
+	return advice.Hint(err, ". Keep this data directory. Replace the node if the others have a majority; "+
+		`if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`)
 }
 
 // late returns err, of a call to another node with a time limit. If the limit was the

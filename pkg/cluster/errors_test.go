@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestClusterErrors: clients know the status of each error, whatever is said
@@ -22,6 +27,19 @@ func TestClusterErrors(t *testing.T) {
 	}
 	for _, err := range []error{nil, context.DeadlineExceeded} {
 		if got := memberStatus(err); !errors.Is(got, err) {
+			t.Errorf("%v became %v", err, got)
+		}
+	}
+}
+
+func TestRescueIsAdvisedOnce(t *testing.T) {
+	for err, want := range map[error]int{
+		eventlog.ErrCorrupt: 1,
+		advice.Hint(eventlog.ErrCorrupt, ": for a single server"):                 1,
+		fmt.Errorf("open: %w", runbook.Damaged.Errorf("%w", eventlog.ErrCorrupt)): 1,
+		eventlog.ErrLocked: 0,
+	} {
+		if got := withRescue(err); strings.Count(got.Error(), "A damaged node") != want {
 			t.Errorf("%v became %v", err, got)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -19,15 +20,13 @@ import (
 // lacks acknowledged writes. The checks here stop a node only on proof of such a loss: two
 // different committed entries at one index, or an acknowledged entry that is gone.
 
-const onlyCopy = `This node may hold the only copy of acknowledged writes, and its data directory must be kept: see "Conflicting histories" in docs/cluster.md`
-
-// retire keeps the node from starting again, and returns why as an error. After a restart the proof
+// retire keeps the node from starting again, and returns why. After a restart the proof
 // may be gone, and a snapshot could replace the only copy of acknowledged writes.
-func (n *node) retire(why string) error {
-	if err := durable.Write(filepath.Join(n.disk.dir, layout.Retired), []byte(why)); err != nil {
+func (n *node) retire(why error) error {
+	if err := durable.Write(filepath.Join(n.disk.dir, layout.Retired), []byte(why.Error())); err != nil {
 		n.logger.WithError(err).Error("cannot record that this node must not start again: keep it stopped")
 	}
-	return errors.New(why)
+	return why
 }
 
 // checkRetired refuses data directory dir if its node has stopped for good.
@@ -82,7 +81,7 @@ func (d *disk) conflicts(index, term uint64) bool {
 // haltOnConflict stops the node because the leader has committed another entry at index. It
 // belongs to the loop.
 func (n *node) haltOnConflict(index, term uint64) {
-	n.halted = n.retire(fmt.Sprintf("the leader has committed entry %d with term %d, but this node has committed a different one: a member has probably voted after losing data. %s", index, term, onlyCopy))
+	n.halted = n.retire(runbook.Conflict.Errorf("the leader has committed entry %d with term %d, but this node has committed a different one: a member has probably voted after losing data", index, term))
 }
 
 // agrees reports whether Raft may see m, and stops the node if m proves a loss. It belongs
@@ -92,7 +91,7 @@ func (n *node) agrees(m *raftpb.Message) bool {
 	case raftpb.MsgHeartbeat:
 		// Its commit index is at most what this node has acknowledged to that leader.
 		if last, _ := n.disk.mem.LastIndex(); m.GetCommit() > last && m.GetTerm() >= n.raw.BasicStatus().GetTerm() {
-			n.halted = n.retire(fmt.Sprintf("this node has acknowledged entry %d, but its Raft log ends at entry %d: its data directory is an older copy, or has lost writes. %s. Then %s", m.GetCommit(), last, onlyCopy, joinAgain))
+			n.halted = n.retire(runbook.LostEntries.Errorf("this node has acknowledged entry %d, but its Raft log ends at entry %d: its data directory is an older copy, or has lost writes", m.GetCommit(), last))
 			return false
 		}
 	case raftpb.MsgApp:

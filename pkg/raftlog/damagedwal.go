@@ -3,8 +3,8 @@ package raftlog
 import (
 	"context"
 	"errors"
-	"fmt"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -27,7 +27,7 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 	}
 	log, err := Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
-		return fmt.Errorf("%w; the Raft log cannot replace what follows the damage: %w. Nothing was changed: %s", damage, err, joinAgain)
+		return runbook.Damaged.Errorf("%w; the Raft log cannot replace what follows the damage: %w. Nothing was changed", damage, err)
 	}
 	if err != nil || log.Durable == nil {
 		return nil // opening the Raft log reports it
@@ -41,8 +41,8 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 		})
 	}
 	if sqlite.Damage(err) || err == nil && last.Position < *log.Durable {
-		return fmt.Errorf("%w; the Raft log begins after position %d, and cannot replace what follows the damage. Nothing was changed: %s",
-			damage, *log.Durable, joinAgain)
+		return runbook.Damaged.Errorf("%w; the Raft log begins after position %d, and cannot replace what follows the damage. Nothing was changed",
+			damage, *log.Durable)
 	}
 	return nil
 }

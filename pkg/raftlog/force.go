@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -77,7 +78,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 		return err
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
-		Warn("this node is now the only member of its cluster; never start the other nodes again with their data. Writes that only they had are lost, and their revisions will be used again: restart kube-apiserver and all other clients, or their watches can miss changes. Changes to users and roles may be lost as well: review them, and check etcdctl auth status")
+		Warn("this node is now the only member of its cluster", runbook.Forced)
 	s.fenceWitness(ctx, opt)
 	err = renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
@@ -116,7 +117,7 @@ func (s stored) fenceWitness(ctx context.Context, opt Options) {
 			Warn("cannot revoke the witness's vote: make sure that the other node stays off, or it may accept writes that are lost later")
 		return
 	}
-	opt.Logger.WithField("witness", w.Location).Info("revoked the witness's vote: if the old cluster still runs, it has no failover until keelson status is run there")
+	opt.Logger.WithField("witness", w.Location).Info("revoked the witness's vote", runbook.WitnessRevoked)
 }
 
 // StoredMembers returns the members that ForceNewCluster would find in the Raft log of the

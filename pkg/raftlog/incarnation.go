@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -70,11 +71,11 @@ func (l *Log) checkIncarnations(from uint64, sent raftpeer.Incarnations) error {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
 	switch {
 	case differ(sent.Sender, known.Sender):
-		return fmt.Errorf("node %x has been up before with another data directory, so node %x takes no messages from it: on node %[1]x, %[3]s", from, l.id, joinAgain)
+		return fmt.Errorf("node %x has been up before with another data directory, so node %x takes no messages from it: on node %[1]x, %[3]s", from, l.id, runbook.Rejoin)
 	case l.closed.Load(): // the directory is no longer this Log's
 		return l.check()
 	case differ(sent.Receiver, known.Receiver):
-		err := l.node.retire(fmt.Sprintf("this member has been up before, and node %x knows it with another data directory: this one was emptied, restored again or replaced, and lacks the member's votes and writes. Bring the member's data back, or %s. Only if you meant to restore a backup on every node: one was missed, so stop all nodes, and restore the backup on all of them again (docs/restore.md)", from, joinAgain))
+		err := l.node.retire(runbook.OtherIncarnation.Errorf("this member has been up before, and node %x knows it with another data directory: this one was emptied, restored again or replaced, and lacks the member's votes and writes", from))
 		l.stop(err)
 		return err
 	case sent.Sender != "" && known.Sender == "":

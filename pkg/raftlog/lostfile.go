@@ -3,13 +3,13 @@ package raftlog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -29,7 +29,7 @@ func checkLostDatabase(dir string) error {
 	if _, err := os.Lstat(path + "-wal"); errors.Is(err, fs.ErrNotExist) && in.beginsEmpty() {
 		return nil
 	}
-	return fmt.Errorf(`%w: %s is missing, and the Raft log cannot replace it: put the database back. If it is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, restore a backup`,
+	return runbook.LostDatabase.Errorf("%w: %s is missing, and the Raft log cannot replace it",
 		eventlog.ErrCorrupt, path)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -132,8 +133,8 @@ func (d *disk) leadsTo(head eventlog.Position) error {
 	if d.reached == nil || head <= *d.reached {
 		return nil
 	}
-	return fmt.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d, as after a disk fault or if the directory was copied while keelson was running: %s",
-		eventlog.ErrCorrupt, d.dir, *d.reached, head, joinAgain)
+	return runbook.Damaged.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d, as after a disk fault or if the directory was copied while keelson was running",
+		eventlog.ErrCorrupt, d.dir, *d.reached, head)
 }
 
 // goesOn makes sure that the database has everything before the mark.
@@ -141,9 +142,6 @@ func (d *disk) goesOn(head eventlog.Position) error {
 	if d.begun == nil || head >= *d.begun {
 		return nil
 	}
-	return fmt.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, was copied while keelson was running, or has lost durable writes: put the right one back, or %s",
-		eventlog.ErrCorrupt, head, d.dir, *d.begun, joinAgain)
+	return runbook.WrongCopy.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, was copied while keelson was running, or has lost durable writes",
+		eventlog.ErrCorrupt, head, d.dir, *d.begun)
 }
-
-// joinAgain is the advice for a node whose data is damaged or out of date.
-const joinAgain = `keep this data directory, and follow "A damaged node" in docs/cluster.md: if the other nodes have a majority, remove this node from the cluster, and add it again with an empty data directory; if it is the only node, rescue its database`

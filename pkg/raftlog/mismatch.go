@@ -3,12 +3,12 @@ package raftlog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -34,8 +34,8 @@ func (d *disk) checkSameWrites(local *sqlite.Log) error {
 	if log := (Inspection{Durable: d.begun, entries: entries}); err != nil || !log.Contradicts(at, id[:]) {
 		return err
 	}
-	return fmt.Errorf("%w: the database and the Raft log %s have different writes at position %d, so one of them comes from another cluster or server: put the right one back, or %s",
-		eventlog.ErrCorrupt, d.dir, at, joinAgain)
+	return runbook.WrongCopy.Errorf("%w: the database and the Raft log %s have different writes at position %d, so one of them comes from another cluster or server",
+		eventlog.ErrCorrupt, d.dir, at)
 }
 
 // watchWAL returns an error when the WAL's newest file has been removed, and nil when ctx ends.
@@ -46,7 +46,7 @@ func (d *disk) watchWAL(ctx context.Context) error {
 		// Other errors, such as too many open files, say nothing about the WAL.
 		if newest, err := d.newestFile(); err == nil || errors.Is(err, fs.ErrNotExist) {
 			if newest == "" || newest < seen {
-				return fmt.Errorf("somebody has removed the Raft log in %s, so this node cannot store writes: %s", d.walDir(), joinAgain)
+				return runbook.Damaged.Errorf("somebody has removed the Raft log in %s, so this node cannot store writes", d.walDir())
 			}
 			seen = newest
 		}

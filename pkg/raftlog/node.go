@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -390,7 +391,7 @@ func (n *node) save(ctx context.Context, m *raftpb.Message) error {
 type errBroken string
 
 func (e errBroken) Error() string {
-	return "Raft cannot continue: this node seems to have lost data that it had acknowledged to other nodes. If so, " + joinAgain + ": " + string(e)
+	return "Raft cannot continue: this node seems to have lost data that it had acknowledged to other nodes. If so, " + runbook.Rejoin + ": " + string(e)
 }
 
 // quiet logs raft's information at the level debug: the node itself logs what an

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -74,7 +74,7 @@ func (l *Log) OtherHistory(origin string) bool {
 	return own != "" && other != "" && own != other
 }
 
-var errOtherOrigin = errors.New(`these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories: keep every data directory, and follow "Nodes that started empty" in docs/cluster.md`)
+var errOtherOrigin = runbook.OtherOrigin.Errorf("these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories")
 
 // origin is what a node knows of its cluster's origin.
 type origin struct {

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -179,7 +180,7 @@ func checkNew(ctx context.Context, local *sqlite.Log, opt Options) error {
 		return err
 	}
 	if head, err := local.Head(ctx); err != nil || head > 0 {
-		return errors.Join(err, fmt.Errorf("%w: %s. Keep this directory. To build a cluster from its data, start this node with no other node in --initial-cluster, and add the others (docs/cluster.md). To restore a whole cluster, pass --initial-cluster to each restore (docs/restore.md)", ErrNotEmpty, opt.Dir))
+		return errors.Join(err, runbook.NotEmpty.Errorf("%w: %s", ErrNotEmpty, opt.Dir))
 	}
 	return nil
 }

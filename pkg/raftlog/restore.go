@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -31,7 +32,7 @@ func CheckWALDir(dir, walDir string) error {
 	wanted := filepath.Join(walDir, layout.WAL)
 	entries, err := os.ReadDir(wanted)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("--wal-dir: %w", err)
+		return fmt.Errorf("%s: %w", runbook.WALFlag, err)
 	}
 	if len(entries) == 0 {
 		return nil
@@ -41,7 +42,7 @@ func CheckWALDir(dir, walDir string) error {
 			return err
 		}
 	}
-	return fmt.Errorf("--wal-dir: %s is not empty, and is not the Raft log of this data directory: name another directory, or move it away if no node uses it", wanted)
+	return fmt.Errorf("%s: %s is not empty, and is not the Raft log of this data directory: name another directory, or move it away if no node uses it", runbook.WALFlag, wanted)
 }
 
 // Begin makes data directory dir, which has a database that ends at position

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -95,8 +96,7 @@ func findWAL(opt Options, id Identity) error {
 	at, _ := walOf(dir)
 	if info, err := os.Lstat(at); err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		if target, err := filepath.EvalSymlinks(at); err == nil {
-			opt.Logger.Warnf("%s is only a link: the Raft log is in %s, so keep that disk. To move the log, stop the node and run: rm %[3]s && mv %[4]s %[3]s",
-				at, target, durable.ShellWord(at), durable.ShellWord(target))
+			opt.Logger.Warnf("%s is only a link: the Raft log is in %s, so keep that disk%s", at, target, runbook.LinkedWAL(at, target))
 		}
 	}
 	return nil
@@ -125,8 +125,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 	}
 	switch {
 	case wal.Exist(at) && (known || !elsewhere):
-		return fmt.Errorf("--wal-dir: this node's Raft log is in %s: remove the flag, or stop the node and move the log: mv %s %s",
-			at, durable.ShellWord(at), durable.ShellWord(filepath.Dir(wanted)+"/"))
+		return runbook.MoveWAL(at, wanted).Errorf("%s: this node's Raft log is in %s", runbook.WALFlag, at)
 	case known && !wal.Exist(wanted):
 		return lostWAL(wanted)
 	case known:
@@ -135,7 +134,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 		err = makeWALDir(dir, wanted)
 	}
 	if err != nil {
-		return fmt.Errorf("--wal-dir: %w", err)
+		return fmt.Errorf("%s: %w", runbook.WALFlag, err)
 	}
 	// After a crash between these two it is found again as one that was moved.
 	link := filepath.Join(dir, layout.WAL)
@@ -159,8 +158,8 @@ func checkNotCopy(dir, at string) error {
 	if err := unused(at); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s is a copy of %s, and links to the same Raft log, %s: copy that log too and name the copy with --wal-dir after you delete the link %s; or, to give up the original, set --wal-dir=%s",
-		filepath.Dir(dir), inLog.Data, at, filepath.Join(dir, layout.WAL), durable.ShellWord(filepath.Dir(at)))
+	hint := runbook.SharedWAL(filepath.Join(dir, layout.WAL), at)
+	return hint.Errorf("%s is a copy of %s, and links to the same Raft log, %s", filepath.Dir(dir), inLog.Data, at)
 }
 
 func sameFile(a, b string) bool {
@@ -181,7 +180,7 @@ func lostWAL(at string) error {
 	if _, err := os.ReadDir(at); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("this node's Raft log: %w", err)
 	}
-	return fmt.Errorf("this node's Raft log is not in %s: mount its disk, or name its directory with --wal-dir; if the log is lost, %s", at, joinAgain)
+	return runbook.LostWAL.Errorf("this node's Raft log is not in %s", at)
 }
 
 // makeWALDir makes the directory at for the WAL of a new node. It must not have the WAL
@@ -192,7 +191,7 @@ func makeWALDir(dir, at string) error {
 		return fmt.Errorf("%s has the Raft log of a node, but the data directory %s has no node: name that node's data directory, or, for a new node, another directory for the log", at, data)
 	}
 	if _, err := os.Stat(filepath.Join(data, sqlite.FileName)); errors.Is(err, fs.ErrNotExist) && wal.Exist(parent) {
-		return fmt.Errorf("%s has the write-ahead log of an etcd whose data is not in %s: import that data with keelson import, or name another directory", parent, data)
+		return runbook.EtcdWAL.Errorf("%s has the write-ahead log of an etcd whose data is not in %s", parent, data)
 	}
 	if err := os.Remove(at); err != nil && !errors.Is(err, fs.ErrNotExist) { // it must be empty: etcd's WAL takes its place
 		return err
@@ -246,8 +245,8 @@ func paired(dir, at string) (pairing, error) {
 	}
 	inData, err := readPairing(dir)
 	if err == nil && inLog.Number != inData.Number && inLog.Before != inData.Number {
-		err = fmt.Errorf("the Raft log %s and the data directory %s do not belong together: one of them is an older copy: put the right one back, or %s",
-			at, filepath.Dir(dir), joinAgain)
+		err = runbook.WrongCopy.Errorf("the Raft log %s and the data directory %s do not belong together: one of them is an older copy",
+			at, filepath.Dir(dir))
 	}
 	return inData, err
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -110,7 +111,7 @@ func openAndReport(opt Options, id Identity, members Members) (*disk, error) {
 	case err != nil:
 		return nil, err
 	case r.truncated:
-		opt.Logger.Warnf(`%v. They are lost unless other nodes have them. If this node does not catch up, see "A damaged node" in docs/cluster.md`, r)
+		opt.Logger.Warnf("%v. They are lost unless other nodes have them%s", r, runbook.TruncatedWAL)
 		if err := os.Truncate(r.file, wal.SegmentSizeBytes); err != nil { // else it would look truncated again
 			return nil, errors.Join(err, d.close())
 		}

@@ -17,13 +17,15 @@ import (
 	"io"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 )
 
 // ErrStuck means that a node cannot proceed until its disk has free space.
 var ErrStuck = errors.New("raft: this node's disk is full, and the node lacks recent writes: free space on its disk, and use another node until then")
 
 // ErrLeftBehind, from CheckOrigin, tells the caller that it was removed.
-var ErrLeftBehind = errors.New("raft: this node was removed from the cluster by --force-new-cluster on another node")
+var ErrLeftBehind = runbook.LeftBehind.Errorf("raft: this node was removed from the cluster")
 
 // Node is the local node as the transport sees it. All methods may be called concurrently.
 type Node interface {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -109,7 +110,8 @@ func (p *peer) pauseAfterDamage(node Snapshots, logger *logrus.Entry) {
 		pause = min(2*last.length, maxDamagePause)
 	}
 	p.damaged.Store(&damagePause{time.Now(), pause})
-	logger.Errorf(`the snapshot for the node is damaged, so this node's database probably is: see "A damaged node" in docs/cluster.md. Another voter takes over if possible; this node sends no snapshot there for %v`, pause)
+	logger.Errorf("the snapshot for the node is damaged, so this node's database probably is%s. "+
+		"Another voter takes over if possible; this node sends no snapshot there for %v", runbook.DamagedSnapshot, pause)
 	ctx, cancel := context.WithTimeout(p.ctx, firstDamagePause)
 	defer cancel()
 	if err := node.HandOver(ctx); err != nil {

@@ -23,6 +23,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 )
 
 // Peers holds the connections to the other nodes.
@@ -377,8 +379,8 @@ func (ps *Peers) check(ctx context.Context) (from uint64, err error) {
 	switch {
 	case cluster != ps.opt.Cluster:
 		// The caller logs this, and either side may be the one with the data.
-		return 0, fmt.Errorf(`the node at that address answers: this node belongs to cluster %x, not to %x. One side may have started empty, or from a different restore: `+
-			`keep every data directory, and see "Nodes that started empty" in docs/cluster.md`, ps.opt.Cluster, cluster)
+		return 0, runbook.OtherCluster.Errorf("the node at that address answers: this node belongs to cluster %x, not to %x. "+
+			"One side may have started empty, or from a different restore", ps.opt.Cluster, cluster)
 	case to != ps.opt.ID:
 		return 0, fmt.Errorf("this is node %x, not %x", ps.opt.ID, to)
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -58,10 +59,10 @@ func Check(dir string, hasRaft bool) error {
 	case hasRaft || lacksDatabase(dir):
 		return nil
 	case marker == Solo:
-		return fmt.Errorf(`%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing: put the directory raft back. If that is lost, keep this data directory, and follow "Rescue the only node" in docs/cluster.md`,
+		return runbook.LostOnlyRaft.Errorf("%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing",
 			eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
 	}
-	return fmt.Errorf(`%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes: put the directory raft back. If that is lost, keep this data directory, and follow "A damaged node" in docs/cluster.md: replace the node if the others have a majority; if no other node has the data, rescue its database`,
+	return runbook.LostRaft.Errorf("%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes",
 		eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
 }
 
