@@ -173,7 +173,7 @@ func (c *checker) withdrawRepair(opened bool) {
 		return
 	}
 	for i, f := range c.Findings {
-		if strings.Contains(f.Advice, remedy.RepairCommand(c.path)) {
+		if c.advice(f.Kind) != "" { // for a single server, that is always a repair
 			c.Findings[i].Advice = restoreAdvice
 		}
 	}

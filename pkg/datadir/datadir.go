@@ -81,7 +81,8 @@ func (p Place) isNode(cfg *driver.Config) (bool, error) {
 	return node, err
 }
 
-// Open implements driver.Location.
+// Open implements driver.Location. It changes nothing until it has found that no file is lost.
+// The backend's own Open then locks the directory.
 func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
 	node, err := p.isNode(cfg)
 	if err != nil {

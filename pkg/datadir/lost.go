@@ -2,10 +2,7 @@ package datadir
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -24,7 +21,7 @@ func checkLost(ctx context.Context, dir string) error {
 		return err
 	}
 	path := filepath.Join(dir, sqlite.FileName)
-	if absent(path) {
+	if layout.Lacks(dir, layout.Database) {
 		if history, _ := archive.InDirectory(dir).List(ctx); len(history) == 0 && !served(dir) {
 			return nil
 		}
@@ -35,7 +32,7 @@ func checkLost(ctx context.Context, dir string) error {
 		return nil
 	}
 	// A power cut can leave an empty file without any loss, so that only causes a warning.
-	if file, err := missingFile(dir); err != nil && absent(file) {
+	if file, err := missingFile(dir); err != nil && layout.Lacks(dir, file) {
 		return fmt.Errorf("%w: a start could lose the newest writes and reuse their revisions: put the file back; if it is lost, run: %s",
 			err, remedy.RepairCommand(path))
 	}
@@ -45,10 +42,5 @@ func checkLost(ctx context.Context, dir string) error {
 // served reports whether a server has used dir. Removing keelson.db* on purpose also removes the
 // lock file, and a first start that fails early leaves no marker for etcd.
 func served(dir string) bool {
-	return !absent(filepath.Join(dir, layout.Lock)) && !absent(filepath.Join(dir, etcddir.Database)) && !etcddir.Is(dir)
-}
-
-func absent(path string) bool {
-	_, err := os.Lstat(path)
-	return errors.Is(err, fs.ErrNotExist)
+	return !layout.Lacks(dir, layout.Lock) && !layout.Lacks(dir, etcddir.Database) && !etcddir.Is(dir)
 }

@@ -57,7 +57,7 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	return src, nil
 }
 
-// missingFile returns the file's path and a sqlitefile.ErrMissing if a single server's directory
+// missingFile returns the file's name and a sqlitefile.ErrMissing if a single server's directory
 // has lost its WAL or its journal. It leaves all other errors to open.
 func missingFile(dir string) (string, error) {
 	if _, node, err := raftlog.Identify(dir); err != nil || node {
@@ -76,7 +76,7 @@ func missingFile(dir string) (string, error) {
 	if !errors.Is(err, sqlitefile.ErrMissing) {
 		return "", nil
 	}
-	return filepath.Join(dir, name), err
+	return name, err
 }
 
 func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, error) {

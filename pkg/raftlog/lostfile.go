@@ -2,35 +2,30 @@ package raftlog
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // checkLostDatabase returns an eventlog.ErrCorrupt if the node in dir has no database, and its
 // Raft log cannot rebuild one. Call it before the database is opened, which creates an empty one.
 func checkLostDatabase(dir string) error {
-	path := filepath.Join(dir, sqlite.FileName)
-	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+	if !layout.Lacks(dir, layout.Database) {
 		return nil
 	}
 	in, err := Inspect(dir)
 	if err != nil {
 		return nil //nolint:nilerr // the node is new, or opening the Raft log reports it
 	}
-	if _, err := os.Lstat(path + "-wal"); errors.Is(err, fs.ErrNotExist) && in.beginsEmpty() {
+	if layout.Lacks(dir, layout.Database+"-wal") && in.beginsEmpty() {
 		return nil
 	}
 	return runbook.LostDatabase.Errorf("%w: %s is missing, and the Raft log cannot replace it",
-		eventlog.ErrCorrupt, path)
+		eventlog.ErrCorrupt, filepath.Join(dir, layout.Database))
 }
 
 // beginsEmpty reports whether the entries are known to follow an empty database.
