@@ -14,6 +14,7 @@ import (
 )
 
 func TestCopiedAndMovedNode(t *testing.T) {
+	t.Parallel()
 	all := newMachines(t, 4)
 	a, b, c, other := all[0], all[1], all[2], all[3]
 	a.start().serves().put("key")

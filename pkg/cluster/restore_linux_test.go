@@ -10,6 +10,7 @@ import (
 // TestRestoreOneNodeOfJoinedCluster follows the advice for a cluster without --initial-cluster:
 // restore one node, and let the others join it with empty data directories.
 func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
+	t.Parallel()
 	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
 	keelson := func(args ...string) {
 		c := cmd.New()

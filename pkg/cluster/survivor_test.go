@@ -1,18 +1,23 @@
-package embed
+package cluster_test
 
 import (
 	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/storage/repair"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
+	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -26,16 +31,16 @@ func TestForceLostEndOfLog(t *testing.T) {
 	closeNodes(t, readyNodes(t, configs...)...)
 	file := configs[0].DataDir + firstWAL
 	older, err := os.ReadFile(file)
-	noError(t, err)
+	testaid.Must(t, err)
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "acknowledged")
 	closeNodes(t, nodes...)
-	noError(t, os.WriteFile(file, older, 0o600))
+	testaid.Must(t, os.WriteFile(file, older, 0o600))
 
 	cfg := forced(configs[0])
 	logger, _ := test.NewNullLogger()
 	cfg.Logger = logrus.NewEntry(logger)
-	s, err := Start(t.Context(), cfg)
+	s, err := launch(t.Context(), cfg)
 	if err == nil {
 		_ = s.Close()
 	}
@@ -51,13 +56,13 @@ func TestForceLostEndOfLog(t *testing.T) {
 // TestForceTruncatedLog: forcing replaces the log, so it is the last chance to report a truncation.
 func TestForceTruncatedLog(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+	cfg := nodeConfig(shortDir(t), 1, embed.ClusterStateNew, 1)
 	n := readyNodes(t, cfg)[0]
 	n.write(t, "k")
 	closeNodes(t, n)
 	data, err := os.ReadFile(cfg.DataDir + firstWAL)
-	noError(t, err)
-	noError(t, os.Truncate(cfg.DataDir+firstWAL, int64(len(bytes.TrimRight(data, "\x00"))+7)/8*8))
+	testaid.Must(t, err)
+	testaid.Must(t, os.Truncate(cfg.DataDir+firstWAL, int64(len(bytes.TrimRight(data, "\x00"))+7)/8*8))
 	s, hook := start(t, forced(cfg))
 	awaitReady(t, s)
 	for _, e := range hook.AllEntries() {
@@ -84,9 +89,9 @@ func TestForceAtAddressOfLostNode(t *testing.T) {
 func TestForceStaleSurvivor(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
-	var configs []Config
+	var configs []embed.Config
 	for i := 1; i <= 5; i++ {
-		configs = append(configs, nodeConfig(dir, i, ClusterStateNew, 1, 2, 3, 4, 5))
+		configs = append(configs, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3, 4, 5))
 	}
 	nodes := readyNodes(t, configs...)
 	closeNodes(t, nodes[1])
@@ -112,28 +117,105 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	closeNodes(t, nodes[:2]...)
 	damaged := configs[0].DataDir
 	wal, err := os.ReadFile(damaged + firstWAL)
-	noError(t, err)
-	noError(t, os.WriteFile(damaged+firstWAL, bytes.ReplaceAll(wal, []byte("acknowledged"), []byte("has been hit")), 0o600))
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(damaged+firstWAL, bytes.ReplaceAll(wal, []byte("acknowledged"), []byte("has been hit")), 0o600))
 
 	stale := readyNodes(t, forced(configs[2]))[0]
 	got, err := stale.client.Get(timeout(t), "acknowledged")
-	noError(t, err)
+	testaid.Must(t, err)
 	closeNodes(t, stale)
 	report, err := datadir.Place(damaged).Check(t.Context(), nil)
-	noError(t, err)
+	testaid.Must(t, err)
 	if report.Clean() || report.Revision <= got.Header.Revision {
 		t.Fatalf("the undamaged node is at revision %d, and the check of the damaged one reports %+v", got.Header.Revision, report)
 	}
 
-	rescued := nodeConfig(dir, 1, ClusterStateNew, 1)
+	rescued := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
 	rescued.DataDir = filepath.Join(damaged, "alone")
-	noError(t, os.Mkdir(rescued.DataDir, 0o700))
+	testaid.Must(t, os.Mkdir(rescued.DataDir, 0o700))
 	files, err := filepath.Glob(filepath.Join(damaged, "keelson.db*"))
-	noError(t, err)
+	testaid.Must(t, err)
 	for _, file := range files {
-		noError(t, snapshot.CopyFile(filepath.Join(rescued.DataDir, filepath.Base(file)), file))
+		testaid.Must(t, snapshot.CopyFile(filepath.Join(rescued.DataDir, filepath.Base(file)), file))
 	}
 	_, err = repair.Run(t.Context(), repair.Options{Dir: rescued.DataDir, Bump: 1_000_000_000})
-	noError(t, err)
+	testaid.Must(t, err)
 	readyNodes(t, rescued)[0].hasAll(t, 1, "acknowledged")
+}
+
+// TestForceKeepsRevisions: forcing compacts nothing, so earlier versions can still be read.
+func TestForceKeepsRevisions(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	nodes := readyNodes(t, configs...)
+	nodes[2].write(t, "k")
+	deleted, err := nodes[2].client.Delete(timeout(t), "k")
+	testaid.Must(t, err)
+	closeNodes(t, nodes...)
+	got, err := readyNodes(t, forced(configs[2]))[0].client.Get(timeout(t), "k", clientv3.WithRev(deleted.Header.Revision-1))
+	if err != nil || got.Count != 1 || got.Header.Revision != deleted.Header.Revision {
+		t.Errorf("the version before the deletion at revision %d: %v, %v", deleted.Header.Revision, got, err)
+	}
+}
+
+// TestForceBesideOtherHistory: empty nodes that found the cluster again are no majority of the
+// survivor's cluster, and do not get the ID of its backups.
+func TestForceBesideOtherHistory(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	backupID := func(nodes []clusterNode) (id string) {
+		t.Helper()
+		for i, n := range nodes {
+			got, err := n.owner.Now().Log.Name(timeout(t))
+			if err != nil || i > 0 && got != id {
+				t.Fatalf("the backup ID of %s is %s, %v; another node has %s", n.cfg.Name, got, err, id)
+			}
+			id = got
+		}
+		return id
+	}
+	nodes := readyNodes(t, configs...)
+	nodes[0].write(t, "real")
+	before := backupID(nodes)
+	closeNodes(t, nodes...)
+	for _, cfg := range configs[1:] {
+		if err := os.RemoveAll(cfg.DataDir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodes = readyNodes(t, configs[1:]...)
+	if backupID(nodes) == before {
+		t.Error("the empty cluster has the backup ID of the lost one")
+	}
+	refusedStart(t, forced(configs[0]), "different histories")
+	closeNodes(t, nodes...)
+	nodes = readyNodes(t, forced(configs[0]))
+	nodes[0].hasAll(t, 1, "real")
+	if backupID(nodes) != before {
+		t.Error("forcing has changed the backup ID")
+	}
+}
+
+func TestForceAtNewAddress(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	old := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+	closeNodes(t, readyNodes(t, old)...)
+	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
+	moved.DataDir = old.DataDir
+	s, hook := start(t, forced(moved))
+	awaitReady(t, s)
+	advice := regexp.MustCompile(`etcdctl member update (\w+) --peer-urls=(\S+)$`).FindStringSubmatch(awaitLine(t, hook, "etcdctl member update"))
+	id, err := strconv.ParseUint(advice[1], 16, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	client := clientOf(t, s)
+	if _, err := client.MemberUpdate(timeout(t), id, advice[2:]); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p6"}); err != nil {
+		t.Fatal(err)
+	}
+	readyNodes(t, nodeConfig(dir, 6, embed.ClusterStateExisting, 5, 6))[0].hasAll(t, 2)
 }

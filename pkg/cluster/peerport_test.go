@@ -1,4 +1,4 @@
-package embed
+package cluster_test
 
 import (
 	"context"
@@ -6,14 +6,18 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -21,34 +25,120 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// withPeerTLS gives the node of cfg a certificate of ca, whose common name is the node's name.
-func withPeerTLS(t *testing.T, cfg Config, ca *certtest.Authority, dir string) Config {
-	t.Helper()
-	ca.Write(t, filepath.Join(dir, "peer-ca.crt"))
-	ca.IssueAs(t, dir, cfg.Name, func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
-	cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
-	cfg.Cluster.PeerTLS = TLS{
-		CertFile: filepath.Join(dir, cfg.Name+".crt"), KeyFile: filepath.Join(dir, cfg.Name+".key"), TrustedCAFile: filepath.Join(dir, "peer-ca.crt"),
+// TestClusterTLS: nodes recognize each other by certificates of one CA, and let
+// nobody else in.
+func TestClusterTLS(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	ca, other := certtest.New(t), certtest.New(t)
+	ca.Write(t, filepath.Join(dir, "ca.crt"))
+	peer := ca.Issue(t, dir, "localhost")
+	var nodes []clusterNode
+	for i := 1; i <= 3; i++ {
+		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+		cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
+		cfg.Cluster.PeerTLS = embed.TLS{
+			CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key"),
+			TrustedCAFile: filepath.Join(dir, "ca.crt"), ClientCertAuth: true,
+		}
+		nodes = append(nodes, startNode(t, cfg))
 	}
-	return cfg
+	_, follower := leaderAmong(t, nodes)
+	if _, err := follower.client.Put(t.Context(), "k", "1"); err != nil {
+		t.Fatalf("Put: %v", err)
+	}
+	sameHash(t.Context(), t, nodes)
+
+	foreign := other.Issue(t, t.TempDir(), "localhost")
+	for what, certificates := range map[string][]tls.Certificate{
+		"a certificate of the nodes' CA": {peer}, "none": nil, "one of another CA": {foreign},
+	} {
+		creds := credentials.NewTLS(&tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: certificates, MinVersion: tls.VersionTLS12})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		_, members, err := raftlog.AskCluster(ctx, "unix:"+filepath.Join(dir, "p1"), creds, false)
+		cancel()
+		if let := err == nil && len(members) == 3; let != (len(certificates) > 0 && what != "one of another CA") {
+			t.Errorf("with %s: %v, %v", what, members, err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if _, _, err := raftlog.AskCluster(ctx, "unix:"+filepath.Join(dir, "p1"), nil, false); err == nil {
+		t.Error("without TLS a node answers")
+	}
 }
 
-// enableUsers adds root, with the password pw, and these users, and enables them.
-func enableUsers(t *testing.T, c *clientv3.Client, users ...string) {
-	t.Helper()
-	var errs []error
-	for _, user := range append(users, "root") {
-		_, err := c.UserAdd(timeout(t), user, "pw")
-		errs = append(errs, err)
+// TestPeerLimits: what clients may do does not bound the nodes, and their URLs
+// tell the version and nothing else.
+func TestPeerLimits(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	var nodes []clusterNode
+	for i := 1; i <= 3; i++ {
+		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+		cfg.MaxConcurrentStreams, cfg.MaxRequestBytes, cfg.GRPCKeepAliveMinTime = 1, 1000, time.Hour
+		nodes = append(nodes, startNode(t, cfg))
 	}
-	_, granted := c.UserGrantRole(timeout(t), "root", "root")
-	_, enabled := c.AuthEnable(timeout(t))
-	if err := errors.Join(append(errs, granted, enabled)...); err != nil {
-		t.Fatal(err)
+	_, follower := leaderAmong(t, nodes)
+	var puts errgroup.Group
+	for i := range 100 { // with the others' a batch of more than a client may send
+		puts.Go(func() error {
+			_, err := follower.client.Put(t.Context(), fmt.Sprint("k", i), strings.Repeat("v", 900))
+			return err
+		})
+	}
+	if err := puts.Wait(); err != nil {
+		t.Fatalf("Put: %v", err)
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(dir, "p1"))
+	}}}
+	defer client.CloseIdleConnections()
+	for path, want := range map[string]int{"/version": http.StatusOK, "/metrics": http.StatusNotFound, "/health": http.StatusNotFound} {
+		resp, err := client.Get("http://node" + path)
+		if err != nil {
+			t.Fatalf("GET %s: %v", path, err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		if err := errors.Join(err, resp.Body.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if resp.StatusCode != want || want == http.StatusOK && !strings.Contains(string(body), `"etcdserver"`) {
+			t.Errorf("GET %s of a peer URL: %d, %s", path, resp.StatusCode, body)
+		}
+	}
+}
+
+// TestPeerPortDuringReset: nodes that serve clients only on local sockets, as for a password
+// reset, do not serve them on the peer port instead, although authentication is off.
+func TestPeerPortDuringReset(t *testing.T) {
+	t.Parallel()
+	dir, ca := shortDir(t), certtest.New(t)
+	configs := configsOf(dir)
+	for i := range configs {
+		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i].Cluster.ListenPeerURLs = []string{fmt.Sprintf("unixs://%s/p%d", dir, i+1), "https://127.0.0.1:0"}
+	}
+	for _, n := range readyNodes(t, configs...) {
+		n.write(t, "k")
+	}
+	cert := ca.IssueAs(t, dir, "tenant", func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
+	config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{cert}}
+	conn, err := grpc.NewClient("unix://"+dir+"/p1", grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	testaid.Must(t, err)
+	defer conn.Close()
+	for _, method := range []string{
+		"/etcdserverpb.KV/Range", "/etcdserverpb.Maintenance/Snapshot", "/etcdserverpb.Auth/UserAdd",
+		"/keelson.raft.v1.Peers/Messages", "/keelson.raft.v1.Peers/Snapshot",
+	} {
+		if err := callPeer(timeout(t), conn, method); !strings.Contains(fmt.Sprint(err), "cannot act as a node") {
+			t.Errorf("a tenant calls %s: %v", method, err)
+		}
 	}
 }
 
@@ -138,9 +228,9 @@ func TestClientOnPeerPort(t *testing.T) {
 func TestRemovedNodeAtGate(t *testing.T) {
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
-	var configs []Config
+	var configs []embed.Config
 	for i := 1; i <= 2; i++ {
-		cfg := withPeerTLS(t, nodeConfig(dir, i, ClusterStateNew, 1, 2), ca, dir)
+		cfg := withPeerTLS(t, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2), ca, dir)
 		cfg.BcryptCost = 4
 		configs = append(configs, cfg)
 	}
@@ -168,7 +258,7 @@ func TestRemovedNodeAtGate(t *testing.T) {
 func TestCertificateOfMember(t *testing.T) {
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
-	first := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1), ca, dir)
+	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1), ca, dir)
 	first.BcryptCost = 4
 	node := readyNodes(t, first)[0]
 	enableUsers(t, node.client)
@@ -177,7 +267,7 @@ func TestCertificateOfMember(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2), ca, dir))
+	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir))
 
 	ctx := timeout(t)
 	await := func(conn *grpc.ClientConn, admitted bool) {
@@ -251,7 +341,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 		added, err = roots[0].MemberAddAsLearner(ctx, []string{"unixs://" + dir + "/p4"})
 		return err
 	})
-	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 4, ClusterStateExisting, 1, 2, 3, 4), ca, dir))
+	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4), ca, dir))
 	retry(func() error { _, err := roots[0].MemberPromote(ctx, added.Member.ID); return err })
 	retry(func() error {
 		_, err := roots[0].MoveLeader(ctx, added.Member.ID)
@@ -263,37 +353,60 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 	readyNodes(t, configs[2])
 }
 
-// TestPeerWarnings: each setting that lets clients get around their rights is warned of when
-// users are enabled later, and the advised ones are not.
-func TestPeerWarnings(t *testing.T) {
+// TestClusterChangesToTLS: nodes that were all stopped go on with TLS, and then
+// say so in their peer URLs.
+func TestClusterChangesToTLS(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{"http": "whoever reaches", "one CA": "also signs clients", "two CAs": "", "named nodes": ""} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			dir, ca := shortDir(t), certtest.New(t)
-			cfg := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1), ca, dir)
-			switch name {
-			case "http":
-				cfg.Cluster.InitialCluster, cfg.Cluster.PeerTLS = "n1=http://127.0.0.1:0", TLS{}
-			case "two CAs":
-				ca = certtest.Named(t, "clients")
-			case "named nodes":
-				cfg.Cluster.PeerTLS.AllowedCNs = []string{"n1"}
-			}
-			ca.Write(t, filepath.Join(dir, "ca.crt"))
-			ca.Issue(t, dir, "server")
-			cfg.TLS = TLS{CertFile: filepath.Join(dir, "server.crt"), KeyFile: filepath.Join(dir, "server.key"), TrustedCAFile: filepath.Join(dir, "ca.crt")}
-			cfg.ListenClientURLs, cfg.BcryptCost = append(cfg.ListenClientURLs, fmt.Sprintf("unixs://%s/secure", dir)), 4
-			s, hook := start(t, cfg)
-			awaitReady(t, s)
-			if want == "" {
-				if warning := s.peerWarning(); warning != "" {
-					t.Error(warning)
-				}
-				return
-			}
-			enableUsers(t, connect(t, clientv3.Config{Endpoints: []string{s.Endpoint()}}))
-			awaitLine(t, hook, want)
-		})
+	dir := shortDir(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	nodes := startNodes(t, dir)
+	leader, _ := leaderAmong(t, nodes)
+	if _, err := leader.client.Put(ctx, "k", "before"); err != nil {
+		t.Fatalf("Put: %v", err)
 	}
+	awaitNames(ctx, t, leader, len(nodes))
+	for _, n := range nodes {
+		if err := n.Close(); err != nil {
+			t.Fatalf("Close: %v", err)
+		}
+	}
+	ca := certtest.New(t)
+	ca.Write(t, filepath.Join(dir, "ca.crt"))
+	ca.Issue(t, dir, "localhost")
+	secure := func(url string) string { return strings.ReplaceAll(url, "unix://", "unixs://") }
+	for i := range nodes {
+		cfg := nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3)
+		cfg.Cluster.InitialCluster = secure(cfg.Cluster.InitialCluster)
+		cfg.Cluster.PeerTLS = embed.TLS{
+			CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key"), TrustedCAFile: filepath.Join(dir, "ca.crt"),
+		}
+		nodes[i] = startNode(t, cfg)
+	}
+	leader, follower := leaderAmong(t, nodes)
+	list, err := follower.client.MemberList(ctx)
+	if err != nil {
+		t.Fatalf("MemberList: %v", err)
+	}
+	for _, m := range list.Members {
+		if _, err := leader.client.MemberUpdate(ctx, m.ID, m.PeerURLs); !errors.Is(err, rpctypes.ErrMemberBadURLs) {
+			t.Errorf("MemberUpdate of %s to URLs without TLS: %v", m.Name, err)
+		}
+		if _, err := leader.client.MemberUpdate(ctx, m.ID, []string{secure(m.PeerURLs[0])}); err != nil {
+			t.Fatalf("MemberUpdate of %s: %v", m.Name, err)
+		}
+	}
+	if got, err := follower.client.Get(ctx, "k"); err != nil || len(got.Kvs) != 1 {
+		t.Errorf("Get: %v, %v", got, err)
+	}
+	list, err = follower.client.MemberList(ctx)
+	if err != nil {
+		t.Fatalf("MemberList: %v", err)
+	}
+	for _, m := range list.Members {
+		if !strings.HasPrefix(m.PeerURLs[0], "unixs://") {
+			t.Errorf("%s has %v", m.Name, m.PeerURLs)
+		}
+	}
+	sameHash(ctx, t, nodes)
 }

@@ -1,4 +1,4 @@
-package embed
+package cluster_test
 
 import (
 	"context"
@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,114 +15,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
-
-// readyNodes starts nodes with these configurations, and waits until all are ready.
-func readyNodes(t *testing.T, configs ...Config) []clusterNode {
-	t.Helper()
-	var nodes []clusterNode
-	for _, cfg := range configs {
-		nodes = append(nodes, startNode(t, cfg))
-	}
-	for _, n := range nodes {
-		awaitReady(t, n.Server)
-	}
-	return nodes
-}
-
-func awaitReady(t *testing.T, s *Server) {
-	t.Helper()
-	select {
-	case <-s.Ready():
-	case <-timeout(t).Done():
-		t.Fatalf("%s waits for %s", s.set.Name, s.WaitsFor())
-	}
-}
-
-func closeNodes(t *testing.T, nodes ...clusterNode) {
-	t.Helper()
-	for _, n := range nodes {
-		if err := n.Close(); err != nil && !errors.Is(err, raftlog.ErrInterrupted) {
-			t.Fatal(err)
-		}
-	}
-}
-
-// configsOf returns the configurations of a new cluster of three.
-func configsOf(dir string) (configs []Config) {
-	for i := 1; i <= 3; i++ {
-		configs = append(configs, nodeConfig(dir, i, ClusterStateNew, 1, 2, 3))
-	}
-	return configs
-}
-
-func forced(cfg Config) Config {
-	cfg.Cluster.ForceNewCluster = true
-	return cfg
-}
-
-// refusedStart returns the error of a start that must fail for its configuration.
-func refusedStart(t *testing.T, cfg Config, want string) string {
-	t.Helper()
-	logger, _ := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	s, err := Start(t.Context(), cfg)
-	if err == nil {
-		_ = s.Close()
-	}
-	if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
-		t.Fatalf("the start of %s: %v, want %q", cfg.Name, err, want)
-	}
-	return err.Error()
-}
-
-// hasAll checks the number of members, and that the keys exist.
-func (n clusterNode) hasAll(t *testing.T, members int, keys ...string) {
-	t.Helper()
-	if list, err := n.client.MemberList(timeout(t)); err != nil || len(list.Members) != members {
-		t.Fatalf("the members are %v, %v, want %d", list, err, members)
-	}
-	for _, key := range keys {
-		if got, err := n.client.Get(timeout(t), key); err != nil || len(got.Kvs) != 1 {
-			t.Fatalf("%s: %v, %v", key, got, err)
-		}
-	}
-}
-
-func (n clusterNode) write(t *testing.T, key string) {
-	t.Helper()
-	for ctx := timeout(t); ; {
-		if _, err := n.client.Put(ctx, key, "v"); err == nil {
-			return
-		} else if ctx.Err() != nil { // else the leader has just changed
-			t.Fatal(err)
-		}
-	}
-}
-
-// awaitLine returns the first line of a log that has text.
-func awaitLine(t *testing.T, hook *test.Hook, text string) string {
-	t.Helper()
-	for ctx := timeout(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
-			if strings.Contains(e.Message, text) {
-				return e.Message
-			}
-		}
-	}
-	t.Fatalf("the log does not say %q", text)
-	return ""
-}
 
 // TestForceRefused: one other node of three is a majority with the forced one. A supervisor
 // that retries while all are down must not succeed either.
@@ -167,7 +70,7 @@ func TestForceLeftOn(t *testing.T) {
 	if _, err := survivor.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p4"}); err != nil {
 		t.Fatal(err)
 	}
-	joining := nodeConfig(dir, 4, ClusterStateExisting, 1, 4)
+	joining := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 4)
 	refusedStart(t, forced(joining), "for a new node, remove the flag")
 	joined := readyNodes(t, joining)[0]
 	joined.write(t, "second")
@@ -176,7 +79,7 @@ func TestForceLeftOn(t *testing.T) {
 	s, hook := start(t, forced(configs[0]))
 	joined = readyNodes(t, joining)[0]
 	joined.hasAll(t, 2, "first", "second")
-	closeNodes(t, joined, clusterNode{Server: s})
+	closeNodes(t, joined, clusterNode{testServer: s})
 
 	advice := regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(awaitLine(t, hook, "--force-new-cluster is ignored"))
 	if err := os.Remove(advice[1]); err != nil {
@@ -265,8 +168,8 @@ func TestForceWithBadCertificate(t *testing.T) {
 func TestForceRejectedNode(t *testing.T) {
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
-	first := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1, 2), ca, dir)
-	second := withPeerTLS(t, nodeConfig(dir, 2, ClusterStateNew, 1, 2), ca, dir)
+	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2), ca, dir)
+	second := withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2), ca, dir)
 	first.BcryptCost, second.BcryptCost = 4, 4
 	nodes := readyNodes(t, first, second)
 	enableUsers(t, nodes[0].client)
@@ -278,52 +181,117 @@ func TestForceRejectedNode(t *testing.T) {
 	closeNodes(t, alone)
 	retried, hook := start(t, forced(second))
 	awaitLine(t, hook, "--force-new-cluster is ignored")
-	closeNodes(t, clusterNode{Server: retried})
+	closeNodes(t, clusterNode{testServer: retried})
 
 	root := connect(t, clientv3.Config{Endpoints: readyNodes(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
 	if _, err := root.MemberAdd(timeout(t), []string{"unixs://" + dir + "/p2"}); err != nil {
 		t.Fatal(err)
 	}
-	second = withPeerTLS(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2), ca, dir)
+	second = withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir)
 	second.DataDir += "-empty"
 	readyNodes(t, second)
 }
 
-// TestReadyIsPublished: as soon as any signal says that a node is ready, the member list has
-// its client URLs, also after a restart with other ones.
-func TestReadyIsPublished(t *testing.T) {
+// TestForcedTooEarly: a node with more writes comes back after another was forced. check shows
+// which of them to continue from. An old node serves old data until it is stopped and replaced.
+func TestForcedTooEarly(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
 	configs := configsOf(dir)
-	signals := []func(*Server) bool{
-		func(s *Server) bool { return answersOK(s, "/readyz") },
-		func(s *Server) bool { return answersOK(s, "/health") },
-		func(s *Server) bool { return s.WaitsFor() == "" },
-	}
-	for round := range 2 {
-		var nodes []clusterNode
-		for i, cfg := range configs {
-			cfg.AdvertiseClientURLs = []string{fmt.Sprintf("unix://%s/advertised%d-%d", dir, i, round)}
-			nodes = append(nodes, startNode(t, cfg))
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[2])
+	nodes[0].write(t, "acked")
+	closeNodes(t, nodes[:2]...)
+	lagging, err := raftlog.Inspect(configs[2].DataDir)
+	testaid.Must(t, err)
+	for range 2 { // forcing again keeps the numbers
+		closeNodes(t, readyNodes(t, forced(configs[2]))...)
+		testaid.Must(t, os.Remove(filepath.Join(configs[2].DataDir, "raft", "force-new-cluster.used")))
+		want := fmt.Sprintf("forced at entry %d of term %d", lagging.Last, lagging.LastTerm)
+		if got := notes(t, configs[2].DataDir); !strings.Contains(got, want) {
+			t.Fatalf("check notes %q, want %q", got, want)
 		}
-		for i, n := range slices.Backward(nodes) {
-			for ctx := timeout(t); !signals[(i+2*round+1)%3](n.Server); time.Sleep(time.Millisecond) {
-				if ctx.Err() != nil {
-					t.Fatalf("%s is not ready", n.set.Name)
-				}
-			}
-			for _, m := range n.backend.node.Members() {
-				if m.ID == n.backend.memberID && !slices.Equal(m.ClientURLs, n.advertise) {
-					t.Errorf("start %d: %s is ready, and the member list has %v", round+1, n.set.Name, m.ClientURLs)
-				}
-			}
-		}
-		closeNodes(t, nodes...)
 	}
+	back, err := raftlog.Inspect(configs[0].DataDir)
+	testaid.Must(t, err)
+	if back.Forced || slices.Compare([]uint64{back.LastTerm, back.Last}, []uint64{lagging.LastTerm, lagging.Last}) <= 0 {
+		t.Fatalf("the comparison does not choose the node with the write: %+v against %+v", back, lagging)
+	}
+	survivor := readyNodes(t, forced(configs[0]))[0]
+	survivor.write(t, "new")
+	closeNodes(t, survivor)
+
+	old := startNode(t, configs[1]) // it cannot reach the forced node
+	if got, err := old.client.Get(timeout(t), "new", clientv3.WithSerializable()); err != nil || got.Count != 0 {
+		t.Fatalf("the old node answers %v, %v", got, err)
+	}
+	closeNodes(t, old)
+	testaid.Must(t, os.Rename(configs[1].DataDir, dir+"/old"))
+	survivor = readyNodes(t, configs[0])[0]
+	_, err = survivor.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p2"})
+	testaid.Must(t, err)
+	joined := readyNodes(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))[0]
+	joined.hasAll(t, 2, "acked", "new")
+	closeNodes(t, joined, survivor)
 }
 
-func answersOK(s *Server, path string) bool {
-	w := httptest.NewRecorder()
-	s.http.Handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-	return w.Code == http.StatusOK
+// TestRemovedByForce: a node with the only copy of a write meets the forced node, and is removed.
+// check says how to find that out, and its directory still has the write.
+func TestRemovedByForce(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[2])
+	nodes[0].write(t, "acked")
+	closeNodes(t, nodes[:2]...)
+	survivor := readyNodes(t, forced(configs[2]))[0]
+	lost := startNode(t, configs[0])
+	testaid.Eventually(t, "the lost node is removed", func() bool { return layout.Inspect(configs[0].DataDir).Removed })
+	_ = lost.Close() // reports the removal
+	closeNodes(t, survivor)
+
+	if got := notes(t, configs[0].DataDir); !strings.Contains(got, "may also have the only copy") {
+		t.Errorf("check notes %q", got)
+	}
+	removed, err := raftlog.Inspect(configs[0].DataDir)
+	testaid.Must(t, err)
+	kept, err := raftlog.Inspect(configs[2].DataDir)
+	testaid.Must(t, err)
+	if slices.Compare([]uint64{removed.LastTerm, removed.Last}, []uint64{kept.ForcedTerm, kept.ForcedEntry}) <= 0 {
+		t.Fatalf("the comparison does not show the newer write: %+v against %+v", removed, kept)
+	}
+	rescued := readyNodes(t, forced(configs[0]))[0]
+	rescued.hasAll(t, 1, "acked")
+	closeNodes(t, rescued)
+}
+
+// TestForceStopsUnknownLearner: a learner sends no messages, and this one joined while the
+// forced node was down.
+func TestForceStopsUnknownLearner(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	configs := configsOf(dir)
+	nodes := readyNodes(t, configs...)
+	closeNodes(t, nodes[0])
+	nodes[1].write(t, "lost")
+	testaid.Eventually(t, "the learner to be added", func() bool {
+		_, err := nodes[1].client.MemberAddAsLearner(timeout(t), []string{"unix://" + dir + "/p4"})
+		return err == nil || errors.Is(err, rpctypes.ErrPeerURLExist)
+	})
+	learner := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4)
+	closeNodes(t, readyNodes(t, learner)[0], nodes[1], nodes[2])
+
+	survivor := readyNodes(t, forced(configs[0]))[0]
+	survivor.write(t, "acknowledged")
+	old, _ := start(t, learner)
+	select {
+	case <-old.Done():
+	case <-timeout(t).Done():
+		t.Fatal("the learner keeps running")
+	}
+	if err := old.Wait(); !errors.Is(err, raftlog.ErrRemoved) {
+		t.Errorf("the learner ends with %v", err)
+	}
+	survivor.hasAll(t, 1, "acknowledged")
+	refusedStart(t, forced(configs[1]), "keep this data directory: if another node was forced, it may hold the only copy of acknowledged writes")
 }

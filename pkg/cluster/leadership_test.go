@@ -1,21 +1,85 @@
-package embed
+package cluster_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/embed"
 )
+
+// TestHandOver: when the leader is stopped, another node leads before it
+// exits, and writes continue within less than an election timeout.
+func TestHandOver(t *testing.T) {
+	t.Parallel()
+	const election = 10 * time.Second
+	dir := shortDir(t)
+	var nodes []clusterNode
+	hooks := make(map[*testServer]*test.Hook)
+	for i := 1; i <= 3; i++ {
+		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+		cfg.Cluster.ElectionTimeout = election
+		s, hook := start(t, cfg)
+		nodes, hooks[s] = append(nodes, clusterNode{s, clientOf(t, s)}), hook
+	}
+	leader, follower := leaderAmong(t, nodes)
+	for _, n := range nodes { // one that has a change of the members to apply does not take the leadership
+		awaitNames(t.Context(), t, n, len(nodes))
+	}
+	term := raftOf(leader.testServer).Status().Term
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	acknowledged := make(chan time.Time, 1<<20)
+	go func() {
+		defer close(acknowledged)
+		for i := 0; ctx.Err() == nil; i++ {
+			if _, err := follower.client.Put(ctx, fmt.Sprint("k", i), "v"); err == nil { // some may be refused meanwhile
+				acknowledged <- time.Now()
+			}
+		}
+	}()
+	last := <-acknowledged
+	go func() { _ = leader.Close() }() // start's cleanup waits for it, and looks at the error
+	var longest time.Duration
+	for moved := 0; moved < 10; { // writes that another leader has taken
+		at, more := <-acknowledged
+		if !more {
+			t.Fatal("no more writes")
+		}
+		longest, last = max(longest, at.Sub(last)), at
+		if raftOf(follower.testServer).Status().Term > term {
+			moved++
+		}
+	}
+	cancel()
+	t.Logf("the longest pause between two writes was %v", longest)
+	if longest >= election {
+		t.Errorf("no write was acknowledged for %v, which an election takes that nobody has handed over", longest)
+	}
+	for _, n := range nodes {
+		// The third node may see the old leader exit before it hears of the new one.
+		if n.testServer != leader.testServer && !raftOf(n.testServer).Status().Leads {
+			continue
+		}
+		for _, e := range hooks[n.testServer].AllEntries() {
+			if testaid.Says(t, e.Message, "the leader has stopped") || testaid.Says(t, e.Message, "handing over the leadership failed") {
+				t.Errorf("the old or the new leader says %q", e.Message)
+			}
+		}
+	}
+}
 
 // TestLeaderIsMissed: on a node without a majority, clients that require a
 // leader get no answer at once, and their streams end after three election
@@ -42,7 +106,7 @@ func TestLeaderIsMissed(t *testing.T) {
 	closed, led := make(chan struct{}), make(chan time.Time, 1)
 	go func() { led <- lastLed(left, closed) }()
 	for _, n := range nodes {
-		if n.Server != left.Server {
+		if n.testServer != left.testServer {
 			_ = n.Close() // the last of them cannot hand over
 		}
 	}
@@ -61,7 +125,7 @@ func TestLeaderIsMissed(t *testing.T) {
 		t.Errorf("Get: %v", err)
 	}
 	resp := <-watched
-	patience := 3 * left.backend.set.Cluster.ElectionTimeout
+	patience := 3 * left.cfg.Cluster.ElectionTimeout
 	if took := time.Since(missed); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) || took < patience {
 		t.Errorf("the watch ended after %v with %v, want no leader after %v", took, resp.Err(), patience)
 	}
@@ -84,7 +148,7 @@ func lastLed(n clusterNode, closed <-chan struct{}) (last time.Time) {
 		default:
 		}
 		now := time.Now() // it is lost after this, if there is one
-		if raftOf(n.Server).Status().Leader != 0 {
+		if raftOf(n.testServer).Status().Leader != 0 {
 			last = now
 		} else if over {
 			return last
@@ -109,9 +173,9 @@ func TestClusterMetrics(t *testing.T) {
 	}
 	peer := func(m map[string]float64, name, label string, of clusterNode) float64 {
 		t.Helper()
-		v, ok := m[fmt.Sprintf("etcd_network_peer_%s{%s=\"%x\"}", name, label, of.backend.memberID)]
+		v, ok := m[fmt.Sprintf("etcd_network_peer_%s{%s=\"%x\"}", name, label, of.id)]
 		if !ok {
-			t.Fatalf("there is no %s of node %x", name, of.backend.memberID)
+			t.Fatalf("there is no %s of node %x", name, of.id)
 		}
 		return v
 	}
@@ -123,7 +187,7 @@ func TestClusterMetrics(t *testing.T) {
 		t.Errorf("%v bytes sent to the follower", got)
 	}
 	peer(after, "sent_failures_total", "To", leader)
-	if active := fmt.Sprintf("etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"}", follower.backend.memberID, leader.backend.memberID); after[active] != 1 {
+	if active := fmt.Sprintf("etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"}", follower.id, leader.id); after[active] != 1 {
 		t.Errorf("%s is %v", active, after[active])
 	}
 	for name, want := range map[string][2]float64{ // on the leader and on the follower
@@ -142,7 +206,7 @@ func TestClusterMetrics(t *testing.T) {
 	if committed-before["etcd_server_proposals_committed_total"] < 10 || applied > committed || float64(status.RaftIndex) < committed {
 		t.Errorf("committed %v, applied %v after ten writes; before: %v; status %v", committed, applied, before["etcd_server_proposals_committed_total"], status)
 	}
-	trips := fmt.Sprintf("etcd_network_peer_round_trip_time_seconds_count{To=\"%x\"}", leader.backend.memberID)
+	trips := fmt.Sprintf("etcd_network_peer_round_trip_time_seconds_count{To=\"%x\"}", leader.id)
 	for nodeMetrics(t, follower)[trips] == 0 { // there is none before the first
 		if ctx.Err() != nil {
 			t.Fatal("no round trip within two minutes")
@@ -150,17 +214,39 @@ func TestClusterMetrics(t *testing.T) {
 	}
 }
 
-// nodeMetrics are the numbers in what /metrics of a node shows, by name and
-// labels.
-func nodeMetrics(t *testing.T, n clusterNode) map[string]float64 {
-	t.Helper()
-	m := make(map[string]float64)
-	for _, found := range regexp.MustCompile(`(?m)^([^# ]\S*) (\S+)$`).FindAllStringSubmatch(metricsOf(t, n.Server), -1) {
-		v, err := strconv.ParseFloat(found[2], 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m[found[1]] = v
+// TestFollowerMissedItsLeader: a node that was down while a member was added catches up
+// although that member leads.
+func TestFollowerMissedItsLeader(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	nodes := startNodes(t, dir)
+	leaderAmong(t, nodes)
+	awaitNames(ctx, t, nodes[0], 3)
+	if err := nodes[2].Close(); err != nil {
+		t.Fatalf("Close: %v", err)
 	}
-	return m
+	leader, _ := leaderAmong(t, nodes[:2])
+	added, err := leader.client.MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p4", dir)})
+	if err != nil {
+		t.Fatalf("MemberAdd: %v", err)
+	}
+	nodes[2] = startNode(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4))
+	awaitNames(ctx, t, leader, 4)
+	for !raftOf(nodes[2].testServer).Status().Leads {
+		leader, _ = leaderAmong(t, nodes)
+		_, promoted := leader.client.MemberPromote(ctx, added.Member.ID) // refused until it has caught up
+		if _, moved := leader.client.MoveLeader(ctx, added.Member.ID); ctx.Err() != nil {
+			t.Fatalf("MemberPromote: %v; MoveLeader: %v", promoted, moved)
+		}
+	}
+
+	back := startNode(t, nodeConfig(dir, 3, embed.ClusterStateNew, 1, 2, 3))
+	select {
+	case <-back.Ready():
+	case <-ctx.Done():
+		t.Fatalf("the node does not catch up: %+v", raftOf(back.testServer).Status())
+	}
+	awaitNames(ctx, t, back, 4)
 }

@@ -1,0 +1,267 @@
+package cluster_test
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// TestRefoundedCluster: two of three nodes start empty and found a cluster with the old IDs.
+// The survivor stays out of it, whichever side starts last, and can continue alone.
+func TestRefoundedCluster(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	nodes := readyNodes(t, configs...)
+	nodes[2].write(t, "old")
+	closeNodes(t, nodes...)
+	if err := errors.Join(os.RemoveAll(configs[0].DataDir), os.RemoveAll(configs[1].DataDir)); err != nil {
+		t.Fatal(err)
+	}
+	empty := readyNodes(t, configs[:2]...)
+	for range 10 {
+		empty[0].write(t, "new")
+	}
+
+	survivor := startRefused(t, configs[2])
+	closeNodes(t, empty...)
+	for _, cfg := range configs[:2] {
+		if err := startRefused(t, cfg).Close(); err != nil {
+			t.Log(err) // it had no leader
+		}
+	}
+	select {
+	case <-survivor.Ready():
+		t.Error("the survivor has joined the other cluster")
+	default:
+	}
+	closeNodes(t, clusterNode{testServer: survivor})
+
+	configs[2].Cluster.ForceNewCluster = true
+	logger, hook := test.NewNullLogger()
+	configs[2].Logger = logrus.NewEntry(logger)
+	forced, err := launch(t.Context(), configs[2])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer forced.Close()
+	awaitReady(t, forced)
+	awaitLine(t, hook, "restart kube-apiserver")
+	got, err := clientOf(t, forced).Get(timeout(t), "", clientv3.WithPrefix())
+	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Key) != "old" {
+		t.Errorf("the survivor has %v, %v", got, err)
+	}
+}
+
+// startRefused starts a node and waits until it reports a node with another history.
+func startRefused(t *testing.T, cfg embed.Config) *testServer {
+	t.Helper()
+	logger, hook := test.NewNullLogger()
+	cfg.Logger = logrus.NewEntry(logger)
+	s, err := launch(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	for ctx := timeout(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		for _, e := range hook.AllEntries() {
+			if err, ok := e.Data[logrus.ErrorKey].(error); ok && strings.Contains(err.Error(), "Nodes that started empty") {
+				return s
+			}
+		}
+	}
+	t.Fatalf("%s does not report the other cluster", cfg.Name)
+	return nil
+}
+
+// TestReplacedNodeRestarts: a replaced node starts with the settings that its predecessor had.
+func TestReplacedNodeRestarts(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	configs := configsOf(dir)
+	nodes := readyNodes(t, configs...)
+	status, err := nodes[2].client.Status(timeout(t), configs[2].ListenClientURLs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	closeNodes(t, nodes[2])
+	nodes[0].write(t, "k")
+	if _, err := nodes[0].client.MemberRemove(timeout(t), status.Header.MemberId); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := nodes[0].client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p3"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(configs[2].DataDir); err != nil {
+		t.Fatal(err)
+	}
+	closeNodes(t, readyNodes(t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3))...)
+
+	again := readyNodes(t, configs[2])[0]
+	if got, err := again.client.Get(timeout(t), "k"); err != nil || got.Count != 1 {
+		t.Errorf("%v, %v", got, err)
+	}
+	closeNodes(t, again, nodes[0], nodes[1])
+}
+
+// awaitProblem asks the servers for their status until it has a problem with the code.
+func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Report {
+	t.Helper()
+	p := probe.Prober{Timeout: time.Minute}
+	for _, s := range servers {
+		p.Config.Endpoints = append(p.Config.Endpoints, clientOf(t, s).Endpoints()[0])
+	}
+	ctx, tick := timeout(t), time.Tick(100*time.Millisecond)
+	for {
+		r, _ := p.Report(t.Context()) // the report includes the error
+		if slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == code }) {
+			return r
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			t.Fatalf("the status has no problem %q:\n%s", code, r.Text())
+		}
+	}
+}
+
+// TestStatusOfOtherHistory: the only node with the data must not look like one that lags.
+func TestStatusOfOtherHistory(t *testing.T) {
+	t.Parallel()
+	configs := configsOf(shortDir(t))
+	nodes := readyNodes(t, configs...)
+	nodes[0].write(t, "real")
+	closeNodes(t, nodes...)
+	for _, cfg := range configs[1:] {
+		if err := os.RemoveAll(cfg.DataDir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodes = readyNodes(t, configs[1:]...)
+	start(t, configs[0])
+	if text := awaitProblem(t, "other-history", nodes[0].testServer).Text(); testaid.Says(t, text, "caught up") {
+		t.Errorf("the status advises waiting:\n%s", text)
+	}
+}
+
+// TestStatusOfForcedBesideOld: the old nodes cannot reach the forced one, and elect a leader.
+func TestStatusOfForcedBesideOld(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	configs := configsOf(dir)
+	closeNodes(t, readyNodes(t, configs...)...)
+	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
+	moved.DataDir = configs[0].DataDir
+	alone := readyNodes(t, forced(moved))[0].testServer
+	old := readyNodes(t, configs[1:]...)[0].testServer
+	awaitProblem(t, "other-cluster", alone, old)
+	awaitProblem(t, "other-cluster", old, alone)
+}
+
+// TestStranger: a node of another cluster refuses what is sent to it, which is
+// logged once, and not as if it were reached in between.
+func TestStranger(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2)
+	_, hook := start(t, cfg)
+	stranger := nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2)
+	stranger.Cluster.InitialClusterToken = "another"
+	start(t, stranger)
+	refused := func(e *logrus.Entry) bool {
+		err, _ := e.Data[logrus.ErrorKey].(error)
+		return err != nil && strings.Contains(err.Error(), "the node at that address answers: this node belongs to cluster") &&
+			strings.Contains(err.Error(), "keep every data directory")
+	}
+	var end time.Time
+	for deadline := time.Now().Add(30 * time.Second); end.IsZero() || time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		for _, e := range hook.AllEntries() {
+			if e.Message == "connected to the node again" {
+				t.Fatalf("%s %v", e.Message, e.Data)
+			}
+			if end.IsZero() && refused(e) {
+				end = time.Now().Add(3 * cfg.Cluster.ElectionTimeout) // it asks for votes again and again
+			}
+		}
+		if end.IsZero() && time.Now().After(deadline) {
+			t.Fatal("it is not refused within 30 s")
+		}
+	}
+}
+
+// TestWipedFirstNode: the first node of a grown cluster starts empty, under its old IDs. It
+// takes no writes from other nodes, and stops when it hears of one. With its data back, the
+// cluster works again.
+func TestWipedFirstNode(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	first, second := nodeConfig(dir, 1, embed.ClusterStateNew, 1), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
+	nodes := readyNodes(t, first)
+	if _, err := nodes[0].client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p2"}); err != nil {
+		t.Fatal(err)
+	}
+	nodes = append(nodes, readyNodes(t, second)...)
+	nodes[1].write(t, "k")
+	closeNodes(t, nodes...)
+	if err := os.Rename(first.DataDir, dir+"/unmounted"); err != nil {
+		t.Fatal(err)
+	}
+
+	guarded := first
+	guarded.Cluster.InitialClusterState = embed.ClusterStateExisting
+	refusedStart(t, guarded, "names no other node")
+
+	logger, _ := test.NewNullLogger()
+	first.Logger = logrus.NewEntry(logger)
+	empty, err := launch(t.Context(), first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer empty.Close()
+	awaitReady(t, empty)
+	conn, err := grpc.NewClient("unix://"+dir+"/p1", grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := pb.NewKVClient(conn).Put(timeout(t), &pb.PutRequest{Key: []byte("lost")}); status.Code(err) != codes.Unavailable {
+		t.Errorf("a write on the peer port: %v", err)
+	}
+	other := startNode(t, second)
+	select {
+	case <-empty.Done():
+	case <-timeout(t).Done():
+		t.Fatal("the empty node keeps running")
+	}
+	if err := empty.Close(); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "check --data-dir") {
+		t.Errorf("the empty node stops with %v", err)
+	}
+
+	if err := errors.Join(os.RemoveAll(first.DataDir), os.Rename(dir+"/unmounted", first.DataDir)); err != nil {
+		t.Fatal(err)
+	}
+	back := readyNodes(t, guarded)[0]
+	awaitReady(t, other.testServer)
+	for _, n := range []clusterNode{back, other} {
+		if got, err := n.client.Get(timeout(t), "k"); err != nil || got.Count != 1 {
+			t.Errorf("%v, %v", got, err)
+		}
+	}
+	closeNodes(t, back, other)
+}
