@@ -441,6 +441,7 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 // TestInitialCorruptCheck: a node that has other data than most ends once it has
 // started, and the others do not.
 func TestInitialCorruptCheck(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	nodes := startNodes(t, dir)

@@ -21,6 +21,9 @@ func SetHosts(t *testing.T, lookup func(host string) ([]string, error)) {
 	set[resolver](t, &dns, hostsFunc(lookup))
 }
 
+// No cluster calls the first node of most tests.
+func init() { firstNodePause = 100 * time.Millisecond }
+
 // SetFirstNodePause changes firstNodePause. The test must not be parallel.
 func SetFirstNodePause(t *testing.T, pause time.Duration) { set(t, &firstNodePause, pause) }
 

@@ -26,6 +26,7 @@ import (
 // TestRefoundedCluster: two of three nodes start empty and found a cluster with the old IDs.
 // The survivor stays out of it, whichever side starts last, and can continue alone.
 func TestRefoundedCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -162,6 +163,7 @@ func TestStatusOfOtherHistory(t *testing.T) {
 
 // TestStatusOfForcedBesideOld: the old nodes cannot reach the forced one, and elect a leader.
 func TestStatusOfForcedBesideOld(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	configs := configsOf(dir)
@@ -209,6 +211,7 @@ func TestStranger(t *testing.T) {
 // takes no writes from other nodes, and stops when it hears of one. With its data back, the
 // cluster works again.
 func TestWipedFirstNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	first, second := nodeConfig(dir, 1, embed.ClusterStateNew, 1), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)

@@ -254,6 +254,7 @@ func (m *machine) enableUsers() {
 
 // TestJoin: a single server with users grows to three nodes, rotates the token, and loses disks.
 func TestJoin(t *testing.T) {
+	testaid.Slow(t)
 	cluster.SetFirstNodePause(t, time.Hour) // only a call from its cluster ends the wait of an empty first node
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -346,6 +347,7 @@ func TestJoinChecksAddress(t *testing.T) {
 // TestJoinResumes: a node that stops after it was added holds up the next one, until it is removed
 // or continues.
 func TestJoinResumes(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -394,6 +396,7 @@ func TestLeftoverClusterSize(t *testing.T) {
 
 // TestClusterSize: nodes with identical settings, behind a name whose answer is late and partial.
 func TestClusterSize(t *testing.T) {
+	testaid.Slow(t)
 	var answer atomic.Pointer[[]*machine]
 	resolves := func(machines ...*machine) { answer.Store(&machines) }
 	cluster.SetHosts(t, func(string) (ips []string, err error) {
@@ -480,6 +483,7 @@ func TestJoinWithCertificates(t *testing.T) {
 // TestJoinAfterMemberAdd: member add without --learner leaves a cluster of one without a leader
 // until the new node votes. A member that has been up must not get its ID back in that way.
 func TestJoinAfterMemberAdd(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -528,6 +532,7 @@ func TestTokenKeepsClientsOut(t *testing.T) {
 
 // TestBadTokenFile: a start fails with the cause, and a running node keeps its token.
 func TestBadTokenFile(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]

@@ -22,6 +22,7 @@ import (
 // TestHandOver: when the leader is stopped, another node leads before it
 // exits, and writes continue within less than an election timeout.
 func TestHandOver(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	const election = 10 * time.Second
 	dir := shortDir(t)

@@ -306,6 +306,7 @@ func TestLostRaftDirectory(t *testing.T) {
 // TestEmptyFounder: a node that has lost its disk is refused if it can ask the others. If its
 // settings name no others, it stops when they call, and stays down until it is replaced.
 func TestEmptyFounder(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	configs := configsOf(dir)

@@ -203,6 +203,7 @@ func TestClusterRemovesLeader(t *testing.T) {
 // TestSteadyNodes: as in etcd, members change once a majority has been connected for
 // 5 s, unless somebody says that this does not matter.
 func TestSteadyNodes(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	var nodes []clusterNode
@@ -285,6 +286,7 @@ func TestJoinWaits(t *testing.T) {
 // TestJoinWithoutQuorum: a node that joins a cluster without a leader logs that,
 // and can be stopped.
 func TestJoinWithoutQuorum(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2))
@@ -301,6 +303,7 @@ func TestJoinWithoutQuorum(t *testing.T) {
 
 // TestJoinRefused: a node that nobody has added does not wait for ever.
 func TestJoinRefused(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))

@@ -14,6 +14,7 @@ import (
 )
 
 func TestCopiedAndMovedNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 4)
 	a, b, c, other := all[0], all[1], all[2], all[3]
@@ -57,6 +58,7 @@ func TestCopiedAndMovedNode(t *testing.T) {
 
 // TestCopiedAndMovedFirstNode: the log of a cluster's first node begins with one member.
 func TestCopiedAndMovedFirstNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, other := all[0], all[1], all[2]

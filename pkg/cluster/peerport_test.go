@@ -226,6 +226,7 @@ func TestClientOnPeerPort(t *testing.T) {
 // TestRemovedNodeAtGate: a removed node's certificate fits no member, and the node must still
 // learn that it was removed. With the advised flag, named nodes pass whatever their addresses.
 func TestRemovedNodeAtGate(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
 	var configs []embed.Config
@@ -311,6 +312,7 @@ func TestCertificateOfMember(t *testing.T) {
 // TestUnknownLeaderAtGate: a node that was down while the leader was added learns its
 // certificate through the members that it knows.
 func TestUnknownLeaderAtGate(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
 	configs := configsOf(dir)
@@ -356,6 +358,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 // TestClusterChangesToTLS: nodes that were all stopped go on with TLS, and then
 // say so in their peer URLs.
 func TestClusterChangesToTLS(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

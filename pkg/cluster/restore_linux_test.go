@@ -4,12 +4,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 // TestRestoreOneNodeOfJoinedCluster follows the advice for a cluster without --initial-cluster:
 // restore one node, and let the others join it with empty data directories.
 func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
 	keelson := func(args ...string) {

@@ -36,6 +36,7 @@ func (m *machine) shows(texts ...string) (status string) {
 
 // TestWipedFirstNodeWithWitness: a node without --join loses its disk while its peer is down.
 func TestWipedFirstNodeWithWitness(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	share, empty := filepath.Join(t.TempDir(), "share"), t.TempDir() // first, so that they outlive the nodes
 	all := newMachines(t, 2)
@@ -99,6 +100,7 @@ func TestWipedFirstNodeGivesWay(t *testing.T) {
 }
 
 func TestStatusOfRivalAndMissingNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -122,6 +124,7 @@ func TestStatusOfRivalAndMissingNode(t *testing.T) {
 
 // TestStatusOfEmptyRivalOfGrownCluster: the first two nodes start empty, and their --join omits the third.
 func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -142,6 +145,7 @@ func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
 }
 
 func TestStatusOfFailedWitnessMove(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all, old, next := newMachines(t, 2), t.TempDir(), filepath.Join(t.TempDir(), "share")
 	a, b := all[0], all[1]
@@ -175,6 +179,7 @@ func newPair(t *testing.T) (a, b *machine) {
 
 // TestWipedPairWithWitness: both nodes start before their disks are mounted.
 func TestWipedPairWithWitness(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.halt()
@@ -221,6 +226,7 @@ func TestEmptyPairWithHiddenWitness(t *testing.T) {
 
 // TestMemberReturnsDuringWitnessCheck: a cluster's only member gets its disk back while its empty partner waits for the witness.
 func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
+	testaid.Slow(t)
 	asked, answer := make(chan struct{}), make(chan struct{})
 	ask := sync.OnceFunc(func() { close(asked) })
 	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -260,6 +266,7 @@ func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
 
 // TestStatusOfSplitPair: each node has dropped the other, so neither calls the other as a member.
 func TestStatusOfSplitPair(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.halt()

@@ -130,6 +130,7 @@ func TestPhysicalCompaction(t *testing.T) {
 // TestClusterWithoutLeader: writes wait for the next leader, and what a lease
 // or a watch needs goes on with it; the old one comes back and catches up.
 func TestClusterWithoutLeader(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	nodes := startNodes(t, dir)
@@ -186,6 +187,7 @@ func TestClusterFailedNode(t *testing.T) {
 // TestClusterStopsWithoutMajority: a write that waits for nodes that do not
 // come does not make the stop a failure.
 func TestClusterStopsWithoutMajority(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	nodes := startNodes(t, shortDir(t))
 	leader, _ := leaderAmong(t, nodes)

@@ -26,6 +26,7 @@ const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
 
 // TestForceLostEndOfLog: forcing must not hide the damage, or remove the nodes that are intact.
 func TestForceLostEndOfLog(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	closeNodes(t, readyNodes(t, configs...)...)
@@ -75,6 +76,7 @@ func TestForceTruncatedLog(t *testing.T) {
 
 // TestForceAtAddressOfLostNode: the node's own listener is no sign that another member is alive.
 func TestForceAtAddressOfLostNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -87,6 +89,7 @@ func TestForceAtAddressOfLostNode(t *testing.T) {
 
 // TestForceStaleSurvivor: of two survivors among five, only the one with the newer log can be forced.
 func TestForceStaleSurvivor(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	var configs []embed.Config
@@ -107,6 +110,7 @@ func TestForceStaleSurvivor(t *testing.T) {
 // TestRescueDamagedNodeThatIsAhead follows the advice for a lost majority whose only undamaged
 // node lags: the revisions show which node has the writes, and the rescue keeps them.
 func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	configs := configsOf(dir)
@@ -145,6 +149,7 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 
 // TestForceKeepsRevisions: forcing compacts nothing, so earlier versions can still be read.
 func TestForceKeepsRevisions(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -161,6 +166,7 @@ func TestForceKeepsRevisions(t *testing.T) {
 // TestForceBesideOtherHistory: empty nodes that found the cluster again are no majority of the
 // survivor's cluster, and do not get the ID of its backups.
 func TestForceBesideOtherHistory(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	backupID := func(nodes []clusterNode) (id string) {
@@ -197,6 +203,7 @@ func TestForceBesideOtherHistory(t *testing.T) {
 }
 
 func TestForceAtNewAddress(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	old := nodeConfig(dir, 1, embed.ClusterStateNew, 1)

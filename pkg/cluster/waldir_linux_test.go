@@ -12,6 +12,7 @@ import (
 
 // TestJoinBesideOldWAL: a start that an old Raft log prevents does not cost the old member its place.
 func TestJoinBesideOldWAL(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]

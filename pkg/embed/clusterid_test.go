@@ -98,6 +98,7 @@ func TestClusterID(t *testing.T) {
 // TestClusterIDOfGrownCluster: a single server keeps its ID when it becomes a cluster, and
 // a node that joins reports the same.
 func TestClusterIDOfGrownCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	for _, want := range []uint64{idOfPod1, idReleased} {
 		dir := shortDir(t)

@@ -9,6 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/server/v3/storage/wal"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -63,7 +67,9 @@ func TestDeletedValuesLeaveDirectory(t *testing.T) {
 // TestDeletedValuesLeaveNode: defragmentation erases them from a node's database, and the
 // Raft log drops them as docs/sql.md says.
 func TestDeletedValuesLeaveNode(t *testing.T) {
-	t.Parallel()
+	testaid.Slow(t)
+	wal.SegmentSizeBytes = realSegment
+	t.Cleanup(func() { wal.SegmentSizeBytes = smallSegment })
 	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
 	n := startNode(t, cfg)
 	eraseSecrets(t, n)
