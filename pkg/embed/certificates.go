@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -81,6 +82,19 @@ func (expiryCollector) collect(ch chan<- prometheus.Metric, certs *listen.Certs,
 	if !ca.IsZero() {
 		ch <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, float64(ca.Unix()), caName)
 	}
+}
+
+func (s *Server) loadCertificates(ctx context.Context) (err error) {
+	if !s.set.secure() {
+		return nil
+	}
+	if err := s.makeCertificate(); err != nil {
+		return err
+	}
+	if s.certs, err = listen.LoadCertsPatiently(ctx, s.set.tls, s.log); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return nil
 }
 
 // makeCertificate makes the certificate for clients if there is to be one (TLS.Auto).

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -127,42 +126,32 @@ func (s *Server) Close() error {
 }
 
 // open gets hold of everything that can be missing or taken: certificates,
-// the data, the addresses.
+// the data, the addresses. resolve has inspected the directory and checked the settings against it.
 func (s *Server) open(ctx context.Context) (err error) {
-	if s.set.secure() {
-		if err := s.makeCertificate(); err != nil {
-			return err
-		}
-		if s.certs, err = listen.LoadCertsPatiently(ctx, s.set.tls, s.log); err != nil {
-			return fmt.Errorf("%w: %w", ErrConfig, err)
-		}
+	if err := s.loadCertificates(ctx); err != nil {
+		return err
 	}
+
+	// Prepare: an empty data directory may get its data from etcd or from a backup.
 	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
 	if err := s.set.backups.Restore(ctx, s.set.data); err != nil {
 		return err
 	}
+
+	// Open the data before the addresses: its lock says whether a socket in the data directory may be replaced.
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
 	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u listen.URL) bool { return u.Network() != "unix" })
-	// The data first: its lock says whether a socket in the data directory
-	// may be replaced.
 	if s.backend, err = openBackend(ctx, s.set); err != nil {
 		return durable.Explain(err, s.set.place.Directory())
 	}
-	if err := s.listen(ctx, s.set.client, false); err != nil {
+	if err := s.listenAll(ctx); err != nil {
 		return err
 	}
-	if err := s.listen(ctx, s.set.metrics, true); err != nil {
-		return err
-	}
-	if s.advertise = s.set.advertise; len(s.advertise) == 0 {
-		s.advertise = s.defaultAdvertise()
-	}
-	if err := s.listenHTTP(ctx); err != nil {
-		return err
-	}
+
+	// Recheck what only the loaded data can tell.
 	if err := s.backend.load(ctx); err != nil {
 		return err
 	}

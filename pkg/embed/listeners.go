@@ -20,6 +20,23 @@ type boundListener struct {
 	both         bool          // an https and an http URL have this address
 }
 
+// listenAll opens all sockets except those for peers.
+func (s *Server) listenAll(ctx context.Context) error {
+	if err := s.listen(ctx, s.set.client, false); err != nil {
+		return err
+	}
+	if err := s.listen(ctx, s.set.metrics, true); err != nil {
+		return err
+	}
+	if s.advertise = s.set.advertise; len(s.advertise) == 0 {
+		s.advertise = s.defaultAdvertise()
+	}
+	endpoints := s.endpoints
+	err := s.listen(ctx, s.set.http, false)
+	s.endpoints = endpoints // ListenClientHTTPURLs are neither endpoints nor advertised
+	return err
+}
+
 func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) error {
 	for _, u := range urls {
 		if s.shareListener(u, metrics) {
@@ -93,13 +110,4 @@ func (s *Server) closeListeners() {
 			_ = l.Close() // and removes unix sockets
 		}
 	}
-}
-
-// listenHTTP opens the sockets of ListenClientHTTPURLs, which are neither endpoints nor
-// advertised.
-func (s *Server) listenHTTP(ctx context.Context) error {
-	told := s.endpoints
-	err := s.listen(ctx, s.set.http, false)
-	s.endpoints = told
-	return err
 }
