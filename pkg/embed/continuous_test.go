@@ -108,6 +108,9 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 	if after := awaitShipped(t, place, revision); after[len(after)-1].Number != before[len(before)-1].Number {
 		t.Errorf("timelines before: %+v, after: %+v", before, after)
 	}
+	for _, node := range nodes { // after a takeover, the last one would wait for a majority to ship its rest
+		noError(t, node.Close())
+	}
 	restored, _ := start(t, Config{Backup: BackupConfig{Continuous: place, RestoreIfEmpty: true}})
 	expectKeys(t, clientOf(t, restored), revision, "/registry/leases/a", "a", "b")
 }
