@@ -23,7 +23,7 @@ import (
 
 var escape = printable.Line
 
-// CheckReport is the result of keelson check.
+// Report is the result of keelson check.
 type Report struct {
 	*check.Report
 	// Omitted has the findings that More counts. Only --objects keeps them, since each needs its own repair.

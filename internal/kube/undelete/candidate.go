@@ -77,15 +77,16 @@ func (p *planner) lastDeleted(key string, until int64) (c *candidate, lost bool)
 		if l.end == nil || l.end.revision > until {
 			continue
 		}
-		exists := i+1 < len(h) && h[i+1].writes[0].revision <= until
-		if l.intact == nil {
+		intact := h[:i+1].lastKnown().intact
+		exists := slices.ContainsFunc(h[i+1:].writes(), func(v *version) bool { return v.revision <= until })
+		if intact == nil {
 			return nil, !exists
 		}
-		c = p.newCandidate(key, l.intact)
+		c = p.newCandidate(key, intact)
 		if c.end = l.end; exists {
 			c.successor = present
 		}
-		for _, v := range (history{l}).versions() {
+		for _, v := range h[:i+1].versions() {
 			if v.revision > c.revision {
 				c.gapAfter = cmp.Or(c.gapAfter, v.unseen)
 			}

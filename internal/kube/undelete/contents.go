@@ -98,7 +98,7 @@ func (p *planner) selectContainer(ctx context.Context, t objects.Target, within 
 	switch inBackup := began.exists && !p.InUse; {
 	case err != nil:
 		return err
-	case p.index[t.From].last().intact == nil:
+	case p.index[t.From].lastKnown().intact == nil:
 		return p.notFound(t)
 	case inBackup && p.Apply && p.reversible(began):
 		// An earlier run may have created it and failed, so its newest contents may be incomplete.

@@ -101,7 +101,7 @@ func readableAt(revision, unseen, last, compacted int64) int64 {
 //
 // Invariant: only intact, final and versions from a gap keep their values.
 type lifetime struct {
-	writes []*version // empty if they are all compacted
+	writes []*version // empty if they are all compacted, or in a gap
 	end    *version   // the tombstone, if there is one
 
 	// intact is the last write before the removal began, or else the first. During its deletion,
@@ -133,7 +133,7 @@ func (l *lifetime) add(v *version) {
 type history []*lifetime
 
 func (h history) add(v *version) history {
-	if last := h.last(); len(h) == 0 || v.facts != nil && (last.end != nil || last.intact.created != v.created) {
+	if last := h.last(); len(h) == 0 || last.end != nil || v.facts != nil && last.intact.created != v.created {
 		h = append(h, &lifetime{})
 	}
 	if v.facts == nil {
@@ -150,6 +150,14 @@ func (h history) last() *lifetime {
 		return &lifetime{}
 	}
 	return h[len(h)-1]
+}
+
+// lastKnown is last among the lifetimes that have writes.
+func (h history) lastKnown() *lifetime {
+	for len(h) > 0 && h.last().intact == nil {
+		h = h[:len(h)-1]
+	}
+	return h.last()
 }
 
 // of returns the lifetime of a candidate, or an empty one.
@@ -236,7 +244,7 @@ func (p *planner) indexed(match func(key []byte) bool) []string {
 
 // lastWritten decodes the newest version of an indexed key, even a deleted one. It has no Fields if there is none.
 func (p *planner) lastWritten(key string) object.Object {
-	if v := p.index[key].last().final; v != nil {
+	if v := p.index[key].lastKnown().final; v != nil {
 		return p.Peek(v.stored(key)).Object
 	}
 	return object.Object{}

@@ -268,6 +268,20 @@ func TestPlanForDeletionsInOneGap(t *testing.T) {
 	}
 }
 
+// A gap can hide the whole life of a successor, so that one tombstone follows another.
+func TestPlanWithConsecutiveTombstones(t *testing.T) {
+	t.Parallel()
+	const backup = "namespaces/n; secrets/n/s; -secrets/n/s; -namespaces/n"
+	server := record(t, backup+"; secrets/n/s; -secrets/n/s")
+	server.compacted = 7
+	store := serve(t, record(t, backup), server)
+	for args, want := range map[string]string{"ns/n": "n s", "secret/s": "s"} {
+		if got := restored(plan(t, store, args, Request{Include: []string{"earlier"}})); got != want {
+			t.Errorf("%s restores %q, want %q", args, got, want)
+		}
+	}
+}
+
 func TestPlanWithHiddenRanges(t *testing.T) {
 	t.Parallel()
 	store := serve(t, record(t, "persistentvolumeclaims/n/c spec.volumeName=v; -persistentvolumeclaims/n/c"))
