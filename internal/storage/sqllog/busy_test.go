@@ -6,10 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
-var errThrottled = fmt.Errorf("hourly limit: %w", errBusy)
+var (
+	errBusy      = errors.New("too many connections")
+	errLogin     = errors.New("access denied")
+	errThrottled = fmt.Errorf("hourly limit: %w", errBusy)
+)
 
 type loginErrors struct{ Errors }
 
@@ -22,7 +27,7 @@ func (loginErrors) Class(err error) Class {
 // TestRefusedScan: a backup is often the only call that needs a new connection.
 func TestRefusedScan(t *testing.T) {
 	for cause, want := range map[error]bool{errBusy: true, errLogin: true, errThrottled: true, errNoConnection: false} {
-		l := &Log{Life: sharedlog.NewLife(nil), Config: Config{Errors: loginErrors{}, Monitor: new(SettingsMonitor), Hosts: new(Selector)}}
+		l := &Log{Life: sharedlog.NewLife(nil), Config: Config{Errors: loginErrors{}, Monitor: new(SettingsMonitor), Hosts: new(hostselect.Selector)}}
 		l.seen.Epoch = 1
 		err := l.scanError(t.Context(), cause)
 		if got := strings.Join(l.Roster(RosterSQL{}).Warnings(), "\n"); strings.Contains(got, cause.Error()) != want {

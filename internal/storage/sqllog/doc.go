@@ -42,9 +42,8 @@
 //
 // # Several hosts
 //
-// Before each new connection, a Selector compares the heads of all hosts in the URL with each
-// other and with what the log has seen. A writable host that is behind or has diverged is not
-// used. Commits count as lost only if no reachable host has them.
+// Package hostselect chooses the host for each new connection. Commits count as lost only if no
+// reachable host has them.
 //
 // # Lost commits
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -13,8 +14,8 @@ import (
 // Config is what a driver supplies.
 type Config struct {
 	Pool    Pool
-	Hosts   *Selector        // the one that Pool's connections use
-	Monitor *SettingsMonitor // the one that checks them
+	Hosts   *hostselect.Selector // the one that Pool's connections use
+	Monitor *SettingsMonitor     // the one that checks them
 	Errors  Errors
 	Commits Commits
 	SQL     SQL

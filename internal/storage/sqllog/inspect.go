@@ -12,6 +12,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -47,10 +48,10 @@ func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report,
 		return nil, errors.Join(err, in.Close())
 	}
 	c := check.New(opt.Driver, opt.Progress)
-	hosts := in.log.Hosts.latest()
-	c.Warnings = slices.Concat(opt.Warnings, hosts.stale)
-	if hosts.refusal != nil {
-		c.Findings = append(c.Findings, check.Finding{Kind: "host", Where: "database", Problem: hosts.refusal.Error(), Advice: "until then, servers cannot start"})
+	hosts := in.log.Hosts.Latest()
+	c.Warnings = slices.Concat(opt.Warnings, hosts.Stale)
+	if hosts.Refusal != nil {
+		c.Findings = append(c.Findings, check.Finding{Kind: "host", Where: "database", Problem: hosts.Refusal.Error(), Advice: "until then, servers cannot start"})
 	}
 	var alter string
 	err := in.q.QueryRow(ctx, in.log.SQL.Unsafe).Scan(&alter)
@@ -101,10 +102,10 @@ func (in *Inspector) checkReadable(ctx context.Context) error {
 
 // WarnOfSource logs why the snapshot of in may lack the newest writes. logger may be nil.
 func WarnOfSource(ctx context.Context, in *Inspector, logger *logrus.Entry) {
-	if refusal := in.log.Hosts.latest().refusal; refusal != nil {
-		LogWarnings(logger, []string{cannotStart + refusal.Error()})
+	if refusal := in.log.Hosts.Latest().Refusal; refusal != nil {
+		LogWarnings(logger, []string{hostselect.CannotStart + refusal.Error()})
 	}
-	if in.log.Hosts.several() != nil { // the Selector has warned of a replica
+	if in.log.Hosts.HasChoice() { // the Selector has warned of a replica
 		return
 	}
 	var replica bool

@@ -103,7 +103,7 @@ func New(cfg Config) *Log {
 		reportNow:  make(chan struct{}, 1),
 	}
 	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
-	l.attach(cfg.Hosts)
+	l.Hosts.Log, l.Hosts.Logger = l, l.Logger
 	return l
 }
 
@@ -133,7 +133,7 @@ func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.
 			l.Pool.Reset()
 		}
 		if retry || errors.Is(err, l.ErrUnavailable) || errors.Is(err, eventlog.ErrUnknown) {
-			l.recheckHosts()
+			l.Hosts.Recheck()
 		}
 		return retry
 	})

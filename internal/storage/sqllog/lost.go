@@ -171,7 +171,7 @@ func (l *Log) checkEmptied(ctx context.Context, q Querier) error {
 // Resume makes the choice of a host, and Load, compare the database with what previous has
 // seen. It must precede the first connection.
 func (l *Log) Resume(previous *Log) {
-	l.Hosts.inherit(previous.Hosts)
+	l.Hosts.Inherit(previous.Hosts)
 	l.tablesID = previous.tablesID
 	l.previous = previous.previous // in case previous was never loaded
 	if seen := previous.Seen(); seen.Epoch != 0 {

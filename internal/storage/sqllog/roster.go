@@ -109,13 +109,12 @@ func (r roster) ReadError() error {
 func (r roster) Limit() string { return r.log.Monitor.Limit() }
 
 func (r roster) Warnings() []string {
-	return slices.Concat(r.log.Monitor.Warnings(), r.log.busyWarning(), r.log.Hosts.unreadWarnings())
+	return slices.Concat(r.log.Monitor.Warnings(), r.log.busyWarning(), r.log.Hosts.Latest().Unread())
 }
 
 func (r roster) CheckHosts(ctx context.Context) driver.HostCheck {
-	hosts := r.log.Hosts.several()
-	if hosts == nil || r.log.Ready(ctx) != nil {
+	if !r.log.Hosts.HasChoice() || r.log.Ready(ctx) != nil {
 		return driver.HostCheck{}
 	}
-	return r.log.Hosts.check(ctx, hosts)
+	return r.log.Hosts.Check(ctx)
 }

@@ -164,7 +164,7 @@ func (l *Log) concludeAppend(ctx context.Context, t *turn, err error) error {
 	}
 	if class := l.Errors.Class(err); !class.Final && !class.NotDone {
 		l.doubt()
-		l.recheckHosts()
+		l.Hosts.Recheck()
 		return Unknown(err)
 	}
 	t.sent.InTurn = false

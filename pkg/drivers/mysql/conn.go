@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -43,15 +44,13 @@ type connector struct {
 	monitor sqllog.SettingsMonitor
 	opened  atomic.Bool // the server has passed the checks of Open
 
-	selector sqllog.Selector
+	selector hostselect.Selector
 	logins   logins
 }
 
 func newConnector(set *settings, logger *logrus.Entry, replicas bool) *connector {
 	c := &connector{set: set, logger: logger, replicas: replicas}
-	c.selector = sqllog.Selector{
-		Prober: c, Errors: classifier{}, Counters: selectCounters, Lineage: selectLineage, Timeout: connectTimeout, Replicas: replicas,
-	}
+	c.selector = hostselect.Selector{Prober: c, Timeout: connectTimeout, Replicas: replicas}
 	return c
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -15,16 +16,22 @@ const (
 	stateSynced   = "4"
 )
 
-// Probe implements sqllog.Prober.
-func (c *connector) Probe(ctx context.Context, host string) (*sqllog.Probe, error) {
-	p := &sqllog.Probe{}
+// Busy implements hostselect.Prober.
+func (*connector) Busy(err error) bool { return classifier{}.Class(err).Busy }
+
+// Probe implements hostselect.Prober.
+func (c *connector) Probe(ctx context.Context, host string) (*hostselect.Probe, error) {
+	p := &hostselect.Probe{}
 	db := sql.OpenDB(probeConnector{c, host, p})
 	my, err := db.Conn(ctx)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	q := conn{my: my}
-	p.Querier, p.Close = q, func() { q.close(); _ = db.Close() }
+	p.Reader = sqllog.HostReader{
+		Querier: q, Errors: classifier{}, CountersSQL: selectCounters, LineageSQL: selectLineage, InstancesSQL: selectInstances,
+	}
+	p.Close = func() { q.close(); _ = db.Close() }
 	if err := describeHost(ctx, q, p); err != nil {
 		p.Close()
 		return nil, err
@@ -33,7 +40,7 @@ func (c *connector) Probe(ctx context.Context, host string) (*sqllog.Probe, erro
 }
 
 // describeHost fills in p.Unwritable, p.Peers and p.Follows.
-func describeHost(ctx context.Context, c conn, p *sqllog.Probe) error {
+func describeHost(ctx context.Context, c conn, p *hostselect.Probe) error {
 	var writes bool
 	if err := c.QueryRow(ctx, "SELECT "+writable).Scan(&writes); err != nil {
 		return err
@@ -93,7 +100,7 @@ func (p *preparedConn) follows(ctx context.Context) (running bool, err error) {
 type probeConnector struct {
 	*connector
 	host  string
-	probe *sqllog.Probe
+	probe *hostselect.Probe
 }
 
 // Connect also reaches a server that the log must not write to, since its data still counts.

@@ -237,7 +237,7 @@ func (p *preparedConn) ResetSession(ctx context.Context) error {
 	if err := p.driverConn.ResetSession(ctx); err != nil {
 		return err
 	}
-	if p.host != p.connector.selector.Current() || p.connector.monitor.Check(ctx, &p.check, p.connector.logger) != nil {
+	if p.host != p.connector.selector.Latest().Host || p.connector.monitor.Check(ctx, &p.check, p.connector.logger) != nil {
 		return driver.ErrBadConn
 	}
 	return nil

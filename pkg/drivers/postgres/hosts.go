@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
@@ -56,8 +57,11 @@ func (s *settings) allowStandby() {
 	s.pool.ConnConfig.ValidateConnect, s.selector.Replicas = s.attrs, true
 }
 
-// Probe implements sqllog.Prober.
-func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error) {
+// Busy implements hostselect.Prober.
+func (*settings) Busy(err error) bool { return classifier{}.Class(err).Busy }
+
+// Probe implements hostselect.Prober.
+func (s *settings) Probe(ctx context.Context, host string) (*hostselect.Probe, error) {
 	config := s.pool.ConnConfig.Copy()
 	config.ValidateConnect, config.DefaultQueryExecMode = nil, pgx.QueryExecModeExec // works behind any pooler
 	if err := s.reload(config); err != nil {
@@ -82,11 +86,15 @@ func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error
 		disconnect(c)
 		return nil, err
 	}
-	p := &sqllog.Probe{Querier: conn{c, &Log{set: s}}, Close: func() { disconnect(c) }}
+	var q sqllog.Querier = conn{c, &Log{set: s}}
+	p := &hostselect.Probe{Close: func() { disconnect(c) }}
 	if readOnly != "off" {
-		p.Querier, p.Unwritable = standbyConn{conn{c, &Log{set: s}}}, errReadOnly
+		q, p.Unwritable = standbyConn{q}, errReadOnly
 	} else if subscription != "" {
 		p.Unwritable = fmt.Errorf("the database is a logical replica while its subscription %s is enabled", subscription)
+	}
+	p.Reader = sqllog.HostReader{
+		Querier: q, Errors: classifier{}, CountersSQL: selectCounters, LineageSQL: selectLineage, InstancesSQL: selectInstances,
 	}
 	// An unwanted standby stays in the comparison, since it may show that the primary is stale.
 	if s.selector.Replicas && s.attrs != nil && readOnly == "off" {
@@ -99,11 +107,11 @@ func (s *settings) Probe(ctx context.Context, host string) (*sqllog.Probe, error
 
 // standbyConn names the isolation level of each query, because a hot standby refuses
 // default_transaction_isolation=serializable. A session setting would not work behind a pooler.
-type standbyConn struct{ conn }
+type standbyConn struct{ sqllog.Querier }
 
 func (c standbyConn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {
 	return rowFunc(func(dest ...any) error {
-		return c.Transaction(ctx, func() error { return c.conn.QueryRow(ctx, query, args...).Scan(dest...) })
+		return c.Transaction(ctx, func() error { return c.Querier.QueryRow(ctx, query, args...).Scan(dest...) })
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -54,7 +55,7 @@ type settings struct {
 
 	login    atomic.Pointer[login] // of the latest connection
 	monitor  sqllog.SettingsMonitor
-	selector sqllog.Selector
+	selector hostselect.Selector
 }
 
 // String names the database without any secret.
@@ -113,7 +114,7 @@ func parseURL(raw string) (*settings, error) {
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = connectTimeout
 	}
-	s.selector = sqllog.Selector{Prober: s, Errors: classifier{}, Counters: selectCounters, Lineage: selectLineage, Timeout: c.ConnectTimeout}
+	s.selector = hostselect.Selector{Prober: s, Timeout: c.ConnectTimeout}
 	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforePoolConnect, s.afterConnect, s.prepareConn
 	return s, nil
 }

@@ -1,6 +1,7 @@
-package sqllog
+package hostselect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -28,39 +30,40 @@ var (
 
 // fakeHost has one batch for each letter of log, with that letter as its id. "-" is compacted.
 type fakeHost struct {
-	Querier
-	log          string
-	epoch, guard int64 // minus 1
-	peers        int
-	readOnly     bool
-	delay        time.Duration
-	err          error
-	next         string // log after the first read
+	log              string
+	epoch, guard     int64 // minus 1
+	peers, instances int
+	follows, empty   bool
+	readOnly         bool
+	delay            time.Duration
+	err              error
+	next             string // log after the first read
+	later            error  // of every query after the first read
+	reads            int
 }
 
 func batchAt(log string, position int) sharedlog.Place {
 	return sharedlog.Place{Position: eventlog.Position(position), ID: eventlog.BatchID{log[position-1]}}
 }
 
-type scanFunc func(dest []any)
+func (h *fakeHost) Head(context.Context) (sharedlog.Counters, error) {
+	if h.reads++; h.empty || h.reads > 1 && h.later != nil {
+		return sharedlog.Counters{}, h.later
+	}
+	p := batchAt(h.log, len(h.log))
+	h.log = cmp.Or(h.next, h.log)
+	return sharedlog.Counters{Position: int64(p.Position), Batch: p.HeadID(), Epoch: h.epoch + 1, Guard: h.guard + 1}, nil
+}
 
-func (f scanFunc) Scan(dest ...any) error { f(dest); return nil }
+func (h *fakeHost) BatchAt(_ context.Context, position int64) ([]byte, error) {
+	if p := batchAt(h.log, int(position)); p.ID[0] != '-' {
+		return p.HeadID(), h.later
+	}
+	return nil, h.later
+}
 
-func (h *fakeHost) QueryRow(_ context.Context, _ string, args ...any) Row {
-	return scanFunc(func(dest []any) {
-		if len(args) > 0 {
-			p := batchAt(h.log, int(args[0].(int64)))
-			if p.ID[0] != '-' {
-				*dest[1].(*[]byte) = p.HeadID()
-			}
-			return
-		}
-		p := batchAt(h.log, len(h.log))
-		*dest[0].(*int64), *dest[3].(*[]byte), *dest[4].(*int64), *dest[5].(*int64) = int64(p.Position), p.HeadID(), h.epoch+1, h.guard+1
-		if h.next != "" {
-			h.log = h.next
-		}
-	})
+func (h *fakeHost) Instances(context.Context, time.Duration) (int, error) {
+	return h.instances, h.later
 }
 
 type fakeHosts map[string]*fakeHost
@@ -75,25 +78,33 @@ func (f fakeHosts) Probe(ctx context.Context, host string) (*Probe, error) {
 	if h.err != nil {
 		return nil, h.err
 	}
-	p := &Probe{Querier: h, Close: func() {}, Peers: h.peers}
+	p := &Probe{Reader: h, Close: func() {}, Peers: h.peers, Follows: h.follows}
 	if h.readOnly {
 		p.Unwritable = errors.New("read-only")
 	}
 	return p, nil
 }
 
-type fakeErrors struct{ Errors }
+func (fakeHosts) Busy(err error) bool { return errors.Is(err, errBusy) }
 
-func (fakeErrors) Class(err error) Class { return Class{Busy: errors.Is(err, errBusy)} }
+// fakeLog has seen one batch for each of its letters. It runs nothing in the background.
+type fakeLog string
+
+func (l fakeLog) Known() (sharedlog.Past, int64) {
+	if l == "" {
+		return sharedlog.Past{}, 0
+	}
+	p := batchAt(string(l), len(l))
+	return sharedlog.Past{Seen: p, Given: p, Epoch: 1}, 1
+}
+
+func (fakeLog) Switched()                             {}
+func (fakeLog) Background(func(context.Context)) bool { return false }
 
 // selector returns a Selector whose log has seen the batches in seen on the host current.
 func (f fakeHosts) selector(seen, current string) *Selector {
-	s := &Selector{Prober: f, Errors: fakeErrors{}, Timeout: testTimeout, last: selection{host: current}}
-	if seen != "" {
-		p := batchAt(seen, len(seen))
-		s.known = func() (sharedlog.Past, int64) { return sharedlog.Past{Seen: p, Given: p, Epoch: 1}, 1 }
-	}
-	return s
+	last := Selection{Host: current, source: current != ""}
+	return &Selector{Prober: f, Timeout: testTimeout, Log: fakeLog(seen), Logger: testaid.NoLog(), last: last}
 }
 
 // pick returns the selected host, or the error's text.
@@ -164,6 +175,11 @@ func TestSelect(t *testing.T) {
 		"no primary":                    {a: fakeHost{err: errRefused}, b: fakeHost{log: "x", readOnly: true}, want: "b: read-only"},
 		"cluster under load":            {a: fakeHost{log: "x", next: "xyz", peers: 2}, b: fakeHost{log: "xy", peers: 2}, want: "a"},
 		"cluster returns to first node": {a: fakeHost{log: "x", peers: 2}, b: fakeHost{log: "x", peers: 2}, seen: "x", current: "b", want: "a"},
+		"writable replica, start":       {a: fakeHost{log: "x", follows: true}, b: fakeHost{log: "x"}, want: "b"},
+		"writable replica, source down": {a: fakeHost{log: "x", follows: true}, b: fakeHost{err: errRefused}, seen: "x", current: "b", want: "to promote it"},
+		"needed query fails":            {a: fakeHost{log: "x"}, b: fakeHost{log: "xy", later: errLogin}, want: "access denied"},
+		"needless query would fail":     {a: fakeHost{log: "xy"}, b: fakeHost{log: "x", later: errLogin}, seen: "xy", current: "a", want: "a"},
+		"lookup of seen batch fails":    {a: fakeHost{log: "x"}, b: fakeHost{log: "xyz", later: errLogin}, seen: "xy", current: "b", want: "cannot tell"},
 		"donor":                         {a: fakeHost{log: "x", peers: -1}, b: fakeHost{log: "x", peers: 2}, seen: "x", current: "a", want: "b"},
 		"node alone":                    {a: fakeHost{log: "x", peers: 1}, b: fakeHost{log: "x", peers: 2}, want: "b"},
 	} {
@@ -245,6 +261,56 @@ func TestGivingUpWrites(t *testing.T) {
 			if got := hosts.pick(t.Context(), s); got != step.want && (len(step.want) == 1 || !strings.Contains(got, step.want)) {
 				t.Fatalf("step %d: got %q, want %q", i, got, step.want)
 			}
+		}
+	})
+}
+
+func TestHostInUse(t *testing.T) {
+	const refused = "it is unclear which one instances are using (b has more recent reports from them, but may have inherited those)"
+	for name, tt := range map[string]struct {
+		a, b          fakeHost
+		onA           int // b has one more
+		seen, current string
+		replicas      bool
+		want          string
+	}{
+		"equal data":               {a: fakeHost{log: "x"}, b: fakeHost{log: "x"}, want: refused},
+		"report of a dead one":     {a: fakeHost{log: "x"}, b: fakeHost{log: "x"}, onA: 1, want: refused},
+		"old primary is ahead":     {a: fakeHost{log: "xy"}, b: fakeHost{log: "x"}, want: refused},
+		"running, old is ahead":    {a: fakeHost{log: "xy"}, b: fakeHost{log: "x"}, seen: "x", current: "b", want: refused},
+		"running on the other":     {a: fakeHost{log: "x"}, b: fakeHost{log: "x"}, seen: "x", current: "a", want: "a"},
+		"host in use is ahead":     {a: fakeHost{log: "x"}, b: fakeHost{log: "xy"}, want: "b"},
+		"instances have moved on":  {a: fakeHost{log: "x", guard: 1}, b: fakeHost{log: "x"}, want: "a"},
+		"nodes of one cluster":     {a: fakeHost{log: "x", peers: 2}, b: fakeHost{log: "x", peers: 2}, want: "a"},
+		"command that only reads":  {a: fakeHost{log: "x"}, b: fakeHost{log: "x"}, replicas: true, want: "a"},
+		"old primary was shut off": {a: fakeHost{err: errRefused}, b: fakeHost{log: "x"}, want: "b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				hosts := fakeHosts{"a": &tt.a, "b": &tt.b}
+				s := hosts.selector(tt.seen, tt.current)
+				tt.a.instances, tt.b.instances, s.Replicas = tt.onA, tt.onA+1, tt.replicas
+				if got := hosts.pick(t.Context(), s); got != tt.want && (len(tt.want) == 1 || !strings.Contains(got, tt.want)) {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// TestSuccessor: reopening the log neither skips nor restarts the wait for its host.
+func TestSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := fakeHosts{"a": {log: "x"}, "b": {err: errRefused}}
+		s := hosts.selector("xy", "b")
+		for i, waits := range []bool{true, true, false} {
+			if got := hosts.pick(t.Context(), s); (got != "a") != waits {
+				t.Fatalf("log %d: got %q", i, got)
+			}
+			time.Sleep(failbackDelay / 2)
+			next := hosts.selector("xy", "")
+			next.Inherit(s)
+			s = next
 		}
 	})
 }
