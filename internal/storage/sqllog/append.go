@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -222,9 +223,7 @@ func Stale(head, base eventlog.Position) error {
 }
 
 // Rejected marks err as an eventlog.ErrRejected, and keeps its text.
-func Rejected(err error) error {
-	return eventlog.Sentinel(err.Error(), errors.Join(err, eventlog.ErrRejected))
-}
+func Rejected(err error) error { return advice.Tag(err, eventlog.ErrRejected) }
 
 // Unknown returns an eventlog.ErrUnknown. It does not wrap cause, which may be a deadline
 // that the caller did not set.

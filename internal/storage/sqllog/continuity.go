@@ -81,7 +81,7 @@ func (l *Log) checkContinuity(ctx context.Context, t *sharedlog.Tail, p *sharedl
 
 func (l *Log) queryTablesID(ctx context.Context) (id int64, err error) {
 	if l.SQL.TablesID != "" {
-		err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.TablesID).Scan(&id) })
+		err = l.QueryRow(ctx, l.SQL.TablesID).Scan(&id)
 	}
 	return id, err
 }

@@ -59,7 +59,7 @@ func (l *Log) Import(ctx context.Context, replace bool, clusterID uint64, name s
 
 // CheckEmpty returns ErrExists if there is data, and ErrInUse if instances are running.
 func (l *Log) CheckEmpty(ctx context.Context, q Querier) error {
-	c, err := l.Counters(ctx, q)
+	c, err := scanCounters(q.QueryRow(ctx, l.SQL.Counters))
 	if err != nil {
 		return err
 	}
@@ -69,20 +69,12 @@ func (l *Log) CheckEmpty(ctx context.Context, q Querier) error {
 	if importing, err := l.importing(ctx, q); importing || err != nil { // running instances cannot use such tables
 		return err
 	}
-	n, err := l.countInstances(ctx, q)
+	var n int
+	err = q.QueryRow(ctx, l.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n)
 	if n > 0 {
 		return fmt.Errorf("%w: %d keelson servers use it, or crashed less than %v ago", l.ErrInUse, n, sharedlog.ReaderTerm)
 	}
 	return err
-}
-
-// HistoryRemains is the warning for an import that could not delete the history of the old data.
-// It does so after its commit, since the table is optional and may be large.
-const HistoryRemains = "the retained history of the replaced data, if any, was not deleted: fix the cause, and start keelson once with --history-retention=0"
-
-// UnnamedDatabase returns the warning for an import whose URL names no database.
-func UnnamedDatabase(used string) string {
-	return "the URL names no database, so the data goes into " + used + "; keelson kine would use kubernetes instead, so name that database if you run it"
 }
 
 // importing runs SQL.Importing.
@@ -93,11 +85,6 @@ func (l *Log) importing(ctx context.Context, q Querier) (bool, error) {
 	var mark int
 	err := q.QueryRow(ctx, l.SQL.Importing).Scan(&mark)
 	return mark != 0, err
-}
-
-func (l *Log) countInstances(ctx context.Context, q Querier) (n int, err error) {
-	err = q.QueryRow(ctx, l.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n)
-	return n, err
 }
 
 func (im *Importer) begin(ctx context.Context, replace bool, clusterID uint64, name string) (err error) {
@@ -208,7 +195,7 @@ func (im *Importer) Abort() error {
 // Name returns the name that identifies the data: 16 hexadecimal digits, chosen with the
 // tables and again by each import. Copies of the database have the same name.
 func (l *Log) Name(ctx context.Context) (name string, err error) {
-	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Name).Scan(&name) })
+	err = l.QueryRow(ctx, l.SQL.Name).Scan(&name)
 	return name, err
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/sirupsen/logrus"
@@ -16,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // Inspector reads one snapshot of a database that may be damaged. It needs no Pool and
@@ -32,24 +32,49 @@ func (l *Log) Inspect(q Querier, end func() error) *Inspector {
 	return &Inspector{l, s, func() error { s.Stop(); return end() }}
 }
 
-// CheckOptions has a driver's part of Check.
-type CheckOptions struct {
+// Subject is a snapshot for Check, with what its driver knows.
+type Subject struct {
+	*Inspector
 	Driver   string   // names the datastore in the report
 	Prefix   string   // of table names in statements
 	Tables   []string // that a server needs, besides those of the log itself
-	Refusal  error    // why a server would refuse the database's settings, or nil
-	Warnings []string // about risky settings
-	Progress check.Progress
+	Settings Findings // as a server would judge them
 }
 
-// Check looks for damage, and closes in.
-func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report, error) {
-	if err := in.checkReadable(ctx); err != nil {
-		return nil, errors.Join(err, in.Close())
+// Opener opens a Subject.
+type Opener func(context.Context, *logrus.Entry) (Subject, error)
+
+// Check looks for damage in the snapshot that open returns. Logged warnings go into the report, so that
+// each one appears once and counts for the verdict. If the check fails, they go to the standard logger.
+func Check(ctx context.Context, progress check.Progress, open Opener) (report *check.Report, err error) {
+	var held heldWarnings
+	logger := logrus.New()
+	logger.SetOutput(io.Discard)
+	logger.AddHook(&held)
+	in, err := open(ctx, logrus.NewEntry(logger))
+	if err == nil {
+		report, err = in.check(ctx, progress)
+		err = errors.Join(err, in.Close())
 	}
-	c := check.New(opt.Driver, opt.Progress)
+	if err != nil {
+		LogWarnings(logrus.NewEntry(logrus.StandardLogger()), held.all)
+		return report, err
+	}
+	for _, warning := range held.all {
+		if !slices.Contains(report.Warnings, warning) {
+			report.Warnings = append(report.Warnings, warning)
+		}
+	}
+	return report, nil
+}
+
+func (in Subject) check(ctx context.Context, progress check.Progress) (*check.Report, error) {
+	if err := in.checkReadable(ctx); err != nil {
+		return nil, err
+	}
+	c := check.New(in.Driver, progress)
 	hosts := in.log.Hosts.Latest()
-	c.Warnings = slices.Concat(opt.Warnings, hosts.Stale)
+	c.Warnings = slices.Concat(in.Settings.Warnings, hosts.Stale)
 	if hosts.Refusal != nil {
 		c.Findings = append(c.Findings, check.Finding{Kind: "host", Where: "database", Problem: hosts.Refusal.Error(), Advice: "until then, servers cannot start"})
 	}
@@ -57,8 +82,8 @@ func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report,
 	err := in.q.QueryRow(ctx, in.log.SQL.Unsafe).Scan(&alter)
 	if alter != "" {
 		c.Findings = append(c.Findings, check.Finding{Kind: "table", Where: "schema", Problem: "some tables are not crash-safe or not replicated", Advice: "run " + alter})
-	} else if opt.Refusal != nil { // else it is about the same tables
-		c.Findings = append(c.Findings, check.Finding{Kind: "setting", Where: "database", Problem: opt.Refusal.Error(), Advice: "servers refuse this setting"})
+	} else if in.Settings.Refusal != nil { // else it is about the same tables
+		c.Findings = append(c.Findings, check.Finding{Kind: "setting", Where: "database", Problem: in.Settings.Refusal.Error(), Advice: "servers refuse this setting"})
 	}
 	if err == nil {
 		var create string
@@ -72,17 +97,17 @@ func Check(ctx context.Context, in *Inspector, opt CheckOptions) (*check.Report,
 	}
 	before := len(c.Findings)
 	if err == nil {
-		err = in.checkTables(ctx, c, opt)
+		err = in.checkTables(ctx, c)
 	}
 	if err == nil {
 		err = sharedlog.Check(ctx, c, in, RowOverhead)
 	}
 	if len(c.Findings) > before {
 		if hidden := in.log.hiddenRows(ctx, in.q); hidden != nil {
-			return nil, errors.Join(hidden, in.Close())
+			return nil, hidden
 		}
 	}
-	return &c.Report, errors.Join(in.log.Errors.Wrap(err), in.Close())
+	return &c.Report, in.log.Errors.Wrap(err)
 }
 
 // checkReadable refuses data that a snapshot cannot save either. sharedlog.Check reports other errors.
@@ -100,24 +125,22 @@ func (in *Inspector) checkReadable(ctx context.Context) error {
 	return nil
 }
 
-// WarnOfSource logs why the snapshot of in may lack the newest writes. logger may be nil.
-func WarnOfSource(ctx context.Context, in *Inspector, logger *logrus.Entry) {
+// NewSource returns the data of in, and logs why it may lack the newest writes. logger may be nil.
+func NewSource(ctx context.Context, in *Inspector, logger *logrus.Entry) (snapshot.Source, error) {
 	if refusal := in.log.Hosts.Latest().Refusal; refusal != nil {
 		LogWarnings(logger, []string{hostselect.CannotStart + refusal.Error()})
 	}
-	if in.log.Hosts.HasChoice() { // the Selector has warned of a replica
-		return
-	}
-	var replica bool
-	if in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Replica).Scan(&replica) }) == nil && replica {
+	var replica bool // with a choice of hosts, the Selector has warned of it
+	if !in.log.Hosts.HasChoice() && in.queryRow(ctx, in.log.SQL.Replica).Scan(&replica) == nil && replica {
 		LogWarnings(logger, []string{"reading from a read-only database host, which may lack the newest writes: for current data, use the primary"})
 	}
+	return sharedlog.NewSource(ctx, &sharedlog.ReadOnly{Reads: in}, logger)
 }
 
 // checkLookup finds a batch as servers do. That needs a column and an index that the check of the rows does not.
 func (in *Inspector) checkLookup(ctx context.Context, c *check.Checker) {
 	var l Lineage
-	err := in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Lineage, int64(1)).Scan(&l.Epoch, &l.Batch) })
+	err := in.queryRow(ctx, in.log.SQL.Lineage, int64(1)).Scan(&l.Epoch, &l.Batch)
 	if err == nil || !in.log.Errors.Class(err).Altered { // later steps report other errors
 		return
 	}
@@ -128,12 +151,11 @@ func (in *Inspector) checkLookup(ctx context.Context, c *check.Checker) {
 }
 
 // checkTables finds missing or damaged tables and rows that the log does not depend on, but a server does.
-func (in *Inspector) checkTables(ctx context.Context, c *check.Checker, opt CheckOptions) error {
-	const saveAndRestore = "save the data with keelson snapshot save --offline, and restore it into a new schema or database"
-	for _, table := range opt.Tables {
+func (in Subject) checkTables(ctx context.Context, c *check.Checker) error {
+	for _, table := range in.Tables {
 		var rows int
-		count := "SELECT COUNT(*) FROM (SELECT DISTINCT * FROM " + opt.Prefix + table + ") r" // a plain count may read only an index
-		err := in.log.Errors.Wrap(in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, count).Scan(&rows) }))
+		count := "SELECT COUNT(*) FROM (SELECT DISTINCT * FROM " + in.Prefix + table + ") r" // a plain count may read only an index
+		err := in.log.Errors.Wrap(in.queryRow(ctx, count).Scan(&rows))
 		f := check.Finding{Kind: "table", Where: "schema"}
 		switch {
 		case err != nil && in.log.Errors.Class(err).NoTables:
@@ -170,19 +192,22 @@ func (in *Inspector) savepoint(ctx context.Context, fn func() error) error {
 	return in.q.Exec(ctx, "RELEASE SAVEPOINT inspect")
 }
 
+// queryRow runs a query in a savepoint.
+func (in *Inspector) queryRow(ctx context.Context, sql string, args ...any) Row {
+	return RowFunc(func(dest ...any) error {
+		return in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, sql, args...).Scan(dest...) })
+	})
+}
+
 // Newest returns the seq of the last row; 0 if there is none.
 func (in *Inspector) Newest(ctx context.Context) (seq int64, err error) {
-	err = in.savepoint(ctx, func() error { return in.q.QueryRow(ctx, in.log.SQL.Newest).Scan(&seq) })
+	err = in.queryRow(ctx, in.log.SQL.Newest).Scan(&seq)
 	return seq, err
 }
 
 // Counters returns the rows of head and kept, or sql.ErrNoRows if one is missing.
 func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err error) {
-	err = in.savepoint(ctx, func() (err error) {
-		c, err = in.log.Counters(ctx, in.q)
-		return err
-	})
-	return c, err
+	return scanCounters(in.queryRow(ctx, in.log.SQL.Counters))
 }
 
 // Rows implements check.Source.
@@ -221,34 +246,11 @@ func (in *Inspector) Scan(through int64) eventlog.Scan {
 // InUse implements sharedlog.Snapshot.
 func (in *Inspector) InUse(ctx context.Context) bool {
 	var n int
-	return in.savepoint(ctx, func() (err error) {
-		n, err = in.log.countInstances(ctx, in.q)
-		return err
-	}) != nil || n > 0
+	return in.queryRow(ctx, in.log.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n) != nil || n > 0
 }
 
 // Close ends the snapshot.
 func (in *Inspector) Close() error { return in.close() }
-
-// ReportWarnings runs a check, and adds the warnings that it logs to its report, so that each
-// one appears once and counts for the verdict. If the check fails, they go to the standard logger.
-func ReportWarnings(run func(*logrus.Entry) (*check.Report, error)) (*check.Report, error) {
-	var held heldWarnings
-	logger := logrus.New()
-	logger.SetOutput(io.Discard)
-	logger.AddHook(&held)
-	report, err := run(logrus.NewEntry(logger))
-	if err != nil {
-		LogWarnings(logrus.NewEntry(logrus.StandardLogger()), held.all)
-		return report, err
-	}
-	for _, warning := range held.all {
-		if !slices.Contains(report.Warnings, warning) && !strings.HasPrefix(warning, refusingWrites) { // a refusal is a finding
-			report.Warnings = append(report.Warnings, warning)
-		}
-	}
-	return report, nil
-}
 
 // heldWarnings is a logrus.Hook that keeps the messages. Hosts are probed concurrently.
 type heldWarnings struct {

@@ -151,7 +151,7 @@ func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) erro
 // LeaseLeft implements lease.Notes.
 func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error) {
 	var seconds *float64
-	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.TimeLeft, id, id).Scan(&seconds) })
+	err = l.QueryRow(ctx, l.SQL.TimeLeft, id, id).Scan(&seconds)
 	if err != nil || seconds == nil {
 		return 0, false, err
 	}

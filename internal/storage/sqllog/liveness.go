@@ -48,14 +48,16 @@ func (s liveSnapshot) Each(ctx context.Context, sql string, args, dest []any, fn
 }
 
 func (s liveSnapshot) QueryRow(ctx context.Context, sql string, args ...any) Row {
-	return rowFunc(func(dest ...any) error {
+	return RowFunc(func(dest ...any) error {
 		return s.Do(ctx, func() error { return s.Querier.QueryRow(ctx, sql, args...).Scan(dest...) })
 	})
 }
 
-type rowFunc func(dest ...any) error
+// RowFunc is a Row whose query runs in Scan.
+type RowFunc func(dest ...any) error
 
-func (f rowFunc) Scan(dest ...any) error { return f(dest...) }
+// Scan implements Row.
+func (f RowFunc) Scan(dest ...any) error { return f(dest...) }
 
 // watchLocks looks for dead sessions while a call is slow, since it may be waiting for one of
 // their locks. The caller calls done when the call returns.

@@ -83,20 +83,14 @@ func (l *Log) warnOfKine(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 	defer cancel()
 	if l.Pool.With(ctx, func(c Conn) error { return c.QueryRow(ctx, "SELECT 1 FROM kine LIMIT 1").Scan(new(int)) }) == nil {
-		l.Logger.Warn("serving an EMPTY store although this database has data in kine's table: to use that data, " +
-			"stop keelson before any client writes, and run keelson kine --endpoint=URL instead (see docs/kine.md)")
+		l.Logger.Warn(emptyBesideKine)
 	}
 }
 
-// Counters reads the head and what compaction has deleted.
-func (l *Log) Counters(ctx context.Context, q Querier) (sharedlog.Counters, error) {
-	c, err := scanCounters(q.QueryRow(ctx, l.SQL.Counters))
-	return c, explainNoHead(err)
-}
-
+// scanCounters reads the head and what compaction has deleted.
 func scanCounters(row Row) (c sharedlog.Counters, err error) {
 	err = row.Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)
-	return c, err
+	return c, explainNoHead(err)
 }
 
 // loader is the state of one Load.
@@ -106,7 +100,7 @@ type loader struct {
 }
 
 func (l *Log) load(ctx context.Context, q Querier, ld *loader, fn func(*eventlog.Record) error) error {
-	c, err := l.Counters(ctx, q)
+	c, err := scanCounters(q.QueryRow(ctx, l.SQL.Counters))
 	if err != nil {
 		return err
 	}

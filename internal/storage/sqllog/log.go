@@ -117,6 +117,13 @@ func (l *Log) try(ctx context.Context, fn func(context.Context, Conn) error) err
 	})
 }
 
+// QueryRow runs a query with retries, when its row is scanned.
+func (l *Log) QueryRow(ctx context.Context, sql string, args ...any) Row {
+	return RowFunc(func(dest ...any) error {
+		return l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, sql, args...).Scan(dest...) })
+	})
+}
+
 // Retry runs fn until it succeeds, fails permanently, or the timeout expires.
 func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	defer l.watchLocks()()
@@ -170,7 +177,7 @@ func (l *Log) Size() eventlog.Size { return l.size.Get(l.Life, l.diskSize) }
 func (l *Log) MeasureSize(ctx context.Context) error { return l.size.Measure(ctx, l.diskSize) }
 
 func (l *Log) diskSize(ctx context.Context) (total int64, err error) {
-	err = l.try(ctx, func(ctx context.Context, c Conn) error { return c.QueryRow(ctx, l.SQL.Size).Scan(&total) })
+	err = l.QueryRow(ctx, l.SQL.Size).Scan(&total)
 	l.sizeErr.Store(&err)
 	return total, err
 }

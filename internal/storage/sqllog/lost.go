@@ -155,7 +155,7 @@ func (l *Log) checkEmptied(ctx context.Context, q Querier) error {
 		return err
 	}
 	if newest == 0 {
-		switch c, err := l.Counters(ctx, q); {
+		switch c, err := scanCounters(q.QueryRow(ctx, l.SQL.Counters)); {
 		case errors.Is(err, errNoHead):
 			return l.failIfLost(errNoHead)
 		case err != nil:
@@ -177,17 +177,4 @@ func (l *Log) Resume(previous *Log) {
 	if seen := previous.Seen(); seen.Epoch != 0 {
 		l.previous = &seen
 	}
-}
-
-// ReloadAdvice is for tables that keelson cannot read without a missing one.
-const ReloadAdvice = "load a whole dump, or restore a snapshot into a new schema or database"
-
-var errNoTable = errors.New("one of keelson's tables is missing: run keelson check for advice")
-
-// ExplainNoTable adds advice to a database's error for a missing table, once.
-func ExplainNoTable(err error) error {
-	if errors.Is(err, errNoTable) {
-		return err
-	}
-	return fmt.Errorf("%w; %w", err, errNoTable)
 }

@@ -2,9 +2,6 @@ package sqllog
 
 import (
 	"context"
-	"errors"
-
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Retired is a bit of the guard that marks data as handed back to kine. Setting it changes the
@@ -17,19 +14,12 @@ const Retired = 1 << 40
 // Unretired is an SQL expression for the guard after an import.
 const Unretired = "fence + (fence & 1099511627776)" // Retired
 
-var errRetired = eventlog.Sentinel("keelson export has handed this data back to kine, so it is stale: "+
-	"to take over again, start keelson kine", eventlog.ErrFailed)
-
 func (l *Log) failIfRetired(guard int64) error {
 	if guard&Retired != 0 {
 		return l.Fail(errRetired)
 	}
 	return nil
 }
-
-// ErrRetiredSource means that a command tried to read retired data.
-var ErrRetiredSource = errors.New("keelson export has handed this data back to kine, so it is stale: " +
-	"to read the current data, name it as kine:ENDPOINT")
 
 type readRetired struct{}
 

@@ -18,6 +18,19 @@ type RosterSQL struct {
 	Prune   string // deletes old facts
 }
 
+// CreateOptional adds the table of the history or the roster, so that a user who cannot create tables
+// can use it later. Nothing else needs these tables, and their users report errors.
+func (l *Log) CreateOptional(ctx context.Context, q Querier, exists, create string) {
+	var tables int
+	err := q.QueryRow(ctx, exists).Scan(&tables)
+	if err == nil && tables == 0 {
+		err = q.Exec(ctx, create)
+	}
+	if err != nil {
+		l.Logger.WithError(err).Debug("cannot create an optional table")
+	}
+}
+
 // Roster returns the log's driver.Roster.
 func (l *Log) Roster(sql RosterSQL) driver.Roster { return roster{l, sql} }
 
@@ -81,7 +94,7 @@ func (r roster) Instances(ctx context.Context) (all []driver.Instance, err error
 	return all, err
 }
 
-func (r roster) Refusal() error { return r.log.Monitor.Refusal() }
+func (r roster) Refusal() error { return r.log.Monitor.Latest().Refusal }
 
 // failedAttempt is an error and its time.
 type failedAttempt struct {
@@ -106,10 +119,10 @@ func (r roster) ReadError() error {
 	return nil
 }
 
-func (r roster) Limit() string { return r.log.Monitor.Limit() }
+func (r roster) Limit() string { return r.log.Monitor.Latest().Limit }
 
 func (r roster) Warnings() []string {
-	return slices.Concat(r.log.Monitor.Warnings(), r.log.busyWarning(), r.log.Hosts.Latest().Unread())
+	return slices.Concat(r.log.Monitor.Latest().Warnings, r.log.busyWarning(), r.log.Hosts.Latest().Unread())
 }
 
 func (r roster) CheckHosts(ctx context.Context) driver.HostCheck {

@@ -24,8 +24,6 @@ const (
 
 	// warningTerm is how long a warning must be absent before it is logged again.
 	warningTerm = time.Minute
-
-	refusingWrites = "refusing writes: "
 )
 
 // Findings is the result of reading a server's settings.
@@ -51,11 +49,9 @@ type SettingsCheck struct {
 type SettingsMonitor struct {
 	connections atomic.Int64 // how many new connections have passed their check
 
-	mu       sync.Mutex
-	refusal  error                // mu; of the latest check
-	limit    string               // mu; of the latest check
-	warnings []string             // mu; of the latest check
-	seen     map[string]time.Time // mu; when each warning was last found
+	mu     sync.Mutex
+	latest Findings             // mu
+	seen   map[string]time.Time // mu; when each warning was last found
 }
 
 // Check runs c unless its last result is still valid, and logs new warnings if logger is not
@@ -68,7 +64,8 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 	found, err := c.Read(ctx)
 	if !c.Probe && (err == nil || found.Refusal != nil) {
 		m.mu.Lock()
-		m.refusal, m.limit, m.warnings = found.Refusal, found.Limit, found.Warnings
+		m.latest = found
+		m.latest.Warnings = slices.Clip(found.Warnings) // callers of Latest append to them
 		m.mu.Unlock()
 	}
 	if err != nil {
@@ -82,7 +79,7 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 		c.expires = now.Add(clusterCheckTerm)
 	}
 	if found.Refusal != nil && !c.Probe {
-		m.Warn(logger, refusingWrites+found.Refusal.Error())
+		m.Warn(logger, "refusing writes: "+found.Refusal.Error())
 	}
 	for _, warning := range found.Warnings {
 		m.Warn(logger, warning)
@@ -97,25 +94,11 @@ func (m *SettingsMonitor) Warn(logger *logrus.Entry, warning string) {
 	}
 }
 
-// Refusal returns the error for a setting that prevents writes, or nil.
-func (m *SettingsMonitor) Refusal() error {
+// Latest returns the findings of the latest check.
+func (m *SettingsMonitor) Latest() Findings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.refusal
-}
-
-// Limit returns Findings.Limit of the latest check.
-func (m *SettingsMonitor) Limit() string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.limit
-}
-
-// Warnings returns Findings.Warnings of the latest check.
-func (m *SettingsMonitor) Warnings() []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Clone(m.warnings)
+	return m.latest
 }
 
 func (m *SettingsMonitor) isNew(warning string, now time.Time) bool {
@@ -129,17 +112,6 @@ func (m *SettingsMonitor) isNew(warning string, now time.Time) bool {
 	return !ok || now.Sub(last) > warningTerm
 }
 
-// PowerCutWarning returns the warning for a setting, given as name=value, that makes the
-// server's files unsafe.
-func PowerCutWarning(setting string) string {
-	return "the database runs with " + setting + ": a power cut may lose acknowledged writes or damage the data"
-}
-
-// UnsafeTables explains the result of SQL.Unsafe.
-func UnsafeTables(alter string) string {
-	return "a crash or a failover would lose the rows of some of keelson's tables: run " + alter
-}
-
 // LogWarnings logs warnings unless logger is nil.
 func LogWarnings(logger *logrus.Entry, warnings []string) {
 	var m SettingsMonitor
@@ -147,6 +119,3 @@ func LogWarnings(logger *logrus.Entry, warnings []string) {
 		m.Warn(logger, warning)
 	}
 }
-
-// ReadOnlyWarning is for a check, which also works on a replica.
-const ReadOnlyWarning = "the database is read-only for this user, so servers cannot use it; a replica may lack the newest writes"

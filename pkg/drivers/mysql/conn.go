@@ -161,7 +161,7 @@ func createDatabase(ctx context.Context, cfg *mysql.Config) error {
 	s := session{conn}
 	// A server that ignores the handshake's character set would garble a non-ASCII name.
 	for _, statement := range []string{setReadable, "SET SESSION TRANSACTION READ WRITE", "CREATE DATABASE IF NOT EXISTS `" + cfg.DBName + "`"} {
-		if _, err = s.exec(ctx, statement); err != nil {
+		if err = s.exec(ctx, statement); err != nil {
 			break
 		}
 	}

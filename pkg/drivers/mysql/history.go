@@ -34,22 +34,10 @@ var historySQL = sharedlog.HistorySQL{
 	Unlock: "DO RELEASE_ALL_LOCKS()",
 }
 
-// createHistory adds the tables for the history and for keelson status, so that a user who cannot
-// create tables can use them later. Nothing else needs them, and their users report errors.
-func (l *Log) createHistory(ctx context.Context, c *sql.Conn) {
-	l.createOptional(ctx, c, historySQL.Exists, historySQL.Create)
-	l.createOptional(ctx, c, selectStatusTable, rosterSQL.Create)
-}
-
-func (l *Log) createOptional(ctx context.Context, c *sql.Conn, exists, create string) {
-	var tables int
-	err := c.QueryRowContext(ctx, exists).Scan(&tables)
-	if err == nil && tables == 0 {
-		_, err = c.ExecContext(ctx, create)
-	}
-	if err != nil {
-		l.logger.WithError(err).Debug("cannot create an optional table")
-	}
+func (l *Log) createOptional(ctx context.Context, c *sql.Conn) error {
+	l.core.CreateOptional(ctx, conn{c, l}, historySQL.Exists, historySQL.Create)
+	l.core.CreateOptional(ctx, conn{c, l}, selectStatusTable, rosterSQL.Create)
+	return nil
 }
 
 // history splits the blobs of a sharedlog.History that exceed the server's packet limit.

@@ -1,10 +1,12 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"slices"
 	"strconv"
 
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
@@ -32,41 +34,30 @@ func (c *connector) Probe(ctx context.Context, host string) (*hostselect.Probe, 
 		Querier: q, Errors: classifier{}, CountersSQL: selectCounters, LineageSQL: selectLineage, InstancesSQL: selectInstances,
 	}
 	p.Close = func() { q.close(); _ = db.Close() }
-	if err := describeHost(ctx, q, p); err != nil {
+	if err := my.Raw(func(raw any) error { return raw.(*preparedConn).describe(ctx, p) }); err != nil {
 		p.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
-// describeHost fills in p.Unwritable, p.Peers and p.Follows.
-func describeHost(ctx context.Context, c conn, p *hostselect.Probe) error {
-	var writes bool
-	if err := c.QueryRow(ctx, "SELECT "+writable).Scan(&writes); err != nil {
+// describe fills in Unwritable, Peers and Follows.
+func (p *preparedConn) describe(ctx context.Context, host *hostselect.Probe) error {
+	rows, err := session{p}.rows(ctx, "SELECT "+writable)
+	switch {
+	case len(rows) == 0:
+		return cmp.Or(err, sql.ErrNoRows)
+	case !isOn(rows[0][0]):
+		host.Unwritable = errReadOnly
+	case !p.galera:
+		host.Follows, err = p.follows(ctx)
+	}
+	if !p.galera {
 		return err
 	}
-	if !writes {
-		p.Unwritable = errReadOnly
-	}
-	switch _, galera, err := serverOf(c.my); {
-	case err != nil:
-		return err
-	case !galera && writes:
-		return c.my.Raw(func(raw any) (err error) {
-			p.Follows, err = raw.(*preparedConn).follows(ctx)
-			return err
-		})
-	case !galera:
-		return nil
-	}
-	var name, value string
-	status := make(map[string]string)
-	err := c.Each(ctx, showNodeState, nil, []any{&name, &value}, func() error {
-		status[name] = value
-		return nil
-	})
-	if p.Peers, _ = strconv.Atoi(status["wsrep_cluster_size"]); status["wsrep_local_state"] != stateSynced {
-		p.Peers = -1 // a donor may block for as long as its transfer or backup takes
+	status, err := session{p}.values(ctx, showNodeState)
+	if host.Peers, _ = strconv.Atoi(status["wsrep_cluster_size"]); status["wsrep_local_state"] != stateSynced {
+		host.Peers = -1 // a donor may block for as long as its transfer or backup takes
 	}
 	return err
 }
@@ -75,25 +66,12 @@ func describeHost(ctx context.Context, c conn, p *hostselect.Probe) error {
 // the REPLICATION CLIENT privilege, which is optional.
 func (p *preparedConn) follows(ctx context.Context) (running bool, err error) {
 	if p.mariaDB {
-		err = session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Slaves_running'", func(row []driver.Value) error {
-			running = text(row[1]) != "0"
-			return nil
-		})
-	} else {
-		const applier = 11 // the column Replica_SQL_Running
-		read := func(row []driver.Value) error {
-			running = running || len(row) > applier && text(row[applier]) == "Yes"
-			return nil
-		}
-		err = session{p}.query(ctx, "SHOW REPLICA STATUS", read)
-		if isCode(err, codeSyntax) { // before 8.0.22
-			err = session{p}.query(ctx, "SHOW SLAVE STATUS", read)
-		}
+		rows, err := session{p}.optionalRows(ctx, "SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+		return len(rows) > 0 && rows[0][1] != "0", err
 	}
-	if serverError(err) != nil {
-		err = nil
-	}
-	return running, err
+	const applier = 11                                                                    // the column Replica_SQL_Running
+	rows, err := session{p}.optionalRows(ctx, "SHOW REPLICA STATUS", "SHOW SLAVE STATUS") // renamed in 8.0.22
+	return slices.ContainsFunc(rows, func(row []string) bool { return len(row) > applier && row[applier] == "Yes" }), err
 }
 
 // probeConnector makes the connection of a probe.

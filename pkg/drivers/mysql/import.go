@@ -33,25 +33,18 @@ const (
 // Check implements datalog.Target.
 func (t target) Check(ctx context.Context) error {
 	c, err := openSnapshot(ctx, t.url, nil)
-	if errors.Is(err, ErrNoData) || errors.Is(err, errNoVersion) || errors.Is(err, errUnfinished) { // Begin completes the tables, and checks again
-		return t.checkSettings(ctx)
+	switch {
+	case errors.Is(err, ErrNoData), errors.Is(err, errNoVersion), errors.Is(err, errUnfinished):
+		err = nil // Begin completes the tables, and checks again
+	case err == nil && t.replace:
+		err = c.closeLog()
+	case err == nil:
+		err = errors.Join(c.l.core.CheckEmpty(ctx, c), c.closeLog())
 	}
 	if err != nil {
 		return err
 	}
-	if !t.replace {
-		err = c.l.core.CheckEmpty(ctx, c)
-	}
-	if err := errors.Join(err, c.closeLog()); err != nil {
-		return err
-	}
-	return t.checkSettings(ctx)
-}
-
-// checkSettings returns the error of Begin for a server that can be read, but not safely written.
-func (t target) checkSettings(ctx context.Context) error {
-	_, refusal := Place(t.url).judge(ctx, true)
-	return refusal
+	return Place(t.url).judge(ctx, true).Refusal // a server that can be read may not be safe to write
 }
 
 // Begin implements datalog.Target. It creates missing tables before the transaction.

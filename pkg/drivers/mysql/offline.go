@@ -48,34 +48,30 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if err != nil {
 		return nil, err
 	}
-	sqllog.WarnOfSource(ctx, in.inspector, logger)
-	return sharedlog.NewSource(ctx, &sharedlog.ReadOnly{Reads: in}, logger)
+	return sqllog.NewSource(ctx, in.inspector, logger)
 }
 
 // Check implements driver.Offline. It checks one state of the data; instances may run
 // meanwhile.
 func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
-	return sqllog.ReportWarnings(func(logger *logrus.Entry) (*check.Report, error) { return p.check(ctx, progress, logger) })
+	return sqllog.Check(ctx, progress, p.subject)
 }
 
-func (p Place) check(ctx context.Context, progress check.Progress, logger *logrus.Entry) (*check.Report, error) {
+func (p Place) subject(ctx context.Context, logger *logrus.Entry) (sqllog.Subject, error) {
 	in, err := inspect(ctx, string(p), logger)
 	if err != nil {
-		return nil, err
+		return sqllog.Subject{}, err
 	}
-	warnings, refusal := p.judge(ctx, false)
-	return sqllog.Check(ctx, in.inspector, sqllog.CheckOptions{
-		Driver: "mysql", Prefix: "keelson_", Tables: []string{"lessor", "renewal", "reader", "deadline", "name"},
-		Refusal: refusal, Warnings: warnings, Progress: progress,
-	})
+	tables := []string{"lessor", "renewal", "reader", "deadline", "name"}
+	return sqllog.Subject{Inspector: in.inspector, Driver: "mysql", Prefix: "keelson_", Tables: tables, Settings: p.judge(ctx, false)}, nil
 }
 
 // judge connects as a server would, and returns its warnings and the error for a setting that it would refuse.
 // An unavailable or read-only database is an error only for a writer: Check also works on a replica.
-func (p Place) judge(ctx context.Context, writer bool) (warnings []string, refusal error) {
+func (p Place) judge(ctx context.Context, writer bool) sqllog.Findings {
 	set, err := parseURL(string(p))
 	if err != nil {
-		return nil, err
+		return sqllog.Findings{Refusal: err}
 	}
 	quiet := logrus.New()
 	quiet.SetOutput(io.Discard)
@@ -88,23 +84,22 @@ func (p Place) judge(ctx context.Context, writer bool) (warnings []string, refus
 	if err == nil {
 		err = errors.Join(l.checkServer(ctx, c), c.Close())
 	}
-	if warnings = l.connector.monitor.Warnings(); len(warnings) == 0 { // perhaps no connection was admitted
-		warnings = set.warnings()
+	found := l.connector.monitor.Latest()
+	if len(found.Warnings) == 0 { // perhaps no connection was admitted
+		found.Warnings = set.warnings()
 	}
-	if errors.Is(err, ErrUnsuited) {
-		refusal = err
-	} else {
-		refusal = l.connector.monitor.Refusal()
+	switch {
+	case err == nil:
+	case errors.Is(err, ErrUnsuited):
+		found.Refusal = err
+	case writer && isTransient(err):
+		found.Refusal = classifier{}.Unavailable(err)
+	case errors.Is(err, errReadOnly):
+		found.Warnings = append(found.Warnings, sqllog.ReadOnlyWarning)
+	case found.Refusal == nil:
+		found.Warnings = append(found.Warnings, "the database's settings were not checked, because connecting as a server failed: "+err.Error())
 	}
-	if errors.Is(err, errReadOnly) {
-		warnings = append(warnings, sqllog.ReadOnlyWarning)
-	} else if err != nil && refusal == nil {
-		warnings = append(warnings, "the database's settings were not checked, because connecting as a server failed: "+err.Error())
-	}
-	if writer && err != nil && isTransient(err) {
-		return warnings, classifier{}.Unavailable(err)
-	}
-	return warnings, refusal
+	return found
 }
 
 // target writes the data of a database.
@@ -120,7 +115,7 @@ type target struct {
 // Target implements driver.Offline.
 func (p Place) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	if cfg.Cluster.InitialCluster != "" {
-		return nil, errors.New("--initial-cluster is for SQLite: several keelson servers on one MySQL database need no cluster of their own: remove the flag")
+		return nil, cfg.Cluster.CheckShared("MySQL")
 	}
 	return target{url: string(p), replace: replace, clusterID: cfg.ImportClusterID(), name: cfg.ImportName, logger: cfg.Logger}, nil
 }

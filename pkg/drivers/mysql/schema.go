@@ -136,7 +136,7 @@ func (l *Log) migrate(ctx context.Context) error {
 		return err
 	}
 	l.updateLive(ctx)
-	return l.try(ctx, l.tryHistory)
+	return l.try(ctx, l.createOptional)
 }
 
 // checkWholeCopy refuses tables without a log. keelson creates the log and its head first, but
@@ -185,7 +185,7 @@ func (l *Log) migrateFrom(ctx context.Context, lock *schemaLock, from int) error
 	if err := lock.exec(ctx, createLive); err != nil {
 		l.logger.WithError(err).Info("cannot create the view keelson_live, which shows the keys to people")
 	}
-	if err := lock.run(ctx, l.tryHistory); err != nil {
+	if err := lock.run(ctx, l.createOptional); err != nil {
 		return err
 	}
 	return lock.exec(ctx, insertVersion, len(migrations))
@@ -199,11 +199,6 @@ func (l *Log) warnOfRecords(ctx context.Context, c *sql.Conn) error {
 	}
 	l.logger.WithError(err).Warn("creating the missing tables; the store may get a new ID and lose its retained history. " +
 		"To keep them, stop keelson before clients write, and load the whole dump")
-	return nil
-}
-
-func (l *Log) tryHistory(ctx context.Context, c *sql.Conn) error {
-	l.createHistory(ctx, c)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -28,12 +29,13 @@ func (p *preparedConn) checkRecovery(ctx context.Context, has map[string]string)
 	if !p.mariaDB {
 		return nil
 	}
-	var status string
-	if err := (session{p}).query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_status'", func(row []driver.Value) error {
-		status = text(row[1])
-		return nil
-	}); err != nil && serverError(err) == nil { // a proxy may refuse it
+	rows, err := session{p}.optionalRows(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_status'")
+	if err != nil {
 		return err
+	}
+	var status string
+	if len(rows) > 0 {
+		status = rows[0][1]
 	}
 	if option := truncatingOption(status, has); option != "" {
 		p.warnings = append(p.warnings, "the database runs with "+option+", so its crash recovery may discard acknowledged writes: "+
@@ -73,20 +75,15 @@ func (p *preparedConn) warnOfFallback(ctx context.Context) {
 // it has stopped. A server that has closed its binary log after an error still claims to wait, and
 // log_bin stays on. But it counts no more commits, which any user can see.
 func (p *preparedConn) semiSyncStatus(ctx context.Context) (waits bool, stops string, err error) {
-	var commits string
-	if err := (session{p}).query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%'", func(row []driver.Value) error {
-		switch strings.Replace(text(row[0]), "_master_", "_source_", 1) {
-		case "Rpl_semi_sync_source_status":
-			waits = isOn(text(row[1]))
-		case "Rpl_semi_sync_source_no_times":
-			stops = text(row[1])
-		case "Rpl_semi_sync_source_yes_tx", "Rpl_semi_sync_source_no_tx":
-			commits += text(row[1]) + " "
-		}
-		return nil
-	}); err != nil {
+	has, err := session{p}.values(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%'")
+	if err != nil {
 		return false, "", err
 	}
+	status := func(name string) string {
+		return cmp.Or(has["rpl_semi_sync_source_"+name], has["rpl_semi_sync_master_"+name])
+	}
+	waits, stops = isOn(status("status")), status("no_times")
+	commits := strings.TrimSpace(status("yes_tx") + " " + status("no_tx"))
 	if waits && commits != "" && commits == p.semiSyncCommits {
 		p.connector.monitor.Warn(p.connector.logger, semiSyncBypassed)
 	}
@@ -138,12 +135,11 @@ func (p *preparedConn) checkSemiSync(ctx context.Context) error {
 func checkSameServer(ctx context.Context, fresh, old driver.Conn) error {
 	var ids [2]string
 	for i, conn := range []driver.Conn{fresh, old} {
-		if err := (session{conn}).query(ctx, "SELECT @@server_uuid LIMIT 1", func(row []driver.Value) error {
-			ids[i] = text(row[0])
-			return nil
-		}); err != nil {
+		rows, err := session{conn}.rows(ctx, "SELECT @@server_uuid LIMIT 1")
+		if err != nil {
 			return err
 		}
+		ids[i] = fmt.Sprint(rows)
 	}
 	if ids[0] != ids[1] {
 		return fmt.Errorf("%w: new connections reach another server", driver.ErrBadConn)

@@ -157,14 +157,14 @@ type preparedConn struct {
 // prepare sets up and checks a new connection.
 func (c *connector) prepare(ctx context.Context, conn driver.Conn, probe bool) (*preparedConn, error) {
 	s, p := session{conn}, &preparedConn{driverConn: conn.(driverConn), connector: c}
-	if _, err := s.exec(ctx, setReadable); err != nil {
+	if err := s.exec(ctx, setReadable); err != nil {
 		return nil, err
 	}
 	var err error
 	if p.plugins, err = s.plugins(ctx); err != nil {
 		return nil, err
 	}
-	has, err := s.variables(ctx)
+	has, err := s.values(ctx, showVariables)
 	if err != nil {
 		return nil, err
 	}
@@ -207,14 +207,14 @@ func (p *preparedConn) setVariables(ctx context.Context, has map[string]string) 
 		}
 	}
 	if has["init_connect"] != "" { // it may have left a transaction open
-		if _, err := s.exec(ctx, "COMMIT AND NO CHAIN NO RELEASE"); err != nil {
+		if err := s.exec(ctx, "COMMIT AND NO CHAIN NO RELEASE"); err != nil {
 			return err
 		}
 	}
-	if _, err := s.exec(ctx, "SET "+strings.Join(assignments, ", ")); err != nil {
+	if err := s.exec(ctx, "SET "+strings.Join(assignments, ", ")); err != nil {
 		return fmt.Errorf("set up the session: %w", err)
 	}
-	has, err := s.variables(ctx)
+	has, err := s.values(ctx, showVariables)
 	if err != nil {
 		return err
 	}
@@ -245,6 +245,12 @@ func (p *preparedConn) ResetSession(ctx context.Context) error {
 
 func isOn(value string) bool { return value != "" && value != "OFF" && value != "0" }
 
+// isOff reports whether the server has a switch, and it is off.
+func isOff(has map[string]string, name string) bool {
+	value, ok := has[name]
+	return ok && !isOn(value)
+}
+
 func text(v driver.Value) string {
 	if b, ok := v.([]byte); ok || v == nil {
 		return string(b)
@@ -255,33 +261,53 @@ func text(v driver.Value) string {
 // session runs statements on a connection without database/sql.
 type session struct{ driver.Conn }
 
-func (s session) variables(ctx context.Context) (map[string]string, error) {
-	has := make(map[string]string)
-	return has, s.query(ctx, showVariables, func(row []driver.Value) error {
-		has[strings.ToLower(text(row[0]))] = text(row[1])
-		return nil
-	})
+func (s session) exec(ctx context.Context, statement string) error {
+	_, err := s.Conn.(driver.ExecerContext).ExecContext(ctx, statement, nil)
+	return err
 }
 
-func (s session) exec(ctx context.Context, statement string) (driver.Result, error) {
-	return s.Conn.(driver.ExecerContext).ExecContext(ctx, statement, nil)
-}
-
-func (s session) query(ctx context.Context, statement string, fn func([]driver.Value) error) error {
+// rows returns the whole result of a statement as text. NULL is empty.
+func (s session) rows(ctx context.Context, statement string) (all [][]string, err error) {
 	rows, err := s.Conn.(driver.QueryerContext).QueryContext(ctx, statement, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer rows.Close()
-	for row := make([]driver.Value, len(rows.Columns())); ; {
-		switch err := rows.Next(row); {
+	for values := make([]driver.Value, len(rows.Columns())); ; {
+		switch err := rows.Next(values); {
 		case errors.Is(err, io.EOF):
-			return nil
+			return all, nil
 		case err != nil:
-			return err
+			return nil, err
 		}
-		if err := fn(row); err != nil {
-			return err
+		row := make([]string, len(values))
+		for i, v := range values {
+			row[i] = text(v)
+		}
+		all = append(all, row)
+	}
+}
+
+// values returns the result of SHOW VARIABLES or SHOW STATUS, by names in lower case.
+func (s session) values(ctx context.Context, statement string) (map[string]string, error) {
+	rows, err := s.rows(ctx, statement)
+	has := make(map[string]string, len(rows))
+	for _, row := range rows {
+		has[strings.ToLower(row[0])] = row[1]
+	}
+	return has, err
+}
+
+// optionalRows runs the first of the statements whose syntax the server knows. There are no rows
+// if the server or a proxy refuses it.
+func (s session) optionalRows(ctx context.Context, statements ...string) (rows [][]string, err error) {
+	for _, statement := range statements {
+		if rows, err = s.rows(ctx, statement); !isCode(err, codeSyntax) {
+			break
 		}
 	}
+	if serverError(err) != nil {
+		err = nil
+	}
+	return rows, err
 }

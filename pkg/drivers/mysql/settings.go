@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"regexp"
@@ -116,7 +115,7 @@ func (p *preparedConn) checkVersion(ctx context.Context, version string) error {
 	case mariaDB && major == 10 && minor < 6:
 		p.warnings = append(p.warnings, "the server's version, "+version+", is not supported: upgrade to MariaDB 10.6 or newer")
 	case major < 8: // TiDB and Vitess may report 5.7, and still have window functions
-		_, err := session{p}.exec(ctx, "SELECT SUM(1) OVER ()")
+		err := session{p}.exec(ctx, "SELECT SUM(1) OVER ()")
 		if isCode(err, codeSyntax) {
 			return tooOld
 		}
@@ -127,22 +126,20 @@ func (p *preparedConn) checkVersion(ctx context.Context, version string) error {
 
 // checkNode refuses a node that is not connected to its Galera Cluster.
 func checkNode(ctx context.Context, s session) error {
-	return s.query(ctx, "SHOW STATUS LIKE 'wsrep_ready'", func(row []driver.Value) error {
-		if !isOn(text(row[1])) {
-			return errNotReady
-		}
-		return nil
-	})
+	status, err := s.values(ctx, "SHOW STATUS LIKE 'wsrep_ready'")
+	if isOff(status, "wsrep_ready") {
+		return errNotReady
+	}
+	return err
 }
 
 // checkStandalone refuses a server without replication that is still a node of a Galera Cluster.
 func checkStandalone(ctx context.Context, s session) error {
-	return s.query(ctx, "SHOW STATUS LIKE 'wsrep_connected'", func(row []driver.Value) error {
-		if isOn(text(row[1])) {
-			return errUnreplicated
-		}
-		return nil
-	})
+	status, err := s.values(ctx, "SHOW STATUS LIKE 'wsrep_connected'")
+	if isOn(status["wsrep_connected"]) {
+		return errUnreplicated
+	}
+	return err
 }
 
 // checkMember refuses a Group Replication member that cannot reach its group. Such a member
@@ -150,15 +147,15 @@ func checkStandalone(ctx context.Context, s session) error {
 // read of a table, and keeps the session even after the client has left. So that probes do not
 // use up its connections, a statement that blocked recently counts as a failed probe.
 func checkMember(ctx context.Context, s session) error {
-	err := s.query(ctx, "SHOW PROCESSLIST", func(row []driver.Value) error {
-		seconds, _ := strconv.Atoi(text(row[5]))
-		if strings.HasPrefix(text(row[6]), "Executing hook on transaction begin") && seconds > 2 && seconds < 60 {
-			return fmt.Errorf("a statement has waited for %d s", seconds)
+	rows, err := s.rows(ctx, "SHOW PROCESSLIST")
+	for _, row := range rows {
+		seconds, _ := strconv.Atoi(row[5])
+		if strings.HasPrefix(row[6], "Executing hook on transaction begin") && seconds > 2 && seconds < 60 {
+			err = cmp.Or(err, fmt.Errorf("a statement has waited for %d s", seconds))
 		}
-		return nil
-	})
+	}
 	if err == nil {
-		_, err = s.exec(ctx, "SELECT 1 FROM information_schema.schemata LIMIT 1")
+		err = s.exec(ctx, "SELECT 1 FROM information_schema.schemata LIMIT 1")
 	}
 	if err != nil {
 		return fmt.Errorf("the Group Replication member does not reach a majority of its group, or is catching up: %w", err)
@@ -169,7 +166,7 @@ func checkMember(ctx context.Context, s session) error {
 // checkJoined refuses a member that has left its group, or has restarted without joining. Such a
 // member blocks nothing and keeps its connections. The function needs no privilege.
 func checkJoined(ctx context.Context, s session) error {
-	switch _, err := s.exec(ctx, "SELECT group_replication_get_communication_protocol()"); {
+	switch err := s.exec(ctx, "SELECT group_replication_get_communication_protocol()"); {
 	case isCode(err, codeFunctionInit):
 		return errOutsideGroup
 	case serverError(err) == nil: // else the server is older than 8.0.16
@@ -180,14 +177,8 @@ func checkJoined(ctx context.Context, s session) error {
 
 // plugins returns the result of selectPlugins, or nothing if the server refuses the query.
 func (s session) plugins(ctx context.Context) (names string, err error) {
-	err = s.query(ctx, selectPlugins, func(row []driver.Value) error {
-		names += text(row[0]) + " "
-		return nil
-	})
-	if serverError(err) != nil {
-		err = nil
-	}
-	return names, err
+	rows, err := s.optionalRows(ctx, selectPlugins)
+	return strings.Join(slices.Concat(rows...), " "), err
 }
 
 // checkPlugins checks the state of MySQL's replication plugins. has holds the watched variables.
@@ -220,18 +211,19 @@ func (p *preparedConn) readSettings(ctx context.Context) (found sqllog.Findings,
 	}
 	has := make(map[string]string, len(p.watched))
 	query := "SELECT " + durable + ", " + logsStatements + ", @@GLOBAL." + strings.Join(p.watched, ", @@GLOBAL.")
-	if err := (session{p}).query(ctx, query, func(row []driver.Value) error {
-		if text(row[0]) == "0" {
+	rows, err := session{p}.rows(ctx, query)
+	if err != nil {
+		return found, err
+	}
+	for _, row := range rows {
+		if row[0] == "0" {
 			found.Refusal = notDurable()
-		} else if text(row[1]) == "1" {
+		} else if row[1] == "1" {
 			found.Refusal = errStatements
 		}
 		for i, name := range p.watched {
-			has[name] = text(row[2+i])
+			has[name] = row[2+i]
 		}
-		return nil
-	}); err != nil {
-		return found, err
 	}
 	if err := checkSplitBrain(has); err != nil {
 		return found, err
@@ -284,20 +276,11 @@ func (p *preparedConn) checkFilters(ctx context.Context, lowerCase bool) error {
 	if blocked, err := binlogBlocked(ctx, session{p}); blocked || err != nil {
 		return err
 	}
-	var do, ignore string
-	read := func(row []driver.Value) error {
-		if len(row) >= 4 {
-			do, ignore = text(row[2]), text(row[3])
-		}
-		return nil
-	}
-	err := session{p}.query(ctx, showMaster, read)
-	if isCode(err, codeSyntax) { // MySQL 8.4
-		err = session{p}.query(ctx, showBinlog, read)
-	}
-	if err != nil && serverError(err) == nil { // the privilege is optional
+	rows, err := session{p}.optionalRows(ctx, showMaster, showBinlog) // MySQL 8.4 has renamed it; the privilege is optional
+	if len(rows) == 0 || len(rows[0]) < 4 {
 		return err
 	}
+	do, ignore := rows[0][2], rows[0][3]
 	database := p.connector.set.database
 	if lowerCase {
 		database = strings.ToLower(database)
@@ -324,32 +307,26 @@ func (p *preparedConn) checkFilters(ctx context.Context, lowerCase bool) error {
 // disk space or a replica. The server keeps such a session even after its client has left, so
 // further checks would fail all reads and use up the server's connections.
 func binlogBlocked(ctx context.Context, s session) (blocked bool, err error) {
-	err = s.query(ctx, "SHOW PROCESSLIST", func(row []driver.Value) error {
-		seconds, _ := strconv.Atoi(text(row[5]))
-		blocked = blocked || seconds > 1 && len(row) > 7 && (text(row[7]) == showMaster || text(row[7]) == showBinlog)
-		return nil
-	})
-	if serverError(err) != nil { // a proxy may refuse it
-		err = nil
-	}
-	return blocked, err
+	rows, err := s.optionalRows(ctx, "SHOW PROCESSLIST")
+	return slices.ContainsFunc(rows, func(row []string) bool {
+		seconds, _ := strconv.Atoi(row[5])
+		return seconds > 1 && len(row) > 7 && (row[7] == showMaster || row[7] == showBinlog)
+	}), err
 }
 
 // checkTables refuses tables without transactions, and a database that is READ ONLY.
 func (p *preparedConn) checkTables(ctx context.Context) error {
-	err := session{p}.query(ctx, selectNotInnoDB, func(row []driver.Value) error {
-		if alter := text(row[0]); alter != "" {
-			return fmt.Errorf("%w: tables are not InnoDB: %s", ErrUnsuited, sqllog.UnsafeTables(alter))
-		}
-		return nil
-	})
+	rows, err := session{p}.rows(ctx, selectNotInnoDB)
+	if len(rows) > 0 && rows[0][0] != "" {
+		return fmt.Errorf("%w: tables are not InnoDB: %w", ErrUnsuited, sqllog.UnsafeTables(rows[0][0]))
+	}
 	if err != nil || p.mariaDB {
 		return err
 	}
-	err = session{p}.query(ctx, "SELECT 1 FROM information_schema.schemata_extensions WHERE schema_name = DATABASE() AND options LIKE '%READ ONLY=1%'",
-		func([]driver.Value) error { return errReadOnly })
-	if serverError(err) != nil {
-		return nil //nolint:nilerr // the view and the option exist since MySQL 8.0.22
+	rows, err = session{p}.optionalRows(ctx, // the view and the option exist since MySQL 8.0.22
+		"SELECT 1 FROM information_schema.schemata_extensions WHERE schema_name = DATABASE() AND options LIKE '%READ ONLY=1%'")
+	if len(rows) > 0 {
+		return errReadOnly
 	}
 	return err
 }
@@ -359,12 +336,11 @@ func (p *preparedConn) checkRedoLog(ctx context.Context) error {
 	if p.mariaDB {
 		return nil
 	}
-	return session{p}.query(ctx, "SHOW GLOBAL STATUS LIKE 'Innodb_redo_log_enabled'", func(row []driver.Value) error {
-		if !isOn(text(row[1])) {
-			return fmt.Errorf("%w: the redo log is disabled, so a crash would destroy the server's data: ALTER INSTANCE ENABLE INNODB REDO_LOG", ErrUnsuited)
-		}
-		return nil
-	})
+	status, err := session{p}.values(ctx, "SHOW GLOBAL STATUS LIKE 'Innodb_redo_log_enabled'")
+	if isOff(status, "innodb_redo_log_enabled") {
+		return fmt.Errorf("%w: the redo log is disabled, so a crash would destroy the server's data: ALTER INSTANCE ENABLE INNODB REDO_LOG", ErrUnsuited)
+	}
+	return err
 }
 
 // risks returns warnings for the settings that may lose data.
@@ -387,7 +363,7 @@ func risks(has map[string]string) (warnings []string) {
 				"SET GLOBAL "+prefix+"wait_point = 'AFTER_SYNC'")
 		}
 		for _, name := range []string{prefix + "wait_no_slave", prefix + "wait_no_replica"} {
-			if value, ok := has[name]; ok && !isOn(value) && isOn(has[prefix+"enabled"]) {
+			if isOff(has, name) && isOn(has[prefix+"enabled"]) {
 				warnings = append(warnings, "commits do not wait while the semi-synchronous replica is disconnected, so a failover may lose acknowledged writes: SET GLOBAL "+name+" = ON")
 			}
 		}

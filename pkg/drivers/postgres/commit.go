@@ -211,5 +211,5 @@ func suspectStandby(err error) error {
 
 // notDurable is the error of a database that may lose acknowledged commits.
 func (s *settings) notDurable() error {
-	return fmt.Errorf("%w: synchronous_commit is off for this user: %s", ErrNotDurable, s.advice("synchronous_commit", "on"))
+	return s.advise(fmt.Errorf("%w: synchronous_commit is off for this user", ErrNotDurable), "synchronous_commit", "on")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -189,10 +190,10 @@ func classify(err error) error {
 		return sqllog.ExplainNoTable(err)
 	}
 	if e.Code == codeNoPrivilege && e.Routine == "aclcheck_error" { // not row-level security
-		return fmt.Errorf("%w; %s", err, rightsAdvice)
+		return advice.Hint(err, "; %s", rightsAdvice)
 	}
 	if e.Code == codeTypeMismatch { // Pgpool's own replication modes rewrite statements that use now()
-		return fmt.Errorf("%w; if a connection pooler rewrites statements, %s", err, pgpoolAdvice)
+		return advice.Hint(err, "; if a connection pooler rewrites statements, %s", pgpoolAdvice)
 	}
 	// keelson never writes a duplicate of its own keys, so the stored rows must be damaged. Other
 	// constraints are an administrator's, and an internal error (XX000) may mean anything.

@@ -1,9 +1,14 @@
 package postgres
 
 import (
-	"context"
+	"database/sql"
+	"fmt"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -11,23 +16,41 @@ const (
 	createHistoryTable = "CREATE TABLE IF NOT EXISTS keelson.history (name text PRIMARY KEY, origin text NOT NULL, data bytea NOT NULL)"
 )
 
-// createHistory adds the tables for the history and for keelson status, so that a role that
-// cannot create tables can use them later. Nothing else needs them, and their users report errors.
-func (l *Log) createHistory(ctx context.Context, c *pgx.Conn) {
-	l.createOptional(ctx, c, selectHistoryTable, createHistoryTable)
-	l.createOptional(ctx, c, selectStatusTable, createStatusTable)
-}
+// clearHistory uses all columns, so that it fails on another program's table of this name.
+const clearHistory = "DELETE FROM keelson.history WHERE origin <> (SELECT name FROM keelson.name WHERE id = 1) RETURNING name, data = ''::bytea"
 
-func (l *Log) createOptional(ctx context.Context, c *pgx.Conn, exists, create string) {
-	var tables int
-	err := c.QueryRow(ctx, inSchema(exists, l.set.schema)).Scan(&tables)
-	if err == nil && tables == 0 {
-		err = pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, impatient+inSchema(create, l.set.schema), pgx.QueryExecModeSimpleProtocol)
-			return err
-		})
-	}
+// History implements driver.Offline.
+func (p Place) History() archive.Blobs {
+	set, err := parseURL(string(p))
 	if err != nil {
-		l.logger.WithError(err).Debug("cannot create an optional table")
+		return nil // Open says why
+	}
+	anyHost, err := parseURL(string(p))
+	if err != nil {
+		return nil
+	}
+	anyHost.allowStandby()
+	in := func(sql string) string { return ownMark + inSchema(sql, set.schema) }
+	return &sharedlog.History{
+		Open: func(standby bool) (*sql.DB, error) {
+			set := set
+			if standby {
+				set = anyHost
+			}
+			config := set.pool.ConnConfig.Copy()
+			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
+		},
+		SQL: sharedlog.HistorySQL{
+			Exists:  in(selectHistoryTable),
+			Create:  in(createHistoryTable),
+			Clear:   in(clearHistory),
+			Insert:  in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
+			List:    in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
+			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),
+			Delete:  in("DELETE FROM keelson.history WHERE name = $1"),
+			Head:    in("SELECT revision FROM keelson.head"),
+			Lock:    limitSilence(heartbeat.Limit()),
+			TryLock: in(fmt.Sprintf("SELECT pg_try_advisory_xact_lock(%d)", advisoryLock("keelson/history/"+set.schema))),
+		},
 	}
 }

@@ -110,14 +110,10 @@ func (s *settings) Probe(ctx context.Context, host string) (*hostselect.Probe, e
 type standbyConn struct{ sqllog.Querier }
 
 func (c standbyConn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {
-	return rowFunc(func(dest ...any) error {
+	return sqllog.RowFunc(func(dest ...any) error {
 		return c.Transaction(ctx, func() error { return c.Querier.QueryRow(ctx, query, args...).Scan(dest...) })
 	})
 }
-
-type rowFunc func(dest ...any) error
-
-func (f rowFunc) Scan(dest ...any) error { return f(dest...) }
 
 // subscription returns the name of the enabled subscription that fills the log, if any. A
 // subscriber accepts writes, but its publisher never gets them.

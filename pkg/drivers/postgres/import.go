@@ -104,7 +104,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	c, err := set.connect(ctx)
 	if err == nil {
 		err = pgx.BeginTxFunc(ctx, c, snapshotTx(""), func(tx pgx.Tx) error {
-			if err := set.monitor.Refusal(); err != nil {
+			if err := set.monitor.Latest().Refusal; err != nil {
 				return err
 			}
 			l := newLog(set, Options{Logger: opt.Logger})

@@ -2,62 +2,18 @@ package postgres
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"hash/fnv"
 
-	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
-
-// clearHistory uses all columns, so that it fails on another program's table of this name.
-const clearHistory = "DELETE FROM keelson.history WHERE origin <> (SELECT name FROM keelson.name WHERE id = 1) RETURNING name, data = ''::bytea"
-
-// History implements driver.Offline.
-func (p Place) History() archive.Blobs {
-	set, err := parseURL(string(p))
-	if err != nil {
-		return nil // Open says why
-	}
-	anyHost, err := parseURL(string(p))
-	if err != nil {
-		return nil
-	}
-	anyHost.allowStandby()
-	in := func(sql string) string { return ownMark + inSchema(sql, set.schema) }
-	return &sharedlog.History{
-		Open: func(standby bool) (*sql.DB, error) {
-			set := set
-			if standby {
-				set = anyHost
-			}
-			config := set.pool.ConnConfig.Copy()
-			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
-		},
-		SQL: sharedlog.HistorySQL{
-			Exists:  in(selectHistoryTable),
-			Create:  in(createHistoryTable),
-			Clear:   in(clearHistory),
-			Insert:  in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
-			List:    in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
-			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),
-			Delete:  in("DELETE FROM keelson.history WHERE name = $1"),
-			Head:    in("SELECT revision FROM keelson.head"),
-			Lock:    limitSilence(heartbeat.Limit()),
-			TryLock: in(fmt.Sprintf("SELECT pg_try_advisory_xact_lock(%d)", advisoryLock("keelson/history/"+set.schema))),
-		},
-	}
-}
 
 // advisoryLock returns the number of the lock with that name.
 func advisoryLock(name string) int64 {
@@ -78,26 +34,24 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if err != nil {
 		return nil, err
 	}
-	sqllog.WarnOfSource(ctx, in.inspector, logger)
-	return sharedlog.NewSource(ctx, &sharedlog.ReadOnly{Reads: in}, logger)
+	return sqllog.NewSource(ctx, in.inspector, logger)
 }
 
 // Check implements driver.Offline. It checks one state of the data; instances may run
 // meanwhile.
 func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Report, error) {
-	return sqllog.ReportWarnings(func(logger *logrus.Entry) (*check.Report, error) { return p.check(ctx, progress, logger) })
+	return sqllog.Check(ctx, progress, p.subject)
 }
 
-func (p Place) check(ctx context.Context, progress check.Progress, logger *logrus.Entry) (*check.Report, error) {
+func (p Place) subject(ctx context.Context, logger *logrus.Entry) (sqllog.Subject, error) {
 	in, err := inspect(ctx, string(p), logger)
 	if err != nil {
-		return nil, err
+		return sqllog.Subject{}, err
 	}
-	tables := []string{"lessor", "renewal", "reader", "deadline", "name"}[:2+min(in.version, 3)] // versions 2 and 3 add one each
-	return sqllog.Check(ctx, in.inspector, sqllog.CheckOptions{
-		Driver: "postgres", Prefix: DefaultSchema + ".", Tables: tables,
-		Refusal: in.log.set.monitor.Refusal(), Warnings: in.log.set.monitor.Warnings(), Progress: progress,
-	})
+	return sqllog.Subject{
+		Inspector: in.inspector, Driver: "postgres", Prefix: DefaultSchema + ".", Settings: in.log.set.monitor.Latest(),
+		Tables: []string{"lessor", "renewal", "reader", "deadline", "name"}[:2+min(in.version, 3)], // versions 2 and 3 add one each
+	}, nil
 }
 
 // target writes the data of a schema.

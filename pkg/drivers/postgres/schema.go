@@ -146,18 +146,24 @@ func (l *Log) migrate(ctx context.Context, c *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if version == len(migrations) {
-		l.updateLive(ctx, c)
-		l.createHistory(ctx, c)
-		return nil // needs no right to create anything
+	if version < len(migrations) { // otherwise it needs no right to create anything
+		if err := pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
+			return err
+		}
+		l.tune(ctx, c)
 	}
-	if err := pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error { return l.migrateIn(ctx, tx) }); err != nil {
-		return err
-	}
-	l.tune(ctx, c)
-	l.updateLive(ctx, c)
-	l.createHistory(ctx, c)
+	optional := impatientConn{conn{c, l}}
+	l.updateLive(ctx, optional)
+	l.core.CreateOptional(ctx, optional, selectHistoryTable, createHistoryTable)
+	l.core.CreateOptional(ctx, optional, selectStatusTable, createStatusTable)
 	return nil
+}
+
+// impatientConn is for changes of the schema that the server works without.
+type impatientConn struct{ conn }
+
+func (c impatientConn) Exec(ctx context.Context, sql string, _ ...any) error {
+	return c.Transaction(ctx, func() error { return c.conn.Exec(ctx, impatient+sql, pgx.QueryExecModeSimpleProtocol) })
 }
 
 // migrateIn migrates in a transaction.
@@ -183,18 +189,15 @@ func (l *Log) tune(ctx context.Context, c *pgx.Conn) {
 }
 
 // updateLive runs replaceLive if the schema has the old view. The server works without it.
-func (l *Log) updateLive(ctx context.Context, c *pgx.Conn) {
+func (l *Log) updateLive(ctx context.Context, c impatientConn) {
 	var old int
-	sql := l.qualify(replaceLive)
 	err := c.QueryRow(ctx, selectOldLive, l.set.schema).Scan(&old)
 	if err == nil && old > 0 {
-		err = pgx.BeginTxFunc(ctx, c, writeTx(), func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, impatient+sql, pgx.QueryExecModeSimpleProtocol)
-			return err
-		})
+		err = c.Exec(ctx, replaceLive)
 	}
 	if err != nil {
-		l.logger.WithError(err).WithField("sql", sql).Warn("cannot update the SQL view live, which may omit keys or reveal deleted values: run this statement as the owner of the view")
+		l.logger.WithError(err).WithField("sql", l.qualify(replaceLive)).
+			Warn("cannot update the SQL view live, which may omit keys or reveal deleted values: run this statement as the owner of the view")
 	}
 }
 

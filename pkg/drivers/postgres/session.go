@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
@@ -140,7 +141,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 	}
 	row := results[0].Rows[0]
 	if alter := string(row[2]); alter != "" && !s.selector.Replicas {
-		err := fmt.Errorf("%w: UNLOGGED tables: %s", ErrNotDurable, sqllog.UnsafeTables(alter))
+		err := fmt.Errorf("%w: UNLOGGED tables: %w", ErrNotDurable, sqllog.UnsafeTables(alter))
 		found.Refusal = err
 		if s.opened.Load() { // not final: requests fail until it is corrected, and the log survives
 			err = errors.New(err.Error())
@@ -152,8 +153,8 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 		has[name] = string(row[5+i])
 	}
 	s.login.Store(&login{string(row[0]), string(row[1])})
-	advice := func(name, value string) string {
-		return s.advice(name, value) + "; then restart keelson and any connection pooler"
+	warn := func(problem, name, value string) {
+		found.Warnings = append(found.Warnings, s.advise(errors.New(problem), name, value).Error()+"; then restart keelson and any connection pooler")
 	}
 	found.Warnings = slices.Clone(s.warnings)
 	if s.ambiguous && s.opened.Load() { // Open refuses such a URL if there is no data
@@ -177,17 +178,17 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 		}
 	}
 	if has["synchronous_commit"] == "local" && has["synchronous_standby_names"] != "" {
-		found.Warnings = append(found.Warnings, "with synchronous_commit=local, commits do not wait for the synchronous standby, so a failover may lose acknowledged writes: "+
-			advice("synchronous_commit", "on"))
+		warn("with synchronous_commit=local, commits do not wait for the synchronous standby, so a failover may lose acknowledged writes",
+			"synchronous_commit", "on")
 	}
 	if has["track_activities"] == "off" {
-		found.Warnings = append(found.Warnings, "with track_activities=off, keelson cannot find the session of a dead instance, which may block all writes; as a superuser: "+
-			advice("track_activities", "on"))
+		warn("with track_activities=off, keelson cannot find the session of a dead instance, which may block all writes; as a superuser",
+			"track_activities", "on")
 	}
 	for _, v := range variables {
 		if value := has[v.name]; value != "" && value != v.value && !slices.Contains(v.tolerated, value) {
-			found.Warnings = append(found.Warnings, fmt.Sprintf("%s is %s, which can slow down or fail requests, and keelson cannot change it through a connection pooler: %s",
-				v.name, value, advice(v.name, v.value)))
+			warn(v.name+" is "+value+", which can slow down or fail requests, and keelson cannot change it through a connection pooler",
+				v.name, v.value)
 		}
 	}
 	return found, nil
@@ -202,15 +203,16 @@ func (s *settings) trustsAnyName() bool {
 // login has the server's names for a session, which a pooler's may differ from.
 type login struct{ role, database string }
 
-// advice says how to change a setting. This form of ALTER ROLE overrides the defaults of the
+// advise adds to err how to change a setting. This form of ALTER ROLE overrides the defaults of the
 // role, the database and the server; only the connection's own parameters override it.
-func (s *settings) advice(name, value string) string {
+func (s *settings) advise(err error, name, value string) error {
 	c := s.pool.ConnConfig
 	for param, given := range c.RuntimeParams {
 		if strings.EqualFold(param, name) || param == "options" && strings.Contains(strings.ReplaceAll(strings.ToLower(given), "-", "_"), name+"=") {
-			return "remove " + name + " from the URL, the service file or PGOPTIONS"
+			return fmt.Errorf("%w: remove %s from the URL, the service file or PGOPTIONS", err, name) // no hint: it names no role
 		}
 	}
 	l := cmp.Or(s.login.Load(), &login{c.User, c.Database})
-	return fmt.Sprintf("run ALTER ROLE %s IN DATABASE %s SET %s = '%s'", pgx.Identifier{l.role}.Sanitize(), pgx.Identifier{l.database}.Sanitize(), name, value)
+	return advice.Hint(err, ": run ALTER ROLE %s IN DATABASE %s SET %s = '%s'",
+		pgx.Identifier{l.role}.Sanitize(), pgx.Identifier{l.database}.Sanitize(), name, value)
 }
