@@ -68,7 +68,7 @@ func TestDropInOnlyTheMarker(t *testing.T) {
 	check(t, os.Remove(n.file+".before-keelson"))
 	k := n.launch(t, harness.KeelsonBinary(t))
 	k.exits(t, "has no data: restore it")
-	if log := string(k.Log()); strings.Contains(log, "run mv") {
+	if log := string(k.Log()); strings.Contains(log, ".before-keelson") {
 		t.Error(log)
 	}
 }
