@@ -105,7 +105,7 @@ DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestIm
 
 .PHONY: test-databases
 test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, with the race detector
-	go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(DATABASE_TESTS)
+	PATH="$$PATH:/usr/sbin" KEELSON_NEED_DATABASES=1 go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(DATABASE_TESTS)
 
 # Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
 # MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.

@@ -62,6 +62,15 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 	}
 }
 
+// NoDatabase skips a test whose database server or pooler is missing. Under make test-databases, the test fails.
+func NoDatabase(t testing.TB, reason any) {
+	t.Helper()
+	if os.Getenv("KEELSON_NEED_DATABASES") != "" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}
+
 // Must ends the test if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()

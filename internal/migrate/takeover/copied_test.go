@@ -18,6 +18,7 @@ func (s subject) start() error {
 
 // TestOnlyKinesTableRestored: a backup of that table alone is stale, and is used only with --force.
 func TestOnlyKinesTableRestored(t *testing.T) {
+	t.Parallel()
 	for url, lose := range map[string][]string{
 		pgtest.ForTest(t, "fsync=off").URL("kine"): {`DROP TABLE "keelson-kine"`, "DROP SCHEMA keelson_public CASCADE"},
 		"mysql://" + mytest.ForTest(t).DSN("kine"): {"DROP TABLE `keelson-kine`, keelson_log, keelson_kept, keelson_version, keelson_deadline, keelson_history"},
@@ -39,6 +40,7 @@ func TestOnlyKinesTableRestored(t *testing.T) {
 
 // TestExportLiftsTimeout: the table may be too large for the database's statement_timeout.
 func TestExportLiftsTimeout(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off", "statement_timeout=1h").URL("kine")}
 	s.write(keys{"a"})
 	s.exec("ALTER TABLE kine ADD CHECK (current_setting('statement_timeout') = '0') NOT VALID")
@@ -47,6 +49,7 @@ func TestExportLiftsTimeout(t *testing.T) {
 
 // TestMySQLLiftsTimeout: that applies to every statement, since ALTER TABLE may copy the table.
 func TestMySQLLiftsTimeout(t *testing.T) {
+	t.Parallel()
 	server := mytest.ForTest(t)
 	s, limit := subject{t, "mysql://" + server.DSN("kine")}, "max_execution_time"
 	if server.IsMariaDB() {
@@ -60,6 +63,7 @@ func TestMySQLLiftsTimeout(t *testing.T) {
 
 // TestViewOnKinesTable: only a view that uses the added column is in the way, and a dry run names it.
 func TestViewOnKinesTable(t *testing.T) {
+	t.Parallel()
 	var s subject
 	for _, url := range []string{"mysql://" + mytest.ForTest(t).DSN("kine"), pgtest.ForTest(t, "fsync=off").URL("kine")} {
 		s = subject{t, url}

@@ -8,6 +8,7 @@ import (
 
 // TestMarkAfterCommit: MyISAM would keep a mark whose transaction fails, and the stale rows would count as current.
 func TestMarkAfterCommit(t *testing.T) {
+	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.write(keys{"a"})
 	s.run("ALTER TABLE `keelson-kine` ENGINE=MyISAM",

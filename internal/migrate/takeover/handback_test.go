@@ -11,6 +11,7 @@ import (
 
 // TestExportWithoutTakeover: after keelson import, the newer data is elsewhere, so an export needs a source.
 func TestExportWithoutTakeover(t *testing.T) {
+	t.Parallel()
 	for name, url := range map[string]func(*testing.T) string{
 		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state.db") },
 		"postgres": func(t *testing.T) string { return pgtest.ForTest(t, "fsync=off").URL("kine") },
@@ -37,6 +38,7 @@ func TestExportWithoutTakeover(t *testing.T) {
 
 // TestKeyTooLongForIndex: kine could not start on such a key, because it could not create its indexes.
 func TestKeyTooLongForIndex(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	for _, dryRun := range []bool{true, false} {
 		err := s.handBack(Export{Source: keys{strings.Repeat("x", postgresMaxKey+1)}, DryRun: dryRun})

@@ -9,6 +9,7 @@ import (
 
 // TestOldPrimaryIsBack: the first host of the URL accepts writes, but has stale data.
 func TestOldPrimaryIsBack(t *testing.T) {
+	t.Parallel()
 	old, current := pgtest.ForTest(t, "fsync=off"), pgtest.ForTest(t, "fsync=off")
 	check(t, subject{t, old.URL("kine")}.handBack(Export{Source: keys{"old"}}))
 	check(t, subject{t, current.URL("kine")}.handBack(Export{Source: keys{"new"}}))

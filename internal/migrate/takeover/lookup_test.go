@@ -13,6 +13,7 @@ import (
 // TestTableInLaterSchema: kine would not use that table, which may be another cluster's. Both
 // pieces of advice work.
 func TestTableInLaterSchema(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	check(t, s.handBack(Export{Source: keys{"a"}}))
 	s.exec("CREATE SCHEMA other")
@@ -60,6 +61,7 @@ func TestParentOfLink(t *testing.T) {
 }
 
 func TestColumnsWithAlias(t *testing.T) {
+	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine") + "?columnsWithAlias=true"}
 	check(t, s.handBack(Export{Source: keys{"a"}}))
 	s.keelsonHas("a")

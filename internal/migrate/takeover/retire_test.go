@@ -33,6 +33,7 @@ func (s subject) openLog() (log eventlog.Log) {
 // TestReplicaMissedByExport: after an export, keelson's data serves no write, read or start until
 // the next takeover.
 func TestReplicaMissedByExport(t *testing.T) {
+	t.Parallel()
 	for readers, url := range map[string]string{
 		"keelson_public.reader": pgtest.ForTest(t, "fsync=off").URL("kine"),
 		"keelson_reader":        "mysql://" + mytest.ForTest(t).DSN("kine"),
@@ -74,6 +75,7 @@ func TestReplicaMissedByExport(t *testing.T) {
 // TestHandedBackData: after an export, keelson's data is no source for a copy, and does not
 // compete with kine's table even if the state table was dropped.
 func TestHandedBackData(t *testing.T) {
+	t.Parallel()
 	for state, url := range map[string]string{
 		`"keelson-kine"`: pgtest.ForTest(t, "fsync=off").URL("kine"),
 		"`keelson-kine`": "mysql://" + mytest.ForTest(t).DSN("kine"),

@@ -28,6 +28,7 @@ func (s subject) keelsonState() snapshot.State {
 
 // TestReplacedRevisions: a watcher of replaced data resumes at the next revision, which must be compacted.
 func TestReplacedRevisions(t *testing.T) {
+	t.Parallel()
 	for name, url := range map[string]func(*testing.T) string{
 		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state.db") },
 		"postgres": func(t *testing.T) string { return pgtest.ForTest(t, "fsync=off").URL("kine") },

@@ -19,6 +19,7 @@ import (
 // TestKineURLAsDatastore: with kine's URL, a plain start or restore does not silently use
 // another schema than keelson kine, or hide kine's table.
 func TestKineURLAsDatastore(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})
 	var said strings.Builder
@@ -56,6 +57,7 @@ func TestKineURLAsDatastore(t *testing.T) {
 // TestHiddenTable: a schema with the name of kine's user hides public.kine, even if another user
 // exports, or kine has created a second table there.
 func TestHiddenTable(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})
 	s.exec("CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'secret'; CREATE SCHEMA keelson")
@@ -87,6 +89,7 @@ func TestHiddenTable(t *testing.T) {
 // TestRestoreIntoNewDatabase: a restore that names no schema is not followed by an empty store,
 // and both pieces of advice work.
 func TestRestoreIntoNewDatabase(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	restore := func(url string) {
 		place, err := drivers.Place(url, "")
@@ -119,6 +122,7 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 
 // TestRestoreWithSearchPath: a restore with kine's URL is told the schema that keelson kine serves.
 func TestRestoreWithSearchPath(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.exec("CREATE SCHEMA k3s")
 	s.url += "&search_path=k3s"
@@ -142,6 +146,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 
 // TestSearchPathOfServer: a search_path that is not in the URL does not lead to a neighbor's data either.
 func TestSearchPathOfServer(t *testing.T) {
+	t.Parallel()
 	server := pgtest.ForTest(t, "fsync=off")
 	for _, c := range []struct{ name, setup, own string }{
 		{"role", `CREATE SCHEMA b; ALTER ROLE b IN DATABASE role SET search_path = b`, "keelson_b"},
@@ -196,6 +201,7 @@ func useEveryWay(t *testing.T, url string) []error {
 
 // TestSearchPathAdviceIsQuoted: the advice works for a schema with capital letters.
 func TestSearchPathAdviceIsQuoted(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.exec(`CREATE SCHEMA "Prod"`)
 	advised := subject{t, s.url + "&search_path=%22Prod%22"}

@@ -31,6 +31,7 @@ func (s subject) run(statements ...string) (value string) {
 }
 
 func TestPostgresAsKineSeesIt(t *testing.T) {
+	t.Parallel()
 	server := pgtest.ForTest(t, "fsync=off")
 
 	t.Run("encoding", func(t *testing.T) {
@@ -120,6 +121,7 @@ func TestFenceWarnsOfLeak(t *testing.T) {
 
 // TestMySQLLeavesNoGap: kine's watches stall while it fills a gap, one revision at a time.
 func TestMySQLLeavesNoGap(t *testing.T) {
+	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.run(`SET @unused = 0 /*M! , GLOBAL alter_algorithm = INSTANT */`, `SELECT 1`) // too strict to reset the counter
 	check(t, s.handBack(Export{Source: keys{"a", "b", "c"}}))

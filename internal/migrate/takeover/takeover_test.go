@@ -236,6 +236,7 @@ func TestOutsiders(t *testing.T) {
 
 // TestRefusedKeepsKine: kine's table stays usable if the takeover or an export is refused.
 func TestRefusedKeepsKine(t *testing.T) {
+	t.Parallel()
 	server := mytest.ForTest(t)
 	s := subject{t, "mysql://" + server.DSN("kine")}
 	check(t, s.handBack(Export{Source: keys{"a"}}))
@@ -280,6 +281,7 @@ func (s subject) exec(statement string) {
 // TestTableLostAfterExport: keelson's data is then the last copy. It is neither erased nor
 // used without --force.
 func TestTableLostAfterExport(t *testing.T) {
+	t.Parallel()
 	for _, url := range []string{pgtest.ForTest(t, "fsync=off").URL("kine"), "mysql://" + mytest.ForTest(t).DSN("kine")} {
 		s := subject{t, url}
 		s.write(keys{"a"})
@@ -302,6 +304,7 @@ func TestTableLostAfterExport(t *testing.T) {
 
 // TestUserNamedKeelson: other users find the schema of this one.
 func TestUserNamedKeelson(t *testing.T) {
+	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})
 	s.exec("CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'secret'")

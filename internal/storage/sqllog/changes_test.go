@@ -12,6 +12,7 @@ import (
 
 // TestRowsHiddenLater: rows that become hidden from a running log are neither lost nor damaged.
 func TestRowsHiddenLater(t *testing.T) {
+	t.Parallel()
 	for _, table := range []string{"head", "kept", "log"} {
 		t.Run(table, func(t *testing.T) {
 			d := sharedServer(t, "postgres").fresh()

@@ -19,6 +19,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -49,14 +50,15 @@ type database struct {
 // The servers start with the first test that needs them.
 var (
 	databases = map[string]func() (*database, error){"postgres": sync.OnceValues(startPostgres), "mysql": sync.OnceValues(startMySQL)}
-	stops     []func() error
+	stops     = make(chan func() error, 2)
 	names     atomic.Int64
 )
 
 func TestMain(m *testing.M) {
 	sharedtest.Main(m, func() (func() error, error) {
 		return func() (err error) {
-			for _, stop := range stops {
+			close(stops)
+			for stop := range stops {
 				err = errors.Join(err, stop())
 			}
 			return err
@@ -69,7 +71,7 @@ func startPostgres() (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	stops = append(stops, s.Close)
+	stops <- s.Close
 	admin, err := sql.Open("pgx", s.URL("postgres"))
 	return &database{
 		admin: admin, logFile: s.LogFile(), errNewer: postgres.ErrNewer, pg: s,
@@ -94,7 +96,7 @@ func startMySQL() (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	stops = append(stops, s.Close)
+	stops <- s.Close
 	admin, err := sql.Open("mysql", s.DSN(""))
 	return &database{
 		admin: admin, logFile: s.LogFile(), errNewer: mysql.ErrNewer,
@@ -290,7 +292,7 @@ func sharedServer(t *testing.T, name string) *database {
 	t.Helper()
 	d, err := databases[name]()
 	if errors.Is(err, servertest.ErrNotInstalled) {
-		t.Skip(err)
+		testaid.NoDatabase(t, err)
 	}
 	must(t, err)
 	return d

@@ -11,6 +11,7 @@ import (
 // TestRestoreOverEmptiedTable: a forced restore over an incompletely loaded dump gives data
 // that loads, or advice that does.
 func TestRestoreOverEmptiedTable(t *testing.T) {
+	t.Parallel()
 	eachDatabase(t, func(t *testing.T, d database) {
 		in, head := pick(d, "NAME.", "NAME.keelson_"), pick(d, "head", "log")
 		tables := strings.Fields(pick(d, "head ", "") + "deadline history kept lessor log name reader renewal status version")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -17,6 +16,7 @@ import (
 // TestWritableReplica: a replica without read_only is first in the URL, but its source is used.
 // While the source is down, the replica is not used until it is promoted.
 func TestWritableReplica(t *testing.T) {
+	t.Parallel()
 	start := func(id string) (*mytest.Server, database, string) {
 		port := servertest.FreePort(t)
 		s := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve", "log-bin=b", "sync-binlog=1", "server-id="+id)
@@ -41,15 +41,23 @@ func TestWritableReplica(t *testing.T) {
 	})
 
 	at := fmt.Sprintf("mysql://%s:%s@127.0.0.1:%s,127.0.0.1:%s/d", mytest.User, mytest.Password, first, second)
-	log, err := mysql.Open(t.Context(), mysql.Options{URL: at, Timeout: time.Minute, Logger: sharedtest.Quiet()})
-	must(t, err)
+	var log *mysql.Log
+	retryUntil(t, func() (err error) { // with the default timeout, since the refusal below takes all of it
+		log, err = mysql.Open(t.Context(), mysql.Options{URL: at, Logger: sharedtest.Quiet()})
+		return err
+	})
 	defer log.Close()
 	if err := source.admin.QueryRow("SELECT version FROM d.keelson_version").Scan(new(int)); err != nil {
 		t.Fatalf("the source lacks the tables: %v", err)
 	}
 
-	var head eventlog.Head
-	sharedtest.AppendPut(t, log, &head, "a")
+	batch := sharedtest.Put(eventlog.Head{}, "a")
+	retryUntil(t, func() error {
+		if head, err := log.Head(t.Context()); head > 0 || err != nil {
+			return err
+		}
+		return log.Append(t.Context(), &batch)
+	})
 	retryUntil(t, func() error {
 		return replica.admin.QueryRow("SELECT 1 FROM d.keelson_log WHERE seq = 1").Scan(new(int))
 	})

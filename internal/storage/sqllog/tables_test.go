@@ -18,6 +18,7 @@ import (
 // TestUnsafeTables: an unlogged or MyISAM table is refused and reported, with the statement
 // that corrects it. A running log refuses requests until then.
 func TestUnsafeTables(t *testing.T) {
+	t.Parallel()
 	eachDatabase(t, func(t *testing.T, d database) {
 		at := d.url(d.name)
 		log, _ := openWatched(t, d, at)

@@ -110,6 +110,7 @@ func (d database) startDistant(t *testing.T, before func()) *instance {
 // TestLoserGetsItsTurn: another instance writes before every single call of this one, from its
 // start on. Each kind of request still completes within a few calls.
 func TestLoserGetsItsTurn(t *testing.T) {
+	t.Parallel()
 	eachDeployment(t, func(t *testing.T, d database) {
 		ctx, busy := t.Context(), d.startDistant(t, func() {})
 		var budget atomic.Int64

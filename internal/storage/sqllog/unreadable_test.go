@@ -25,6 +25,7 @@ import (
 
 // TestDamagedSmallTables: a check reads the tables beside the log, and not just their indexes.
 func TestDamagedSmallTables(t *testing.T) {
+	t.Parallel()
 	s := pgtest.ForTest(t)
 	at := s.URL("postgres")
 	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: sharedtest.Quiet()})
@@ -55,6 +56,7 @@ func TestDamagedSmallTables(t *testing.T) {
 
 // TestUnreadableValues: an error that no retry can fix is logged and reported, although other calls work.
 func TestUnreadableValues(t *testing.T) {
+	t.Parallel()
 	at := pgtest.ForTest(t).URL("postgres")
 	logger, hook := test.NewNullLogger()
 	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: logrus.NewEntry(logger)})
@@ -81,6 +83,7 @@ func TestUnreadableValues(t *testing.T) {
 
 // TestWrongEncryptionKey: a table that MariaDB cannot decrypt is neither damaged nor sound.
 func TestWrongEncryptionKey(t *testing.T) {
+	t.Parallel()
 	dir, err := os.MkdirTemp("", "keelson-key-") // the server's user cannot enter t.TempDir
 	must(t, err)
 	defer os.RemoveAll(dir)

@@ -12,6 +12,7 @@ import (
 // TestTransactionLimit: a compaction succeeds although its records exceed the server's limit
 // for a transaction. Group Replication has such a limit by default.
 func TestTransactionLimit(t *testing.T) {
+	t.Parallel()
 	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=1", "binlog-format=ROW", "max-binlog-cache-size=12M")
 	log, err := suite.Open(s.URL("d"), time.Minute, sharedtest.Quiet())
 	if err != nil {
@@ -39,6 +40,7 @@ func TestTransactionLimit(t *testing.T) {
 
 // TestBlockedBinaryLog: a log can connect and read while commits hold the binary log.
 func TestBlockedBinaryLog(t *testing.T) {
+	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	if !server.IsMariaDB() {
 		t.Skip("semi-synchronous replication is built into MariaDB only")

@@ -18,6 +18,7 @@ import (
 // TestBinaryLogFilter: a filter that excludes the database is refused on Galera, and causes a
 // warning elsewhere.
 func TestBinaryLogFilter(t *testing.T) {
+	t.Parallel()
 	open := func(s *mytest.Server, database string) (warnings string, err error) {
 		logger, hook := logrustest.NewNullLogger()
 		log, err := suite.Open(s.URL(database), time.Minute, logrus.NewEntry(logger))

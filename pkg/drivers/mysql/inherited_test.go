@@ -20,6 +20,7 @@ import (
 // TestGarbledDatabaseName: a server that ignores the handshake's character set does not make
 // keelson create an empty database under another name.
 func TestGarbledDatabaseName(t *testing.T) {
+	t.Parallel()
 	if url(t, t.Name()); !server.IsMariaDB() {
 		t.Skip("MySQL 8.3 has removed the option")
 	}
@@ -35,6 +36,7 @@ func TestGarbledDatabaseName(t *testing.T) {
 
 // TestClosedBinaryLog: keelson warns when commits bypass semi-synchronous replication.
 func TestClosedBinaryLog(t *testing.T) {
+	t.Parallel()
 	if url(t, t.Name()); !server.IsMariaDB() {
 		t.Skip("semi-synchronous replication is built into MariaDB only")
 	}

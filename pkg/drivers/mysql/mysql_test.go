@@ -13,6 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -61,7 +62,7 @@ func BenchmarkRead(b *testing.B) { suite.BenchmarkRead(b) }
 func url(t testing.TB, name string, params ...string) string {
 	t.Helper()
 	if server == nil {
-		t.Skip(absent)
+		testaid.NoDatabase(t, absent)
 	}
 	d := database(name)
 	if _, known := databases.LoadOrStore(d, true); !known {

@@ -18,6 +18,7 @@ import (
 
 // TestDryRunChecksSettings: a dry run refuses the server settings that an import refuses.
 func TestDryRunChecksSettings(t *testing.T) {
+	t.Parallel()
 	s := mytest.ForTest(t)
 	admin, err := sql.Open("mysql", s.DSN(""))
 	if err != nil {

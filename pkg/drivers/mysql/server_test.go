@@ -21,6 +21,7 @@ import (
 // TestHosts: keelson uses a host that accepts writes. It gives up newer data only when no
 // host has it.
 func TestHosts(t *testing.T) {
+	t.Parallel()
 	servers, ports := [2]*sql.DB{}, [2]string{}
 	var last *mytest.Server
 	for i := range servers {
@@ -82,6 +83,7 @@ func TestHosts(t *testing.T) {
 
 // TestBinaryLog: a server with a binary log must sync it, and must log rows.
 func TestBinaryLog(t *testing.T) {
+	t.Parallel()
 	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=0")
 	db, err := sql.Open("mysql", s.DSN(""))
 	if err != nil {
@@ -121,6 +123,7 @@ func TestBinaryLog(t *testing.T) {
 // TestGalera: a node of a Galera Cluster can keep a log, unless it would go on without a
 // majority. test/postgres has a cluster of three nodes.
 func TestGalera(t *testing.T) {
+	t.Parallel()
 	const provider = "/usr/lib/galera/libgalera_smm.so"
 	if _, err := os.Stat(provider); err != nil {
 		t.Skip("Galera is not installed: install galera-4")

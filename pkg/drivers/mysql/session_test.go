@@ -29,6 +29,7 @@ import (
 // TestServerOptions: an old MariaDB is refused. A session variable that the server overrides
 // and a risky replication mode draw warnings, whose advice works.
 func TestServerOptions(t *testing.T) {
+	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	if !server.IsMariaDB() {
 		t.Skip("only MariaDB can report another version")
@@ -284,6 +285,7 @@ func TestTokens(t *testing.T) {
 
 // TestStatementTimeLimit: the limit is lifted before the first query, which reads the server's variables.
 func TestStatementTimeLimit(t *testing.T) {
+	t.Parallel()
 	s, limit := mytest.ForTest(t), "max_execution_time = 1"
 	if s.IsMariaDB() {
 		limit = "max_statement_time = 0.000001"

@@ -19,6 +19,7 @@ import (
 // TestTLS connects with the usual parameters. It refuses a server with the wrong
 // certificate.
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	ca, other, dir := certtest.New(t), certtest.New(t), t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	ca.Write(t, file("ca.crt"))

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // PgBouncer starts PgBouncer in front of server, for all its databases, and returns the
@@ -20,7 +22,7 @@ func PgBouncer(t testing.TB, server *Server, mode string) string {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
-		t.Skip("PgBouncer is not installed: install pgbouncer")
+		testaid.NoDatabase(t, "PgBouncer is not installed: install pgbouncer")
 	}
 	dir, err := os.MkdirTemp("", "keelson-pgb-")
 	if err != nil {

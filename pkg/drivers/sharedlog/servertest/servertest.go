@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // ErrNotInstalled means that this machine has no such server.
@@ -81,7 +83,7 @@ func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	t.Helper()
 	s, err := start()
 	if errors.Is(err, ErrNotInstalled) {
-		t.Skip(err)
+		testaid.NoDatabase(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)
