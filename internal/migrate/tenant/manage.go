@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -147,48 +146,6 @@ func (l *locked) keepEmpty(ctx context.Context, t *Tenant, force bool) error {
 	}
 	if err := l.checkEmpty(ctx, t, false); err != nil {
 		return errors.Join(err, l.activate(ctx, t))
-	}
-	return nil
-}
-
-// checkUsers fails if one of the users exists and belongs to somebody else.
-func (s Server) checkUsers(ctx context.Context, role string, users []string) error {
-	for _, user := range users {
-		switch has, err := s.UserGet(ctx, user); {
-		case errors.Is(err, rpctypes.ErrUserNotFound):
-		case err != nil:
-			return err
-		case len(has.Roles) > 0 && !slices.Contains(has.Roles, role):
-			return fmt.Errorf("the user %s exists at %s with other roles (%s), and would get the tenant's keys", user, s, strings.Join(has.Roles, ", "))
-		}
-	}
-	return nil
-}
-
-// checkHolders fails if anybody except these users holds the role.
-func (s Server) checkHolders(ctx context.Context, role string, users []string) error {
-	holders, err := s.users(ctx, role)
-	for user := range holders {
-		if !slices.Contains(users, user) {
-			return fmt.Errorf("the user %s already holds a role %s at %s, and would get the tenant's keys: revoke that role first", user, role, s)
-		}
-	}
-	return err
-}
-
-// addUsers gives users a role. Those that are missing are added without a password.
-func (s Server) addUsers(ctx context.Context, role string, users []string) error {
-	if err := s.checkUsers(ctx, role, users); err != nil {
-		return err
-	}
-	for _, user := range users {
-		_, err := s.UserAddWithOptions(ctx, user, "", &clientv3.UserAddOptions{NoPassword: true})
-		if err != nil && !errors.Is(err, rpctypes.ErrUserAlreadyExist) {
-			return err
-		}
-		if _, err := s.UserGrantRole(ctx, user, role); err != nil {
-			return err
-		}
 	}
 	return nil
 }
