@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -15,7 +16,6 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -40,9 +40,6 @@ const (
 const notice = "keelson has taken over from kine. The data is in the directory with this file's name and the suffix .keelson.\n" +
 	"Do not delete or replace this file. To return to kine, stop keelson and run: keelson export --to=kine:THIS-FILE\n"
 
-// replaced is the state of a table whose file is the notice.
-const replaced = fenced + 1
-
 // file is an Endpoint in an SQLite file.
 type file struct {
 	path string
@@ -66,30 +63,37 @@ func openTable(path string) (*table, error) {
 	return &table{db, &sqliteDialect}, nil
 }
 
-// look returns the state of the table and whether keelson has data.
-func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (state tableState, hasData bool, err error) {
+// source opens the data in a directory of keelson.
+func (f *file) source(ctx context.Context, log *logrus.Entry, dir string) (snapshot.Source, error) {
+	return drivers.Directory(dir).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+}
+
+func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (s fileStatus, err error) {
 	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
-	if err != nil {
-		return 0, false, err
+	if err == nil {
+		err = target.Check(ctx)
 	}
-	if err = target.Check(ctx); errors.Is(err, datalog.ErrExists) {
-		hasData = true
-	} else if err != nil {
-		return 0, false, err
+	if s.hasData = errors.Is(err, datalog.ErrExists); s.hasData || err == nil {
+		s.table, err = f.state(ctx, t)
 	}
-	start, err := readStart(f.path)
-	switch {
+	s.exported = exists(f.dir() + oldSuffix)
+	return s, err
+}
+
+// state is t.state for a file that may be no database.
+func (f *file) state(ctx context.Context, t *table) (state tableState, err error) {
+	switch start, err := readStart(f.path); {
 	case errors.Is(err, fs.ErrNotExist), err == nil && start == "":
-		return missing, hasData, nil
+		return missing, nil
 	case err != nil:
-		return 0, false, err
+		return 0, err
 	case start == notice:
-		return replaced, hasData, nil
+		return replaced, nil
 	case !kine.IsFile(f.path):
-		return 0, false, refusef("%s is not an SQLite database", f.path)
+		return 0, refusef("%s is not an SQLite database", f.path)
 	}
 	if state, err = t.state(ctx); err != nil {
-		return 0, false, fmt.Errorf("%s: %w", f.path, err)
+		return 0, fmt.Errorf("%s: %w", f.path, err)
 	}
 	if state == missing {
 		var tables int
@@ -97,7 +101,7 @@ func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (state tab
 			err = refusef("%s is not a database of kine", f.path)
 		}
 	}
-	return state, hasData, err
+	return state, err
 }
 
 func readStart(path string) (string, error) {
@@ -131,25 +135,6 @@ func (f *file) acquire() error {
 	}
 	f.lock = lock
 	return nil
-}
-
-func (f *file) conflict(what string) error {
-	return refusef("%s %s, but keelson has data in %s. To keep keelson's data, run keelson export --force --to=%s. To discard it, move that directory away",
-		f.path, what, f.dir(), shellquote.Word("kine:"+f.path))
-}
-
-func (f *file) undetectable() error {
-	return refusef("with %s, keelson cannot detect or lock out a running kine, whose writes would be lost: "+
-		"first stop every kine that uses %s, and then remove that parameter from the endpoint", f.foreignLocks, f.path)
-}
-
-func (f *file) lost() error {
-	const problem = "keelson has taken over from kine here, but %s has no data: restore it"
-	if _, err := os.Stat(f.path + keptSuffix); errors.Is(err, os.ErrNotExist) {
-		return refusef(problem, f.dir())
-	}
-	return refusef(problem+". To use kine's stale data (kine itself needs an export afterwards) and lose all later writes, run mv %s %s",
-		f.dir(), shellquote.Word(f.path+keptSuffix), shellquote.Word(f.path))
 }
 
 // mounted reports whether the file is mounted on its own: a link cannot cross mounts.
@@ -186,26 +171,22 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 		return "", "", err
 	}
 	defer func() { err = errors.Join(err, t.db.Close()) }()
-	state, hasData, err := f.look(ctx, log, t)
+	s, err := f.look(ctx, log, t)
+	if err = cmp.Or(err, f.refusal(s)); err != nil {
+		return "", "", err
+	}
 	switch {
-	case err != nil:
-	case state == open && hasData:
-		err = f.conflict("is a database of kine again")
-	case state == missing && hasData:
-		err = f.conflict("was removed or emptied")
-	case state == replaced && !hasData:
-		err = f.lost()
-	case state != replaced && f.mounted():
+	case s.table != replaced && f.mounted():
 		err = refusef("%s is a mount point, so keelson cannot replace it and keep its data beside it: mount its directory instead", f.path)
-	case state == open && f.foreignLocks != "":
+	case s.table == open && f.foreignLocks != "":
 		err = f.undetectable()
-	case !hasData:
+	case !s.hasData:
 		err = f.importTable(ctx, log, t)
-	case state == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
+	case s.table == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
 		log.Warnf("ignoring %[1]s, which was imported already. To use it instead and lose all later writes, stop keelson, "+
 			"move %[2]s away, and rename %[1]s%[3]s to %[1]s", f.path, f.dir(), keptSuffix)
 	}
-	if err == nil && state != replaced {
+	if err == nil && s.table != replaced {
 		_ = f.giveDirToOwner() // root may lack the capability, and can use the directory anyway
 		err = f.putAside(ctx, t)
 	}
@@ -215,7 +196,7 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (err error) {
 	var previous snapshot.State
 	if old := f.dir() + oldSuffix; exists(old) {
-		if previous, err = stateOf(drivers.Directory(old).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)); err != nil {
+		if previous, err = stateOf(f.source(ctx, log, old)); err != nil {
 			return refusef("cannot read the users and roles in %s: %s. To start without them, move that directory away", old, err)
 		}
 	}
@@ -288,8 +269,7 @@ func (*file) Confirm(context.Context) error { return nil }
 
 // HandBack implements Endpoint.
 func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (said string, err error) {
-	own := opt.Source == nil
-	if _, err := os.Stat(filepath.Dir(f.path)); own && err != nil {
+	if _, err := os.Stat(filepath.Dir(f.path)); opt.Source == nil && err != nil {
 		return "", err
 	}
 	if !opt.DryRun || exists(f.path+lockSuffix) { // a dry run creates no lock file
@@ -302,49 +282,39 @@ func (f *file) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sai
 		return "", err
 	}
 	defer func() { err = errors.Join(err, t.db.Close()) }()
-	state, hasOwn, err := f.look(ctx, log, t)
-	switch {
-	case err != nil:
+	s, err := f.look(ctx, log, t)
+	if err != nil {
 		return "", err
-	case own && !hasOwn && state == missing:
-		return "", refusef(noData)
-	case own && !hasOwn && state == open && !exists(f.dir()+oldSuffix):
-		return "", refusef(neverTaken)
-	case own && !hasOwn && state == open:
-		return alreadyKines, nil
-	case own && !hasOwn && state == fenced && opt.DryRun:
-		return wouldUnfence, nil
-	case own && !hasOwn && state == fenced:
-		return unfencedOnly, t.unfence(ctx)
-	case own && !hasOwn:
-		return "", f.lost()
-	case own && state == open && !opt.Force:
-		return "", f.conflict("is a database of kine again")
-	case !own && (state != missing || hasOwn) && !opt.Force:
-		return "", refusef(hasData)
-	case state == open && f.foreignLocks != "":
-		return "", f.undetectable()
 	}
-	kept := ""
-	if state == open { // it may have writes that the source lacks
-		kept = freeName(f.path + lostSuffix)
+	switch do, said, err := planHandBack(s.situation(), opt); do {
+	case report:
+		return said, err
+	case refuse:
+		return "", f.refusal(s)
+	case unfence:
+		return said, t.unfence(ctx)
+	default:
+		return f.export(ctx, log, t, s, opt)
 	}
+}
+
+// export replaces kine's file, and moves keelson's data away.
+func (f *file) export(ctx context.Context, log *logrus.Entry, t *table, s fileStatus, opt Export) (said string, err error) {
 	switch {
+	case s.table == open && f.foreignLocks != "":
+		err = f.undetectable()
 	case opt.DryRun:
-		if err := kine.CheckUnused(f.path); err != nil {
-			return "", err
-		}
-		return f.export(ctx, log, opt, "", 0)
-	case state == open || state == fenced:
-		if err := f.settle(ctx, t); err != nil {
-			return "", err
-		}
+		err = kine.CheckUnused(f.path)
+	case s.table == open || s.table == fenced:
+		err = f.settle(ctx, t)
 	}
-	revision := f.replacedRevision(ctx, log, t, state, hasOwn && !own)
-	if said, err = f.export(ctx, log, opt, kept, revision); err != nil {
+	if err != nil {
 		return "", err
 	}
-	if hasOwn {
+	if said, err = f.replace(ctx, log, t, s, opt); err != nil || opt.DryRun {
+		return said, err
+	}
+	if s.hasData {
 		old := f.dir() + oldSuffix // the next takeover finds the users under this name
 		if exists(old) {
 			if err := f.rename(old, freeName(old)); err != nil {
@@ -367,7 +337,7 @@ func (f *file) replacedRevision(ctx context.Context, log *logrus.Entry, t *table
 		err = t.db.QueryRowContext(ctx, selectRevision).Scan(&revision)
 	}
 	if withOwn {
-		own, ownErr := drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+		own, ownErr := f.source(ctx, log, f.dir())
 		if err = errors.Join(err, ownErr); ownErr == nil {
 			revision = max(revision, own.State().Revision)
 			_ = own.Close() // it was only read
@@ -379,12 +349,11 @@ func (f *file) replacedRevision(ctx context.Context, log *logrus.Entry, t *table
 	return revision
 }
 
-// export replaces the file with a new, fenced one, except in a dry run. If kept is set, the old
-// file gets that name. revision is the highest one of the replaced data.
-func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept string, revision int64) (said string, err error) {
+// replace replaces the file of old with a new, fenced one, except in a dry run.
+func (f *file) replace(ctx context.Context, log *logrus.Entry, old *table, s fileStatus, opt Export) (said string, err error) {
 	src := opt.Source
 	if src == nil {
-		if src, err = drivers.Directory(f.dir()).Source(ctx, snapshot.Aside{Beside: f.dir()}, log); err != nil {
+		if src, err = f.source(ctx, log, f.dir()); err != nil {
 			return "", err
 		}
 		defer func() { err = errors.Join(err, src.Close()) }()
@@ -392,6 +361,7 @@ func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept s
 	if opt.DryRun {
 		return (&table{sql: &sqliteDialect}).dryRun(ctx, src, opt)
 	}
+	revision := f.replacedRevision(ctx, log, old, s.table, s.hasData && opt.Source != nil)
 	part := f.path + newSuffix
 	if err := errors.Join(os.RemoveAll(part), os.RemoveAll(part+"-journal"), os.WriteFile(part, nil, 0o600)); err != nil {
 		return "", err
@@ -406,7 +376,8 @@ func (f *file) export(ctx context.Context, log *logrus.Entry, opt Export, kept s
 	if err = errors.Join(err, t.db.Close(), f.giveToOwner(part)); err != nil {
 		return "", errors.Join(err, os.Remove(part))
 	}
-	if kept != "" {
+	if s.table == open { // it may have writes that the source lacks
+		kept := freeName(f.path + lostSuffix)
 		if err := f.keep(kept); err != nil {
 			return "", errors.Join(err, os.Remove(part))
 		}

@@ -164,14 +164,6 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 	}, nil
 }
 
-func strayError(stray bool, own string) error {
-	if !stray {
-		return nil
-	}
-	return refusef("the schema keelson has a store, but this endpoint uses the schema %[1]s and would start EMPTY. "+
-		"If that is this cluster's data, restore it again with schema=%[1]s in the URL. For a new cluster, run this as its database user: CREATE SCHEMA %[1]q", own)
-}
-
 var lowerSchema = regexp.MustCompile(`^[a-z0-9_-]+$`)
 
 // inSearchPath writes schema for the search_path of a URL. PostgreSQL folds an unquoted name to lower case.

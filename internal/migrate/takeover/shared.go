@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -50,11 +51,6 @@ type connection struct {
 	stray  error  // on PostgreSQL, set if a restore may have put the data into another schema
 }
 
-func (c *connection) hidden() string {
-	return fmt.Sprintf("the schema %[1]q hides the table public.kine from the database user %[1]q, so kine may use another, EMPTY table. "+
-		"If public.kine is this cluster's, set search_path=public in the endpoint, also for kine. Otherwise set search_path=%[2]s", c.hiding, inSearchPath(c.hiding))
-}
-
 // checkDatastore checks the URL of keelson's data. Its error does not name --datastore, which the user has not set.
 func checkDatastore(url string) error {
 	_, err := drivers.Place(url, "")
@@ -66,15 +62,6 @@ type tableName struct{ quoted, param string }
 
 // shared is an Endpoint in a database server.
 type shared struct{ server server }
-
-// status is the state of the data.
-type status struct {
-	table                tableState
-	supersedes, position int64
-	unrecorded           bool // stateTable has lost the position, but the log itself is retired
-}
-
-func (s status) pending() bool { return s.supersedes == s.position }
 
 // look reads in the opposite order of a takeover's writes, so another replica's progress
 // cannot look like a conflict.
@@ -96,6 +83,21 @@ func (c *connection) look(ctx context.Context) (s status, err error) {
 	return s, err
 }
 
+// lookForLosses is look, and also finds what an incomplete restore has left out.
+func (c *connection) lookForLosses(ctx context.Context) (status, error) {
+	s, err := c.look(ctx)
+	switch {
+	case err != nil, s.table == missing:
+	case s.table == fenced && s.position == 0: // a takeover creates stateTable before it fences, so this is read last
+		var columns []string
+		columns, err = c.columns(ctx, c.state.param)
+		s.noStateTable = len(columns) == 0
+	case s.position > 0 && s.kineIsCurrent():
+		s.noRows, err = c.empty(ctx)
+	}
+	return s, err
+}
+
 // number returns 0 if the table or the row is missing.
 func (c *connection) number(ctx context.Context, table tableName, query string) (n int64, err error) {
 	if columns, err := c.columns(ctx, table.param); err != nil || len(columns) == 0 {
@@ -111,17 +113,14 @@ func (c *connection) number(ctx context.Context, table tableName, query string) 
 func (c *connection) prepare(ctx context.Context) (status, error) {
 	s, err := c.look(ctx)
 	if err == nil && (s.supersedes == 0 || s.unrecorded) {
-		_, err = c.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+c.state.quoted+" (id integer PRIMARY KEY, supersedes bigint NOT NULL)")
-		if step(err) == nil {
-			_, err = c.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO %[1]s SELECT 1, 0 FROM (SELECT COUNT(*) AS n FROM %[1]s) AS found WHERE n = 0", c.state.quoted))
-			err = step(err)
-		}
+		err = c.change(ctx, "CREATE TABLE IF NOT EXISTS "+c.state.quoted+" (id integer PRIMARY KEY, supersedes bigint NOT NULL)",
+			fmt.Sprintf("INSERT INTO %[1]s SELECT 1, 0 FROM (SELECT COUNT(*) AS n FROM %[1]s) AS found WHERE n = 0", c.state.quoted))
 	}
 	if err == nil && s.unrecorded {
-		_, err = c.db.ExecContext(ctx, c.setSupersedes(s.supersedes)+" WHERE supersedes = 0")
+		err = c.change(ctx, c.swapSupersedes(0, s.supersedes))
 	}
 	if err == nil && s.table == open && s.position == 0 && s.supersedes != 0 { // keelson's data was dropped after an export
-		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(0), s.supersedes))
+		err = c.change(ctx, c.swapSupersedes(s.supersedes, 0))
 	}
 	if err == nil && s.table == missing {
 		err = c.create(ctx)
@@ -136,42 +135,8 @@ func (c *connection) setSupersedes(position int64) string {
 	return fmt.Sprintf("UPDATE %s SET supersedes = %d", c.state.quoted, position)
 }
 
-func (c *connection) conflict(s status) error {
-	return refusef("kine's table and keelson both have data, and either may have writes that the other lacks. "+
-		"To keep keelson's data, stop kine and run keelson export --force --to=kine:ENDPOINT. To keep kine's, run this in the database: %s", c.setSupersedes(s.position))
-}
-
-func (c *connection) lost() error {
-	return refusef("keelson has taken over from kine here, but its data is missing, and kine's table is stale: restore keelson's data. "+
-		"If the database user has changed, try the former one first. To use the stale table and lose all later writes, run this in the database: %s", c.setSupersedes(0))
-}
-
-// checkAlone refuses a fenced table that was restored without the rest of its database. A takeover
-// creates stateTable before it fences, so this must be read after s.
-func (c *connection) checkAlone(ctx context.Context, s status) error {
-	if s.table != fenced || s.position != 0 {
-		return nil
-	}
-	if columns, err := c.columns(ctx, c.state.param); err != nil || len(columns) > 0 {
-		return err
-	}
-	return refusef("kine's table was copied after keelson had taken over, so it is stale, and keelson's data is missing: restore the whole database. " +
-		"To use the stale table and lose all later writes, run keelson export --force --to=kine:ENDPOINT")
-}
-
-// checkSuperseding refuses if kine's table has lost the rows that an export wrote. keelson's
-// data is then stale, but may be the last copy, and an import would erase it.
-func (c *connection) checkSuperseding(ctx context.Context, s status) error {
-	if !s.pending() || s.position == 0 {
-		return nil
-	}
-	if s.table != missing {
-		if empty, err := c.empty(ctx); err != nil || !empty {
-			return err
-		}
-	}
-	return refusef("the data was handed back to kine, but kine's table is missing or empty: restore it. " +
-		"To use keelson's stale data and lose all later writes, run keelson export --force --to=kine:ENDPOINT")
+func (c *connection) swapSupersedes(from, to int64) string {
+	return fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(to), from)
 }
 
 // Take implements Endpoint.
@@ -184,33 +149,29 @@ func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, e
 	if c.hiding != "" {
 		log.Warn(c.hidden())
 	}
-	s, err := c.look(ctx)
-	if err == nil && s.table == missing {
+	s, err := c.lookForLosses(ctx)
+	switch found := s.situation(); {
+	case err != nil:
+	case s.table == missing && c.stray != nil:
 		err = c.stray
-	}
-	if err == nil { // before prepare, whose new table would be in the way of a restore
-		err = c.checkSuperseding(ctx, s)
-	}
-	if err == nil {
-		err = c.checkAlone(ctx, s)
-	}
-	if err == nil {
+	case found == tableLost, found == tableAlone: // the new table of prepare would be in the way of a restore
+		err = c.refusal(found, s)
+	default:
 		s, err = c.prepare(ctx)
 	}
 	switch {
 	case err != nil:
-	case s.pending():
+	case s.kineIsCurrent():
 		err = c.importTable(ctx, log, s.position)
 	case s.table == open:
-		err = c.conflict(s)
+		err = c.refusal(conflict, s)
 	case s.position == 0:
-		err = c.lost()
+		err = c.refusal(dataLost, s)
 	default:
 		err = c.seed(ctx)
 	}
 	if err == nil && s.supersedes != superseded {
-		_, err = c.db.ExecContext(ctx, fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), s.supersedes))
-		err = step(err)
+		err = c.change(ctx, c.swapSupersedes(s.supersedes, superseded))
 	}
 	return c.datastore, "", err
 }
@@ -272,42 +233,27 @@ func (e shared) HandBack(ctx context.Context, log *logrus.Entry, opt Export) (sa
 	if c.hiding != "" {
 		return "", refusef("%s", c.hidden())
 	}
-	s, err := c.look(ctx)
+	look := c.lookForLosses
+	if opt.Source != nil { // it replaces whatever is there
+		look = c.look
+	}
+	s, err := look(ctx)
 	if err == nil {
 		err = c.checkViews(ctx)
 	}
 	if err != nil {
 		return "", err
 	}
-	own := opt.Source == nil
-	if err := c.checkAlone(ctx, s); own && !opt.Force && err != nil {
-		return "", err
-	}
-	if err := c.checkSuperseding(ctx, s); own && err != nil {
-		if !opt.Force || !errors.Is(err, ErrRefused) {
-			return "", err
-		}
+	switch do, said, err := planHandBack(s.situation(), opt); do {
+	case report:
+		return said, err
+	case refuse:
+		return "", c.refusal(s.situation(), s)
+	case unfence:
+		return said, c.release(ctx, log, s.position, false)
+	default:
 		return c.export(ctx, log, s, opt)
 	}
-	switch {
-	case own && s.table == missing && s.position == 0:
-		return "", refusef(noData)
-	case own && s.table == open && s.position == 0:
-		return "", refusef(neverTaken)
-	case own && s.table == open && s.pending():
-		return alreadyKines, nil
-	case own && s.table == fenced && s.pending() && opt.DryRun:
-		return wouldUnfence, nil
-	case own && s.table == fenced && s.pending():
-		return unfencedOnly, c.release(ctx, log, s.position, false)
-	case own && s.position == 0:
-		return "", c.lost()
-	case own && s.table == open && !opt.Force:
-		return "", c.conflict(s)
-	case !own && (s.table != missing || s.position > 0) && !opt.Force:
-		return "", refusef(hasData)
-	}
-	return c.export(ctx, log, s, opt)
 }
 
 func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, opt Export) (said string, err error) {
@@ -349,16 +295,13 @@ func (c *connection) export(ctx context.Context, log *logrus.Entry, s status, op
 		}
 		return "", err
 	}
-	undo := s.position > 0 && !s.pending() && (opt.Source == nil || s.table != open) // keelson's data is current
+	undo := s.position > 0 && !s.kineIsCurrent() && (opt.Source == nil || s.table != open) // keelson's data is current
 	// Only after the commit: on MySQL, the engine of stateTable may be unable to roll back.
-	if _, err := c.db.ExecContext(ctx, c.setSupersedes(s.position)); step(err) != nil {
+	if err := c.change(ctx, c.setSupersedes(s.position)); err != nil {
 		return "", c.abandon(ctx, s.position, undo, fmt.Errorf("write the table %s: %w", stateTable, err))
 	}
 	return said, c.release(ctx, log, s.position, undo)
 }
-
-// unfinished is the advice after an export has failed with kine's table marked as current.
-const unfinished = "%w; the export is unfinished, so run it again: keelson kine would now import kine's table, which has no older history"
 
 // abandon adds the outcome to the cause of an export's failure. With undo, it makes keelson's log
 // at position current again, or the next start would replace it with the exported rows.
@@ -368,15 +311,11 @@ func (c *connection) abandon(ctx context.Context, position int64, undo bool, cau
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), watchTimeout)
 	defer cancel()
 	if s, err := c.look(ctx); !undo || err != nil || s.table != fenced || s.position != position {
-		return fmt.Errorf(unfinished, cause)
+		return advice.Hint(cause, unfinished)
 	}
-	for _, statement := range []string{
-		fmt.Sprintf("UPDATE %s SET fence = %s WHERE %s AND position = %d", c.head.quoted, sqllog.Unretired, c.headRow, position),
-		fmt.Sprintf("%s WHERE supersedes = %d", c.setSupersedes(superseded), position),
-	} {
-		if _, err := c.db.ExecContext(ctx, statement); step(err) != nil {
-			return fmt.Errorf(unfinished, errors.Join(cause, err))
-		}
+	unretire := fmt.Sprintf("UPDATE %s SET fence = %s WHERE %s AND position = %d", c.head.quoted, sqllog.Unretired, c.headRow, position)
+	if err := c.change(ctx, unretire, c.swapSupersedes(position, superseded)); err != nil {
+		return advice.Hint(errors.Join(cause, err), unfinished)
 	}
 	return fmt.Errorf("%w; keelson's data is still current, and kine is still locked out", cause)
 }
@@ -418,7 +357,7 @@ func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.
 func (c *connection) release(ctx context.Context, log *logrus.Entry, position int64, undo bool) error {
 	if position > 0 {
 		retire := fmt.Sprintf("UPDATE %s SET fence = fence | %d WHERE %s AND position = %d", c.head.quoted, int64(sqllog.Retired), c.headRow, position)
-		if _, err := c.db.ExecContext(ctx, retire); step(err) != nil {
+		if err := c.change(ctx, retire); err != nil {
 			return c.abandon(ctx, position, undo, fmt.Errorf("mark keelson's data as stale: %w", err))
 		}
 	}
@@ -440,7 +379,7 @@ func (c *connection) release(ctx context.Context, log *logrus.Entry, position in
 		if state, _ := c.table.state(ctx); state != fenced { // fence reports a failure
 			err = errors.Join(err, c.fence(ctx))
 		}
-		return fmt.Errorf(unfinished, err)
+		return advice.Hint(err, unfinished)
 	}
 	return nil
 }

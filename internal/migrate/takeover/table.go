@@ -91,6 +91,7 @@ const (
 	missing tableState = iota
 	open               // kine can use it
 	fenced
+	replaced // its file is the notice
 )
 
 // table is kine's table.
@@ -115,6 +116,16 @@ func (t *table) columns(ctx context.Context, table string) (names []string, err 
 	return names, rows.Err()
 }
 
+// change runs statements that change the state, each as one step.
+func (t *table) change(ctx context.Context, statements ...string) error {
+	for _, statement := range statements {
+		if _, err := t.db.ExecContext(ctx, statement); step(err) != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (t *table) state(ctx context.Context) (tableState, error) {
 	names, err := t.columns(ctx, "kine")
 	switch {
@@ -129,7 +140,7 @@ func (t *table) state(ctx context.Context) (tableState, error) {
 // create creates a fenced table unless there is a table. Without one, a kine that starts
 // later would create its own and serve it, empty.
 func (t *table) create(ctx context.Context) error {
-	if _, err := t.db.ExecContext(ctx, t.sql.create); step(err) != nil {
+	if err := t.change(ctx, t.sql.create); err != nil {
 		return fmt.Errorf("create the table kine: %w", err)
 	}
 	return nil
@@ -146,8 +157,7 @@ func (t *table) seed(ctx context.Context) error {
 	if empty, err := t.empty(ctx); err != nil || !empty {
 		return err
 	}
-	_, err := t.db.ExecContext(ctx, t.sql.insertRows()+`(1, 'compact_rev_key', 1, 0, 0, 0, 0, '')`)
-	return step(err)
+	return t.change(ctx, t.sql.insertRows()+`(1, 'compact_rev_key', 1, 0, 0, 0, 0, '')`)
 }
 
 // checkViews refuses a table that cannot be unfenced because of a view.

@@ -21,7 +21,8 @@
 // acknowledged writes. Only the operator can choose, so keelson refuses to start, and
 // Watch stops one that runs.
 //
-// shared.go and file.go say how "pending" is recorded in a database server and on disk.
+// shared.go and file.go say how "pending" is recorded in a database server and on disk. decide.go
+// names the situations that they can find, and advice.go explains those that need the operator.
 package takeover
 
 import (
@@ -32,6 +33,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
@@ -85,16 +87,6 @@ type Export struct {
 	Force       bool // replace data that the source may not contain
 	WithoutAuth bool // leave out users and roles, which kine does not have
 }
-
-// Messages that files and database servers have in common.
-const (
-	alreadyKines = "kine's table is current already; nothing was changed. To export other data, name its source with --from"
-	neverTaken   = "keelson has no data there, only kine does, so nothing was exported: name a source with --from, such as the destination of keelson import"
-	unfencedOnly = "keelson has no newer data there; kine can use its table again"
-	wouldUnfence = "keelson has no newer data there; the export would let kine use its table again"
-	hasData      = "there is data at the destination; --force replaces it permanently"
-	noData       = "neither kine nor keelson has data there: check the endpoint, or name a source with --from"
-)
 
 // Retry calls fn, which calls Take or Confirm, until it succeeds: the database may be starting,
 // an old kine exiting, or another replica importing.
@@ -166,7 +158,7 @@ func (i importer) run(ctx context.Context, to datalog.Import, previous snapshot.
 	data := imported{src, previous}
 	copied, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), data, nil)
 	if err := step(err); err != nil {
-		return fmt.Errorf("import kine's table: %w; to return to kine instead, run keelson export --to=kine:ENDPOINT", err)
+		return advice.Hint(fmt.Errorf("import kine's table: %w", err), "; to return to kine instead, run keelson export --to=kine:ENDPOINT")
 	}
 	if copied.Records > 0 {
 		i.log.WithFields(logrus.Fields{"revision": data.State().Revision, "records": copied.Records, "took": time.Since(began).Round(time.Millisecond).String()}).
@@ -202,11 +194,8 @@ func (i importer) check(ctx context.Context) error {
 	if empty, err := i.table.empty(ctx); err != nil || empty {
 		return err
 	}
-	src, err := kine.OpenURL(ctx, i.endpoint, i.options)
-	if err != nil {
-		return err
-	}
-	return src.Close()
+	_, err := stateOf(kine.OpenURL(ctx, i.endpoint, i.options))
+	return err
 }
 
 // stateOf returns the state of a source that was just opened, and closes it.
