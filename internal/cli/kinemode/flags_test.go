@@ -3,11 +3,15 @@ package kinemode
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -130,6 +134,24 @@ func TestParentsInSocketPath(t *testing.T) {
 	} {
 		if got := outcome(t, "--listen-address=unix://"+path); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
+		}
+	}
+}
+
+// TestTranslations fails if the server no longer says a phrase that kine mode translates.
+func TestTranslations(t *testing.T) {
+	var source strings.Builder
+	testaid.Must(t, filepath.WalkDir(testaid.Path("."), func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, "kinemode/log.go") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		source.Write(text)
+		return err
+	}))
+	for pair := range slices.Chunk(translations, 2) {
+		if !strings.Contains(source.String(), pair[0]) {
+			t.Errorf("%q has been reworded", pair[0])
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/savefile"
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
@@ -114,9 +115,9 @@ func newTenantCommand(environ []string, use, short, force string, run func(*tena
 }
 
 // orForce adds advice to tenant.ErrHasKeys.
-func orForce(err error, advice string) error {
+func orForce(err error, hint string) error {
 	if errors.Is(err, tenant.ErrHasKeys) {
-		return fmt.Errorf("%w; %s", err, advice)
+		return advice.Hint(err, "; %s", hint)
 	}
 	return err
 }
@@ -179,11 +180,7 @@ func quotaText(t *tenant.Tenant) string {
 }
 
 func (c *tenantCommand) list(ctx context.Context) error {
-	all, err := c.server.List(ctx)
-	if err != nil {
-		return err
-	}
-	altered, err := c.server.Altered(ctx)
+	all, altered, err := c.server.List(ctx)
 	if err != nil {
 		return err
 	}
@@ -285,11 +282,12 @@ func (c *tenantCommand) move(ctx context.Context) (err error) {
 		return fmt.Errorf("the destination, which takes --to-user or --to-cert: %w", err)
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
-	if missing, _ := c.server.MissingUsers(ctx, c.args[0], tenant.Server{Client: client}); len(missing) > 0 { // Move explains a failure
+	destination := tenant.Server{Client: client}
+	if missing, _ := c.server.MissingUsers(ctx, c.args[0], destination); len(missing) > 0 { // Move explains a failure
 		cli.Warnf(c.cmd, "a move copies no passwords, and the destination lacks these users: %s. %s", printable.Lines(strings.Join(missing, ", ")), passwordAdvice(c.args[0]))
 	}
 	c.warnOfOtherRoles(ctx, c.server)
-	switch moved, err := c.server.Move(ctx, c.args[0], tenant.Server{Client: client}, snapshot.Aside{}); {
+	switch moved, err := c.server.Move(ctx, c.args[0], destination, snapshot.Aside{}); {
 	case err != nil:
 		return orForce(err, "if the copy at the destination is not needed, remove it there with keelson tenant delete")
 	case moved:
@@ -297,8 +295,8 @@ func (c *tenantCommand) move(ctx context.Context) (err error) {
 	default:
 		cli.Printf(c.cmd, "tenant %s is already at %s, and not at %s", c.args[0], to, c.server)
 	}
-	c.warnIfDisabled(ctx, tenant.Server{Client: client})
-	c.warnOfOtherRoles(ctx, tenant.Server{Client: client})
+	c.warnIfDisabled(ctx, destination)
+	c.warnOfOtherRoles(ctx, destination)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,55 +12,51 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
-// eachRole calls fn with the permissions of every role except root.
-func (s Server) eachRole(ctx context.Context, fn func(name string, permissions []*authpb.Permission) error) error {
-	all, err := s.RoleList(ctx)
+// role is a role other than root.
+type role struct {
+	name        string
+	permissions []*authpb.Permission
+	tenant      *Tenant // nil for other kinds of role
+}
+
+// roles returns the server's roles, by name.
+func (s Server) roles(ctx context.Context) (all []role, err error) {
+	list, err := s.RoleList(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, name := range all.Roles {
-		role, err := s.RoleGet(ctx, name)
-		if name == auth.Root || errors.Is(err, rpctypes.ErrRoleNotFound) {
-			continue
-		}
-		if err == nil {
-			err = fn(name, role.Perm)
-		}
-		if err != nil {
-			return err
+	for _, name := range list.Roles {
+		switch has, err := s.RoleGet(ctx, name); {
+		case name == auth.Root, errors.Is(err, rpctypes.ErrRoleNotFound):
+		case err != nil:
+			return all, err
+		default:
+			all = append(all, role{name, has.Perm, parse(name, has.Perm)})
 		}
 	}
-	return nil
+	return all, nil
 }
 
-// List returns all tenants, by name.
-func (s Server) List(ctx context.Context) (all []*Tenant, err error) {
-	err = s.eachRole(ctx, func(name string, permissions []*authpb.Permission) error {
-		if t := parse(name, permissions); t != nil {
-			all = append(all, t)
+// List returns all tenants by name, and the roles that were created as tenants, but have since got other permissions.
+func (s Server) List(ctx context.Context) (tenants []*Tenant, altered []string, err error) {
+	isPrefixMark := func(p *authpb.Permission) bool {
+		mark, _, ok := rolemark.Parse(p)
+		return ok && mark == markPrefix
+	}
+	roles, err := s.roles(ctx)
+	for _, r := range roles {
+		if r.tenant != nil {
+			tenants = append(tenants, r.tenant)
+		} else if slices.ContainsFunc(r.permissions, isPrefixMark) {
+			altered = append(altered, r.name)
 		}
-		return nil
-	})
-	return all, err
-}
-
-// Altered returns the roles that were created as tenants, but have since got other permissions.
-func (s Server) Altered(ctx context.Context) (names []string, err error) {
-	err = s.eachRole(ctx, func(name string, permissions []*authpb.Permission) error {
-		marked := slices.ContainsFunc(permissions, func(p *authpb.Permission) bool {
-			mark, _, ok := rolemark.Parse(p)
-			return ok && mark == markPrefix
-		})
-		if marked && parse(name, permissions) == nil {
-			names = append(names, name)
-		}
-		return nil
-	})
-	return names, err
+	}
+	return tenants, altered, err
 }
 
 // overlaps reports whether the range of a permission includes keys of t.
@@ -77,36 +74,49 @@ func (s Server) OtherRoles(ctx context.Context, tenant string) (prefix string, r
 		return "", nil, err
 	}
 	reaches := func(p *authpb.Permission) bool { return t.overlaps(string(p.Key), string(p.RangeEnd)) }
-	err = s.eachRole(ctx, func(name string, permissions []*authpb.Permission) error {
-		if name != t.Name && slices.ContainsFunc(permissions, reaches) {
-			roles = append(roles, name)
+	all, err := s.roles(ctx)
+	for _, r := range all {
+		if r.name != t.Name && slices.ContainsFunc(r.permissions, reaches) {
+			roles = append(roles, r.name)
 		}
-		return nil
-	})
+	}
 	return t.Prefix, roles, err
 }
 
 // checkAlone fails if another tenant shares keys with t or, with writers, if any other role
 // may write them.
 func (s Server) checkAlone(ctx context.Context, t *Tenant, writers bool) error {
-	return s.eachRole(ctx, func(name string, permissions []*authpb.Permission) error {
-		if name == t.Name {
-			return nil
-		}
-		if other := parse(name, permissions); other != nil && t.overlaps(other.Prefix, other.end()) {
-			err := fmt.Errorf("the prefix %s overlaps the prefix %s of tenant %s at %s", t.Prefix, other.Prefix, name, s)
+	roles, err := s.roles(ctx)
+	for _, r := range slices.DeleteFunc(roles, func(r role) bool { return r.name == t.Name }) {
+		if other := r.tenant; other != nil && t.overlaps(other.Prefix, other.end()) {
+			err := fmt.Errorf("the prefix %s overlaps the prefix %s of tenant %s at %s", t.Prefix, other.Prefix, r.name, s)
 			if other.mark(markPrefix) == "" { // made by hand, perhaps for administrators
-				err = fmt.Errorf("%w: if the role %s is not a tenant, revoke or narrow its permission", err, name)
+				err = advice.Hint(err, ": if the role %s is not a tenant, revoke or narrow its permission", r.name)
 			}
 			return err
 		}
-		for _, p := range permissions {
+		for _, p := range r.permissions {
 			if writers && p.PermType != authpb.Permission_READ && t.overlaps(string(p.Key), string(p.RangeEnd)) {
-				return fmt.Errorf("the role %s at %s may also write keys under %s, through its permission on %q: revoke or narrow that permission", name, s, t.Prefix, p.Key)
+				return fmt.Errorf("the role %s at %s may also write keys under %s, through its permission on %q: "+
+					"revoke or narrow that permission", r.name, s, t.Prefix, p.Key)
 			}
 		}
-		return nil
-	})
+	}
+	return err
+}
+
+// rolesOf returns the roles of those users that exist.
+func (s Server) rolesOf(ctx context.Context, users []string) (map[string][]string, error) {
+	roles := map[string][]string{}
+	for _, user := range users {
+		switch has, err := s.UserGet(ctx, user); {
+		case err == nil:
+			roles[user] = has.Roles
+		case !errors.Is(err, rpctypes.ErrUserNotFound):
+			return nil, err
+		}
+	}
+	return roles, nil
 }
 
 // users returns the roles of each user that holds the role name.
@@ -115,17 +125,9 @@ func (s Server) users(ctx context.Context, name string) (map[string][]string, er
 	if err != nil {
 		return nil, err
 	}
-	holders := map[string][]string{}
-	for _, user := range all.Users {
-		switch has, err := s.UserGet(ctx, user); {
-		case errors.Is(err, rpctypes.ErrUserNotFound):
-		case err != nil:
-			return nil, err
-		case slices.Contains(has.Roles, name):
-			holders[user] = has.Roles
-		}
-	}
-	return holders, nil
+	holders, err := s.rolesOf(ctx, all.Users)
+	maps.DeleteFunc(holders, func(_ string, roles []string) bool { return !slices.Contains(roles, name) })
+	return holders, err
 }
 
 // checkStoppable fails unless lowering the access of t stops all its writes.
@@ -151,16 +153,13 @@ func (s Server) checkStoppable(ctx context.Context, t *Tenant) error {
 
 // checkUsers fails if one of the users exists and belongs to somebody else.
 func (s Server) checkUsers(ctx context.Context, role string, users []string) error {
+	roles, err := s.rolesOf(ctx, users)
 	for _, user := range users {
-		switch has, err := s.UserGet(ctx, user); {
-		case errors.Is(err, rpctypes.ErrUserNotFound):
-		case err != nil:
-			return err
-		case len(has.Roles) > 0 && !slices.Contains(has.Roles, role):
-			return fmt.Errorf("the user %s exists at %s with other roles (%s), and would get the tenant's keys", user, s, strings.Join(has.Roles, ", "))
+		if has := roles[user]; len(has) > 0 && !slices.Contains(has, role) {
+			return fmt.Errorf("the user %s exists at %s with other roles (%s), and would get the tenant's keys", user, s, strings.Join(has, ", "))
 		}
 	}
-	return nil
+	return err
 }
 
 // checkHolders fails if anybody except these users holds the role.

@@ -100,6 +100,11 @@ func text(prefix string, kvs []*mvccpb.KeyValue) string {
 	return strings.Join(pairs, " ")
 }
 
+// enter stands for a command that was killed in a state.
+func (h host) enter(ctx context.Context, t *Tenant, state, id string, to access) error {
+	return (&locked{Server: h.Server}).enter(ctx, t, state, id, to)
+}
+
 // state returns the state of a tenant, or "none".
 func (h host) state(name string) string {
 	t, err := h.get(h.t.Context(), name)

@@ -22,7 +22,7 @@ const unlockTimeout = 5 * time.Second
 
 var errLockLost = errors.New("the lock on the tenant has expired, because this command was paused or cut off from the server")
 
-// locked is a server on which no other command works on one tenant.
+// locked is a server connection that holds one tenant's lock.
 type locked struct {
 	Server
 	session *concurrency.Session // nil if the server has no space for a lock
@@ -69,7 +69,7 @@ func (l *locked) unlock() {
 	_, _ = l.Revoke(ctx, l.session.Lease()) // otherwise the lease expires
 }
 
-// do executes ops if the lock is still held.
+// do executes ops if the lock is still held. Roles cannot change in a transaction, so a call without ops precedes that.
 func (l *locked) do(ctx context.Context, ops ...clientv3.Op) error {
 	txn := l.Txn(ctx)
 	if l.mutex != nil {
@@ -80,20 +80,4 @@ func (l *locked) do(ctx context.Context, ops ...clientv3.Op) error {
 		return errLockLost
 	}
 	return err
-}
-
-// enter is Server.enter if the lock is still held. Roles cannot change in a transaction.
-func (l *locked) enter(ctx context.Context, t *Tenant, state, id string, to access) error {
-	if err := l.do(ctx); err != nil {
-		return err
-	}
-	return l.Server.enter(ctx, t, state, id, to)
-}
-
-// activate is Server.activate if the lock is still held.
-func (l *locked) activate(ctx context.Context, t *Tenant) error {
-	if err := l.do(ctx); err != nil {
-		return err
-	}
-	return l.Server.activate(ctx, t)
 }

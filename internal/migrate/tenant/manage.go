@@ -135,7 +135,7 @@ func (s Server) checkEmpty(ctx context.Context, t *Tenant, force bool) error {
 // keepEmpty is checkEmpty for a command that would erase the keys. An active tenant loses its
 // access until activate, or it could write between the check and the erasure.
 func (l *locked) keepEmpty(ctx context.Context, t *Tenant, force bool) error {
-	if err := l.checkEmpty(ctx, t, force); err != nil || force || t.State() != "active" {
+	if err := l.checkEmpty(ctx, t, force); err != nil || force || t.State() != active {
 		return err
 	}
 	if err := l.setDue(ctx, t, readWrite); err != nil {
@@ -235,25 +235,15 @@ func (s Server) Resume(ctx context.Context, name string, force bool) error {
 	if err != nil {
 		return err
 	}
-	state := t.State()
-	inRestore := state == restoring || state == arriving && t.mark(arriving) == noMove
-	switch {
-	case state == moved && !force:
-		return fmt.Errorf("tenant %s may already be writing to the destination of its move: run the move again, or add --force if that server is lost", name)
-	case inRestore && !force && (state == restoring || keys > 0):
-		return fmt.Errorf("tenant %s may be partly restored: run the restore again, or add --force to continue with a mix of old and new keys", name)
-	case !inRestore:
-		err = t.allow(leaving, moved)
-	case t.access == noAccess:
+	switch err = t.allowResume(keys, force); {
+	case err != nil:
+	case t.inRestore() && t.access == noAccess:
 		err = s.hideHistory(ctx, t)
+	case t.State() == disabled:
+		err = s.setAccess(ctx, t, readWrite)
 	}
 	if err != nil {
 		return err
-	}
-	if state == "disabled" {
-		if err := s.setAccess(ctx, t, readWrite); err != nil {
-			return err
-		}
 	}
 	return l.activate(ctx, t)
 }
@@ -265,7 +255,7 @@ func (s Server) hideHistory(ctx context.Context, t *Tenant) error {
 			return err
 		}
 	}
-	now, err := s.Get(ctx, t.Prefix, clientv3.WithCountOnly()) // hidePast would fail on a full server
+	now, err := s.Get(ctx, t.Prefix, clientv3.WithCountOnly()) // forceRelist would fail on a full server
 	if err != nil {
 		return err
 	}

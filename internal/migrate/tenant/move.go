@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -61,9 +62,9 @@ func (s Server) Move(ctx context.Context, name string, to Server, aside snapshot
 		err = switchOver(ctx, t, src, dst)
 	}
 	if err != nil && t.State() == leaving {
-		err = fmt.Errorf("%w; the tenant is read-only: run the move again, or abandon it with keelson tenant resume", err)
+		err = advice.Hint(err, "; the tenant is read-only: run the move again, or abandon it with keelson tenant resume")
 	} else if err != nil && t.mark(moved) != "" && !errors.Is(err, errElsewhere) {
-		err = fmt.Errorf("%w; the move is not complete: run it again", err)
+		err = advice.Hint(err, "; the move is not complete: run it again")
 	}
 	return err == nil, err
 }
@@ -122,7 +123,7 @@ func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot
 }
 
 // checkCopied fails if a key of t is newer than the copy: nothing stops the role root.
-func (s Server) checkCopied(ctx context.Context, t *Tenant, advice string) error {
+func (s Server) checkCopied(ctx context.Context, t *Tenant, hint string) error {
 	if t.mark(markCopied) == "" { // an older keelson began the move
 		return nil
 	}
@@ -132,12 +133,13 @@ func (s Server) checkCopied(ctx context.Context, t *Tenant, advice string) error
 	}
 	late, err := s.Get(ctx, t.Prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithMinModRev(at+1), clientv3.WithLimit(1))
 	if err == nil && len(late.Kvs) > 0 {
-		return fmt.Errorf("a user with the role root has written %q during the move%s", late.Kvs[0].Key, advice)
+		return fmt.Errorf("a user with the role root has written %q during the move%s", late.Kvs[0].Key, hint)
 	}
 	return err
 }
 
-var errElsewhere = errors.New("is not at")
+// errElsewhere means that the first half of a move had another destination.
+const errElsewhere advice.Code = "tenant-elsewhere"
 
 // switchOver is the second half of a move: the destination has all keys.
 func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
@@ -148,7 +150,7 @@ func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
 		if t.State() == deleting {
 			otherwise = "remove the rest of the original with keelson tenant delete"
 		}
-		return fmt.Errorf("tenant %s has left %s, but %w %s: name the first destination, or %s", t.Name, src, errElsewhere, dst, otherwise)
+		return errElsewhere.Errorf("tenant %s has left %s, but is not at %s: name the first destination, or %s", t.Name, src, dst, otherwise)
 	}
 	if err != nil {
 		return err
@@ -162,7 +164,7 @@ func switchOver(ctx context.Context, t *Tenant, src, dst *locked) error {
 		if err != nil {
 			return err
 		}
-		if err := dst.hidePast(ctx, there, last.Header.Revision); err != nil {
+		if err := dst.forceRelist(ctx, there, last.Header.Revision); err != nil {
 			return err
 		}
 		if err := dst.activate(ctx, there); err != nil {

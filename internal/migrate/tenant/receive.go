@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -20,8 +21,8 @@ func (l *locked) receive(ctx context.Context, from *Tenant, users []string, forc
 	switch {
 	case errors.Is(err, ErrNotFound), errors.Is(err, ErrNoPrefix):
 		if t, err = l.claim(ctx, from.Name, from.Prefix, users, force); errors.Is(err, ErrHasKeys) {
-			err = fmt.Errorf("%w; these keys belong to no tenant, so keelson tenant backup and delete work only after you give them to it "+
-				"with keelson tenant create %s --prefix=%s --force", err, from.Name, shellquote.Word(from.Prefix))
+			err = advice.Hint(err, "; these keys belong to no tenant, so keelson tenant backup and delete work only after you give them to it "+
+				"with keelson tenant create %s --prefix=%s --force", from.Name, shellquote.Word(from.Prefix))
 		}
 		return t, err
 	case err != nil:
@@ -64,9 +65,9 @@ func (l *locked) arrive(ctx context.Context, t *Tenant, id string, src snapshot.
 	return l.write(ctx, t, src)
 }
 
-// hidePast makes the tenant's clients list again: to them, all revisions so far and all up to
+// forceRelist makes the tenant's clients list again: to them, all revisions so far and all up to
 // seen become compacted. A client that has seen a revision resumes its watch at the next one.
-func (l *locked) hidePast(ctx context.Context, t *Tenant, seen int64) error {
+func (l *locked) forceRelist(ctx context.Context, t *Tenant, seen int64) error {
 	oldest, err := l.raise(ctx, t.Name, seen+2)
 	if err != nil {
 		return err

@@ -3,12 +3,11 @@ package tenant
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -73,10 +72,10 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 	}
 	var changes Changes
 	seen := src.State().Revision + opt.Bump
-	switch state := t.State(); {
-	case state == deleting:
+	switch {
+	case t.State() == deleting:
 		return changes, t.allow()
-	case state == restoring || keys > 0 && state != arriving && !t.isNew():
+	case t.restoresInPlace(keys):
 		changes, err = l.overwrite(ctx, t, src, seen, opt)
 	default:
 		if err := l.restoreUsers(ctx, t, users, withheld, opt); err != nil {
@@ -84,14 +83,14 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		}
 		opt.relisting(seen)
 		if changes, err = l.arrive(ctx, t, noMove, src, nil, seen); err == nil {
-			err = l.hidePast(ctx, t, seen)
+			err = l.forceRelist(ctx, t, seen)
 		}
 	}
 	if err == nil {
 		err = l.activate(ctx, t)
 	}
 	if err != nil {
-		return changes, fmt.Errorf("%w; the tenant may be unable to write until you run the restore again, or abandon it with keelson tenant resume", err)
+		return changes, advice.Hint(err, "; the tenant may be unable to write until you run the restore again, or abandon it with keelson tenant resume")
 	}
 	if opt.OverQuota != nil && t.Quota > 0 && used > t.Quota-t.Quota/8 {
 		opt.OverQuota(used, t.Quota)
@@ -102,17 +101,15 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 // splitRevoked separates the users that exist without the role. The tenant's namesake counts as
 // created beforehand, with a password.
 func (s Server) splitRevoked(ctx context.Context, role string, users []string) (rest, revoked []string, err error) {
+	roles, err := s.rolesOf(ctx, users)
 	for _, user := range users {
-		switch has, err := s.UserGet(ctx, user); {
-		case err != nil && !errors.Is(err, rpctypes.ErrUserNotFound):
-			return nil, nil, err
-		case err == nil && user != role && !slices.Contains(has.Roles, role):
+		if has, exists := roles[user]; exists && user != role && !slices.Contains(has, role) {
 			revoked = append(revoked, user)
-		default:
+		} else {
 			rest = append(rest, user)
 		}
 	}
-	return rest, revoked, nil
+	return rest, revoked, err
 }
 
 // restoreUsers gives a new tenant its users. One that has existed keeps those that it has. This
@@ -156,5 +153,5 @@ func (l *locked) overwrite(ctx context.Context, t *Tenant, src snapshot.Source, 
 	if err != nil {
 		return changes, err
 	}
-	return changes, l.hidePast(ctx, t, seen)
+	return changes, l.forceRelist(ctx, t, seen)
 }

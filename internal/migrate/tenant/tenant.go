@@ -58,6 +58,10 @@ const (
 	deleting  = "deleting"
 
 	noMove = "yes"
+
+	// These states have no mark.
+	active   = "active"
+	disabled = "disabled"
 )
 
 // states is in order of precedence.
@@ -126,9 +130,9 @@ func (t *Tenant) State() string {
 		}
 	}
 	if t.access != readWrite {
-		return "disabled"
+		return disabled
 	}
-	return "active"
+	return active
 }
 
 // isNew reports whether the tenant lacks access only because its creation is unfinished.
@@ -160,6 +164,31 @@ func (t *Tenant) allow(allowed ...string) error {
 		command = "restore"
 	}
 	return fmt.Errorf("tenant %s is in the state %q: run the interrupted keelson tenant %s again first", t.Name, state, command)
+}
+
+// inRestore reports whether a restore is in progress or was interrupted.
+func (t *Tenant) inRestore() bool {
+	return t.State() == restoring || t.State() == arriving && t.mark(arriving) == noMove
+}
+
+// allowResume returns why the tenant, which has this many keys, must not become active, or nil.
+func (t *Tenant) allowResume(keys int64, force bool) error {
+	switch {
+	case t.State() == moved && !force:
+		return fmt.Errorf("tenant %s may already be writing to the destination of its move: "+
+			"run the move again, or add --force if that server is lost", t.Name)
+	case !t.inRestore():
+		return t.allow(leaving, moved)
+	case !force && (t.State() == restoring || keys > 0):
+		return fmt.Errorf("tenant %s may be partly restored: "+
+			"run the restore again, or add --force to continue with a mix of old and new keys", t.Name)
+	}
+	return nil
+}
+
+// restoresInPlace reports whether a restore overwrites the tenant, which has this many keys. Otherwise it arrives like a new one.
+func (t *Tenant) restoresInPlace(keys int64) bool {
+	return t.State() == restoring || keys > 0 && t.State() != arriving && !t.isNew()
 }
 
 // Server is a client with the role root.
@@ -257,29 +286,35 @@ func (s Server) setDue(ctx context.Context, t *Tenant, to access) error {
 }
 
 // enter records the access and a state, and then lowers the access.
-func (s Server) enter(ctx context.Context, t *Tenant, state, id string, to access) error {
+func (l *locked) enter(ctx context.Context, t *Tenant, state, id string, to access) error {
+	if err := l.do(ctx); err != nil {
+		return err
+	}
 	if !t.isNew() {
-		if err := s.setDue(ctx, t, t.due()); err != nil {
+		if err := l.setDue(ctx, t, t.due()); err != nil {
 			return err
 		}
 	}
-	if err := s.setMark(ctx, t, state, id); err != nil {
+	if err := l.setMark(ctx, t, state, id); err != nil {
 		return err
 	}
-	return s.setAccess(ctx, t, min(to, t.access))
+	return l.setAccess(ctx, t, min(to, t.access))
 }
 
 // activate removes all states, and then gives the access that is due. In the other order, a
 // command that runs again would overwrite the tenant's new writes.
-func (s Server) activate(ctx context.Context, t *Tenant) error {
+func (l *locked) activate(ctx context.Context, t *Tenant) error {
+	if err := l.do(ctx); err != nil {
+		return err
+	}
 	to := t.due()
 	for _, state := range slices.Backward(states) {
-		if err := s.setMark(ctx, t, state, ""); err != nil {
+		if err := l.setMark(ctx, t, state, ""); err != nil {
 			return err
 		}
 	}
-	if err := s.setAccess(ctx, t, to); err != nil {
+	if err := l.setAccess(ctx, t, to); err != nil {
 		return err
 	}
-	return s.setMark(ctx, t, markDue, "")
+	return l.setMark(ctx, t, markDue, "")
 }

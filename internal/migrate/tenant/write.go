@@ -39,10 +39,6 @@ type version struct {
 // early reports whether the key must be written before its turn in the source.
 func (v version) early() bool { return v.lease != 0 && v.created < v.revision.Main }
 
-func (v version) matches(kv *mvccpb.KeyValue) bool {
-	return v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value)
-}
-
 // sizeOf returns how much a version counts toward a tenant's quota. For the server's quota, it is an estimate.
 func sizeOf(key, value []byte) int64 { return int64(len(key)+len(value)) + 256 }
 
@@ -77,63 +73,48 @@ func (l *locked) write(ctx context.Context, t *Tenant, src snapshot.Source) (Cha
 	if err != nil {
 		return Changes{}, err
 	}
-	equal, extra, err := l.compare(ctx, t, want)
+	d, err := l.compare(ctx, t, want)
 	if err == nil {
-		err = l.checkRoom(ctx, needed(want, equal)) // again, because clients have written since the first check
+		err = l.checkQuota(ctx, d.needed) // again, because clients have written since the first check
 	}
 	if err != nil {
 		return Changes{}, err
 	}
-	changes := Changes{Written: len(want) - len(equal), Deleted: len(extra), Unchanged: len(equal)}
-	if err := l.apply(ctx, src, want, equal, extra); err != nil {
+	changes := Changes{Written: len(want) - len(d.equal), Deleted: len(d.extra), Unchanged: len(d.equal)}
+	if err := l.apply(ctx, src, want, d); err != nil {
 		return changes, err
 	}
-	if equal, extra, err = l.compare(ctx, t, want); err == nil && (len(equal) != len(want) || len(extra) > 0) {
-		err = fmt.Errorf("%d keys under %s have changed since they were written", len(want)-len(equal)+len(extra), t.Prefix)
+	if d, err = l.compare(ctx, t, want); err == nil && (len(d.equal) != len(want) || len(d.extra) > 0) {
+		err = fmt.Errorf("%d keys under %s have changed since they were written", len(want)-len(d.equal)+len(d.extra), t.Prefix)
 	}
 	return changes, err
 }
 
-// needed returns the size of the keys that must be written.
-func needed(want map[string]version, equal map[string]bool) (size int64) {
-	for key, v := range want {
-		if !equal[key] {
-			size += v.size
-		}
-	}
-	return size
-}
-
-// checkRestoreFits calls checkRoom for a restore that has not begun. It returns the least that
+// checkRestoreFits calls checkQuota for a restore that has not begun. It returns the least that
 // the tenant will use until the next compaction.
 func (l *locked) checkRestoreFits(ctx context.Context, t *Tenant, src snapshot.Source) (used int64, err error) {
 	want, err := wanted(ctx, t, src)
 	if err != nil {
 		return 0, err
 	}
-	equal := map[string]bool{}
-	err = l.each(ctx, t, func(kv *mvccpb.KeyValue) {
-		used += sizeOf(kv.Key, kv.Value)
-		equal[string(kv.Key)] = want[string(kv.Key)].matches(kv)
-	})
+	d, err := l.compare(ctx, t, want)
 	if err != nil {
 		return 0, err
 	}
-	need := needed(want, equal)
-	return used + need, l.checkRoom(ctx, need)
+	return d.stored + d.needed, l.checkQuota(ctx, d.needed)
 }
 
-// checkMoveFits calls checkRoom for a move that has not begun.
+// checkMoveFits calls checkQuota for a move that has not begun.
 func (l *locked) checkMoveFits(ctx context.Context, t *Tenant, from Server) error {
-	var need int64
-	if err := from.each(ctx, t, func(kv *mvccpb.KeyValue) { need += sizeOf(kv.Key, kv.Value) }); err != nil {
+	d, err := from.compare(ctx, t, nil)
+	if err != nil {
 		return err
 	}
-	return l.checkRoom(ctx, need)
+	return l.checkQuota(ctx, d.stored)
 }
 
-// checkRoom fails if need bytes would exceed the server's quota: its alarm would stop all tenants.
-func (l *locked) checkRoom(ctx context.Context, need int64) error {
+// checkQuota fails if need bytes would exceed the server's quota: its alarm would stop all tenants.
+func (l *locked) checkQuota(ctx context.Context, need int64) error {
 	status, err := pb.NewMaintenanceClient(l.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 	if err != nil {
 		return rpctypes.Error(err)
@@ -144,34 +125,40 @@ func (l *locked) checkRoom(ctx context.Context, need int64) error {
 	return nil
 }
 
-// each calls fn with every key of t.
-func (s Server) each(ctx context.Context, t *Tenant, fn func(*mvccpb.KeyValue)) error {
-	r, err := remote.NewReader(ctx, s.Client)
-	if err != nil {
-		return err
-	}
-	return r.Each(ctx, t.Prefix, t.end(), func(kv *mvccpb.KeyValue) error {
-		fn(kv)
-		return nil
-	})
+// difference compares the server's keys with the wanted ones.
+type difference struct {
+	equal          map[string]bool // the keys that are as wanted
+	extra          []string        // those that are not wanted at all
+	stored, needed int64           // the size of the server's keys, and of those that must be written
 }
 
-// compare returns the server's keys that are as wanted, and those that are not wanted at all.
-func (l *locked) compare(ctx context.Context, t *Tenant, want map[string]version) (equal map[string]bool, extra []string, err error) {
-	equal = map[string]bool{}
-	err = l.each(ctx, t, func(kv *mvccpb.KeyValue) {
+// compare reads every key of t.
+func (s Server) compare(ctx context.Context, t *Tenant, want map[string]version) (d difference, err error) {
+	r, err := remote.NewReader(ctx, s.Client)
+	if err != nil {
+		return d, err
+	}
+	d.equal = map[string]bool{}
+	err = r.Each(ctx, t.Prefix, t.end(), func(kv *mvccpb.KeyValue) error {
+		d.stored += sizeOf(kv.Key, kv.Value)
 		if v, ok := want[string(kv.Key)]; !ok {
-			extra = append(extra, string(kv.Key))
-		} else if v.matches(kv) {
-			equal[string(kv.Key)] = true
+			d.extra = append(d.extra, string(kv.Key))
+		} else if v.lease == kv.Lease && v.sum == sha256.Sum256(kv.Value) {
+			d.equal[string(kv.Key)] = true
 		}
+		return nil
 	})
-	return equal, extra, err
+	for key, v := range want {
+		if !d.equal[key] {
+			d.needed += v.size
+		}
+	}
+	return d, err
 }
 
 // apply writes the keys that differ, and then deletes the extra ones. Keys with a lease are
 // written one after the other, in order of creation, since that decides who holds a lock.
-func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string]version, equal map[string]bool, extra []string) error {
+func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string]version, d difference) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(writesAtOnce)
 	do := func(op clientv3.Op) error {
@@ -191,7 +178,7 @@ func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string
 	}
 	var early []string
 	for key, v := range want {
-		if v.early() && !equal[key] {
+		if v.early() && !d.equal[key] {
 			early = append(early, key)
 		}
 	}
@@ -204,7 +191,7 @@ func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string
 			}
 		}
 		v, ok := want[string(r.Key)]
-		if !ok || v.revision != r.Revision || equal[string(r.Key)] || v.early() {
+		if !ok || v.revision != r.Revision || d.equal[string(r.Key)] || v.early() {
 			return nil
 		}
 		put := clientv3.OpPut(string(r.Key), string(r.Value), clientv3.WithLease(clientv3.LeaseID(v.lease)))
@@ -214,15 +201,12 @@ func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string
 		group.Go(func() error { return do(put) })
 		return ctx.Err()
 	})
-	for _, key := range extra {
+	for _, key := range d.extra {
 		if err == nil && ctx.Err() == nil {
 			group.Go(func() error { return do(clientv3.OpDelete(key)) })
 		}
 	}
-	if first := group.Wait(); first != nil {
-		return first
-	}
-	return err
+	return cmp.Or(group.Wait(), err)
 }
 
 // grantLeases provides the leases of the wanted keys, and keeps them alive until ctx ends. It
