@@ -244,6 +244,7 @@ func TestMove(t *testing.T) {
 
 // TestKilled kills each command after each of its changes, and runs it again.
 func TestKilled(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	const keys = "j=1 k=1"
 	type run func(from, to Server) error
@@ -316,7 +317,11 @@ func TestKilled(t *testing.T) {
 			t.Parallel()
 			for n, done := int64(1), false; !done && !t.Failed(); n++ {
 				t.Run(fmt.Sprint(n), func(t *testing.T) {
-					from, to := newHost(t), newHost(t)
+					from := newHost(t)
+					to := from
+					if !slices.Contains([]string{"create", "delete", "restore"}, name) { // these use one server
+						to = newHost(t)
+					}
 					from.add("a", strings.Fields(keys)...)
 					from.add("ab", "k=1")
 					command, check := prepare(t, from, to)

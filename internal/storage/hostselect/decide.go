@@ -227,21 +227,20 @@ func (r rules) weighUnreadable(best *host, unreadable []*host) decision {
 	givenUp := best.head.Epoch > r.epoch && named(unreadable, r.current) == nil
 	d := decision{best: best, losesWrites: r.role == running && !givenUp}
 	for _, h := range unreadable {
-		var warning error
+		var warning string
 		switch {
 		case h.state == busy, h.state == failing && d.losesWrites:
-			warning = errUnreadable(h, best)
-			d.refusal = warning
+			warning, d.refusal = mustBeRead, errUnreadable(mustBeRead, h, best)
 		case h.state == failing:
-			warning = errNotAwaited(h, best)
+			warning = notAwaited
 		case r.readsPrimary(best): // a reader has seen no earlier state to compare with
-			warning = errMayBeStale(h, best)
+			warning = mayBeStale
 		case best.head.Position == 0: // this is either the first start, or the data is on h
-			warning = errEmpty(h, best)
+			warning = mayBeEmpty
 		default:
 			continue
 		}
-		d.doubts = append(d.doubts, doubt{h, warning})
+		d.doubts = append(d.doubts, doubt{h, errUnreadable(warning, h, best)})
 	}
 	return d
 }

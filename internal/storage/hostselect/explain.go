@@ -61,26 +61,19 @@ func errReplicaAhead(replica, primary *host, log relation) error {
 		stopOthers+", which must accept writes", primary, replica, cause, has)
 }
 
-// cannotTell does not wrap the error of h, since a refusal must be transient.
-func cannotTell(h, best *host, advice string) error {
-	return fmt.Errorf("cannot tell whether database host %s has newer data than %v (%s): %s", h.name, best, h.err.Error(), advice)
-}
+// The warnings about an unreadable host. Their arguments are its name and error, and the chosen host and its name.
+const (
+	cannotTell = "cannot tell whether database host %[1]s has newer data than %[3]v (%[2]s): "
+	mustBeRead = cannotTell + "correct that error, or stop the host or remove it from the URL to give up any newer writes"
+	notAwaited = cannotTell + "keelson does not wait for %[1]s: if it is the primary, stop keelson until you have corrected that error"
+	mayBeStale = cannotTell + "reading from %[4]s, which lacks the newest writes if %[1]s is the primary"
+	mayBeEmpty = "database host %[4]s has no data, and %[1]s does not answer (%[2]s): " +
+		"unless this is a new cluster, stop keelson until %[1]s is back"
+)
 
-func errUnreadable(h, best *host) error {
-	return cannotTell(h, best, "correct that error, or stop the host or remove it from the URL to give up any newer writes")
-}
-
-func errNotAwaited(h, best *host) error {
-	return cannotTell(h, best, "keelson does not wait for "+h.name+": if it is the primary, stop keelson until you have corrected that error")
-}
-
-func errMayBeStale(h, best *host) error {
-	return cannotTell(h, best, "reading from "+best.name+", which lacks the newest writes if "+h.name+" is the primary")
-}
-
-func errEmpty(h, best *host) error {
-	return fmt.Errorf("database host %s has no data, and %s does not answer (%s): "+
-		"unless this is a new cluster, stop keelson until %[2]s is back", best.name, h.name, h.err.Error())
+// errUnreadable does not wrap the error of h, since a refusal must be transient.
+func errUnreadable(format string, h, best *host) error {
+	return fmt.Errorf(format, h.name, h.err.Error(), best, best.name)
 }
 
 // lag says that h lacks data of other. Equal revisions would explain nothing.

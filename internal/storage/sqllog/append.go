@@ -162,7 +162,7 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 		case class.NotDone:
 			// If the timeout interrupted the next attempt, its outcome would be unknown.
 			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < sharedlog.LastPause+4*time.Since(sent) {
-				return l.Errors.Unavailable(err)
+				return l.Unavailable(err)
 			}
 			return err
 		}

@@ -108,9 +108,6 @@ type Errors interface {
 	Class(err error) Class
 	// Wrap adds the sentinel or the advice that applies to err, which may be nil.
 	Wrap(err error) error
-	// Unavailable returns an ErrUnavailable with the text of err. It must not wrap err, which
-	// may be a deadline that the caller did not set.
-	Unavailable(err error) error
 }
 
 // Class says how to react to an error.

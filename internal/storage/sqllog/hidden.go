@@ -34,7 +34,7 @@ func (l *Log) hiddenRecords(ctx context.Context, q Querier) error {
 	if q.QueryRow(ctx, l.SQL.Complete).Scan(&complete) == nil && complete {
 		return nil
 	}
-	return l.Errors.Unavailable(hidden)
+	return l.Unavailable(hidden)
 }
 
 // unlessHidden returns err, unless it is about missing rows that may only be hidden.

@@ -97,5 +97,5 @@ func (l *Log) confirmLoss(cause error) error {
 		return nil
 	}
 	l.Pool.Reset()
-	return l.Errors.Unavailable(cmp.Or(err, cause))
+	return l.Unavailable(cmp.Or(err, cause))
 }

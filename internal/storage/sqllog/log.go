@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -145,9 +146,14 @@ func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.
 		return retry
 	})
 	if late := new(sharedlog.LateError); errors.As(err, &late) {
-		return l.Errors.Unavailable(late.Cause)
+		return l.Unavailable(late.Cause)
 	}
 	return l.Errors.Wrap(err)
+}
+
+// Unavailable returns an ErrUnavailable. It does not wrap err, which may be a deadline that the caller did not set.
+func (l *Log) Unavailable(err error) error {
+	return fmt.Errorf("%w: %s", l.ErrUnavailable, err.Error())
 }
 
 // IsFinal reports whether err is one of sentinels, or a sentinel that no driver retries.

@@ -40,7 +40,7 @@ func (l *Log) failIfLost(cause error) error {
 			return l.newEpoch(ctx, c, &seen, true)
 		})
 		if hidden != nil {
-			return l.Errors.Unavailable(hidden)
+			return l.Unavailable(hidden)
 		}
 		if failed != nil {
 			err = fmt.Errorf("%w; the revision could not be raised above what clients have seen: %w", err, failed)

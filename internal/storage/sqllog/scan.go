@@ -116,7 +116,7 @@ func (l *Log) scanError(ctx context.Context, err error) error {
 	} else if ended := l.Ready(ctx); ended != nil {
 		err = ended
 	} else {
-		err = l.Errors.Unavailable(err)
+		err = l.Unavailable(err)
 	}
 	return fmt.Errorf("scan %s: %w", l.Database, err)
 }

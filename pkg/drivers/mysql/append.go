@@ -154,9 +154,7 @@ func (l *Log) findBatch(ctx context.Context, a *sqllog.Append, head eventlog.Pos
 		return stale
 	}
 	var id []byte
-	err := l.try(ctx, func(ctx context.Context, c *sql.Conn) error {
-		return c.QueryRowContext(ctx, selectBatch, a.Place.Position).Scan(&id)
-	})
+	err := l.core.QueryRow(ctx, selectBatch, a.Place.Position).Scan(&id)
 	switch {
 	case errors.Is(err, sql.ErrNoRows): // the batch is compacted already; Tail reports that
 		return sqllog.Unknown(stale)

@@ -35,9 +35,6 @@ type connector struct {
 	logger *logrus.Entry // without it, unreadable files are errors
 	latest sharedlog.Latest[mysql.Config]
 
-	// replicas allows read-only servers.
-	replicas bool
-
 	// create lets the connector create the database if it does not exist.
 	create bool
 
@@ -49,7 +46,7 @@ type connector struct {
 }
 
 func newConnector(set *settings, logger *logrus.Entry, replicas bool) *connector {
-	c := &connector{set: set, logger: logger, replicas: replicas}
+	c := &connector{set: set, logger: logger}
 	c.selector = hostselect.Selector{Prober: c, Timeout: connectTimeout, Replicas: replicas}
 	return c
 }

@@ -158,10 +158,6 @@ func (classifier) Class(err error) sqllog.Class {
 
 func (classifier) Wrap(err error) error { return classify(err) }
 
-func (classifier) Unavailable(err error) error {
-	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
-}
-
 // serverError returns the server's own error in err, or nil. The numbers from 2000 to 2999 belong
 // to client libraries: a proxy such as MySQL Router sends them if it cannot reach the server.
 func serverError(err error) *mysql.MySQLError {

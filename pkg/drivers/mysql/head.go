@@ -37,9 +37,9 @@ func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 
 // showsEarly reports whether a crash or a failover may still lose a commit that c can see.
 func (c conn) showsEarly(noBinlog bool) bool {
-	_, galera, _ := serverOf(c.my) // the other nodes get a commit before this one shows it
+	server := serverOf(c.my) // Galera's other nodes get a commit before this one shows it
 	// Crash recovery commits what was still waiting for a semi-synchronous replica.
-	return noBinlog && !galera || c.semiSync()
+	return noBinlog && !server.galera || server.semiSync
 }
 
 func (c conn) RaiseGuard(ctx context.Context) (int64, error) { return 0, c.Exec(ctx, updateGuard) }

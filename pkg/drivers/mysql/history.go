@@ -78,9 +78,9 @@ func (h history) List(ctx context.Context) (map[string]int64, error) {
 func (h history) Put(ctx context.Context, name string, data []byte) error {
 	split := false
 	err := h.with(ctx, false, func(c *sql.Conn) error {
-		maxPacket, _, err := serverOf(c)
-		if split = 2*len(data)+statementOverhead > maxPacket; err != nil || !split {
-			return err
+		maxPacket := serverOf(c).maxPacket
+		if split = 2*len(data)+statementOverhead > maxPacket; !split {
+			return nil
 		}
 		return putParts(ctx, c, name, data, max(maxPacket/2-statementOverhead, statementOverhead))
 	})

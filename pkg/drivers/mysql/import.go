@@ -78,11 +78,9 @@ func (p pool) BeginImport(ctx context.Context) (sqllog.ImportTx, error) {
 }
 
 func (im *importTx) Clear(ctx context.Context, seq, bytes int64, name string) error {
-	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline", unretire); err != nil {
-		return err
-	}
-	// Without these tables, no server could load the new data.
-	if err := im.Exec(ctx, "SELECT 1 FROM keelson_lessor, keelson_reader LIMIT 0"); err != nil {
+	if err := im.execAll(ctx, "DELETE FROM keelson_log WHERE seq > 0", "DELETE FROM keelson_renewal", "DELETE FROM keelson_deadline", unretire,
+		"SELECT 1 FROM keelson_lessor, keelson_reader LIMIT 0", // without these tables, no server could load the new data
+	); err != nil {
 		return err
 	}
 	if im.holdsMark = im.l.marked; im.holdsMark {

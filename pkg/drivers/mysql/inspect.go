@@ -50,7 +50,7 @@ func openSnapshot(ctx context.Context, url string, logger *logrus.Entry) (conn, 
 		return conn{}, err
 	}
 	l := newLog(set, Options{Logger: logger})
-	l.connector.replicas, l.connector.selector.Replicas, l.connector.create = true, true, false
+	l.connector.selector.Replicas, l.connector.create = true, false
 	c, err := l.beginSnapshot(ctx)
 	if err == nil {
 		var current int

@@ -93,7 +93,7 @@ func (p Place) judge(ctx context.Context, writer bool) sqllog.Findings {
 	case errors.Is(err, ErrUnsuited):
 		found.Refusal = err
 	case writer && isTransient(err):
-		found.Refusal = classifier{}.Unavailable(err)
+		found.Refusal = l.core.Unavailable(err)
 	case errors.Is(err, errReadOnly):
 		found.Warnings = append(found.Warnings, sqllog.ReadOnlyWarning)
 	case found.Refusal == nil:

@@ -94,7 +94,7 @@ func (p *preparedConn) semiSyncStatus(ctx context.Context) (waits bool, stops st
 // confirmCommit follows a commit whose durability counts. After an error, the commit may be lost.
 // The error wraps nothing, so that nobody takes it for proof that the commit had no effect.
 func (c conn) confirmCommit(ctx context.Context) error {
-	if !c.semiSync() {
+	if !serverOf(c.my).semiSync {
 		return nil
 	}
 	if err := c.my.Raw(func(raw any) error { return raw.(*preparedConn).checkSemiSync(ctx) }); err != nil {

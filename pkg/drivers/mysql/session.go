@@ -138,12 +138,11 @@ type preparedConn struct {
 	host      string
 	check     sqllog.SettingsCheck
 
-	galera    bool
-	mariaDB   bool
-	maxPacket int      // bytes in a statement; the server fixes it when the session starts
-	warnings  []string // found by prepare
-	watched   []string // those of the package's watched variables that the server has
-	plugins   string   // the replication plugins before watched was found
+	serverFacts
+	mariaDB  bool
+	warnings []string // found by prepare
+	watched  []string // those of the package's watched variables that the server has
+	plugins  string   // the replication plugins before watched was found
 
 	globals map[string]string // the watched variables at the last check
 
@@ -174,7 +173,7 @@ func (c *connector) prepare(ctx context.Context, conn driver.Conn, probe bool) (
 	if err := p.setVariables(ctx, has); err != nil {
 		return nil, c.refusal(err)
 	}
-	if has["group_replication_group_name"] != "" && !c.replicas {
+	if has["group_replication_group_name"] != "" && !c.selector.Replicas {
 		if err := checkMember(ctx, s); err != nil {
 			return nil, err
 		}
@@ -198,7 +197,7 @@ func (p *preparedConn) setVariables(ctx context.Context, has map[string]string) 
 	s := session{p}
 	wanted := slices.DeleteFunc(slices.Concat(variables, silenceLimits()), func(v variable) bool {
 		_, ok := has[v.name]
-		return !ok || v.primary && p.connector.replicas || v.reader && !p.connector.replicas
+		return !ok || v.primary && p.connector.selector.Replicas || v.reader && !p.connector.selector.Replicas
 	})
 	var assignments []string
 	for _, v := range wanted {

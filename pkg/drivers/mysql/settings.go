@@ -73,20 +73,20 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 			"save a snapshot, and then restart the database without that setting")
 		readOnly = fmt.Errorf("%w, and runs with innodb_force_recovery=%s", errReadOnly, level)
 	}
-	if !p.connector.replicas && (isOn(has["read_only"]) || isOn(has["innodb_read_only"])) {
+	if !p.connector.selector.Replicas && (isOn(has["read_only"]) || isOn(has["innodb_read_only"])) {
 		return readOnly
 	}
 	if p.galera = isOn(has["wsrep_on"]); p.galera {
 		if err := checkNode(ctx, session{p}); err != nil {
 			return err
 		}
-	} else if has["wsrep_provider_options"] != "" && !p.connector.replicas {
+	} else if has["wsrep_provider_options"] != "" && !p.connector.selector.Replicas {
 		if err := checkStandalone(ctx, session{p}); err != nil {
 			return err
 		}
 	}
 	p.mariaDB = strings.Contains(has["version"], "MariaDB")
-	if isOn(has["log_bin"]) && !p.connector.replicas {
+	if isOn(has["log_bin"]) && !p.connector.selector.Replicas {
 		if err := p.checkFilters(ctx, has["lower_case_table_names"] == "1"); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (p *preparedConn) readSettings(ctx context.Context) (found sqllog.Findings,
 		}
 	}()
 	found = sqllog.Findings{Warnings: slices.Clone(p.warnings)}
-	if p.connector.replicas { // these settings only affect writes
+	if p.connector.selector.Replicas { // these settings only affect writes
 		return found, nil
 	}
 	has := make(map[string]string, len(p.watched))
@@ -245,6 +245,7 @@ func (p *preparedConn) readSettings(ctx context.Context) (found sqllog.Findings,
 		return found, err
 	}
 	p.globals = has
+	p.semiSync = isOn(has["rpl_semi_sync_master_enabled"]) || isOn(has["rpl_semi_sync_source_enabled"])
 	found.Clustered = p.galera || has["group_replication_group_name"] != ""
 	if p.maxPacket < minPacket && p.connector.opened.Load() { // Open refuses it
 		found.Limit = smallPacket(p.maxPacket)
@@ -375,44 +376,34 @@ func smallPacket(bytes int) string {
 	return fmt.Sprintf("max_allowed_packet=%d is too small: SET GLOBAL max_allowed_packet = %d, or more", bytes, 4*minPacket)
 }
 
-// serverOf returns what prepare has learned about the server of c.
-func serverOf(c *sql.Conn) (maxPacket int, galera bool, err error) {
-	err = c.Raw(func(raw any) error {
-		p := raw.(*preparedConn)
-		maxPacket, galera = p.maxPacket, p.galera
-		return nil
-	})
-	return maxPacket, galera, err
+// serverFacts is what the checks of a connection have learned about its server.
+type serverFacts struct {
+	galera    bool
+	semiSync  bool // commits waited for a replica at the last check
+	maxPacket int  // bytes in a statement; the server fixes it when the session starts
 }
 
-// semiSync reports whether commits waited for a replica at the last check of c.
-func (c conn) semiSync() (on bool) {
-	_ = c.my.Raw(func(raw any) error { // on a closed connection, the statement fails too
-		has := raw.(*preparedConn).globals
-		on = isOn(has["rpl_semi_sync_master_enabled"]) || isOn(has["rpl_semi_sync_source_enabled"])
+// serverOf returns zero for a closed connection, on which the next statement fails too.
+func serverOf(c *sql.Conn) (facts serverFacts) {
+	_ = c.Raw(func(raw any) error {
+		facts = raw.(*preparedConn).serverFacts
 		return nil
 	})
-	return on
+	return facts
 }
 
 // maxPacket returns how many bytes the session accepts in a statement.
-func (c conn) maxPacket() int {
-	maxPacket, _, _ := serverOf(c.my) // on a closed connection, the statement fails too
-	return cmp.Or(c.l.maxPacket, maxPacket, minPacket)
-}
+func (c conn) maxPacket() int { return cmp.Or(c.l.maxPacket, serverOf(c.my).maxPacket, minPacket) }
 
 // checkServer refuses settings with which a log must not start. A running log tolerates them:
 // it serves reads, and refuses the writes that they affect.
 func (l *Log) checkServer(ctx context.Context, c *sql.Conn) error {
-	maxPacket, galera, err := serverOf(c)
-	if err != nil {
-		return err
-	}
-	if galera {
+	server := serverOf(c)
+	if server.galera {
 		l.pool.SetConnMaxLifetime(nodeTime)
 	}
-	if maxPacket < minPacket {
-		return fmt.Errorf("%w: %s", ErrUnsuited, smallPacket(maxPacket))
+	if server.maxPacket < minPacket {
+		return fmt.Errorf("%w: %s", ErrUnsuited, smallPacket(server.maxPacket))
 	}
 	var safe bool
 	if err := c.QueryRowContext(ctx, "SELECT "+durable).Scan(&safe); err != nil {

@@ -23,10 +23,7 @@ func restoreSilence() string { return limitSilence(heartbeat.Limit(), heartbeat.
 
 // pipelines reports whether statements may share a round trip. Galera aborts transactions at
 // any moment, and reports that with the next command.
-func (c conn) pipelines() bool {
-	_, galera, _ := serverOf(c.my)
-	return !galera
-}
+func (c conn) pipelines() bool { return !serverOf(c.my).galera }
 
 func (c conn) BeginTurn(ctx context.Context, t *sharedlog.Tail, silence time.Duration) (*sharedlog.Page, bool, error) {
 	begin := []string{"START TRANSACTION", limitSilence(silence, silence), holdHead}

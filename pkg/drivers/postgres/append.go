@@ -72,7 +72,7 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	case isCode(err, codeQueryCanceled) || isCode(err, codeTempFileLimit):
 		// The statement exceeded a limit of the server, and would do so again. If our
 		// own timeout ended the next try, its outcome would be unknown.
-		return 0, sqllog.Rejected(classifier{}.Unavailable(err))
+		return 0, sqllog.Rejected(c.l.core.Unavailable(err))
 	case err != nil:
 		return 0, err
 	case total == nil:

@@ -142,13 +142,6 @@ func commitAppend(c *pgx.Conn, fn func() error) error {
 	return err
 }
 
-// tryCommit is try for a function that commits and has the same effect if it runs again.
-func (l *Log) tryCommit(ctx context.Context, fn func(context.Context, *pgx.Conn) error) error {
-	return l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return commit(c, func() error { return fn(ctx, c) })
-	})
-}
-
 // learnDurable notes that the log is durable up to position.
 func (l *Log) learnDurable(position eventlog.Position) {
 	l.mu.Lock()

@@ -114,10 +114,6 @@ func isBusy(e *pgconn.PgError) bool {
 
 func (classifier) Wrap(err error) error { return classify(err) }
 
-func (classifier) Unavailable(err error) error {
-	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
-}
-
 // serverError returns the server's own error in err, or nil.
 func serverError(err error) *pgconn.PgError {
 	var e *pgconn.PgError

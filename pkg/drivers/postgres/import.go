@@ -103,7 +103,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	}
 	c, err := set.connect(ctx)
 	if err == nil {
-		err = pgx.BeginTxFunc(ctx, c, snapshotTx(""), func(tx pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, snapshotTx(""), func(pgx.Tx) error {
 			if err := set.monitor.Latest().Refusal; err != nil {
 				return err
 			}
@@ -111,7 +111,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 			if err := l.checkKine(ctx, c, true); err != nil {
 				return err
 			}
-			if version, err := l.version(ctx, tx); err != nil || version <= 0 || opt.Replace {
+			if version, err := l.version(ctx, c); err != nil || version <= 0 || opt.Replace {
 				return err
 			}
 			return l.core.CheckEmpty(ctx, conn{c, l})

@@ -44,7 +44,7 @@ var errNoVersion = errors.New("postgres: the schema has keelson's tables, but th
 	sqllog.ReloadAdvice)
 
 // checkNoTables returns errNoVersion if a schema without a version has keelson's other tables.
-func (l *Log) checkNoTables(ctx context.Context, q querier) error {
+func (l *Log) checkNoTables(ctx context.Context, q *pgx.Conn) error {
 	var partial bool
 	if err := q.QueryRow(ctx, ownMark+selectPartial, l.set.schema).Scan(&partial); err != nil || !partial {
 		return err

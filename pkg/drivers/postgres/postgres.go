@@ -75,7 +75,9 @@ func open(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 		err = l.checkSearchPath(ctx)
 	}
 	if err == nil {
-		err = l.tryCommit(ctx, l.migrate)
+		err = l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
+			return commit(c, func() error { return l.migrate(ctx, c) })
+		})
 	}
 	if err != nil {
 		_ = l.Close() // it was open

@@ -171,7 +171,7 @@ func (l *Log) migrateIn(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, ownMark+lockSchema, advisoryLock("keelson/"+l.set.schema)); err != nil {
 		return err
 	}
-	version, err := l.version(ctx, tx)
+	version, err := l.version(ctx, tx.Conn())
 	if err != nil || version == len(migrations) {
 		return err
 	}
@@ -210,7 +210,7 @@ var errForeign = errors.New("postgres: the table version is not keelson's, or th
 var errHidden = errors.New("postgres: row-level security hides the rows of the table version from this role: disable it on all of keelson's tables")
 
 // whyNoVersion explains an empty table version. The advice of errPartial would destroy hidden data.
-func (l *Log) whyNoVersion(ctx context.Context, q querier) error {
+func (l *Log) whyNoVersion(ctx context.Context, q *pgx.Conn) error {
 	var hidden bool
 	if err := q.QueryRow(ctx, l.qualify("SELECT row_security_active('keelson.version')")).Scan(&hidden); err != nil {
 		return err
@@ -221,14 +221,9 @@ func (l *Log) whyNoVersion(ctx context.Context, q querier) error {
 	return errPartial
 }
 
-// querier is implemented by connections and transactions.
-type querier interface {
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-}
-
 // version returns the version of the schema: 0 if it has no tables of keelson, -1 if the
 // schema does not exist.
-func (l *Log) version(ctx context.Context, q querier) (int, error) {
+func (l *Log) version(ctx context.Context, q *pgx.Conn) (int, error) {
 	var schemas, tables int
 	if err := q.QueryRow(ctx, ownMark+selectSchema, l.set.schema).Scan(&schemas); err != nil || schemas == 0 {
 		return -1, err
@@ -260,7 +255,7 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 		return err
 	}
 	if version <= 0 {
-		if err := l.checkNoTables(ctx, tx); err != nil {
+		if err := l.checkNoTables(ctx, tx.Conn()); err != nil {
 			return err
 		}
 		if err := l.checkNewSchema(ctx, tx.Conn()); err != nil {

@@ -43,15 +43,14 @@ func setsSearchPath(params map[string]string) bool {
 // checkSearchPath refuses to create tables for an ambiguous URL. Existing ones may hold this
 // cluster's data, so they only cause a warning, unless checkKine knows better.
 func (l *Log) checkSearchPath(ctx context.Context) error {
-	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) error { return l.checkKine(ctx, c, false) })
-	if err != nil || !l.set.ambiguous {
-		return err
-	}
 	var version int
-	if err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		version, err = l.version(ctx, c)
+	err := l.try(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
+		if err = l.checkKine(ctx, c, false); err == nil && l.set.ambiguous {
+			version, err = l.version(ctx, c)
+		}
 		return err
-	}); err != nil {
+	})
+	if err != nil || !l.set.ambiguous {
 		return err
 	}
 	if version <= 0 {

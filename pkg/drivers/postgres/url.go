@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"sync/atomic"
@@ -130,9 +129,8 @@ func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
 		return nil, err
 	}
 	if err := s.afterConnect(ctx, c); err != nil {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
-		defer cancel()
-		return nil, errors.Join(err, c.Close(closing))
+		disconnect(c)
+		return nil, err
 	}
 	return c, nil
 }

@@ -178,15 +178,9 @@ func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 	if err != nil {
 		return fmt.Errorf("%w: write mysql://user@tcp(host:port)/database?parameters", ErrURL)
 	}
-	if config.DBName == "" {
-		config.DBName = defaultDatabase
-	}
-	if config.Passwd == "" {
-		config.Passwd = os.Getenv("MYSQL_PWD")
-	}
-	if config.Timeout == 0 {
-		config.Timeout = connectTimeout
-	}
+	config.DBName = cmp.Or(config.DBName, defaultDatabase)
+	config.Passwd = cmp.Or(config.Passwd, os.Getenv("MYSQL_PWD"))
+	config.Timeout = cmp.Or(config.Timeout, connectTimeout)
 	config.ColumnsWithAlias = false // checkTable compares the names
 	if opt.TLS != nil {
 		config.TLS = opt.TLS.Clone() // as in kine, this replaces the settings in the URL
@@ -204,14 +198,15 @@ func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 // setPatience in it.
 func (s *Source) openServer(ctx context.Context, db *sql.DB, others, setPatience string, opt Options) error {
 	db.SetMaxOpenConns(1) // else our own sessions would count as others
-	sessions, err := countOthers(ctx, db, others)
+	var sessions int
+	err := db.QueryRowContext(ctx, others).Scan(&sessions)
 	// The sessions of a kine that was just stopped end after a moment.
 	for patience := time.After(sessionsEnd); err == nil && sessions > 0 && !opt.WhileRunning; {
 		select {
 		case <-patience:
 			return errors.Join(fmt.Errorf("%w: %d other sessions use its database: stop every kine and k3s server first", ErrRunning, sessions), db.Close())
 		case <-time.After(sessionsEnd / 20):
-			sessions, err = countOthers(ctx, db, others)
+			err = db.QueryRowContext(ctx, others).Scan(&sessions)
 		}
 	}
 	if err != nil {
@@ -240,9 +235,4 @@ func leave(release []func() error) error {
 	case <-time.After(leaveTimeout):
 		return nil
 	}
-}
-
-func countOthers(ctx context.Context, db *sql.DB, statement string) (n int, err error) {
-	err = db.QueryRowContext(ctx, statement).Scan(&n)
-	return n, err
 }
