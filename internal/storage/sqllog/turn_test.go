@@ -152,7 +152,8 @@ func TestTurnsInOrder(t *testing.T) {
 			logs = append(logs, d.load(t, d.url(d.name), sharedtest.Quiet()))
 		}
 		// On a busy machine, a wait or a turn may time out, which changes the order.
-		for try := 0; ; try++ {
+		// Waiters that race each other keep their order in about one of three rounds.
+		for try, ordered := 0, 0; ordered < 10; try++ {
 			after := eventlog.Position(len(keysOf(t, logs[0])))
 			tx, err := d.admin.Begin()
 			must(t, err)
@@ -173,8 +174,8 @@ func TestTurnsInOrder(t *testing.T) {
 			turns.Wait()
 			got := keysOf(t, logs[0])[after:]
 			if slices.Equal(got, want) {
-				return
-			} else if time.Since(began) < time.Second || try == 5 {
+				ordered++
+			} else if time.Since(began) < time.Second || try >= 30 {
 				t.Fatalf("the order is %v", got)
 			}
 		}
