@@ -62,7 +62,7 @@ func TestSemiSyncEndsEarly(t *testing.T) {
 	batch, done := sharedtest.Put(head, "b"), make(chan error, 1)
 	go func() { done <- log.Append(t.Context(), &batch) }()
 	retryUntil(t, func() error {
-		return d.admin.QueryRow("SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT INTO keelson_log%' AND state LIKE 'Waiting for %'").Scan(new(int))
+		return d.admin.QueryRow("SELECT 1 FROM performance_schema.processlist WHERE info LIKE 'INSERT INTO keelson_log%' AND state LIKE 'Waiting for %'").Scan(new(int))
 	})
 	must(t, s.Process().Signal(syscall.SIGTERM))
 	if err := <-done; !errors.Is(err, eventlog.ErrUnknown) {
