@@ -1,6 +1,9 @@
 // Package cluster is a server that is a node of a cluster. Each node has its own copy
 // of the data, which package raftlog replicates; here are its place among the members,
 // its way to the leader, its readiness and its disk.
+//
+// start.go has the order of a start. A node observes its peers with crawl; formation.decide and
+// probes.objection then decide, without I/O, whether it may found, join or force a cluster.
 package cluster
 
 import (

@@ -9,11 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"github.com/keelson-io/keelson/internal/testaid"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const deletedValue = "TOPSECRET"

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// markFile has what the WAL does not have about a mark.
+// markFile stores the membership and the database position at a mark, which the WAL omits.
 type markFile struct {
 	Members
 

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -158,13 +157,7 @@ func (l *Log) Members() Members { return *l.members.now.Load() }
 // LastMembers returns the members as of the last entry of the Raft log. Call it before Load,
 // when Members lacks the changes that are yet to be replayed.
 func (l *Log) LastMembers() (Members, error) {
-	mem := l.node.disk.mem
-	first, _ := mem.FirstIndex() // neither call fails
-	last, _ := mem.LastIndex()
-	if last < first {
-		return l.Members(), nil
-	}
-	entries, err := mem.Entries(first, last+1, math.MaxUint64)
+	_, entries, _, err := l.node.disk.everything()
 	if err != nil {
 		return Members{}, err
 	}
