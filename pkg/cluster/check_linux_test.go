@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 func TestCheckCountsMembersThatJoined(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]

@@ -51,6 +51,7 @@ func countLog(hook *test.Hook, text string) (n int) {
 // TestClusterFindsDifference: a node whose database has got something else than
 // the others have is found, and nobody serves until that is settled.
 func TestClusterFindsDifference(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	nodes := startNodes(t, dir)
@@ -235,6 +236,7 @@ func changeBehind(t *testing.T, dir string) {
 // TestCorruptAdvice follows the advice for the alarm CORRUPT in its order: remove the node,
 // add it again with an empty data directory, and disarm the alarm.
 func TestCorruptAdvice(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir, ctx := shortDir(t), timeout(t)
 	configs := configsOf(dir)
@@ -546,6 +548,7 @@ func TestCheckRaftLog(t *testing.T) {
 
 // TestNotReadyWithOtherData: a node that fails its initial corruption check was never ready.
 func TestNotReadyWithOtherData(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)

@@ -144,6 +144,7 @@ func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Rep
 
 // TestStatusOfOtherHistory: the only node with the data must not look like one that lags.
 func TestStatusOfOtherHistory(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	configs := configsOf(shortDir(t))
 	nodes := readyNodes(t, configs...)

@@ -453,6 +453,7 @@ func TestClusterSize(t *testing.T) {
 
 // TestJoinWithCertificates: with users, a certificate of the nodes' CA is not enough to join.
 func TestJoinWithCertificates(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir, ca, all := t.TempDir(), certtest.New(t), newMachines(t, 2)
 	a, b := all[0], all[1]

@@ -86,6 +86,7 @@ func TestHandOver(t *testing.T) {
 // leader get no answer at once, and their streams end after three election
 // timeouts, though the node votes again and again.
 func TestLeaderIsMissed(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	nodes := startNodes(t, shortDir(t))
 	leader, left := leaderAmong(t, nodes)

@@ -65,6 +65,7 @@ func TestClusterRefusesEmptyMember(t *testing.T) {
 
 // TestCheckNotesLostIncarnation: the note names the file, and replacing the node clears it.
 func TestCheckNotesLostIncarnation(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	configs := configsOf(dir)
@@ -184,6 +185,7 @@ func TestLostStateDoesNotVote(t *testing.T) {
 // TestEmptiedDuringFirstStart: a node that has met nobody may start empty again. Once it has
 // met a peer it may not, and a cluster that was never ready begins again on all nodes.
 func TestEmptiedDuringFirstStart(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := shortDir(t)
 	var configs []embed.Config

@@ -82,6 +82,7 @@ func TestCopiedAndMovedFirstNode(t *testing.T) {
 
 // TestCopyInPlaceOfOtherNode: with a witness, the copy would take over while its original is down.
 func TestCopyInPlaceOfOtherNode(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.halt()

@@ -117,6 +117,7 @@ func TestPeerLimits(t *testing.T) {
 // TestPeerPortDuringReset: nodes that serve clients only on local sockets, as for a password
 // reset, do not serve them on the peer port instead, although authentication is off.
 func TestPeerPortDuringReset(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir, ca := shortDir(t), certtest.New(t)
 	configs := configsOf(dir)

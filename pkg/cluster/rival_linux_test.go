@@ -74,6 +74,7 @@ func TestWipedFirstNodeWithWitness(t *testing.T) {
 // TestWipedFirstNodeGivesWay: without a witness, the node learns of its cluster only when that is back.
 // It then stops for good, however long it has served, and whether or not it has its old IDs.
 func TestWipedFirstNodeGivesWay(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	for founder, name := range []string{"old IDs", "other IDs"} {
 		t.Run(name, func(t *testing.T) {

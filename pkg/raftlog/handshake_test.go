@@ -106,6 +106,7 @@ func TestHandshakes(t *testing.T) {
 // TestNoCertificate: who shows no certificate is not let in, whatever else it
 // does.
 func TestNoCertificate(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	ca := certtest.New(t)
 	files := nodeFiles(t, ca, ca, func(*x509.Certificate) {})

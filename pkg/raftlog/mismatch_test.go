@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -34,6 +35,7 @@ func TestDatabaseOfAnotherStore(t *testing.T) {
 }
 
 func TestWALRemovedWhileRunning(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	opt := oneNode(t.TempDir(), t.TempDir())
 	n, err := raftlog.Open(t.Context(), opt)

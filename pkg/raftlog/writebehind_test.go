@@ -52,6 +52,7 @@ func sizedBatch(head eventlog.Head, key string, n int) *eventlog.Batch {
 // TestTailOfFollowers: what a follower has in memory of the newest batches is
 // what its database has, each part of it, and bounded.
 func TestTailOfFollowers(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	nodes := nodesOf(t, newNetwork(), t.TempDir(), 3)
 	leader := leaderOf(t, nodes...)
