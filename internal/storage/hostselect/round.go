@@ -86,13 +86,14 @@ func (r *round) run(ctx context.Context, names []string) (Selection, error) {
 	for _, doubt := range d.doubts {
 		r.logOnce(r.doubted, doubt.host.name, logrus.WarnLevel, doubt.warning.Error())
 	}
+	if d.refusal != nil {
+		*r.failback = failback{} // a host that is shutting down gets the whole delay afterwards
+		return next, d.refusal
+	}
 	if err := r.delayFailback(d); err != nil {
 		return next, err
 	}
-	*r.failback = failback{} // also after a refusal: a host that is shutting down gets the whole delay afterwards
-	if d.refusal != nil {
-		return next, d.refusal
-	}
+	*r.failback = failback{}
 	next.Host, next.Complete, next.source = d.best.name, r.hasSeenWrites(d.best), !d.best.Follows
 	if !r.auxiliary {
 		next.Refusal = r.startRefusal(ctx, hosts)
@@ -113,7 +114,7 @@ func choose(ctx context.Context, c client, hosts []*host) decision {
 
 // delayFailback refuses, for a while, to give up writes by switching to another host.
 func (r *round) delayFailback(d decision) error {
-	if d.refusal != nil || !d.losesWrites || d.best.name == r.current {
+	if !d.losesWrites || d.best.name == r.current {
 		return nil
 	}
 	err := fmt.Errorf("database host %v lacks acknowledged writes; waiting for %s for %v", d.best, r.current, failbackDelay)
