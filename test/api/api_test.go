@@ -2,6 +2,7 @@
 package api
 
 import (
+	"go/token"
 	"go/types"
 	"os"
 	"os/exec"
@@ -54,9 +55,25 @@ func TestGuard(t *testing.T) {
 	}
 }
 
+// TestGuardOfAliases: an internal package may move, but its released types must not change.
+func TestGuardOfAliases(t *testing.T) {
+	at := func(path, methods string) []*types.Package {
+		return module(t, map[string]string{
+			"a":  "package a\nimport \"m/" + path + "\"\ntype T = c.T\nfunc F(c.T, c.U) {}",
+			path: "package c\ntype U int\ntype T interface{" + methods + "}",
+		})
+	}
+	for methods, want := range map[string]int{"M()": 0, "M(); N()": 1} {
+		if got := incompatible(at("internal/c", "M()"), at("internal/group/c", methods)); len(got) != want {
+			t.Errorf("%s: %q, want %d changes", methods, got, want)
+		}
+	}
+}
+
 // incompatible returns the changes that break a program written for old.
 func incompatible(old, now []*types.Package) (changes []string) {
 	moveBack(old, now)
+	renameInternal(old, now)
 	for _, c := range apidiff.ModuleChanges(&apidiff.Module{Packages: old}, &apidiff.Module{Packages: now}).Changes {
 		if !c.Compatible {
 			changes = append(changes, c.Message)
@@ -84,6 +101,37 @@ func moveBack(old, now []*types.Package) {
 			}
 			if moved := target.Obj(); moved.Pkg() != nil && !wasDefined(moved.Pkg(), moved.Name()) {
 				*moved = *types.NewTypeName(moved.Pos(), pkg, name, moved.Type())
+			}
+		}
+	}
+}
+
+// renameInternal hides the paths of internal packages, which no other module can name. A type that was
+// released under an alias takes the alias's name, so that apidiff compares its definition.
+func renameInternal(old, now []*types.Package) {
+	rename := func(o types.Object, pkg *types.Package, name string) {
+		if _, isType := o.(*types.TypeName); !isType {
+			return
+		}
+		if t, ok := types.Unalias(o.Type()).(*types.Named); ok && t.Obj().Pkg() != nil && strings.Contains(t.Obj().Pkg().Path(), "/internal/") {
+			*t.Obj() = *types.NewTypeName(o.Pos(), pkg, name, t)
+		}
+	}
+	for _, released := range old {
+		for _, pkg := range slices.Concat(old, now) {
+			for _, name := range released.Scope().Names() {
+				if pkg.Path() == released.Path() && token.IsExported(name) {
+					rename(pkg.Scope().Lookup(name), pkg, name)
+				}
+			}
+		}
+	}
+	for _, pkg := range slices.Concat(old, now) {
+		for _, imported := range pkg.Imports() {
+			for _, name := range imported.Scope().Names() {
+				if o, ok := imported.Scope().Lookup(name).(*types.TypeName); ok && !o.IsAlias() {
+					rename(o, types.NewPackage(imported.Name(), imported.Name()), name)
+				}
 			}
 		}
 	}
