@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
@@ -20,6 +21,8 @@ type Witness struct {
 	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
 	Late     bool   `json:"late,omitempty"`      // Error only says that the check ran out of time
 
+	Cause advice.Code `json:"cause,omitempty"` // the kind of Error; older nodes omit it
+
 	Wanted      string `json:"wanted,omitempty"`       // this node's --witness, if that asks for a change
 	ChangeError string `json:"change_error,omitempty"` // why this node, as the leader, cannot make that change
 }
@@ -34,7 +37,7 @@ func witnessOf(s witness.State) *Witness {
 		w.PinnedTo = FormatID(s.Pin)
 	}
 	if s.Err != nil {
-		w.Error = s.Err.Error()
+		w.Error, w.Cause = s.Err.Error(), advice.CodeOf(s.Err)
 	}
 	return w
 }
@@ -47,9 +50,12 @@ func (r *Report) withWitness(is func(*Witness) bool) *Node {
 	return nil
 }
 
-func (w *Witness) votes() bool   { return w.Votes }
-func (w *Witness) usable() bool  { return w.Votes && w.Error == "" }
-func (w *Witness) revoked() bool { return strings.Contains(w.Error, witness.Revoked) }
+func (w *Witness) votes() bool  { return w.Votes }
+func (w *Witness) usable() bool { return w.Votes && w.Error == "" }
+
+func (w *Witness) revoked() bool {
+	return w.Cause == witness.ErrRevoked || strings.Contains(w.Error, witness.Revoked)
+}
 
 // judgeWitness reports whether the cluster has a witness. It then stands in for the rules about
 // a majority of the nodes.

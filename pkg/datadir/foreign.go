@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -24,7 +25,7 @@ var (
 // has data of another program but none of keelson: clients would miss that data.
 func checkForeign(flag, dir string) error {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
-		return fmt.Errorf("%s: %s is a file: name the directory that the database is in", flag, dir)
+		return driver.ErrNamesSetting.Errorf("%s: %s is a file: name the directory that the database is in", flag, dir)
 	}
 	if layout.Inspect(dir).Database {
 		return nil
@@ -69,7 +70,7 @@ func foreign(flag, dir, whose, at string) error {
 	if whose == "etcd" && filepath.Clean(at) == filepath.Clean(dir) && flag == "--data-dir" {
 		inPlace = "; or start keelson here with --import-etcd"
 	}
-	return fmt.Errorf("%s: %s belongs to %s: stop it, and import its data with: keelson import --from=%s --to=%s; then start keelson with --data-dir=%s%s",
+	return driver.ErrNamesSetting.Errorf("%s: %s belongs to %s: stop it, and import its data with: keelson import --from=%s --to=%s; then start keelson with --data-dir=%s%s",
 		flag, dir, whose, durable.ShellWord(at), to, to, inPlace)
 }
 

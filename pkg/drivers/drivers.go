@@ -29,6 +29,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/memory"
@@ -105,7 +106,7 @@ func CheckBeside(dir, beside string) error { return datadir.CheckBeside(dir, bes
 func Place(text, dataDir string) (datastore.Place, error) {
 	if d := Find(text); d != nil {
 		p, err := d.Place(text, dataDir)
-		if err != nil && strings.HasPrefix(err.Error(), "--") {
+		if errors.Is(err, driver.ErrNamesSetting) {
 			return nil, err
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
@@ -87,7 +88,7 @@ func (s *Server) certificateRefusal(peerURLs []string) error {
 func (s *Server) writesRefused() (cause string) {
 	if s.reporter.Roster != nil {
 		if err := s.reporter.Roster().Refusal(); err != nil {
-			cause, _, _ = strings.Cut(err.Error(), ": run ")
+			cause = advice.Cause(err)
 		}
 	}
 	return cause

@@ -10,6 +10,8 @@ import (
 	"math"
 	"regexp"
 	"sync"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // Errors of a Store.
@@ -163,10 +165,13 @@ func (r Record) Fenced() error {
 	if r.Last.Term != math.MaxUint64 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrDamaged, Revoked)
+	return ErrRevoked.Errorf("%w: %s", ErrDamaged, Revoked)
 }
 
-// Revoked is the cause in the error of Fenced. Status recognizes it in the text that nodes report.
+// ErrRevoked is the code of the error of Fenced.
+const ErrRevoked advice.Code = "revoked"
+
+// Revoked is its message. It must not change: older nodes report and recognize only the text.
 const Revoked = "--force-new-cluster on a node, or on a copy of its data, has revoked the witness's vote"
 
 // Swap replaces the version with r.Serial by the state in r; with serial 0 it creates the

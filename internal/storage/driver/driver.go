@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -185,3 +186,6 @@ type LazyLog interface {
 	// error is that of ctx, or an eventlog.ErrUnknown after the log has ended.
 	Sync(ctx context.Context, position eventlog.Position) error
 }
+
+// ErrNamesSetting marks an error of Driver.Place that already says which setting is wrong.
+const ErrNamesSetting advice.Code = "names-setting"

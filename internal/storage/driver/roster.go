@@ -19,7 +19,7 @@ type Roster interface {
 	Instances(ctx context.Context) ([]Instance, error)
 
 	// Refusal returns the error for a database setting that prevents writes, or nil. It does no I/O.
-	// Only the advice after ": run " names roles and tables.
+	// Only its hint names roles and tables.
 	Refusal() error
 
 	// Retried returns the latest error, other than a timeout, that has made a call try again

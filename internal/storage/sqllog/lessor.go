@@ -5,11 +5,11 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -64,7 +64,7 @@ func (l *Log) checkLessorRow(ctx context.Context, q Querier) error {
 	err := q.QueryRow(ctx, l.SQL.LessorTaken).Scan(&taken)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return cmp.Or(l.hiddenRows(ctx, q), fmt.Errorf("%s: run %s", noLessor, l.SQL.NewLessor))
+		return cmp.Or(l.hiddenRows(ctx, q), advice.Hint(errors.New(noLessor), ": run %s", l.SQL.NewLessor))
 	case err != nil || taken:
 		return err
 	}
