@@ -99,6 +99,7 @@ func isRefusal(err error) bool {
 // has lost its rights. It must refuse exactly as a member that knows, unless it answers
 // without catching up.
 func TestStaleRights(t *testing.T) {
+	testaid.Slow(t)
 	losses := map[string]loss{
 		"enabled": enabled, "user deleted": userDeleted, "role revoked": roleRevoked("root"),
 		"password changed": {false, func(root context.Context, c pb.AuthClient) (any, error) {

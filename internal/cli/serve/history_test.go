@@ -15,6 +15,7 @@ import (
 
 // TestHistoryWithoutFlag follows both pieces of advice of a start without --history-retention.
 func TestHistoryWithoutFlag(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
 
@@ -54,6 +55,7 @@ func healthOf(t *testing.T, socket string) int {
 // TestReadyInCluster: a node is ready once there is a leader. Until then it says what it
 // waits for, both at the first start and after all nodes were stopped.
 func TestReadyInCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t)
 	const nodes = 2
@@ -107,6 +109,7 @@ func TestReadyInCluster(t *testing.T) {
 // TestJoiningAsksForPatience: a node that joins a cluster which is not running waits, and
 // asks systemd for more time.
 func TestJoiningAsksForPatience(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := clitest.ShortDir(t)
 	told := startSystemd(t, filepath.Join(dir, "notify"))

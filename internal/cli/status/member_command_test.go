@@ -56,6 +56,7 @@ func (c *trio) exitsRemoved(name string) {
 }
 
 func TestStatusOfCluster(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	c := startTrio(t)
 	status, list := "status"+c.at("a"), "member list"+c.at("a")
@@ -93,6 +94,7 @@ func TestStatusOfCluster(t *testing.T) {
 }
 
 func TestStatusOfLearner(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	c := startTrio(t)
 	status, client := "status"+c.at("a"), clitest.Connect(t, c.endpoint("a"))

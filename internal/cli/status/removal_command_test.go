@@ -81,6 +81,7 @@ func TestOnlyMemberNeedsNoWitness(t *testing.T) {
 
 // TestRemovalWithSilentWitness: the removal must not spend etcdctl's 5 s on the witness.
 func TestRemovalWithSilentWitness(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	storage := s3mem.New()
 	testaid.Must(t, storage.CreateBucket("bucket"))

@@ -26,6 +26,7 @@ func TestStatusAtPeerPort(t *testing.T) {
 
 // TestStatusOfLearnerBesideWitness follows the advice for a learner that waits for a dead voter.
 func TestStatusOfLearnerBesideWitness(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	c, flag := newPair(t, "unix"), "--witness="+t.TempDir()
 	status := "status" + c.at("a")

@@ -12,6 +12,7 @@ import (
 
 // TestStatusPage runs the commands of docs/status.md, and then shrinks the cluster to one node.
 func TestStatusPage(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	text, err := os.ReadFile("../../../docs/status.md")
 	testaid.Must(t, err)

@@ -120,6 +120,7 @@ func TestStatusOfCertificates(t *testing.T) {
 }
 
 func TestStatusOfBackups(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := filepath.Join(clitest.ShortDir(t), "backups")
 	testaid.Must(t, os.WriteFile(dir, nil, 0o600)) // in the way
@@ -184,6 +185,7 @@ func TestStatusChecksRights(t *testing.T) {
 
 // TestStatusWithUsersWithoutMajority: a login needs a majority, but status does not.
 func TestStatusWithUsersWithoutMajority(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
 	clitest.AddUsers(t, clitest.Connect(t, p.Endpoint(0)))

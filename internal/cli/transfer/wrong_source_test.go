@@ -22,6 +22,7 @@ func TestSourcesAfterTakeover(t *testing.T) {
 
 // TestTenantBackupOverServer: one tenant's backup must not replace the other tenants.
 func TestTenantBackupOverServer(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	at, here := " --endpoints="+clitest.StartPair(t).Endpoint(0), t.TempDir()
 	shop, whole := filepath.Join(here, "shop.db"), filepath.Join(here, "whole.db")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -143,6 +144,7 @@ func crashes(n int, fn func()) (crashed bool) {
 // TestCrashAtEachStep: after a crash, both a start and an export continue with the current data,
 // and kine never sees stale data.
 func TestCrashAtEachStep(t *testing.T) {
+	testaid.Slow(t)
 	for name, start := range map[string]func(*testing.T) func(database string) string{
 		"sqlite": func(t *testing.T) func(string) string {
 			dir := t.TempDir()

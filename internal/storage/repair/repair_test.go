@@ -76,6 +76,7 @@ var damages = []struct {
 
 // TestDamage follows the advice for each kind of damage, up to a server that serves.
 func TestDamage(t *testing.T) {
+	testaid.Slow(t)
 	images := map[int64]string{4: stopped(t), 8: killed(t, 8), 10: killed(t, 10), 11: killed(t, 11)}
 	for _, tt := range damages {
 		t.Run(tt.name, func(t *testing.T) {
@@ -154,6 +155,7 @@ func TestImportOfTruncatedJournal(t *testing.T) {
 
 // TestKilled continues from the files as they are before each step of the installation.
 func TestKilled(t *testing.T) {
+	testaid.Slow(t)
 	dir := killed(t, 10)
 	flip(t, dir, wal, mark(7), 100, garbage...)
 	var images []string

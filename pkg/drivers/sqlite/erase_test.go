@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/defrag"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -162,6 +163,7 @@ func TestEraseJournal(t *testing.T) {
 // TestEraseBesideReader: Defragment does not claim success while a reader keeps old pages,
 // and its advice works.
 func TestEraseBesideReader(t *testing.T) {
+	testaid.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	l := mustOpen(t, dir)
