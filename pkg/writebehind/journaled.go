@@ -190,8 +190,15 @@ func (s *journaledScan) Records(ctx context.Context, fn func([]eventlog.Record) 
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		if err := fn(b.Records[:min(a.last, s.through)-a.first+1]); err != nil {
-			return err
+		for rest := b.Records[:min(a.last, s.through)-a.first+1]; len(rest) > 0; {
+			n := 0
+			for size := 0; n < len(rest) && size < eventlog.ScanBytes; n++ {
+				size += len(rest[n].Key) + len(rest[n].Value)
+			}
+			if err := fn(rest[:n]); err != nil {
+				return err
+			}
+			rest = rest[n:]
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package writebehind_test
 import (
 	"database/sql"
 	"errors"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -142,4 +143,26 @@ func TestLazy(t *testing.T) {
 			log.(*writebehind.Journaled).FailAppend(persisted)
 		},
 	})
+}
+
+// TestScanOfLargeBatch: lazy sync keeps batches of any size in memory, and a scan delivers them in parts.
+func TestScanOfLargeBatch(t *testing.T) {
+	t.Parallel()
+	h := &history{t: t, random: rand.New(rand.NewPCG(1, 0)), log: open(t, t.TempDir())}
+	defer h.log.Close()
+	testaid.Must(t, h.log.SyncLazily(t.Context(), time.Hour))
+	_, err := h.log.Load(t.Context(), func(*eventlog.Record) error { return nil })
+	testaid.Must(t, err)
+	defer h.log.Pause()()
+	h.append(5, eventlog.ScanBytes/2)
+	scan, err := h.log.Scan(t.Context(), func(eventlog.Position) (int64, error) { return 5, nil })
+	testaid.Must(t, err)
+	var parts []int
+	err = scan.Records(t.Context(), func(records []eventlog.Record) error {
+		parts = append(parts, len(records))
+		return nil
+	})
+	if err = errors.Join(err, scan.Close()); err != nil || h.log.Pending() != 1 || !slices.Equal(parts, []int{2, 2, 1}) {
+		t.Errorf("parts of %v records, %d batches in memory: %v", parts, h.log.Pending(), err)
+	}
 }
