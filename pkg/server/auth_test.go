@@ -84,7 +84,7 @@ var refusals = map[string][2]codes.Code{
 
 	"/keelson.history.v1.History/Versions": {codes.InvalidArgument, codes.OK}, // without ranges: TestHistoryIsProtected of pkg/past has some
 
-	"/keelson.health.v1.Health/Report": {}, // see TestStatusChecksRights of pkg/cmd
+	"/keelson.health.v1.Health/Report": {}, // see TestStatusChecksRights
 
 	"/etcdserverpb.Watch/Watch": {}, // refused in the stream: see TestWatchIsRefused
 

@@ -21,7 +21,7 @@ const (
 func TestRestorePage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/restore.md")
-	page.Leave(t, "TestFromS3 and TestLostDataBesideBackups of pkg/cmd restore from S3", restoreFromS3, "keelson snapshot restore s3://")
+	page.Leave(t, "TestFromS3 and TestLostDataBesideBackups restore from S3", restoreFromS3, "keelson snapshot restore s3://")
 	page.Leave(t, "TestPostgresPage runs them", restoreInDatabase, "export KEELSON_DATASTORE=", "keelson snapshot restore")
 	t.Run("SQLite", func(t *testing.T) {
 		t.Parallel()

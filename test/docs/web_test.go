@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-// TestWebPage starts the commands of docs/web.md. pkg/cmd tests what the page shows.
+// TestWebPage starts the commands of docs/web.md. Package inspect tests what the page shows.
 func TestWebPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/web.md")
