@@ -1,7 +1,10 @@
 package internal
 
 import (
+	"go/ast"
 	"go/build"
+	"go/parser"
+	"go/token"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,6 +38,33 @@ func TestLayers(t *testing.T) {
 			}
 			if depth[pkg] >= depth["pkg/drivers/sqlite"] && aboveDrivers.MatchString(other) {
 				t.Errorf("%s imports %s, but drivers and the layers below them use neither gRPC, Raft nor watchers", pkg, other)
+			}
+		}
+	}
+}
+
+// TestNoAdviceInLowLayers: Raft, the drivers and the layers below them name no flag, command or manual page.
+func TestNoAdviceInLowLayers(t *testing.T) {
+	t.Chdir("..")
+	names := regexp.MustCompile(`--[a-z]{3}|docs/|keelson (check|export|import|kine|member|repair|status|snapshot [a-z]+)\b`)
+	stored := regexp.MustCompile(`keelson repair was interrupted|keelson export brings it`) // the content of marker files
+	exempt := regexp.MustCompile(`test/|testaid/|_test.go|/remedy/|/runbook/` +
+		`|driver/cluster.go|auth/jwt.go|agekey/agekey.go|memory/memory.go`) // these validate the settings that they name
+	depth := pictured(t)
+	for pkg := range depth {
+		if depth[pkg] < depth["pkg/drivers/sqlite"] && !strings.Contains(pkg, "/raft") {
+			continue
+		}
+		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
+		for _, name := range slices.DeleteFunc(files, exempt.MatchString) {
+			file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for node := range ast.Preorder(file) {
+				if text, ok := node.(*ast.BasicLit); ok && names.MatchString(text.Value) && !stored.MatchString(text.Value) {
+					t.Errorf("%s: set a code for the caller, or move this to package remedy or runbook: %s", name, text.Value)
+				}
 			}
 		}
 	}

@@ -28,6 +28,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -263,9 +264,9 @@ func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		log.WithError(err).Warn("--history-retention is 0, but the existing history cannot be deleted; the next start tries again")
+		log.WithError(err).Warn(remedy.HistoryFlag + " is 0, but the existing history cannot be deleted; the next start tries again")
 	default:
-		log.Warn("the existing history was deleted, because --history-retention is 0")
+		log.Warn("the existing history was deleted, because " + remedy.HistoryFlag + " is 0")
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 )
 
 // note records the settings of a server that keeps the history, for servers that have other
@@ -91,9 +93,9 @@ func (a *Archive) adopt(c *contents) {
 		}
 		log := a.opt.Logger.WithFields(logrus.Fields{"retention": n.retention.String(), "max-bytes": n.maxBytes, "events": n.events, "until": n.expires().UTC().Format(time.RFC3339)})
 		if a.opt.Retention == 0 {
-			log.Warn("--history-retention is not set, but the data has a history, which includes deleted Secrets. It continues with its recorded settings until it expires. Set --history-retention to keep it, or --history-retention=0 to delete it now")
+			log.Warn(remedy.HistoryFlag + " is not set, but the data has a history, which includes deleted Secrets. It continues with its recorded settings until it expires" + remedy.KeepOrDeleteHistory)
 		} else {
-			log.Warn("the history was also written with other settings, and the higher limits apply until they expire: give all servers the same --history-retention, --history-max-bytes and --history-events")
+			log.Warn("the history was also written with other settings, and the higher limits apply until they expire" + remedy.SameHistoryLimits)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	codec "github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -43,7 +44,7 @@ const (
 )
 
 // errNotKept: the log has deleted versions that no segment has.
-var errNotKept = errors.New("another server deleted compacted versions without recording them; check that all servers have the same --history-retention")
+var errNotKept = errors.New("another server deleted compacted versions without recording them" + remedy.SameRetention)
 
 // Keep is Save for a part of a compaction, whose records another server may have deleted.
 func (a *Archive) Keep(ctx context.Context, log Log, seqs []int64, compacted int64) (done func()) {
@@ -87,7 +88,7 @@ func (a *Archive) skip(compacted int64) {
 	a.base = max(a.base, compacted)
 	if a.opened != nil { // a history may turn up once the blobs can be listed
 		if a.once("unlisted") {
-			a.opt.Logger.Warn("the history cannot be read, so compactions do not continue it, if there is one: keelson check shows the cause")
+			a.opt.Logger.Warn("the history cannot be read, so compactions do not continue it, if there is one" + remedy.CheckHistory)
 		}
 		a.opened = &Opened{Revision: max(a.opened.Revision, compacted), Compacted: a.base, Done: true}
 	}

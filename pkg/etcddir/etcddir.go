@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -59,7 +60,7 @@ func Mark(dir string) error {
 		return nil
 	}
 	if Is(dir) {
-		return fmt.Errorf("%s has data of an etcd beside keelson's, which keelson ignores and an etcd started there would serve: move that data away. If etcdutl restored it, the restore has no effect: use keelson snapshot restore instead (docs/restore.md)", filepath.Join(dir, "member"))
+		return fmt.Errorf("%s has data of an etcd beside keelson's, which keelson ignores and an etcd started there would serve: move that data away"+remedy.RestoreInstead, filepath.Join(dir, "member"))
 	}
 	file := filepath.Join(dir, Database)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
@@ -131,7 +132,7 @@ func (v *values) readMissing(ctx context.Context, seqs []int64, values [][]byte,
 	}
 	read, err := v.log.Values(ctx, wanted, loan)
 	if isDamage(err) {
-		v.logger.WithError(err).Error("a value cannot be read, since its record is damaged: keelson check says what to do")
+		v.logger.WithError(err).Error("a value cannot be read, since its record is damaged" + remedy.CheckValue)
 		v.noteDamage(ctx, wanted)
 	}
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package remedy words the commands that recover a damaged data directory.
+// Package remedy words the advice about stored data, so that the drivers and the layers below them name no
+// flag, command or manual page. They attach it themselves, because much of it goes straight to the log.
 package remedy
 
 import (

@@ -5,22 +5,23 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // HistoryRemains is the warning for an import that could not delete the history of the old data.
 // It does so after its commit, since the table is optional and may be large.
-const HistoryRemains = "the retained history of the replaced data, if any, was not deleted: fix the cause, and start keelson once with --history-retention=0"
+const HistoryRemains = "the retained history of the replaced data, if any, was not deleted" + remedy.DeleteHistory
 
 // UnnamedDatabase returns the warning for an import whose URL names no database.
 func UnnamedDatabase(used string) string {
-	return "the URL names no database, so the data goes into " + used + "; keelson kine would use kubernetes instead, so name that database if you run it"
+	return "the URL names no database, so the data goes into " + used + "; " + remedy.KineMode + " would use kubernetes instead, so name that database if you run it"
 }
 
 // ReloadAdvice is for tables that keelson cannot read without a missing one.
 const ReloadAdvice = "load a whole dump, or restore a snapshot into a new schema or database"
 
-var errNoTable = advice.Hint(errors.New("one of keelson's tables is missing"), ": run keelson check for advice")
+var errNoTable = advice.Hint(errors.New("one of keelson's tables is missing"), remedy.CheckTables)
 
 // ExplainNoTable adds advice to a database's error for a missing table, once.
 func ExplainNoTable(err error) error {
@@ -44,14 +45,11 @@ func UnsafeTables(alter string) error {
 	return advice.Hint(errors.New("a crash or a failover would lose the rows of some of keelson's tables"), ": run %s", alter)
 }
 
-const handedBack = "keelson export has handed this data back to kine, so it is stale"
+const handedBack = remedy.Export + " has handed this data back to kine, so it is stale"
 
-var errRetired = advice.Hint(eventlog.Sentinel(handedBack, eventlog.ErrFailed), ": to take over again, start keelson kine")
+var errRetired = advice.Hint(eventlog.Sentinel(handedBack, eventlog.ErrFailed), remedy.TakeOverAgain)
 
 // ErrRetiredSource means that a command tried to read retired data.
 var ErrRetiredSource = advice.Hint(errors.New(handedBack), ": to read the current data, name it as kine:ENDPOINT")
 
-const saveAndRestore = "save the data with keelson snapshot save --offline, and restore it into a new schema or database"
-
-const emptyBesideKine = "serving an EMPTY store although this database has data in kine's table: to use that data, " +
-	"stop keelson before any client writes, and run keelson kine --endpoint=URL instead (see docs/kine.md)"
+const emptyBesideKine = "serving an EMPTY store although this database has data in kine's table" + remedy.UseKineData

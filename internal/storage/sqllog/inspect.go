@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -160,9 +161,9 @@ func (in Subject) checkTables(ctx context.Context, c *check.Checker) error {
 		switch {
 		case err != nil && in.log.Errors.Class(err).NoTables:
 			f.Problem = fmt.Sprintf("the table %s (keelson_%[1]s on MySQL) is missing", table)
-			f.Advice = saveAndRestore
+			f.Advice = remedy.SaveAndRestore
 		case in.Damage(err):
-			f.Problem, f.Advice = fmt.Sprintf("the table %s cannot be read: %s", table, err), saveAndRestore+"; if that fails, restore a backup"
+			f.Problem, f.Advice = fmt.Sprintf("the table %s cannot be read: %s", table, err), remedy.SaveAndRestore+"; if that fails, restore a backup"
 		case errors.Is(err, in.log.ErrUnavailable):
 			return err
 		case err != nil:

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -174,8 +175,6 @@ func notDone(err error) bool {
 	return pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
 }
 
-const rightsAdvice = `grant this role the privileges under "Rights" in docs/postgres.md`
-
 // classify adds the sentinel that says what a server's error means for the data.
 func classify(err error) error {
 	e := serverError(err)
@@ -186,7 +185,7 @@ func classify(err error) error {
 		return sqllog.ExplainNoTable(err)
 	}
 	if e.Code == codeNoPrivilege && e.Routine == "aclcheck_error" { // not row-level security
-		return advice.Hint(err, "; %s", rightsAdvice)
+		return advice.Hint(err, "; %s", remedy.GrantRights)
 	}
 	if e.Code == codeTypeMismatch { // Pgpool's own replication modes rewrite statements that use now()
 		return advice.Hint(err, "; if a connection pooler rewrites statements, %s", pgpoolAdvice)

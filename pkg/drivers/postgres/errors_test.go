@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -62,7 +63,7 @@ func TestPoolerLosesServer(t *testing.T) {
 
 // TestMissingPrivilege: tables that an administrator has restored belong to another role.
 func TestMissingPrivilege(t *testing.T) {
-	if err := classify(&pgconn.PgError{Code: codeNoPrivilege, Routine: "aclcheck_error"}); !strings.HasSuffix(err.Error(), rightsAdvice) {
+	if err := classify(&pgconn.PgError{Code: codeNoPrivilege, Routine: "aclcheck_error"}); !strings.HasSuffix(err.Error(), remedy.GrantRights) {
 		t.Errorf("no advice: %v", err)
 	}
 }

@@ -43,7 +43,7 @@ func (l *Log) advise(err error, copied bool) error {
 	case !errors.Is(err, eventlog.ErrCorrupt):
 		return err
 	case copied: // l.path is temporary
-		return advice.Hint(err, "; to recover this copy, put its files into a directory under their original names, and run keelson repair on that directory")
+		return advice.Hint(err, remedy.RepairCopy)
 	}
 	return advice.Hint(err, "; %s", remedy.RepairAdvice(l.path))
 }

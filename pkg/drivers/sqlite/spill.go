@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -142,7 +143,7 @@ func (l *Log) takeSpill(reader bool) error {
 		if err := l.appendAll(batches); err != nil {
 			return err
 		}
-		l.logger.WithField("batches", len(batches)).Info("recovered the writes that --lazy-sync had not synced yet")
+		l.logger.WithField("batches", len(batches)).Info("recovered the writes that " + remedy.LazyFlag + " had not synced yet")
 	}
 	var jump *eventlog.Batch
 	err := l.noteSpill(!complete && reader, func() (err error) {
@@ -156,9 +157,9 @@ func (l *Log) takeSpill(reader bool) error {
 	}
 	if raise {
 		l.head.note(jump)
-		l.logger.WithField("revision", jump.Records[0].Revision.Main).Warn("keelson ran with --lazy-sync and did not stop normally, so the newest lease renewals and Events may be lost; raised the revision, so that clients list again")
+		l.logger.WithField("revision", jump.Records[0].Revision.Main).Warn("keelson ran with " + remedy.LazyFlag + " and did not stop normally, so the newest lease renewals and Events may be lost; raised the revision, so that clients list again")
 	} else if !complete {
-		l.logger.Warn("this data is from a server with --lazy-sync that had not stopped normally, so it may lack the newest lease renewals and Events, and a copy would reuse their revisions: to avoid that, first start the server and stop it normally")
+		l.logger.Warn("this data is from a server with " + remedy.LazyFlag + " that had not stopped normally, so it may lack the newest lease renewals and Events, and a copy would reuse their revisions: to avoid that, first start the server and stop it normally")
 	}
 	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -86,7 +87,7 @@ func (l *Log) createSpill() (*os.File, uint64, error) {
 			}
 		}
 	}
-	l.logger.WithError(why).Warn("--lazy-sync cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; in a container, mount the host's " + sharedMemory)
+	l.logger.WithError(why).Warn(remedy.LazyFlag + " cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; in a container, mount the host's " + sharedMemory)
 	file, err := os.OpenFile(l.path+spillSuffix, os.O_RDWR, 0)
 	return file, salt, err
 }
