@@ -444,7 +444,7 @@ func (f *file) Close() error {
 	}
 	lock := f.lock
 	f.lock = nil
-	return lock.Close()
+	return errors.Join(unix.Flock(int(lock.Fd()), unix.LOCK_UN), lock.Close()) // a starting child shares the descriptor
 }
 
 // MovedTo returns keelson's data directory if path is the notice that has replaced kine's file.
