@@ -93,7 +93,7 @@ packages: $(NFPM) ## build the archive and the packages for this machine, into b
 	$(CHECKSUMS)
 
 .PHONY: test
-test: ## run the tests of this module that need only Go, with samples of the exhaustive ones (4 minutes)
+test: ## run the tests of this module that need only Go, with samples of the exhaustive ones (3 minutes once compiled)
 	$(GOTEST) -short ./...
 
 .PHONY: test-exhaustive
