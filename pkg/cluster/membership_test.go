@@ -168,7 +168,7 @@ func TestPeerURLs(t *testing.T) {
 }
 
 // TestClusterRemovesLeader: of two nodes the one that leads can be removed,
-// through itself; the other one goes on alone.
+// through itself; the other one continues alone.
 func TestClusterRemovesLeader(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
@@ -186,7 +186,7 @@ func TestClusterRemovesLeader(t *testing.T) {
 	select {
 	case <-leader.Done():
 	case <-ctx.Done():
-		t.Fatalf("the leader goes on; MemberRemove: %v", removed)
+		t.Fatalf("the leader keeps running; MemberRemove: %v", removed)
 	}
 	if err := leader.Err(); !errors.Is(err, raftlog.ErrRemoved) {
 		t.Errorf("the leader that was removed ended with %v", err)

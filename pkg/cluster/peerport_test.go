@@ -356,7 +356,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 	readyNodes(t, configs[2])
 }
 
-// TestClusterChangesToTLS: nodes that were all stopped go on with TLS, and then
+// TestClusterChangesToTLS: nodes that were all stopped continue with TLS, and then
 // say so in their peer URLs.
 func TestClusterChangesToTLS(t *testing.T) {
 	testaid.Slow(t)

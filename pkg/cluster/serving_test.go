@@ -128,7 +128,7 @@ func TestPhysicalCompaction(t *testing.T) {
 }
 
 // TestClusterWithoutLeader: writes wait for the next leader, and what a lease
-// or a watch needs goes on with it; the old one comes back and catches up.
+// or a watch needs continues with it; the old one comes back and catches up.
 func TestClusterWithoutLeader(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()

@@ -167,7 +167,7 @@ func TestBackupsOfDoubtfulData(t *testing.T) {
 	}
 }
 
-// TestBackupFails: a server goes on without.
+// TestBackupFails: a server continues without backups.
 func TestBackupFails(t *testing.T) {
 	t.Parallel()
 	dir := clitest.ShortDir(t)
