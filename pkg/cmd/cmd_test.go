@@ -13,7 +13,7 @@ import (
 func TestVersionAndHelp(t *testing.T) {
 	for _, args := range [][]string{{"version"}, {"--version"}} {
 		code, stdout, stderr := clitest.Exec(t, t.TempDir(), args...)
-		if code != 0 || !strings.HasPrefix(stdout, "keelson ") || !strings.Contains(stdout, "etcd API: 3.7.3") || stderr != "" {
+		if code != 0 || !strings.HasPrefix(stdout, "keelson ") || !strings.Contains(stdout, "etcd API: 3.7.5") || stderr != "" {
 			t.Errorf("%v: %d %q %q", args, code, stdout, stderr)
 		}
 	}

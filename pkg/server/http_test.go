@@ -54,7 +54,7 @@ func TestHTTPHealthy(t *testing.T) {
 	for _, name := range []string{"data_corruption", "linearizable_read", "non_learner", "serializable_read"} {
 		m.wantHTTP(t, "/readyz/"+name+"?verbose", 200, "[+]"+name+" ok\nok\n")
 	}
-	m.wantHTTP(t, "/version", 200, `{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}`)
+	m.wantHTTP(t, "/version", 200, `{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}`)
 	var vars struct {
 		MemStats struct{ HeapAlloc uint64 }
 		Raft     struct{ ID, Lead, RaftState string } `json:"raft.status"`
@@ -205,7 +205,7 @@ func TestMetrics(t *testing.T) {
 		`grpc_server_msg_sent_total{` + keepAlive + `} 2`,
 		`grpc_server_handled_total{grpc_code="OK",` + keepAlive + `} 1`,
 		`etcd_server_has_leader 1`,
-		`etcd_server_version{server_version="3.7.3"} 1`,
+		`etcd_server_version{server_version="3.7.5"} 1`,
 		`etcd_cluster_version{cluster_version="3.7"} 1`,
 		`etcd_server_id{server_id="8e9e05c52164694d"} 1`,
 		`etcd_server_quota_backend_bytes 2.147483648e+09`,

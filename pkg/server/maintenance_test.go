@@ -24,7 +24,7 @@ func TestStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Version != "3.7.3" || got.StorageVersion != "3.7.0" || got.Leader != testMemberID || got.IsLearner ||
+	if got.Version != "3.7.5" || got.StorageVersion != "3.7.0" || got.Leader != testMemberID || got.IsLearner ||
 		got.RaftTerm != 1 || got.RaftIndex != 1 || got.RaftAppliedIndex != 1 || got.Header.GetRevision() != 2 ||
 		got.DbSizeQuota != 2<<30 || got.DowngradeInfo == nil || got.DowngradeInfo.Enabled || len(got.Errors) != 0 {
 		t.Errorf("status %v", got)

@@ -23,7 +23,7 @@ import (
 
 // Etcd is the version of etcd whose API keelson serves; clients see it in
 // Status and /version and choose features by it.
-const Etcd = "3.7.3"
+const Etcd = "3.7.5"
 
 // Set by the linker (see the Makefile); empty in a plain "go build".
 var (

@@ -40,7 +40,7 @@ func serverStatus(e *env) {
 	e.awaitStorageVersion()
 	st, err := e.maint.Status(e.ctx, &pb.StatusRequest{})
 	must(e, err)
-	equal(e, "version", st.Version, "3.7.3")
+	equal(e, "version", st.Version, "3.7.5")
 	equal(e, "storage version", st.StorageVersion, "3.7.0")
 	equal(e, "it is led by a member", slices.ContainsFunc(e.members(), func(m *pb.Member) bool { return m.ID == st.Leader }), true)
 	equal(e, "quota", st.DbSizeQuota, 2<<30)
@@ -327,7 +327,7 @@ func httpEndpoints(e *env) {
 	must(e, err)
 	var version map[string]string
 	must(e, json.Unmarshal([]byte(body), &version))
-	equal(e, "/version", version["etcdserver"], "3.7.3")
+	equal(e, "/version", version["etcdserver"], "3.7.5")
 	equal(e, "/version", version["etcdcluster"], "3.7.0")
 	equal(e, "/version", version["storage"], "3.7.0")
 	_, body, err = e.srv.Get(e.ctx, "/readyz?verbose")

@@ -32,7 +32,7 @@ func TestClientsPage(t *testing.T) {
 		t.Errorf("the keys are %q", out)
 	}
 	m.Says(m.Launch(p.Take(t, clientsEtcdctl, "etcdctl watch")), "PUT\ngreeting\nhello\n")
-	if out := m.Run(p.Take(t, clientsEtcdctl, "etcdctl endpoint status")); !strings.Contains(out, "3.7.3") {
+	if out := m.Run(p.Take(t, clientsEtcdctl, "etcdctl endpoint status")); !strings.Contains(out, "3.7.5") {
 		t.Errorf("the status is %s", out)
 	}
 	m.Run("unset ETCDCTL_ENDPOINTS\n" + strings.Replace(p.Take(t, clientsEtcdctl, "etcdctl --endpoints=unix"), "…", "get greeting", 1))

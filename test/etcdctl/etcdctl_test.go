@@ -220,7 +220,7 @@ var volatile = []struct {
 }
 
 var (
-	statusRow = regexp.MustCompile(`(?m)^((?:ENDPOINT|OTHER), ID, 3\.7\.3.*)$`)
+	statusRow = regexp.MustCompile(`(?m)^((?:ENDPOINT|OTHER), ID, 3\.7\.5.*)$`)
 	memberRow = regexp.MustCompile(`(?m)^ID, started, default, [^,]*, `)
 	tableRule = regexp.MustCompile(`-{3,}|─{3,}| {2,}`)
 )

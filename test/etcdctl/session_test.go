@@ -161,7 +161,7 @@ func (s *session) normalizeMore(printed string) string {
 			line = m.pattern.ReplaceAllString(line, m.with)
 		}
 		if strings.Contains(line, "│") {
-			if strings.Contains(line, "3.7.3") {
+			if strings.Contains(line, "3.7.5") {
 				line = tableCell.ReplaceAllString(quotaShare.ReplaceAllString(line, "1"), "│ N$1")
 			}
 			line = blanks.ReplaceAllString(line, " ")

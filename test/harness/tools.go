@@ -18,7 +18,7 @@ import (
 // These are the versions of the programs that keelson is tested against. The modules
 // require the same versions. The names of cached files contain them.
 const (
-	EtcdVersion = "v3.7.3"
+	EtcdVersion = "v3.7.5"
 	KubeVersion = "v1.38.0-rc.0" // the newest; see KubeReleases
 	KineVersion = "v0.17.8"
 )

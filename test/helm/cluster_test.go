@@ -68,7 +68,7 @@ type cluster struct {
 }
 
 const (
-	image     = "registry.example.com/keelson/etcd:3.7.3_keelson-v0.1.0"
+	image     = "registry.example.com/keelson/etcd:3.7.5_keelson-v0.1.0"
 	nextImage = image + "-next"
 )
 

@@ -116,7 +116,7 @@ func TestKindPage(t *testing.T) {
 	}
 
 	config(image)
-	if images := d.output("sh", "-lc", "kubeadm config images list --config=/root/kubeadm.yaml"); !strings.Contains(images, "registry.example.com/keelson/etcd:3.7.3_keelson-v0.1.0") {
+	if images := d.output("sh", "-lc", "kubeadm config images list --config=/root/kubeadm.yaml"); !strings.Contains(images, "registry.example.com/keelson/etcd:3.7.5_keelson-v0.1.0") {
 		t.Errorf("kubeadm's images: %s", images)
 	}
 	mounts := config(program).Nodes[0].ExtraMounts
