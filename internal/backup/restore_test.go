@@ -137,3 +137,26 @@ func TestLargeBumpIncludesTheJump(t *testing.T) {
 		t.Errorf("the revision is %d, want %d", got, want)
 	}
 }
+
+func TestRestoreIfEmptyInKineMode(t *testing.T) {
+	t.Parallel()
+	p, location := stoppedBackup(t)
+	env, socket := []string{"KEELSON_CONTINUOUS_BACKUP=" + location, "KEELSON_RESTORE_IF_EMPTY=true"}, "unix://"+p.dir+"/kine.sock"
+	server := clitest.StartProcess(t, p.dir, env, "kine", "--endpoint=sqlite://"+p.dir+"/state.db", "--listen-address="+socket, "--metrics-bind-address=0")
+	server.Says("begins a new timeline")
+	p.expect(clitest.Connect(t, socket), "a")
+}
+
+func TestStatusOfEmptyStore(t *testing.T) {
+	t.Parallel()
+	p, location := stoppedBackup(t)
+	server, c := p.serve("--data-dir="+p.dir+"/first", "--snapshot-schedule=@daily")
+	server.Says("backups are scheduled")
+	clitest.MustRun(t, "status", "--endpoints="+c.Endpoints()[0]) // the first snapshot is not late
+	server, c = p.serve("--data-dir="+p.dir+"/lost", "--continuous-backup="+location)
+	server.Says("NOT backed up")
+	out, _, _ := clitest.Run(t, nil, "status", "--endpoints="+c.Endpoints()[0])
+	if !testaid.Shows(t, out, "started empty, but its continuous backup has data", "keelson restore") {
+		t.Error(out)
+	}
+}

@@ -47,14 +47,14 @@ func (n *Node) addAlarm(a Alarm) {
 // Metrics are a server's metrics, by name.
 type Metrics map[string]*dto.MetricFamily
 
-// Each calls fn for each series of a gauge.
+// Each calls fn for each series of a gauge or counter.
 func (m Metrics) Each(name string, fn func(labels map[string]string, value float64)) {
 	for _, series := range m[name].GetMetric() {
 		labels := make(map[string]string)
 		for _, l := range series.GetLabel() {
 			labels[l.GetName()] = l.GetValue()
 		}
-		fn(labels, series.GetGauge().GetValue())
+		fn(labels, series.GetGauge().GetValue()+series.GetCounter().GetValue())
 	}
 }
 
@@ -105,12 +105,16 @@ func (n *Node) ReadMetrics(m Metrics) {
 	m.Each("keelson_backup_last_success_timestamp_seconds", func(_ map[string]string, at float64) {
 		n.Backup = &Backup{Last: unixTime(at), Unconfirmed: m.value("keelson_backup_unconfirmed") > 0}
 		n.Backup.Unusable, n.Backup.Future = m.value("keelson_backup_unusable") > 0, m.value("keelson_backup_future") > 0
+		if at == 0 && m.value("keelson_backup_failures_total") == 0 {
+			n.Backup.First = unixTime(m.value("keelson_backup_next_timestamp_seconds"))
+		}
 	})
 	const continuous = "keelson_continuous_backup_"
 	m.Each(continuous+"active", func(_ map[string]string, active float64) {
 		n.Continuous = &Continuous{
 			Active: active > 0, Conflict: m.value(continuous+"conflict") > 0, Restorable: m.value(continuous+"restorable") > 0,
 			LagSeconds: m.value(continuous + "lag_seconds"), Checked: unixTime(m.value(continuous + "last_check_timestamp_seconds")),
+			DataLost: m.value(continuous+"data_lost") > 0,
 			Vanished: m.value(continuous+"vanished") > 0, Unopened: active > 0 && m.value(continuous+"timeline") == 0,
 		}
 	})

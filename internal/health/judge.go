@@ -17,6 +17,7 @@ const (
 	quotaPercent      = 80
 	certificateNotice = 14 * day
 	backupGrace       = time.Hour
+	firstBackupGrace  = 5 * time.Minute
 	shippingLag       = time.Minute
 	restoreCheckAge   = 2 * day
 
@@ -402,7 +403,7 @@ func (r *Report) judgeBackups() {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
 			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
 				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
-					`Restore one, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
+					`Stop it and run keelson restore, or move the backups out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
 			return
 		}
 	}
@@ -422,6 +423,7 @@ func (r *Report) judgeBackups() {
 		r.add("backup", n, n.Label()+" has no --snapshot-schedule, so no scheduled backup is made while it is the "+n.Role+".",
 			"Restart it with the same --snapshot-* flags as the other servers.")
 	case b.Last.IsZero() && b.Future: // the clock is not set yet, and a backup follows within a minute
+	case b.Last.IsZero() && r.Time.Sub(b.First) < firstBackupGrace:
 	case b.Last.IsZero():
 		r.add("backup", nil, "Backups are scheduled, but the current data has none yet.", next)
 	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:
@@ -452,6 +454,10 @@ func (r *Report) judgeContinuous() {
 		r.add(code, o, o.Label()+" has no --continuous-backup, so nothing is shipped while it is the leader or lessor.", "Restart it with the same --continuous-backup as "+n.Label()+".")
 	}
 	switch c := n.Continuous; {
+	case c.DataLost:
+		r.add(code, n, "The store started empty, but its continuous backup has data. Nothing new is backed up.",
+			"If its volume is not mounted, mount it and restart. If the data is lost, stop all servers and run: keelson restore. "+
+				"If the backup belongs to other data, set --continuous-backup to an empty location.")
 	case c.Conflict:
 		r.add(code, n, "Nothing is backed up: the continuous backup belongs to other data, or needs encryption.",
 			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")

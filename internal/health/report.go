@@ -145,7 +145,8 @@ type Alarm struct {
 // Backup is what one server knows of the scheduled backups.
 type Backup struct {
 	Last        time.Time `json:"last,omitzero"`
-	Due         time.Time `json:"due,omitzero"` // of the one after Last
+	Due         time.Time `json:"due,omitzero"`   // of the one after Last
+	First       time.Time `json:"first,omitzero"` // when the first one is due, unless an attempt has failed
 	Unconfirmed bool      `json:"unconfirmed,omitempty"`
 	Unusable    bool      `json:"unusable,omitempty"` // the location hangs or refuses writes
 	Future      bool      `json:"future,omitempty"`   // some are dated after the server's clock, and do not count for Last
@@ -155,6 +156,7 @@ type Backup struct {
 type Continuous struct {
 	Active     bool      `json:"active"`
 	Conflict   bool      `json:"conflict,omitempty"`
+	DataLost   bool      `json:"data_lost,omitempty"` // the Conflict is that the server started empty
 	Vanished   bool      `json:"vanished,omitempty"`
 	Unopened   bool      `json:"unopened,omitempty"` // so the server cannot tell whether it is restorable
 	Restorable bool      `json:"restorable"`

@@ -169,7 +169,8 @@ func (b *Backups) Run(ctx context.Context) error {
 	defer watching.Wait()
 	watching.Go(func() { b.watchMount(ctx) })
 	b.planned = wallclock.Mark(wallClock())
-	b.opt.Metrics.refused.Store(false) // Metrics may outlive a run
+	b.opt.Metrics.refused.Store(false)           // Metrics may outlive a run
+	b.opt.Metrics.next.Set(seconds(wallClock())) // until the place is listed, a backup may be due
 	b.try(ctx)
 	if err := durable.ClearWork(b.opt.Dir); err != nil {
 		b.log.WithError(err).Warn(notCleared)
@@ -181,9 +182,13 @@ func (b *Backups) Run(ctx context.Context) error {
 	if zone := b.opt.Schedule.unknownZone(); zone != "" {
 		b.log.WithField("TZ", zone).Warn("TZ names an unknown time zone, so the backup schedule uses UTC: use a name such as Europe/Berlin")
 	}
-	b.log.WithFields(logrus.Fields{"schedule": b.opt.Schedule.String(), "next": next.Format(time.RFC3339)}).Info("backups are scheduled")
 	b.opt.Metrics.next.Set(seconds(next))
-	if !next.After(now) && !b.sleep(ctx, min(settleTime, b.opt.Schedule.Next(now).Sub(now))) {
+	settled := next
+	if !next.After(now) {
+		settled = now.Add(min(settleTime, b.opt.Schedule.Next(now).Sub(now)))
+	}
+	b.log.WithFields(logrus.Fields{"schedule": b.opt.Schedule.String(), "next": settled.Format(time.RFC3339)}).Info("backups are scheduled")
+	if !next.After(now) && !b.sleep(ctx, settled.Sub(now)) {
 		return nil
 	}
 	for {

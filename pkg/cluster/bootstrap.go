@@ -49,6 +49,10 @@ func (n *Node) bootstrap(ctx context.Context) error {
 			return n.errUsed(ctx)
 		}
 	}
+	if len(n.first) > 1 && len(slices.Concat(lists...)) == 0 { // these nodes cannot agree on a founder
+		return n.refuseEmpty(ctx, "this node is empty, the backup has data, and no other node of --initial-cluster answers. If they have their data, start them. "+
+			"If all have lost it, replace --initial-cluster with --join and --cluster-size on every node, and one of them restores the backup")
+	}
 	return nil
 }
 
@@ -150,7 +154,7 @@ func (n *Node) checkWitnessUnused(ctx context.Context) error {
 		return fmt.Errorf("this node is empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
 	case used:
 		return fmt.Errorf("this node is empty, but --witness %s has the records of a cluster: check --data-dir, and that its disk is mounted. "+
-			"If the data is lost, start the other node, and name it in this node's --join. To create a new cluster, set --witness to an empty location", n.set.Witness)
+			"If the data is lost, start the other node, and name it in this node's --join; if both have lost it, run keelson restore here. To create a new cluster, set --witness to an empty location", n.set.Witness)
 	}
 	return nil
 }
@@ -165,6 +169,9 @@ func (n *Node) checkNotAllWiped(ctx context.Context) error {
 		n.log.WithError(err).Warn("all nodes are empty, and --witness cannot be checked for an existing cluster, so a new one may be created. " +
 			"If you expected data, stop all nodes, and check --data-dir and that the disks are mounted")
 	case used:
+		if lost, err := n.lostData(ctx); lost || err != nil {
+			return err
+		}
 		return fmt.Errorf("all nodes are empty, but --witness %s has the records of a cluster: check --data-dir, and that the disks are mounted. "+
 			"If the data is lost, restore a backup on one node. To create an empty cluster, set --witness to an empty location on all nodes", n.set.Witness)
 	}

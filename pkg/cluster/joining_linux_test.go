@@ -308,10 +308,7 @@ func TestJoinKeepsOwnData(t *testing.T) {
 	a, b := all[0], all[1]
 	a.start().serves().put("a")
 	b.startAlone().put("b")
-	b.cfg.Backup = embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
-	b.join(a).start().refuses("--restore-if-empty is not for the nodes of a cluster")
-	b.cfg.Backup = embed.BackupConfig{}
-	b.start().refuses("has its own data")
+	b.join(a).start().refuses("has its own data")
 	b.cfg.Cluster.ClusterSize = 2
 	b.start().refuses("has its own data")
 	b.cfg.Cluster.ClusterSize = 0

@@ -124,7 +124,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 		f.size, f.targets = n.set.ClusterSize, append(f.targets, addresses(n.self.PeerURLs)...)
 	}
 	began := time.Now()
-	return n.retry(ctx, func() error {
+	err = n.retry(ctx, func() error {
 		if !first || c.called(ctx, firstNodePause-time.Since(began)) {
 			return n.form(ctx, c, f, began)
 		}
@@ -133,6 +133,10 @@ func (n *Node) findCluster(ctx context.Context) error {
 		}
 		return n.bootstrap(ctx)
 	})
+	if err != nil {
+		return err
+	}
+	return n.restore(ctx) // meanwhile, the others see that this node is founding
 }
 
 // form is one attempt of findCluster: it observes, decides and acts.

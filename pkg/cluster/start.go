@@ -25,7 +25,7 @@ import (
 //
 //	inspect   resolve reads the node's identity, and checkClaimed the marker of an earlier stop
 //	decide    identify resumes, founds or joins a cluster; the rules of --join are in formation.go
-//	prepare   adoptClusterID and force change the closed data
+//	prepare   restore, adoptClusterID and force change the closed data
 //	open      raftlog.Open locks the directory
 //	recheck   under that lock it checks the identity again, and that a joining node has no data;
 //	          checkMoved then looks for a running original of this directory
@@ -100,7 +100,7 @@ func (n *Node) identify(ctx context.Context) error {
 	case n.set.automatic: // the other nodes call back
 		steps = append(steps, n.listen, n.findCluster, n.adoptClusterID)
 	case n.set.InitialClusterState == driver.ClusterStateNew:
-		steps = append(steps, n.awaitUnusedWitness, n.bootstrap, n.adoptClusterID, n.listen)
+		steps = append(steps, n.awaitUnusedWitness, n.bootstrap, n.listen, n.restoreListed, n.adoptClusterID)
 	default:
 		steps = append(steps, n.awaitUnusedWitness, n.join, n.listen)
 	}

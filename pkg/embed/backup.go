@@ -1,9 +1,11 @@
 package embed
 
 import (
+	"context"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -26,6 +28,18 @@ func (s *settings) resolveBackup() (err error) {
 		Config: s.Backup, Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place, Cluster: s.Cluster,
 		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger,
 	})
+	return err
+}
+
+// restoreIfEmpty leaves the decision to a cluster node, which may have to join the others instead.
+func (s *settings) restoreIfEmpty(ctx context.Context) error {
+	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty {
+		if node, _ := cluster.Is(dir, &s.data); node { // Open reports an error
+			s.data.Restore = s.backups.Restore
+			return nil
+		}
+	}
+	_, err := s.backups.Restore(ctx, s.data, false)
 	return err
 }
 

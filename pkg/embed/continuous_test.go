@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -164,5 +166,29 @@ func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
 
 		third, _ := start(t, Config{Backup: db.cfg.Backup})
 		expectKeys(t, clientOf(t, third), revision, "a", "b")
+	})
+}
+
+func TestInstancesRestoreAtOnce(t *testing.T) {
+	t.Parallel()
+	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
+		db.cfg.Backup = BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+		first, _ := start(t, Config{Backup: db.cfg.Backup})
+		awaitShipped(t, db.cfg.Backup.Continuous, putSome(t, clientOf(t, first), "a"))
+		noError(t, first.Close())
+		var starting sync.WaitGroup
+		instances := 3
+		if strings.HasSuffix(t.Name(), "sqlite") {
+			instances = 1
+		}
+		for range instances {
+			starting.Go(func() {
+				t.Run("instance", func(t *testing.T) {
+					s, _ := start(t, db.cfg)
+					expectKeys(t, clientOf(t, s), 1e9, "a")
+				})
+			})
+		}
+		starting.Wait()
 	})
 }

@@ -136,7 +136,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
-	if err := s.set.backups.Restore(ctx, s.set.data); err != nil {
+	if err := s.set.restoreIfEmpty(ctx); err != nil {
 		return err
 	}
 

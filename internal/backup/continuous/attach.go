@@ -18,6 +18,9 @@ import (
 // errConflict: the bucket belongs to another server's data, or needs encryption.
 var errConflict = errors.New("this server's data is NOT backed up")
 
+// errDataLost is an errConflict of data that began empty.
+var errDataLost = fmt.Errorf("%w", errConflict)
+
 // attach finds where shipping continues. It claims the bucket, and begins a timeline if necessary.
 func (s *Shipper) attach(ctx context.Context) error {
 	s.detached = cmp.Or(s.detached, s.Now().Unix())

@@ -16,6 +16,7 @@ type Metrics struct {
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
 	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
+	dataLost                                                   prometheus.Gauge
 	failures, requests, bytes                                  prometheus.Counter
 
 	proven, checked timeGauge
@@ -37,6 +38,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
 	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
+	m.dataLost = gauge("data_lost", "1 if this server started empty although the continuous backup has data.")
 	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
 	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
@@ -63,6 +65,7 @@ func (m *Metrics) caughtUp()              { m.oldest.Store(nil) }
 func (m *Metrics) setActive(active bool) {
 	if m.active.Set(truth(active)); !active {
 		m.conflict.Set(0)
+		m.dataLost.Set(0)
 		m.caughtUp()
 	}
 }

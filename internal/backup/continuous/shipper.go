@@ -221,6 +221,7 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 		s.mayShipPlain.Store(false) // another server may have encrypted meanwhile
 		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
 			s.Metrics.conflict.Set(truth(err != nil))
+			s.Metrics.dataLost.Set(truth(errors.Is(err, errDataLost)))
 		}
 	}
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -37,7 +38,7 @@ func homeOf(dataDir string) (h home) {
 	h.Host, _ = os.Hostname()
 	h.Dir = dir
 	for ; h.Mount == "" && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if isMount(dir) {
+		if IsMount(dir) {
 			h.Mount = dir
 		}
 	}
@@ -46,9 +47,9 @@ func homeOf(dataDir string) (h home) {
 
 func (h home) is(o home) bool { return h.Dir != "" && h.Dir == o.Dir && h.Host == o.Host }
 
-// isMount compares devices, and so ignores a bind mount within one file system. The mount table would
+// IsMount compares devices, and so ignores a bind mount within one file system. The mount table would
 // not do: systemd binds a service's data directory onto itself, even while its volume is missing.
-func isMount(dir string) bool {
+func IsMount(dir string) bool {
 	var own, parent syscall.Stat_t
 	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
 }
@@ -96,6 +97,10 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 		return err
 	}
 	unused := homeOf(s.DataDir).is(last)
+	conflict := errConflict
+	if related, _ := s.related(ctx, b); revision == 1 || !related && !bump.IsRestore(0, revision) { // only selects the message
+		conflict = errDataLost
+	}
 	cause := "If this server's volume is not mounted, mount it and restart. If that data was lost here"
 	for _, t := range slices.Backward(b.timelines) {
 		d, err := b.describe(ctx, t)
@@ -115,7 +120,7 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 		}
 	}
 	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, %s. To keep the current data, set --continuous-backup to an empty location",
-		errConflict, newest.Newest.Revision, cause, s.restoreAdvice("--force"))
+		conflict, newest.Newest.Revision, cause, s.restoreAdvice("--force"))
 }
 
 // unusedRestore reports whether the timeline has only data that an earlier one has.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -54,13 +53,13 @@ func (c *Config) strayS3() bool {
 }
 
 func (s *Service) parseContinuous() (err error) {
-	members, _ := s.Cluster.Members() // the server has checked them
-	joins := s.Cluster.DiscoverySRV != "" || len(s.Cluster.Join) > 0 || s.Cluster.InitialClusterState == driver.ClusterStateExisting
 	switch {
 	case s.EncryptTo != "" && s.Continuous == "" && s.Schedule == "":
 		return errors.New("--backup-encrypt-to needs --continuous-backup or --snapshot-schedule")
-	case s.RestoreIfEmpty && s.Continuous == "":
-		return errors.New("--restore-if-empty needs --continuous-backup")
+	case s.RestoreIfEmpty && s.Continuous == "" && s.Schedule == "":
+		return errors.New("--restore-if-empty needs --continuous-backup or --snapshot-schedule")
+	case s.RestoreIfEmpty && s.keys.Encrypts() && !s.keys.CanDecrypt():
+		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to: add it, or turn --restore-if-empty off")
 	case s.Continuous == "":
 		return nil
 	case slices.Contains([]string{"true", "false", "on", "off", "yes", "no", "none"}, strings.ToLower(s.Continuous)):
@@ -69,10 +68,6 @@ func (s *Service) parseContinuous() (err error) {
 		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
 	case s.ContinuousRetention < time.Hour:
 		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", s.ContinuousRetention)
-	case s.RestoreIfEmpty && (len(members) > 1 || joins):
-		return errors.New("--restore-if-empty is not for the nodes of a cluster, since an empty node must get its data from the others: remove the flag")
-	case s.RestoreIfEmpty && s.keys.Encrypts() && !s.keys.CanDecrypt():
-		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to")
 	}
 	s.logStore, err = objstore.Open(s.Continuous, s.s3Options())
 	return flagError(continuousFlag, err)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -54,10 +53,5 @@ func TestContinuousBackupConfig(t *testing.T) {
 		if err := (embed.Config{DataDir: t.TempDir(), Backup: b}).Validate(); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
-	}
-	node := embed.Config{Name: "a", DataDir: t.TempDir(), Cluster: datastore.ClusterConfig{InitialCluster: "a=unix:///a,b=unix:///b"}}
-	node.Backup = embed.BackupConfig{Continuous: "dir", RestoreIfEmpty: true}
-	if err := node.Validate(); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "not for the nodes of a cluster") {
-		t.Errorf("a node: %v", err)
 	}
 }

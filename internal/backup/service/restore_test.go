@@ -1,12 +1,14 @@
 package service_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"filippo.io/age"
 	"github.com/sirupsen/logrus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -133,4 +135,33 @@ func TestRestoreIfEmptyRefusesRemains(t *testing.T) {
 		testaid.Must(t, err)
 		testaid.Must(t, s.Close())
 	}
+}
+
+// The second loss finds the snapshots of both the original and the restored data.
+func TestRestoreIfEmptyFromSnapshots(t *testing.T) {
+	t.Parallel()
+	key, err := age.GenerateX25519Identity()
+	testaid.Must(t, err)
+	settings := embed.BackupConfig{
+		Schedule: "@every 1s", Dir: t.TempDir() + "/new", RestoreIfEmpty: true, EncryptTo: key.Recipient().String(), IdentityFile: t.TempDir() + "/key",
+	}
+	testaid.Must(t, os.WriteFile(settings.IdentityFile, []byte(key.String()), 0o600))
+	for losses := range int64(3) {
+		s, _ := start(t, embed.Config{Backup: settings})
+		c := clientOf(t, s)
+		resp, err := c.Get(t.Context(), "", clientv3.WithPrefix())
+		if err != nil || resp.Count != losses || resp.Header.Revision < losses*1e9 {
+			t.Fatalf("after %d losses: %v, %v", losses, resp, err)
+		}
+		awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", settings.Dir, putSome(t, c, fmt.Sprint(losses))))
+		testaid.Must(t, s.Close())
+	}
+}
+
+func awaitFile(t *testing.T, pattern string) {
+	t.Helper()
+	testaid.Eventually(t, pattern, func() bool {
+		files, _ := filepath.Glob(pattern)
+		return len(files) > 0
+	})
 }

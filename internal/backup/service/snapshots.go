@@ -139,6 +139,8 @@ func contents(s snapshot.State) backup.Contents {
 	return backup.Contents{Revision: s.Revision, Compacted: s.Compacted, Leases: len(s.Leases)}
 }
 
+var errNoChecksum = fmt.Errorf("%w: the checksum at the end is missing", snapshot.ErrInvalid)
+
 // readSnapshot reads all of a file, and compares its checksum.
 func readSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
 	file, err := etcdfile.Open(ctx, path, etcdfile.OpenOptions{})
@@ -147,7 +149,7 @@ func readSnapshot(ctx context.Context, path string) (c backup.Contents, err erro
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	if !file.HasChecksum() {
-		return c, fmt.Errorf("%w: the checksum at the end is missing", snapshot.ErrInvalid)
+		return c, errNoChecksum
 	}
 	hash := snapshot.NewHasher()
 	c = contents(file.State())

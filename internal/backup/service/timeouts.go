@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -74,7 +75,7 @@ func (s *Service) awaitRestore(ctx context.Context, step func(context.Context) e
 		case err := <-done:
 			return err
 		case <-time.After(pause):
-			s.Log.WithField("backup", s.Continuous).Warn("--restore-if-empty is still waiting for the continuous backup: it is large, or its storage does not answer")
+			s.Log.WithField("backup", cmp.Or(s.Continuous, s.Dir)).Warn("--restore-if-empty is still waiting for the backup: it is large, or its storage does not answer")
 		case <-ctx.Done():
 		}
 	}

@@ -43,7 +43,7 @@ var t4Flags = []string{
 
 // ownedVariables would point keelson at other data than the endpoint's, or replicate it.
 var ownedVariables = []string{
-	"DATASTORE", "DATA_DIR", "CONFIG_FILE", "IMPORT_ETCD", "RESTORE_IF_EMPTY",
+	"DATASTORE", "DATA_DIR", "CONFIG_FILE", "IMPORT_ETCD",
 	"INITIAL_CLUSTER", "LISTEN_PEER_URLS", "INITIAL_ADVERTISE_PEER_URLS", "DISCOVERY_SRV",
 }
 

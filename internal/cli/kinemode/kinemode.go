@@ -24,9 +24,11 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/version"
@@ -84,7 +86,7 @@ func run(ctx context.Context, s *settings, environ []string) error {
 				if err := checkAddresses(ctx, c); err != nil {
 					return err
 				}
-				c.Server.Datastore, c.Server.DataDir, err = endpoint.Take(ctx, log)
+				c.Server.Datastore, c.Server.DataDir, err = endpoint.Take(withRestore(ctx, c, log), log)
 				c.Server.LazySync = s.lazySync
 				return err
 			})
@@ -106,6 +108,20 @@ func run(ctx context.Context, s *settings, environ []string) error {
 		},
 	})
 	return errors.Join(err, watcher.Wait(), endpoint.Close())
+}
+
+// withRestore runs --restore-if-empty during the takeover, after which the datastore is never empty.
+func withRestore(ctx context.Context, c *config.Config, log *logrus.Entry) context.Context {
+	if !c.Server.Backup.RestoreIfEmpty {
+		return ctx
+	}
+	return takeover.WithRestore(ctx, func(ctx context.Context, to driver.Location) (bool, error) {
+		backups, err := service.New(service.Options{Config: c.Server.Backup, Name: c.Server.Name, DataDir: to.Directory(), Location: to, Log: log})
+		if err != nil {
+			return false, err
+		}
+		return backups.Restore(ctx, driver.Config{Logger: log}, false)
+	})
 }
 
 // checkAddresses fails if an address is unavailable, as when the old kine still listens on it. The

@@ -203,6 +203,9 @@ func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (er
 	if err := t.create(ctx); err != nil {
 		return err
 	}
+	if restored, err := t.restore(ctx, drivers.Directory(f.dir())); restored || err != nil {
+		return err
+	}
 	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
 	if err != nil {
 		return err

@@ -185,6 +185,9 @@ func (c *connection) importTable(ctx context.Context, log *logrus.Entry, positio
 	if err != nil {
 		return err
 	}
+	if restored, err := c.restore(ctx, place); restored || err != nil {
+		return err
+	}
 	target, err := place.Target(&datastore.Config{Logger: log}, position > 0)
 	if err != nil {
 		return err

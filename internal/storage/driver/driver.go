@@ -81,6 +81,10 @@ type Config struct {
 	// origin of restored data, which cannot take over that origin's continuous backup without it.
 	ImportName string
 
+	// Restore, if set, writes a backup into a location that has no database, and reports whether it
+	// has. With dryRun, it only reports whether a backup has data. A node calls it before it founds a cluster.
+	Restore func(ctx context.Context, cfg Config, dryRun bool) (bool, error)
+
 	// LazySync is --lazy-sync. Only a data directory supports it, and its log is then a LazyLog.
 	LazySync time.Duration
 }

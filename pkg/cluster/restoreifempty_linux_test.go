@@ -1,0 +1,68 @@
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+func TestRestoreIfEmpty(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
+	for name, size := range map[string]int{"witness": 2, "three nodes": 3} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			location, witness := t.TempDir(), t.TempDir()
+			all := newMachines(t, size)
+			has := func(pattern string) {
+				testaid.Eventually(t, pattern, func() bool {
+					files, _ := filepath.Glob(pattern)
+					return len(files) > 0
+				})
+			}
+			for _, m := range all {
+				m.cfg.Backup = embed.BackupConfig{Schedule: "@every 1s", Dir: location, RestoreIfEmpty: true}
+				if m.cfg.Cluster.ClusterSize = size; size == 2 {
+					m.cfg.Cluster.Witness = witness
+				}
+				m.join(all...).start()
+			}
+			all[0].serves().put("k")
+			oneCluster("k", all...)
+			if has(location + "/keelson-*-[2-9]-*.db"); size == 2 {
+				has(witness + "/*witness*")
+			}
+			for _, m := range all {
+				m.wipe()
+			}
+			for _, m := range all {
+				m.start()
+			}
+			if oneCluster("k", all...); size == 2 {
+				return
+			}
+			all[0].wipe().start()
+			if oneCluster("k", all...); strings.Contains(all[0].said(), "restored the") {
+				t.Error("a node of a running cluster has restored the backup")
+			}
+		})
+	}
+}
+
+func TestRestoreIfEmptyWithInitialCluster(t *testing.T) {
+	t.Parallel()
+	cfg := nodeConfig(shortDir(t), 0, embed.ClusterStateNew, 0, 1, 2)
+	cfg.Backup = embed.BackupConfig{Schedule: "@daily", Dir: t.TempDir(), RestoreIfEmpty: true}
+	must(t, os.WriteFile(cfg.Backup.Dir+"/keelson-0123456789abcdef-2-20260101T000000Z.db", nil, 0o600))
+	s, err := embed.Start(t.Context(), cfg)
+	if err == nil {
+		err = s.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "replace --initial-cluster with --join") {
+		t.Error(err)
+	}
+}
