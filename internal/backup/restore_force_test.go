@@ -44,8 +44,8 @@ func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
 	p.says(restore, "never shipped to the backup: 2 (3 to 4)", "stays in "+saved)
 	p.expectBackup(saved, "abc")
 
-	// The jump of a restore is no write, but cannot be told from writes that were compacted.
-	p.says(restore+" --dry-run", "!never shipped", "!not ahead", "may have writes that the backup lacks")
+	// The jump of a restore is no write.
+	p.says(restore+" --dry-run", "!never shipped", "!warning")
 	writeUnshipped("d")
 	p.says(restore, "never shipped to the backup: at least 1 (")
 
@@ -53,7 +53,7 @@ func TestForcedRestoreKeepsUnshippedRevisions(t *testing.T) {
 	dir = p.dir + "/empty"
 	writeUnshipped("x")
 	testaid.Must(t, os.Rename(saved, dir+"/before-restore-2.db"))
-	p.says("snapshot restore --force --data-dir="+dir+" "+location, "has other writes if it started empty")
+	p.says("snapshot restore --force --data-dir="+dir+" "+location, "old data stays in")
 	p.expectBackup(dir+"/before-restore-2-2.db", "x")
 	p.expectBackup(dir+"/before-restore-2.db", "abc")
 }
@@ -65,10 +65,8 @@ func TestRestoreIntoNodeGivesNoAdviceOnIt(t *testing.T) {
 	restore := "snapshot restore " + location + " --force --name=a --initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2 " + dir
 	clitest.MustRun(t, strings.Fields(restore)...)
 	p.says("snapshot save "+p.dir+"/saved.db "+dir, "Before you restore from it")
-	p.says(restore, "The old data stays in", "!Before you restore from it")
+	p.says(restore, "old data stays in", "!Before you restore from it")
 
-	// Only a dry run is early enough for advice on a rescue.
 	testaid.Must(t, os.RemoveAll(p.dir+"/node/raft/wal"))
-	p.says(restore+" --dry-run", "!would save", "keep no copy", "copy the whole directory first")
-	p.says(restore, "cannot be saved: the old data is damaged", "!copy the whole directory first")
+	p.says(restore, "old data stays in", "!cannot be saved")
 }

@@ -131,7 +131,7 @@ func TestSaveOfNode(t *testing.T) {
 	}
 	_, location := stoppedBackup(t)
 	_, stderr, _ := clitest.Run(t, nil, "snapshot", "restore", location, "--force", "--dry-run", "--data-dir="+data)
-	if !strings.Contains(stderr, "keep no copy, because the last writes of this node are only in its Raft log") {
+	if !strings.Contains(stderr, "would save the old data") {
 		t.Errorf("a dry run of a restore over the node: %s", stderr)
 	}
 	run()

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -52,6 +53,7 @@ func (warningFormatter) Format(e *logrus.Entry) ([]byte, error) {
 // the goroutine, because signal.Stop can block.
 func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
+	ctx = objstore.Patient(ctx, func(message string) { Notef(cmd, "%s", message) })
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup, a closing terminal does not interrupt

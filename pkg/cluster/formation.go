@@ -166,6 +166,7 @@ func (s *survey) allRefuse(targets []string) bool {
 
 func errOwnData(dir string) error {
 	return fmt.Errorf("%w: --join: %s has its own data, which joining another cluster would discard. "+
+		"If you have just restored it, other nodes still have the old data: stop them, run keelson restore --rejoin on each, and start all nodes. "+
 		"To keep serving it, remove --join and --cluster-size; other nodes can then join this one. "+
 		"To join without it, move the directory aside", driver.ErrConfig, dir)
 }

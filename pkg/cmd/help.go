@@ -13,7 +13,8 @@ Run a server or a cluster:
   kine       run as a replacement for kine, with its flags and data
 
 Back up, move and repair data:
-  snapshot   save, inspect and restore backups
+  restore    restore a backup, go back to a moment, or rehearse that
+  snapshot   save, list and inspect backups
   tenant     create, back up, restore and move the tenants of a shared server
   import     import the data of kine, etcd or another keelson
   export     write the data to a snapshot, a running server or kine

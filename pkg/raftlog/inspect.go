@@ -26,7 +26,8 @@ type Inspection struct {
 	Commit   uint64 // of what the node knows to be committed
 	Members  int    // as of the mark
 
-	LastMembers int // as of the last entry
+	LastMembers int      // as of the last entry
+	LastPeers   []Member // those members
 
 	// The database has everything up to Durable, and nothing after Reached,
 	// which is where the log leads to; nil is not known.
@@ -172,7 +173,7 @@ func (in *Inspection) readMark(dir string, mark *walpb.Snapshot, entries []*raft
 	if err != nil {
 		return err
 	}
-	in.LastMembers = len(members.Members)
+	in.LastMembers, in.LastPeers = len(members.Members), members.Members
 	in.Reached, err = reach(file.Position, entries)
 	return err
 }

@@ -28,8 +28,11 @@ func originPrefix(origin string) string {
 	return hex.EncodeToString(sum[:4])
 }
 
-// dataNames returns the names of the data that has shipped to the backup, the newest first.
-func (b *Backup) dataNames(ctx context.Context) (names []string, err error) {
+// Descends reports whether the data with this name was restored from the data named origin.
+func Descends(name, origin string) bool { return strings.HasPrefix(name, originPrefix(origin)) }
+
+// DataNames returns the names of the data that has shipped to the backup, the newest first.
+func (b *Backup) DataNames(ctx context.Context) (names []string, err error) {
 	for _, t := range slices.Backward(b.timelines) {
 		d, err := b.describe(ctx, t)
 		if err != nil {
@@ -42,7 +45,7 @@ func (b *Backup) dataNames(ctx context.Context) (names []string, err error) {
 
 // RestoredName returns the name for data that is restored from this backup.
 func (b *Backup) RestoredName(ctx context.Context) (string, error) {
-	names, err := b.dataNames(ctx)
+	names, err := b.DataNames(ctx)
 	if len(names) == 0 {
 		return "", err
 	}
@@ -52,7 +55,7 @@ func (b *Backup) RestoredName(ctx context.Context) (string, error) {
 // Reaches reports whether the data with this name has shipped to the backup, and a restore of the
 // newest state gets at least this revision.
 func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool, error) {
-	names, err := b.dataNames(ctx)
+	names, err := b.DataNames(ctx)
 	if err != nil || !slices.Contains(names, name) {
 		return false, err
 	}
@@ -71,7 +74,7 @@ func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool
 // related reports whether the server's data has shipped to b, or was restored from data that has.
 // If damage has left no name to compare with, any data is accepted.
 func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
-	names, err := b.dataNames(ctx)
+	names, err := b.DataNames(ctx)
 	if unreadable := b.unreadable.Load(); len(names) == 0 && unreadable != nil {
 		return false, unreadable
 	}

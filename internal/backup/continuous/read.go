@@ -15,6 +15,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
+// ErrOutside: the selected state has expired, or was never shipped.
+var ErrOutside = errors.New("that state is outside the restorable window")
+
 // Query selects a state. The zero value is the newest one.
 type Query struct {
 	Timeline int64     // 0: the newest one that has the state
@@ -130,9 +133,9 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 		return nil, advice.Hint(fmt.Errorf("there is no timeline %d", q.Timeline), hintTimelines)
 	}
 	if newest && q.Timeline == 0 {
-		return nil, errors.New("the backup has no complete full copy, so nothing can be restored")
+		return nil, advice.Tag(errors.New("the backup has no complete full copy, so nothing can be restored"), ErrOutside)
 	}
-	return nil, advice.Hint(errors.New("that state is outside the restorable window"), hintWindow)
+	return nil, advice.Hint(ErrOutside, hintWindow)
 }
 
 // lostChanges is for a backup whose newest state is empty. It returns an error if there was more.

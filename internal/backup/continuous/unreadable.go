@@ -43,7 +43,7 @@ func (b *Backup) get(ctx context.Context, name string) ([]byte, error) {
 		data, err := b.bucket.Get(ctx, name)
 		var network net.Error
 		slow := errors.As(err, &network) && network.Timeout() // a bad link may pass only small objects
-		if err == nil || errors.Is(err, fs.ErrNotExist) || slow || !b.answers(ctx) {
+		if err == nil || errors.Is(err, fs.ErrNotExist) || slow || objstore.IsThrottled(err) || !b.answers(ctx) {
 			return data, err
 		}
 		if try == rereads {

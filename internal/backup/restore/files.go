@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // CheckWALDir returns an error if the Raft log cannot be created in walDir, which may be empty
@@ -34,6 +37,19 @@ func CheckWALDir(walDir string) error {
 		return fmt.Errorf("nothing was changed: --wal-dir %s is not writable: %w", walDir, err)
 	}
 	return os.Remove(probe)
+}
+
+// MakeDirectory creates a service's data directory, and gives it to the service's user, as after a
+// new disk. It does nothing unless root runs it and that user exists.
+func MakeDirectory(dir, userName string) error {
+	account, err := user.Lookup(userName)
+	if err != nil || dir == "" || os.Geteuid() != 0 {
+		return nil //nolint:nilerr // the directory's owner stays
+	}
+	uid, _ := strconv.Atoi(account.Uid) // they are numbers on Unix
+	gid, _ := strconv.Atoi(account.Gid)
+	parent := filepath.Dir(dir)
+	return errors.Join(os.MkdirAll(parent, 0o755), os.MkdirAll(dir, 0o700), os.Chown(dir, uid, gid), durable.Sync(parent))
 }
 
 // GiveToOwner gives what root has written to the owner of the data directory, whose server could
@@ -73,7 +89,7 @@ func chownEntries(dir string, owner *syscall.Stat_t, names ...string) error {
 		switch {
 		case err != nil, path == ".":
 			return err
-		case slices.Contains(names, top):
+		case slices.Contains(names, top), strings.HasPrefix(top, keptPrefix):
 			return root.Lchown(path, int(owner.Uid), int(owner.Gid))
 		case e.IsDir():
 			return fs.SkipDir

@@ -5,6 +5,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -47,6 +49,23 @@ func (j *Job) SeveralNodes() bool {
 
 // Target returns the writer of the datastore. An error means that the settings do not fit it.
 func (j *Job) Target() (datalog.Target, error) { return j.To.Target(new(j.Config), j.Replace) }
+
+// CheckUnused returns why the datastore cannot be written. Unlike Target's own check, it also
+// returns datalog.ErrInUse for a shared database that is to be replaced.
+func (j *Job) CheckUnused(ctx context.Context, log *logrus.Entry) error {
+	target, err := j.Target()
+	if err == nil {
+		err = cmp.Or(target.Check(ctx), CheckWALDir(j.Config.Cluster.WALDir))
+	}
+	if err != nil || j.To.Directory() != "" {
+		return err
+	}
+	old, err := j.oldState(ctx, log)
+	if old.InUse {
+		return fmt.Errorf("%w, or crashed less than %v ago", datalog.ErrInUse, sharedlog.ReaderTerm)
+	}
+	return err
+}
 
 // Identify names the restored data, which lets it take over the continuous backup of its origin.
 // Without a Backup, only the name of a scheduled snapshot tells the origin.
@@ -163,7 +182,7 @@ func (j *Job) LoneTenant(ctx context.Context, backup snapshot.State, log *logrus
 func (j *Job) oldState(ctx context.Context, log *logrus.Entry) (snapshot.State, error) {
 	old, err := j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, log)
 	if err != nil {
-		return snapshot.State{}, nil //nolint:nilerr // replaced data is often missing or damaged
+		return snapshot.State{InUse: errors.Is(err, datalog.ErrInUse)}, nil // replaced data is often missing or damaged
 	}
 	return old.State(), old.Close()
 }

@@ -12,20 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
-
-// stateOf returns the revisions of the data at a location, which are 0 if it cannot be read.
-func stateOf(ctx context.Context, at cli.Location) (state snapshot.State) {
-	if at.Kind != cli.KindData {
-		return state
-	}
-	defer at.StartWait(ctx).End()
-	if data, err := at.Data.Check(ctx, nil); err == nil {
-		state.Revision, state.Compacted = data.Revision, data.Compacted
-	}
-	return state
-}
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
 // data. It is silent about what it cannot read, because replaced data is often damaged.
@@ -38,11 +25,18 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old,
 		cli.Warnf(cmd, "the revision goes back from %d to %d, so clients that have seen later revisions would miss changes. Before clients connect, use keelson snapshot restore with --force --bump-revision=%d --mark-compacted. In a cluster, use the same number on every node: the largest that any of them prints",
 			old, revision, max(bump.ByClock(), old+1))
 	}
-	if history := to.Data.History(); history != nil {
-		if segments, err := history.List(ctx); err == nil && len(segments) > 0 {
-			cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
-		}
+	if hasHistory(ctx, to) {
+		cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
 	}
+}
+
+func hasHistory(ctx context.Context, at cli.Location) bool {
+	history := at.Data.History()
+	if history == nil {
+		return false
+	}
+	segments, _ := history.List(ctx) // replaced data is often damaged
+	return len(segments) > 0
 }
 
 // warnOfQuota warns if a server with this --quota-backend-bytes may refuse to add to the data.

@@ -88,9 +88,11 @@ func newImport(environ []string) *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, src.Close()) }()
 		refused = cmp.Or(refused, to.CheckSpace(src.State()))
+		var old replaced
 		if flags.force {
+			old = inspectReplaced(ctx, cmd, to)
 			warnIfMember(cmd, to.Directory())
-			warnOfLosses(ctx, cmd, to, stateOf(ctx, to).Revision, src.State().Revision)
+			warnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision)
 		}
 		if flags.dryRun {
 			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), wouldRefuse(refused))
@@ -105,7 +107,7 @@ func newImport(environ []string) *cobra.Command {
 		}
 		printCopied(cmd, from, count)
 		warnOfQuota(cmd, count, 0)
-		warnIfAuthOff(cmd, flags.force, src)
+		warnIfAuthOff(cmd, old, false, src)
 		for _, a := range sink.Dropped() {
 			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}

@@ -48,7 +48,7 @@ func TestMoves(t *testing.T) {
 	clitest.Prints(t, clitest.ExitOK, "import --from="+k3s+" --to="+dir, "copied everything from "+k3s, counts)
 	clitest.PrintsLine(t, clitest.ExitOK, "the same: ", "verify", k3s, dir)
 	clitest.PrintsLine(t, clitest.ExitFailed, "has data already: nothing was changed; --force", "import", "--from", k3s, "--to", dir)
-	clitest.Prints(t, clitest.ExitOK, "import --force --from="+k3s+" --to="+dir, counts, clitest.AuthOff)
+	clitest.Prints(t, clitest.ExitOK, "import --force --from="+k3s+" --to="+dir, counts)
 	clitest.PrintsLine(t, clitest.ExitOK, counts, "export", "--from", dir, "--to", file)
 	clitest.PrintsLine(t, clitest.ExitFailed, "already exists", "export", "--from", dir, "--to", file)
 	clitest.PrintsLine(t, clitest.ExitOK, counts, "export", "--from", "kine:"+k3s, "--to", file, "--force")

@@ -19,18 +19,15 @@ func newSnapshot(environ []string) *cobra.Command {
 		Example: snapshotExamples,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				if args[0] == "list" || args[0] == "ls" {
-					return config.Usagef("unknown command %q: backups are the files in the server's --snapshot-dir; keelson snapshot status describes one, or a continuous backup", args[0])
-				}
 				if near := cli.NearestCommand(cmd, args[0]); near != "" {
 					return config.Usagef("unknown command %q: did you mean %s?", args[0], near)
 				}
 				return config.Usagef("unknown command %q: keelson snapshot --help lists them", args[0])
 			}
-			return config.Usagef("name a command: keelson snapshot save, status or restore; keelson snapshot --help explains them")
+			return config.Usagef("name a command: keelson snapshot save, list, status or restore; keelson snapshot --help explains them")
 		},
 	}
-	cmd.AddCommand(newSave(environ), newStatus(environ), newRestore(environ))
+	cmd.AddCommand(newSave(environ), newList(environ), newStatus(environ), newRestore(environ))
 	return cmd
 }
 
@@ -43,6 +40,16 @@ func oneFile(cmd *cobra.Command, args []string) error {
 		return config.Usagef("name a file, not a URL; write ./ before a name with : and @: %s", cmd.UseLine())
 	}
 	return nil
+}
+
+// optionalFile is oneFile and expandFile for an argument that may be left out.
+func optionalFile(environ []string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return cobra.MatchAll(oneFile, expandFile(environ))(cmd, args)
+	}
 }
 
 // expandFile returns a PreRunE that expands ~ and $NAME in the file argument, as in the flags that name a backup.

@@ -9,9 +9,9 @@ const snapshotExamples = `  # Back up a running server, and inspect the backup
     --endpoints=unix:///run/keelson/keelson.sock
   keelson snapshot status /backup/keelson.db -w table
 
-  # Restore it into a new data directory, and start the server
-  keelson snapshot restore /backup/keelson.db --data-dir=/var/lib/keelson
-  keelson --data-dir=/var/lib/keelson`
+  # List the server's backups, and restore one
+  keelson snapshot list
+  keelson restore /backup/keelson.db`
 
 const saveHelp = `Save writes a snapshot of a running server, keelson or etcd, to FILE. With --data-dir,
 --datastore, --config-file or --offline it reads keelson's data without a server; then no
@@ -33,7 +33,10 @@ const saveExamples = `  # From the server on this machine
   KEELSON_DATASTORE=postgres://keelson@db/keelson \
     keelson snapshot save backup.db --offline`
 
-const restoreHelp = `Restore writes the data of FILE into keelson's datastore. FILE is a snapshot from
+const restoreHelp = `This is the counterpart of etcdutl snapshot restore. To restore a server, prefer keelson
+restore, which finds the backup and needs no flags.
+
+Restore writes the data of FILE into keelson's datastore. FILE is a snapshot from
 keelson, etcdctl or etcdutl, or etcd's db file. Restore checks everything that it reads.
 If it rejects FILE, it changes nothing. If a restore with --force is interrupted, the old
 data may be gone already: run it again.
@@ -46,8 +49,8 @@ newest state, or the one that --at or --revision selects, and always raises the 
 From scheduled snapshots, it takes the newest one.
 
 Select the target as for the server: with --data-dir, --datastore, --config-file, or the
-server's variables. Existing data is replaced only with --force, and a data directory
-that a server uses is never replaced.
+server's variables. Existing data is replaced only with --force, which first saves it as
+before-restore-REVISION.db. A data directory that a server uses is never replaced.
 
 The restored data has the keys, revisions, versions, leases and compact revision of the
 snapshot. Leases restart with their full TTL. Some clients, such as those of a
@@ -84,3 +87,34 @@ full copy; restore --dry-run also checks the content.`
 
 const statusExamples = `  keelson snapshot status backup.db
   keelson snapshot status backup.db -w json`
+
+const listHelp = `List shows the scheduled snapshots and the continuous backup in a directory or an
+S3 prefix. Without LOCATION, it finds the server's backups as keelson restore does.`
+
+const recoveryHelp = `Restore replaces a server's data with its best backup: the continuous backup or a
+scheduled snapshot, whichever is newer. It verifies the backup, shows what would be lost,
+and asks. It keeps a copy of the old data, raises the revision, and prints the next steps.
+If it is interrupted, run it again.
+
+It uses the settings of the installed service. For any other server, pass its
+--config-file, or all the flags or variables that it runs with. SOURCE selects another
+backup: a snapshot, a directory or an s3:// URL. keelson snapshot list shows the choices.
+
+First stop kube-apiserver and keelson on every machine. In a cluster, restore one node;
+the command then prints what to run on the others. To get back only some deleted objects,
+use keelson undelete instead.
+
+A rehearsal with --dry-run or --to is safe while the server runs.`
+
+const recoveryExamples = `  # Rehearse: verify the backup, or restore it into another directory
+  keelson restore --dry-run
+  keelson restore --to=/var/tmp/rehearsal
+
+  # Recover from a dead disk or a lost database
+  keelson restore
+
+  # Go back to 20 minutes ago
+  keelson restore --at=20m
+
+  # For a server that runs with flags
+  keelson restore --data-dir=/srv/keelson --continuous-backup=s3://backups/site-17`

@@ -6,14 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -31,6 +32,7 @@ type restoreCommand struct {
 	markCompacted bool
 
 	query   continuous.Query
+	old     replaced
 	copying bool // the data may have been changed
 }
 
@@ -50,6 +52,9 @@ func newRestore(environ []string) *cobra.Command {
 			}
 			if err := r.parse(cmd, to); err != nil { // usage errors come before the backup is read
 				return err
+			}
+			if service, _ := installed.Find(""); service != nil && !r.data.Changed() && !r.DryRun {
+				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Word(args[0]))
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
@@ -120,7 +125,8 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 		return refused
 	}
 	if r.Replace {
-		r.Replaced = stateOf(ctx, to)
+		r.old = inspectReplaced(ctx, cmd, to)
+		r.Replaced.Revision = r.old.Revision
 	}
 	src, err := r.open(ctx, cmd, from, to)
 	if err != nil {
@@ -129,8 +135,8 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 	defer func() { err = errors.Join(err, src.Close()) }()
 	state := src.State()
 	if refused == nil && r.Replace {
-		if refused = r.checkNotTenant(ctx, cmd, to, state); refused == nil {
-			refused = r.keepUnshipped(ctx, cmd, to)
+		if refused = checkNotTenant(ctx, cmd, &r.Job, state); refused == nil {
+			refused = r.keepReplaced(ctx, cmd, to, state)
 		}
 	}
 	if refused = cmp.Or(refused, to.CheckSpace(state)); refused != nil && !r.DryRun {
@@ -165,9 +171,10 @@ func (r *restoreCommand) checkTarget(ctx context.Context, cmd *cobra.Command, to
 		"stop them all, and try again; a server that has crashed counts for up to 15 s", to)
 }
 
-func (r *restoreCommand) checkNotTenant(ctx context.Context, cmd *cobra.Command, to cli.Location, backup snapshot.State) error {
+func checkNotTenant(ctx context.Context, cmd *cobra.Command, job *restore.Job, backup snapshot.State) error {
+	to := cli.DataLocation(job.To)
 	defer to.StartWait(ctx).End()
-	tenant, err := r.LoneTenant(ctx, backup, replacedLogger(cmd))
+	tenant, err := job.LoneTenant(ctx, backup, replacedLogger(cmd))
 	if tenant == "" {
 		return err
 	}
@@ -192,7 +199,7 @@ func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src snap
 	if r.copying = true; err != nil {
 		return to.Explain(err)
 	}
-	warnIfAuthOff(cmd, r.Replace || slices.ContainsFunc([]string{"at", "revision", "timeline"}, cmd.Flags().Changed), kept)
+	warnIfAuthOff(cmd, r.old, r.selection != selection{}, kept)
 	warnOfQuota(cmd, count, r.data.Config.Server.QuotaBackendBytes)
 	current, compacted := sink.Revision()
 	if r.DryRun {
@@ -214,18 +221,23 @@ func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to 
 	if r.Backup != nil {
 		return r.readContinuous(ctx, cmd, to)
 	}
+	return openSnapshot(ctx, cmd, from, to, r.skipHashCheck)
+}
+
+func openSnapshot(ctx context.Context, cmd *cobra.Command, from, to cli.Location, skipHashCheck bool) (snapshot.Source, error) {
 	if from.Kind == cli.KindFile {
-		return cli.OpenFile(ctx, cmd, from.Address, r.skipHashCheck)
+		return cli.OpenFile(ctx, cmd, from.Address, skipHashCheck)
 	}
 	access := cli.AccessFlags{TempDir: to.TempDir()}
 	src, err := access.OpenS3(ctx, cmd, from)
-	return cli.Verified(ctx, cmd, from.Address, src, err, r.skipHashCheck)
+	return cli.Verified(ctx, cmd, from.Address, src, err, skipHashCheck)
 }
 
-// warnIfAuthOff warns if src is open data that replaces other data or a later state, which may
-// have been protected. It does not rely on the replaced data, since that is often damaged.
-func warnIfAuthOff(cmd *cobra.Command, replaces bool, src snapshot.Source) {
-	if state := src.State(); replaces && !state.Auth.Enabled() {
+// warnIfAuthOff warns if src is open data that replaces protected data. If the later state is unknown,
+// a change of users or roles in src is the only sign that it was protected.
+func warnIfAuthOff(cmd *cobra.Command, old replaced, goesBack bool, src snapshot.Source) {
+	unknown := old.obstacle != "" || !old.exists && goesBack
+	if state := src.State(); !state.Auth.Enabled() && (old.AuthEnabled || unknown && state.Auth.Revision() > 1) {
 		cli.Warnf(cmd, "%s", repair.AuthOff)
 	}
 }

@@ -44,6 +44,9 @@ func newStatus(environ []string) *cobra.Command {
 		Args:    oneFile,
 		PreRunE: expandFile(environ),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if !cmd.Flags().Changed("write-out") && cli.IsTerminal(cmd.OutOrStdout()) {
+				format = "table"
+			}
 			write, ok := statusFormats[format]
 			if !ok {
 				return config.Usagef("--write-out %s: use simple, fields, json or table", format)
@@ -69,7 +72,7 @@ func newStatus(environ []string) *cobra.Command {
 			return write(cmd.OutOrStdout(), s)
 		},
 	}
-	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple, fields, json or table")
+	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple, fields, json or table; a terminal gets the table")
 	cmd.Flags().String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
 	return cmd
 }

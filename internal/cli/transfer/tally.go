@@ -16,8 +16,7 @@ type tally struct {
 	to    snapshot.Sink // nil in a dry run
 	state snapshot.State
 	began time.Time
-	seed  maphash.Seed
-	live  map[uint64]struct{} // hashes of keys
+	live  map[uint64]uint64 // hashes of keys and their values
 
 	keys      int64 // live keys at the newest revision
 	versions  int64 // versions of keys, including tombstones
@@ -28,8 +27,10 @@ type tally struct {
 
 var _ snapshot.Sink = (*tally)(nil)
 
+var tallySeed = maphash.MakeSeed()
+
 func newTally(to snapshot.Sink) *tally {
-	return &tally{to: to, began: time.Now(), seed: maphash.MakeSeed(), live: make(map[uint64]struct{})}
+	return &tally{to: to, began: time.Now(), live: make(map[uint64]uint64)}
 }
 
 // Begin implements snapshot.Sink.
@@ -44,8 +45,8 @@ func (t *tally) Begin(ctx context.Context, state snapshot.State) error {
 // Add implements snapshot.Sink. Versions do not show which keys are new: rows of kine's table may
 // have been deleted by hand.
 func (t *tally) Add(ctx context.Context, r *eventlog.Record) error {
-	if hash := maphash.Bytes(t.seed, r.Key); r.Kind == eventlog.KindPut {
-		t.live[hash] = struct{}{}
+	if hash := maphash.Bytes(tallySeed, r.Key); r.Kind == eventlog.KindPut {
+		t.live[hash] = maphash.Bytes(tallySeed, r.Value)
 	} else {
 		delete(t.live, hash)
 	}
@@ -76,6 +77,21 @@ func (t *tally) Abort() error {
 		return nil
 	}
 	return t.to.Abort()
+}
+
+// needs returns the size of the records, for CheckSpace.
+func (t *tally) needs() snapshot.State { return snapshot.State{Bytes: t.bytes, Records: t.versions} }
+
+// since counts the keys that differ from those of earlier.
+func (t *tally) since(earlier *tally) (created, changed, deleted int) {
+	for key, value := range t.live {
+		if was, ok := earlier.live[key]; !ok {
+			created++
+		} else if was != value {
+			changed++
+		}
+	}
+	return created, changed, len(earlier.live) + created - len(t.live)
 }
 
 // accountsOf returns the number of users and roles as text, if there are any.

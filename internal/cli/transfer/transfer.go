@@ -1,5 +1,5 @@
 // Package transfer implements the commands that copy, compare or recover data: import,
-// export, snapshot, verify, check, repair and tenant.
+// export, restore, snapshot, verify, check, repair and tenant.
 package transfer
 
 import (
@@ -10,23 +10,26 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
-	return []*cobra.Command{newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
+	return []*cobra.Command{newRecovery(environ), newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
 }
 
 // warnIfNodeData warns if a migration reads the data directory of a cluster node: only the
 // cluster knows whether the node had all writes.
 func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
-	if from.Kind != cli.KindData || from.Directory() == "" {
+	if from.Kind != cli.KindData || from.Directory() == "" || !drivers.IsNode(from.Directory()) {
 		return
 	}
-	if drivers.IsNode(from.Directory()) {
+	in, err := raftlog.Inspect(from.Directory())
+	if err != nil || in.LastMembers != 1 || layout.Inspect(from.Directory()).Removed {
 		cli.Warnf(cmd, "%s belongs to a cluster node, so it may be stale: it lacks any writes that the other members accepted without it; if the cluster still runs, use its address instead", from)
 	}
 }

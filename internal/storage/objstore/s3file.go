@@ -34,12 +34,12 @@ func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64)
 	if err != nil {
 		return err
 	}
-	object, err := c.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
-	if err != nil {
-		return s.explain("read "+name, err)
-	}
-	defer object.Close()
-	info, err := object.Stat()
+	var object io.ReadCloser
+	var info minio.ObjectInfo
+	err = s.outlastThrottle(ctx, func() (err error) {
+		object, info, _, err = minio.Core{Client: c}.GetObject(ctx, s.bucket, s.object(name), minio.GetObjectOptions{})
+		return err
+	})
 	if response(err).Code == "NoSuchKey" {
 		if below, _ := List(ctx, url, opt); len(below) > 0 { // listing may be forbidden
 			return fmt.Errorf("%s %w", url, ErrPrefix)
@@ -49,6 +49,7 @@ func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64)
 	if err != nil {
 		return s.explain("read "+name, err)
 	}
+	defer object.Close()
 	w, err := open(info.Size)
 	if err != nil {
 		return err

@@ -129,7 +129,7 @@ func List(ctx context.Context, url string, opt S3Options) ([]Object, error) {
 
 func (s *S3) objects(ctx context.Context, prefix string) (found []Object, _ error) {
 	add := func(name string, o minio.ObjectInfo) { found = append(found, Object{name, o.LastModified}) }
-	if err := s.callFresh(ctx, "list the backups", func(c *minio.Client) error { return s.each(ctx, c, prefix, true, add) }); err != nil {
+	if err := s.callFresh(ctx, "list the backups", func(c *minio.Client) error { found = nil; return s.each(ctx, c, prefix, true, add) }); err != nil {
 		return nil, err
 	}
 	return found, nil

@@ -34,7 +34,7 @@ func (s *S3) call(ctx context.Context, what string, f func(*minio.Client) error)
 		c = &cachedClient{client, time.Now()}
 		s.cached.Store(c)
 	}
-	err := f(c.Client)
+	err := s.outlastThrottle(ctx, func() error { return f(c.Client) })
 	switch response := minio.ToErrorResponse(err); {
 	case err == nil:
 	case response.StatusCode == http.StatusNotFound && response.XMLName.Local == "": // minio has made up the code
@@ -58,7 +58,7 @@ func (s *S3) callFresh(ctx context.Context, what string, f func(*minio.Client) e
 	if err != nil {
 		return err
 	}
-	return s.explain(what, f(c))
+	return s.explain(what, s.outlastThrottle(ctx, func() error { return f(c) }))
 }
 
 // Create stores an object with If-None-Match. The error is fs.ErrExist if the server refuses to

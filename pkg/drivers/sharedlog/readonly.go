@@ -6,6 +6,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -42,8 +43,10 @@ type Snapshot interface {
 func NewSource(ctx context.Context, r *ReadOnly, logger *logrus.Entry) (snapshot.Source, error) {
 	used := r.Reads.InUse(ctx)
 	src, err := datalog.NewSource(ctx, r, logger)
-	if err != nil || !used {
+	if !used {
 		return src, err
+	} else if err != nil { // a restore must know this of damaged data, too
+		return nil, advice.Tag(err, datalog.ErrInUse)
 	}
 	return snapshot.InUse(src), nil
 }

@@ -1,0 +1,128 @@
+// Package installed finds out how this machine's keelson service is started. It reads the unit's
+// files, so it also works where systemd is not running, as in a rescue system.
+package installed
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Service is an installed server.
+type Service struct {
+	Name          string // keelson, or keelson@INSTANCE
+	User          string
+	Args, Environ []string
+	Systemd       bool
+}
+
+// Command returns the shell command for a verb such as start or stop.
+func (s *Service) Command(verb string) string {
+	if s.Systemd {
+		return "systemctl " + verb + " " + s.Name
+	}
+	return "service " + s.Name + " " + verb
+}
+
+// Root is the machine's file system. Tests replace it.
+var Root = os.DirFS("/")
+
+const packagedConfig = "/etc/keelson/keelson.yaml"
+
+var (
+	unitDirs     = []string{"lib", "usr/lib", "usr/local/lib", "run", "etc"} // the last one wins
+	instanceFile = regexp.MustCompile(`^/etc/keelson/([\w.-]+)\.yaml$`)
+	assignment   = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(.*?)[ \t\r]*$`)
+	quoted       = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
+	word         = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
+	variable     = regexp.MustCompile(`\$\{\w+\}|\$\w+`)
+)
+
+// Find returns the instance that configFile belongs to, or else the main service, or nil. With an
+// error, it returns as much as it could read.
+func Find(configFile string) (*Service, error) {
+	s, names, instance := &Service{Name: "keelson", Systemd: true}, []string{"keelson"}, ""
+	if m := instanceFile.FindStringSubmatch(configFile); m != nil && configFile != packagedConfig {
+		s.Name, instance = "keelson@"+m[1], m[1]
+		names = []string{"keelson@", s.Name}
+	}
+	unit, err := readUnit(names, instance)
+	for _, line := range unit["Environment"] {
+		s.Environ = append(s.Environ, words(line)...)
+	}
+	for _, file := range unit["EnvironmentFile"] {
+		pairs, readErr := assignments(strings.TrimLeft(file, "-/"))
+		if file[0] != '-' || !errors.Is(readErr, fs.ErrNotExist) {
+			err = errors.Join(err, readErr)
+		}
+		for _, pair := range pairs {
+			s.Environ = append(s.Environ, pair[1]+"="+quoted.ReplaceAllString(pair[2], "$1$2"))
+		}
+	}
+	for _, name := range unit["User"] {
+		s.User = name
+	}
+	if start := words(variable.ReplaceAllStringFunc(strings.Join(unit["ExecStart"], " "), s.expand)); len(start) > 0 {
+		s.Args = start[1:]
+	} else if _, missing := fs.Stat(Root, packagedConfig[1:]); errors.Is(missing, fs.ErrNotExist) {
+		return nil, err
+	} else {
+		s.Name, s.User, s.Args, s.Systemd = "keelson", "keelson", []string{"--config-file=" + packagedConfig}, false
+	}
+	return s, err
+}
+
+func (s *Service) expand(reference string) string {
+	for _, pair := range slices.Backward(s.Environ) {
+		if value, ok := strings.CutPrefix(pair, strings.Trim(reference, "${}")+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// readUnit returns the values of each directive of a unit and its drop-ins.
+func readUnit(names []string, instance string) (unit map[string][]string, err error) {
+	files := map[string]string{} // by the drop-in's name; the unit itself sorts first
+	for _, name := range names {
+		for _, dir := range unitDirs {
+			file := dir + "/systemd/system/" + name + ".service"
+			if info, err := fs.Stat(Root, file); err == nil && info.Size() > 0 { // not masked
+				files[""] = file
+			}
+			dropIns, _ := fs.Glob(Root, file+".d/*.conf") // the pattern is valid
+			for _, dropIn := range dropIns {
+				files[path.Base(dropIn)] = dropIn
+			}
+		}
+	}
+	unit = map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		pairs, readErr := assignments(files[name])
+		err = errors.Join(err, readErr)
+		for _, pair := range pairs {
+			unit[pair[1]] = append(unit[pair[1]], strings.NewReplacer("%%", "%", "%i", instance).Replace(pair[2]))
+			if pair[2] == "" {
+				delete(unit, pair[1])
+			}
+		}
+	}
+	return unit, err
+}
+
+func assignments(file string) ([][]string, error) {
+	text, err := fs.ReadFile(Root, file)
+	return assignment.FindAllStringSubmatch(strings.ReplaceAll(string(text), "\\\n", " "), -1), err
+}
+
+func words(line string) (all []string) {
+	for _, w := range word.FindAllString(line, -1) {
+		all = append(all, quoted.ReplaceAllString(w, "$1$2"))
+	}
+	return all
+}

@@ -1,0 +1,125 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+)
+
+// replaced describes the data that a command is about to replace. It is often missing or damaged.
+type replaced struct {
+	check.Report
+	exists   bool
+	member   bool   // of a cluster with other nodes
+	obstacle string // why it may be impossible to open
+}
+
+// inspectReplaced changes nothing, unlike opening the data.
+func inspectReplaced(ctx context.Context, cmd *cobra.Command, at cli.Location) (old replaced) {
+	target, err := at.Target(&datastore.Config{Logger: replacedLogger(cmd)}, false)
+	if err != nil {
+		return old
+	}
+	defer at.StartWait(ctx).End()
+	occupied := target.Check(ctx)
+	if occupied == nil {
+		return old
+	}
+	old.exists, old.member = true, at.Directory() != "" && layout.Inspect(at.Directory()).Marker == layout.Shared
+	report, err := at.Data.Check(ctx, nil)
+	if err == nil {
+		old.Report = *report
+	}
+	switch {
+	case errors.Is(err, eventlog.ErrLocked), errors.Is(occupied, datalog.ErrInUse):
+		old.obstacle = "in use"
+	case err != nil:
+		old.obstacle = "unreadable"
+	case old.Incomplete:
+		old.obstacle = "its last writes are only in its Raft log"
+	case !old.Clean():
+		old.obstacle = "damaged"
+	}
+	return old
+}
+
+// keptDir returns the directory for copies of replaced data.
+func keptDir(at cli.Location, flags *cli.DataFlags) string {
+	return absolute(cmp.Or(at.Directory(), flags.Config.Server.DataDir, "."))
+}
+
+// keptName returns the path for keepCopy: a directory for the files, or else a snapshot.
+func (old replaced) keptName(at cli.Location, flags *cli.DataFlags, files bool) string {
+	if files {
+		return restore.KeptName(keptDir(at, flags), old.Revision, "")
+	}
+	return restore.KeptName(keptDir(at, flags), old.Revision, ".db")
+}
+
+// keepCopy copies data to a path from keptName, unless that takes the space that backup needs.
+func keepCopy(ctx context.Context, cmd *cobra.Command, data cli.Location, path string, backup snapshot.State) (err error) {
+	restore.RemoveUnfinished(filepath.Dir(path))
+	if filepath.Ext(path) == "" {
+		defer data.StartWait(ctx).End()
+		err = restore.KeepFiles(path)
+	} else if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+		_, _, err = writeData(ctx, cmd, data, path, false, replacedLogger(cmd))
+	}
+	if backup.Bytes *= 2; err == nil && data.CheckSpace(backup) != nil { // pages can be half empty
+		return errors.Join(durable.ErrRoom, os.RemoveAll(path))
+	}
+	return err
+}
+
+// keepReplaced keeps a copy for snapshot restore --force. Scripts rely on that flag, so a failure is only a warning.
+func (r *restoreCommand) keepReplaced(ctx context.Context, cmd *cobra.Command, to cli.Location, backup snapshot.State) error {
+	if r.old.Revision <= 1 && r.old.obstacle == "" {
+		return nil
+	}
+	if r.Backup != nil && r.old.Revision > 1 {
+		count, exact, err := r.Backup.Unshipped(ctx, r.old.Revision, r.old.Compacted)
+		if err != nil {
+			return err
+		}
+		warnOfUnshipped(cmd, to, r.old.Revision, count, exact)
+	}
+	path := r.old.keptName(to, r.data, r.old.obstacle != "" && to.Directory() != "")
+	if r.DryRun {
+		cli.Notef(cmd, "the restore would save the old data as %s, if the disk has enough space", path)
+		return nil
+	}
+	switch err := keepCopy(ctx, cmd, to, path, backup); {
+	case ctx.Err() != nil:
+		return errors.New("interrupted: the data was not replaced")
+	case err != nil: // an error about the data advises on a rescue, for which it is too late
+		cli.Warnf(cmd, "the restore keeps no copy, because the old data cannot be saved: %s", cmp.Or(r.old.obstacle, err.Error()))
+	default:
+		cli.Notef(cmd, "the old data stays in %s, with all Secrets: delete it when you no longer need it", path)
+	}
+	return nil
+}
+
+func warnOfUnshipped(cmd *cobra.Command, to cli.Location, last, count int64, exact bool) {
+	found := fmt.Sprintf("%d (%d to %d)", count, last-count+1, last)
+	if !exact {
+		found = "at least " + found
+	}
+	if count > 0 {
+		cli.Warnf(cmd, "%s has revisions that were never shipped to the backup: %s", to, found)
+	}
+}

@@ -1,0 +1,197 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+)
+
+// recovery is keelson restore. It changes nothing until the backup is verified and the user has agreed.
+type recovery struct {
+	restore.Job
+	*serverSettings
+	cmd                 *cobra.Command
+	selection           selection
+	rehearsal           string
+	yes, noCopy, rejoin bool
+	newRevision         int64
+
+	to   cli.Location
+	old  replaced
+	kept string // where the copy of old goes; empty if there is none
+}
+
+func newRecovery(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "restore [SOURCE]",
+		Short:   "Replace a server's data with its newest backup, or go back to a moment",
+		Long:    recoveryHelp,
+		Example: recoveryExamples,
+		Args:    optionalFile(environ),
+	}
+	r, f := &recovery{cmd: cmd}, cmd.Flags()
+	f.SortFlags = false
+	r.selection.addFlags(cmd)
+	f.BoolVar(&r.DryRun, "dry-run", false, "verify the backup and show the plan, but change nothing; the server may be running")
+	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask")
+	f.StringVar(&r.rehearsal, "to", "", "rehearse: restore into this new `directory`, and leave the server and its backups alone")
+	f.BoolVar(&r.noCopy, "no-copy", false, "keep no copy of the replaced data, so the restore cannot be undone")
+	f.BoolVar(&r.rejoin, "rejoin", false, "set this node's data aside, so that it joins the node that you have restored")
+	f.Int64Var(&r.newRevision, "new-revision", 0, "with --initial-cluster, the `revision` that the restore of the first node printed")
+	r.serverSettings = addServerSettings(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		source := cmp.Or(args...)
+		if err := r.load(cmd, environ); err != nil {
+			return err
+		}
+		if err := r.parse(source); err != nil {
+			return err
+		}
+		ctx, stop := cli.Interruptible(cmd)
+		defer stop()
+		err := r.run(r.WithS3(ctx), source)
+		if err != nil && ctx.Err() != nil { // err would blame the backup or its storage
+			return errors.New("interrupted: to restore, run the command again")
+		}
+		return err
+	}
+	return cmd
+}
+
+// parse completes the job from the settings.
+func (r *recovery) parse(source string) error {
+	server := &r.DataFlags.Config.Server
+	r.to, r.Replace, r.Job.Config = r.data, r.rehearsal == "", datastore.Config{Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
+	switch typed := r.cmd.Flags().Changed; {
+	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
+		return config.Usagef("--to takes a new directory")
+	case r.rejoin && (source != "" || typed("to") || r.selection != selection{}):
+		return config.Usagef("--rejoin takes its data from the restored node: leave out the backup, --at and --to")
+	case r.data.Kind == cli.KindNone && (source == "" || r.Replace && !r.DryRun):
+		return errNoSettings
+	case typed("to"):
+		r.to = cli.DataLocation(drivers.Directory(absolute(r.rehearsal)))
+	default:
+		if err := r.parseCluster(server.Cluster); err != nil {
+			return err
+		}
+	}
+	if r.To = r.to.Data; r.newRevision != 0 && !r.SeveralNodes() {
+		return config.Usagef("--new-revision is only for nodes with --initial-cluster")
+	}
+	return nil
+}
+
+func (r *recovery) run(ctx context.Context, source string) (err error) {
+	query, err := r.selection.query(r.cmd, false)
+	if err != nil {
+		return err
+	}
+	running := r.checkStopped(ctx)
+	if running != nil && (!r.DryRun || !errors.Is(running, datalog.ErrInUse)) {
+		return running
+	}
+	if r.old = inspectReplaced(ctx, r.cmd, r.to); r.old.exists && !r.noCopy {
+		r.kept = r.old.keptName(r.to, r.DataFlags, r.to.Directory() != "")
+	}
+	if r.rejoin {
+		return r.emptyNode(ctx)
+	}
+	b, err := r.choose(ctx, source, query)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if b.count, err = copyAll(ctx, r.cmd, b, datalog.NewSink(nil, datalog.Options{}).DryRun(), "verifying"); err != nil {
+		return tryAnother(fmt.Errorf("%s: nothing was changed: %w", b.address, err))
+	}
+	if r.old.exists {
+		err = checkNotTenant(ctx, r.cmd, &r.Job, b.State())
+	}
+	if err = cmp.Or(err, r.to.CheckSpace(b.count.needs())); err != nil {
+		return err
+	}
+	if r.printPlan(ctx, b); r.DryRun {
+		cli.Printf(r.cmd, "\nThe backup is intact. This was a dry run, so nothing was changed.")
+		if running != nil {
+			cli.Printf(r.cmd, "Before a real restore, stop every keelson server that uses this data%s.", r.how("stop"))
+		}
+		return nil
+	}
+	if err := r.change(ctx, b.count.needs(), func() error { return r.write(ctx, b) }); err != nil {
+		return err
+	}
+	r.printResult(b)
+	return nil
+}
+
+// checkStopped returns a datalog.ErrInUse if any server uses the data, or else why it cannot be written.
+func (r *recovery) checkStopped(ctx context.Context) error {
+	if r.To == nil {
+		return nil
+	}
+	defer r.to.StartWait(ctx).End()
+	err := r.CheckUnused(ctx, replacedLogger(r.cmd))
+	if err == nil && r.Replace && !r.rejoin {
+		err = r.checkPeers(ctx)
+	}
+	switch {
+	case !r.Replace && (errors.Is(err, datalog.ErrExists) || errors.Is(err, datalog.ErrInUse)):
+		return fmt.Errorf("--to: %s already has data: name a new directory", r.to)
+	case errors.Is(err, datalog.ErrInUse):
+		return fmt.Errorf("%s: nothing was changed: %w\nStop kube-apiserver and keelson%s on every machine, and try again. To rehearse instead, add --dry-run or --to=DIRECTORY", r.to, err, r.how("stop"))
+	}
+	return r.to.Explain(err)
+}
+
+// change asks, keeps a copy of the old data, and then runs replace.
+func (r *recovery) change(ctx context.Context, needs snapshot.State, replace func() error) (err error) {
+	if err := r.confirm(ctx); err != nil {
+		return err
+	}
+	if r.service != nil && r.Replace {
+		if err := restore.MakeDirectory(cmp.Or(r.to.Directory(), r.DataFlags.Config.Server.DataDir), r.service.User); err != nil {
+			return err
+		}
+	}
+	defer func() { err = errors.Join(err, restore.GiveToOwner(r.To, r.Job.Config.Cluster.WALDir)) }() // a failure leaves files, too
+	if r.kept != "" {
+		if err := keepCopy(ctx, r.cmd, r.to, r.kept, needs); err != nil {
+			return fmt.Errorf("nothing was changed, because the current data cannot be copied: %w\n"+
+				"Make your own copy, such as with cp, pg_dump or mysqldump, and add --no-copy", err)
+		}
+	}
+	if err := r.checkStopped(ctx); err != nil { // a server may have started meanwhile
+		return err
+	}
+	return replace()
+}
+
+func (r *recovery) write(ctx context.Context, b *chosen) error {
+	if err := r.raise(ctx, b); err != nil {
+		return err
+	}
+	sink, src, err := r.Sink(b.Source)
+	if err == nil {
+		_, err = copyAll(ctx, r.cmd, src, sink, "restoring")
+	}
+	if err == nil {
+		err = r.Finish(ctx)
+	}
+	if err != nil {
+		return advice.Hint(r.to.Explain(err), "\nFix the cause, and run the command again before you start keelson")
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package transfer
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+)
+
+func (r *recovery) printPlan(ctx context.Context, b *chosen) {
+	say := func(label, text string) { cli.Printf(r.cmd, "%-10s %s", label+":", text) }
+	state := fmt.Sprintf("revision %d, %s%s", b.State().Revision, english.Plural(int(b.count.keys), "key", ""), accountsOf(b.State()))
+	if !b.time.IsZero() {
+		state = fmt.Sprintf("%s (%s), %s", moment(b.time), humanize.Time(b.time), state)
+	}
+	say("Backup", b.address+" (verified)")
+	say("State", state)
+	if r.old.exists {
+		say("Replaces", fmt.Sprintf("%s (%s)", r.to, cmp.Or(r.old.obstacle, fmt.Sprint("revision ", r.old.Revision))))
+		say("Loses", r.losses(ctx, b))
+		switch history := hasHistory(ctx, r.to); {
+		case history && r.kept != "" && r.to.Directory() != "":
+			say("History", "starts again; log and undelete read the old one with --from=COPY")
+		case history:
+			say("History", "starts again; the old one is deleted")
+		}
+		if !r.DryRun {
+			say("Copy", cmp.Or(r.kept, "none, so this cannot be undone"))
+		}
+	} else if r.To != nil {
+		say("Into", r.to.String()+" (no data yet)")
+	}
+	if r.Replace {
+		warnIfAuthOff(r.cmd, r.old, r.selection != selection{}, b)
+	}
+	warnOfQuota(r.cmd, b.count, r.DataFlags.Config.Server.QuotaBackendBytes)
+}
+
+// losses compares the keys, since the revisions say little about data that started empty or was restored.
+func (r *recovery) losses(ctx context.Context, b *chosen) string {
+	const unknown = "every write after that state"
+	if r.old.obstacle != "" { // opening damaged data could change it
+		return unknown
+	}
+	src, err := r.To.Source(ctx, r.to.TempDir(), replacedLogger(r.cmd))
+	if err != nil {
+		return unknown
+	}
+	now, err := copyAll(ctx, r.cmd, src, nil, "comparing")
+	if errors.Join(err, src.Close()) != nil {
+		return unknown
+	}
+	created, changed, deleted := now.since(b.count)
+	if created+changed+deleted == 0 {
+		return "no keys; the backup has the same ones, with the same values"
+	}
+	return fmt.Sprintf("%s: %s created, %d changed, %d deleted", unknown, english.Plural(created, "key", ""), changed, deleted)
+}
+
+func (r *recovery) confirm(ctx context.Context) error {
+	if r.yes || !r.Replace {
+		return nil
+	}
+	if in, ok := r.cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
+		return errors.New("nothing was changed: there is no terminal to ask on, so confirm with --yes")
+	}
+	fmt.Fprint(r.cmd.ErrOrStderr(), "Continue? [y/N] ")
+	answer, _ := objstore.Await(ctx, func() (string, error) { return bufio.NewReader(r.cmd.InOrStdin()).ReadString('\n') })
+	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+		return errors.New("nothing was changed")
+	}
+	return nil
+}
+
+func (r *recovery) printResult(b *chosen) {
+	say := func(format string, args ...any) { cli.Printf(r.cmd, format, args...) }
+	revision := b.State().Revision + r.Bump
+	say("\nRestored. The revision was raised to %d, so that clients list again.", revision)
+	if dir := r.to.Directory(); !r.Replace {
+		say("Next: inspect it with keelson top --from=%s, or serve it without the server's settings:\n"+
+			"  keelson --datastore=sqlite --data-dir=%[1]s --listen-client-urls=%s\nThen delete the directory: it has all Secrets.",
+			shellquote.Word(dir), shellquote.Word("unix://"+filepath.Join(dir, "keelson.sock")))
+		return
+	}
+	if r.kept != "" && (r.old.obstacle == "" || r.to.Directory() == "") {
+		say("To undo: keelson restore %s%s", shellquote.Word(r.kept), r.typed)
+	} else if r.kept != "" {
+		say("To undo: stop keelson, move %s aside, and put its subdirectory %s in its place.", r.to, filepath.Base(r.kept))
+	}
+	if all, _ := restore.Kept(keptDir(r.to, r.DataFlags)); len(all) > 0 {
+		say("Replaced data has all Secrets, so delete it when you no longer need it: %s", strings.Join(all, " "))
+	}
+	c, others := r.DataFlags.Config.Server.Cluster, "--rejoin"
+	if r.SeveralNodes() {
+		others = fmt.Sprintf("%s --new-revision=%d", shellquote.Word(b.address), revision)
+		if _, isLog := b.Source.(*continuous.Source); isLog {
+			others += r.selection.flags(b.at)
+		}
+	}
+	where := ""
+	if r.SeveralNodes() || r.old.member || len(c.Join) > 0 || c.TokenFile != "" {
+		say("Start no node yet: the others would serve the old data. First run this once on EVERY other node, with that node's settings:\n  keelson restore %s", others)
+		where = " on all nodes together"
+	}
+	say("Next: start keelson%s%s, and check it with keelson status.\nThen start kube-apiserver, and restart the controller manager, the scheduler and the kubelets.", r.how("start"), where)
+}

@@ -1,0 +1,116 @@
+package transfer
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/drivers"
+)
+
+// serverSettings are all settings of a server, for a command that acts in its place.
+type serverSettings struct {
+	*cli.DataFlags
+	service *installed.Service // nil unless the settings are those of an installed service
+	data    cli.Location       // KindNone without settings
+	typed   string             // the server's flags on the command line, for the commands that are printed
+}
+
+var errNoSettings = config.Usagef("no keelson service is installed, so pass the server's settings: --config-file, " +
+	"or the flags or variables that it runs with, such as --data-dir and --continuous-backup")
+
+func addServerSettings(cmd *cobra.Command) *serverSettings {
+	s := &serverSettings{DataFlags: cli.AddDataFlags(cmd)}
+	s.Flags.VisitAll(func(f *pflag.Flag) {
+		if cmd.Flags().Lookup(f.Name) == nil {
+			f.Hidden = f.Name != cli.IdentityFlag
+			cmd.Flags().AddFlag(f)
+		}
+	})
+	return s
+}
+
+// load completes the command line from the installed service, the variables and the configuration file.
+func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) {
+	s.Flags.VisitAll(func(f *pflag.Flag) {
+		if value := flagText(f); f.Changed && drivers.HasSecret(value) {
+			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`
+		} else if f.Changed {
+			s.typed += " --" + f.Name + "=" + shellquote.Word(value)
+		}
+	})
+	if environ, err = s.adoptService(environ); err != nil {
+		return fmt.Errorf("cannot use the settings of the installed service: %w; run this command as root, or name the data with --data-dir or --datastore", err)
+	}
+	s.data, err = s.Location(cmd, environ)
+	if s.Config.ConfigFile == "" && !slices.ContainsFunc([]string{"name", "data-dir", "datastore", "continuous-backup", "snapshot-schedule"}, s.Flags.Changed) {
+		s.data = cli.Location{}
+	}
+	return err
+}
+
+func flagText(f *pflag.Flag) string {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return strings.Join(list.GetSlice(), ",")
+	}
+	return f.Value.String()
+}
+
+// adoptService adds the flags and variables of the installed service, unless the user has named other data.
+func (s *serverSettings) adoptService(environ []string) ([]string, error) {
+	given := func(value, variable string) string {
+		return cmp.Or(value, cli.LookupEnviron(environ, config.EnvPrefix+variable), cli.LookupEnviron(environ, config.EtcdEnvPrefix+variable))
+	}
+	file, dir := absolute(given(s.Config.ConfigFile, "CONFIG_FILE")), absolute(given(s.Config.Server.DataDir, "DATA_DIR"))
+	service, err := installed.Find(file)
+	if service == nil || s.Flags.Changed("datastore") || given("", "DATASTORE") != "" {
+		return environ, nil
+	}
+	its := cli.AddDataFlags(&cobra.Command{})
+	err = errors.Join(err, its.Flags.Parse(service.Args))
+	merged := slices.Clone(service.Environ)
+	its.Flags.Visit(func(f *pflag.Flag) { // as variables, so that the user's flags override them
+		merged = append(merged, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))+"="+flagText(f))
+	})
+	err = errors.Join(err, its.Config.Read(its.Flags, service.Environ))
+	server := its.Config.Server
+	switch {
+	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir):
+		return environ, nil
+	case err == nil && !filepath.IsAbs(server.DataDir) && !strings.Contains(server.Datastore, "://"):
+		err = errors.New("its data directory is not an absolute path")
+	}
+	for _, pair := range service.Environ { // the clients of S3 and the databases read the process's variables
+		if name, value, _ := strings.Cut(pair, "="); !strings.HasPrefix(name, config.EnvPrefix) {
+			err = errors.Join(err, os.Setenv(name, value))
+		}
+	}
+	s.service = service
+	return append(merged, environ...), err
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}
+
+// how returns the command that starts or stops the service, in parentheses, or "".
+func (s *serverSettings) how(verb string) string {
+	if s.service == nil {
+		return ""
+	}
+	return " (" + s.service.Command(verb) + ")"
+}
