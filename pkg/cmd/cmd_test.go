@@ -75,7 +75,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"snapshto", "save"}, "did you mean keelson snapshot?"},
 		{[]string{"snapshot", "restor", "backup.db", "--data-dir=d"}, "did you mean keelson snapshot restore?"},
 		{[]string{"snapshot", "stauts"}, "did you mean keelson snapshot status?"},
-		{[]string{"snapshot", "list"}, "keelson snapshot status describes"},
+		{[]string{"snapshot", "list"}, "pass the server's settings"},
 		{[]string{"snapshot", "history"}, "keelson snapshot --help lists them"},
 		{[]string{"backup"}, "did you mean keelson snapshot save?"},
 		{[]string{"check", "--data-dir=$NOT_SET_ANYWHERE/data"}, "needs the variable NOT_SET_ANYWHERE"},

@@ -117,4 +117,4 @@ const recoveryExamples = `  # Rehearse: verify the backup, or restore it into an
   keelson restore --at=20m
 
   # For a server that runs with flags
-  keelson restore --data-dir=/srv/keelson --continuous-backup=s3://backups/site-17`
+  keelson restore --data-dir=/srv/keelson --continuous-backup=s3://backups/a`
