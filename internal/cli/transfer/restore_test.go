@@ -139,7 +139,7 @@ func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
 	testaid.Must(t, os.Truncate(newest, 5000))
 	testaid.Must(t, os.WriteFile(s.dir+"/data/keelson.db", []byte("remains"), 0o600))
 	shows(t, clitest.ExitFailed, s.restore+"--yes", "nothing was changed", "keelson restore SOURCE")
-	shows(t, clitest.ExitOK, s.restore+"--yes "+s.dir+"/log", "(damaged)")
+	shows(t, clitest.ExitOK, s.restore+"--yes "+s.dir+"/log", "(unreadable)")
 	if kept, err := os.ReadFile(s.dir + "/data/before-restore-0/keelson.db"); string(kept) != "remains" {
 		t.Errorf("kept %q: %v", kept, err)
 	}

@@ -74,7 +74,7 @@ func (s *serverSettings) adoptService(environ []string) ([]string, error) {
 	}
 	file, dir := absolute(given(s.Config.ConfigFile, "CONFIG_FILE")), absolute(given(s.Config.Server.DataDir, "DATA_DIR"))
 	service, err := installed.Find(file)
-	if service == nil || s.Flags.Changed("datastore") || given("", "DATASTORE") != "" {
+	if service == nil {
 		return environ, nil
 	}
 	its := cli.AddDataFlags(&cobra.Command{})
@@ -84,9 +84,13 @@ func (s *serverSettings) adoptService(environ []string) ([]string, error) {
 		merged = append(merged, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))+"="+flagText(f))
 	})
 	err = errors.Join(err, its.Config.Read(its.Flags, service.Environ))
-	server := its.Config.Server
+	server, datastore := its.Config.Server, given("", "DATASTORE")
+	if s.Flags.Changed("datastore") {
+		datastore = s.Config.Server.Datastore
+	}
 	switch {
-	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir):
+	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir),
+		datastore != "" && datastore != cmp.Or(server.Datastore, "sqlite"):
 		return environ, nil
 	case err == nil && !filepath.IsAbs(server.DataDir) && !strings.Contains(server.Datastore, "://"):
 		err = errors.New("its data directory is not an absolute path")
