@@ -29,7 +29,9 @@ func TestReleasedAPI(t *testing.T) {
 		t.Fatalf("unpack %s: %v\n%s", released, err, out)
 	}
 	for _, change := range incompatible(load(t, dir), load(t, "../..")) {
-		t.Error(change)
+		if !strings.Contains(change, "/version.Etcd: value changed") { // it follows etcd's releases
+			t.Error(change)
+		}
 	}
 }
 
