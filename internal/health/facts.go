@@ -108,11 +108,13 @@ func (n *Node) ReadMetrics(m Metrics) {
 		if at == 0 && m.value("keelson_backup_failures_total") == 0 {
 			n.Backup.First = unixTime(m.value("keelson_backup_next_timestamp_seconds"))
 		}
+		n.Backup.Oldest = unixTime(m.value("keelson_backup_oldest_timestamp_seconds"))
 	})
 	const continuous = "keelson_continuous_backup_"
 	m.Each(continuous+"active", func(_ map[string]string, active float64) {
 		n.Continuous = &Continuous{
-			Active: active > 0, Conflict: m.value(continuous+"conflict") > 0, Restorable: m.value(continuous+"restorable") > 0,
+			Storage: Storage{Oldest: unixTime(m.value(continuous + "oldest_timestamp_seconds"))},
+			Active:  active > 0, Conflict: m.value(continuous+"conflict") > 0, Restorable: m.value(continuous+"restorable") > 0,
 			LagSeconds: m.value(continuous + "lag_seconds"), Checked: unixTime(m.value(continuous + "last_check_timestamp_seconds")),
 			DataLost: m.value(continuous+"data_lost") > 0,
 			Vanished: m.value(continuous+"vanished") > 0, Unopened: active > 0 && m.value(continuous+"timeline") == 0,

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -43,6 +44,7 @@ func (r *Report) Judge() {
 		r.judgeMemory(&r.Nodes[i])
 	}
 	r.judgeSpace()
+	r.judgeProtection()
 	r.judgeBackups()
 	r.judgeContinuous()
 	r.addNotes()
@@ -418,6 +420,7 @@ func (r *Report) judgeBackups() {
 		n := &r.Nodes[unusable]
 		r.add("backup", n, n.Label()+" cannot make backups: its --snapshot-dir does not answer, or refuses writes.",
 			`Fix the cause that "backups will fail" names in its log. Backups resume without a restart.`)
+	case lacks >= 0 && r.Nodes[lacks].lacks(protection.Snapshots): // reported already
 	case lacks >= 0:
 		n := &r.Nodes[lacks]
 		r.add("backup", n, n.Label()+" has no --snapshot-schedule, so no scheduled backup is made while it is the "+n.Role+".",
@@ -449,7 +452,7 @@ func (r *Report) judgeContinuous() {
 	}
 	const code, next = "continuous-backup", `Fix the cause that "the continuous backup fails" names in the log. If it has no such line, wait for the upload.`
 	lacks := slices.IndexFunc(r.Nodes, func(o Node) bool { return o.State == Up && o.Complete && o.Continuous == nil })
-	if lacks >= 0 {
+	if lacks >= 0 && !r.Nodes[lacks].lacks(protection.Continuous) {
 		o := &r.Nodes[lacks]
 		r.add(code, o, o.Label()+" has no --continuous-backup, so nothing is shipped while it is the leader or lessor.", "Restart it with the same --continuous-backup as "+n.Label()+".")
 	}

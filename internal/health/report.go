@@ -116,6 +116,8 @@ type Node struct {
 	Damaged      int                  `json:"damaged_values,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
+	Archive      *Archive             `json:"object_history,omitempty"` // nil if it is off, or if Protection is nil
+	Protection   *Protection          `json:"protection,omitempty"`     // nil for an older release
 	Witness      *Witness             `json:"witness,omitempty"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
@@ -144,6 +146,7 @@ type Alarm struct {
 
 // Backup is what one server knows of the scheduled backups.
 type Backup struct {
+	Storage
 	Last        time.Time `json:"last,omitzero"`
 	Due         time.Time `json:"due,omitzero"`   // of the one after Last
 	First       time.Time `json:"first,omitzero"` // when the first one is due, unless an attempt has failed
@@ -154,6 +157,7 @@ type Backup struct {
 
 // Continuous is one server's part in the continuous backup.
 type Continuous struct {
+	Storage
 	Active     bool      `json:"active"`
 	Conflict   bool      `json:"conflict,omitempty"`
 	DataLost   bool      `json:"data_lost,omitempty"` // the Conflict is that the server started empty

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
@@ -79,7 +80,8 @@ type Reporter struct {
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
 	Refusal    func(peerURLs []string) error // of its certificates by others; may be nil
 	NextBackup func(after time.Time) time.Time
-	Dirs       []string // that hold its data; may be empty strings
+	Describe   func(*Node) // adds Protection, Archive and the backups' locations; may be nil
+	Dirs       []string    // that hold its data; may be empty strings
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
 	Members    func() []*pb.Member
@@ -91,6 +93,7 @@ type Reporter struct {
 	Formation  func() (size int, rival string)
 	History    func() uint64
 	MovedTo    func() []string
+	peersHad   atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
 
 	// Only on a shared database.
 	Roster     func() driver.Roster
@@ -107,6 +110,10 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	defer cancel()
 	r := Report{Time: time.Now().UTC(), Datastore: p.Datastore, ClusterID: FormatID(p.ClusterID()), Via: p.Self.ID}
 	self := p.Self
+	if len(metadata.ValueFromIncomingContext(ctx, settingsOnlyKey)) > 0 {
+		r.Nodes = []Node{self}
+		return json.Marshal(r)
+	}
 	noWitness := len(metadata.ValueFromIncomingContext(ctx, noWitnessKey)) > 0
 	if noWitness {
 		ctx = WithoutWitness(ctx)
@@ -147,6 +154,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	self.Witness = witnessOf(w)
 	if p.Members != nil {
 		self.Unreachable = p.unreachable()
+		if had := settingsOf(r.Nodes); had != nil {
+			p.peersHad.Store(&had)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -156,6 +166,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	}
 	if r.Nodes = append(r.Nodes, self); !alone {
 		r.Users = metrics.usages(user)
+	}
+	if user != "" {
+		r.hideLocations()
 	}
 	return json.Marshal(r)
 }
@@ -184,6 +197,9 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	}
 	n.ReadMetrics(m)
 	n.State, n.Complete = Up, true
+	if p.Describe != nil {
+		p.Describe(n)
+	}
 	if p.CheckFiles != nil {
 		if err := p.CheckFiles(); err != nil {
 			n.FilesError = err.Error()

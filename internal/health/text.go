@@ -15,7 +15,7 @@ import (
 // Line is one fact about the whole datastore.
 type Line struct{ Topic, Text string }
 
-// Summary returns the facts about the whole datastore, except for the scheduled backups.
+// Summary returns the facts about the whole datastore.
 func (r *Report) Summary() []Line {
 	if r.fullest() == nil { // nobody has answered
 		return nil
@@ -31,7 +31,10 @@ func (r *Report) Summary() []Line {
 		}
 		lines = append(lines, Line{"Continuous backup", text})
 	}
-	return lines
+	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Role == Lessor }); i >= 0 {
+		lines = append(lines, Line{"Lessor", r.Nodes[i].Label() + " expires leases and makes the backups"})
+	}
+	return append(append(lines, Line{"Last backup", r.backupAge()}), r.reach()...)
 }
 
 func (r *Report) tolerance() string {
@@ -51,7 +54,7 @@ func (r *Report) tolerance() string {
 	case *r.Tolerates == 0:
 		return "cannot lose another " + kind
 	}
-	return "can lose " + plural(*r.Tolerates, kind)
+	return "can lose " + plural(*r.Tolerates, kind) + " and keep serving"
 }
 
 func (r *Report) size() string {
@@ -93,6 +96,8 @@ func (r *Report) firstExpiry() string {
 
 func (r *Report) backupAge() string {
 	switch b := r.lastBackup(); {
+	case b == nil && r.shipper() != nil:
+		return "see the continuous backup"
 	case b == nil:
 		return r.orUnknown("none is scheduled")
 	case b.Last.IsZero() && b.Future:
@@ -154,7 +159,7 @@ func (r *Report) Text() string {
 	}
 	if lines := r.Summary(); lines != nil {
 		rows = nil
-		for _, l := range append(lines, Line{"Last backup", r.backupAge()}) {
+		for _, l := range lines {
 			rows = append(rows, []string{l.Topic + ":", l.Text})
 		}
 		b.WriteString("\n" + Table(rows))

@@ -137,6 +137,14 @@ groups:
           summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
           runbook: "If KeelsonBackupUnconfirmed fires too, follow its runbook instead. Otherwise look for `backup failed` in the logs of all servers. Until that is fixed, run `keelson snapshot save`, each time with a new file name."
 
+      - alert: KeelsonProtectionMissing
+        expr: keelson_protection_missing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} lacks the setting {{ $labels.setting }}, which has been protecting its data"
+          runbook: "Give all servers the same backup and history settings. If the change is intended, `keelson status` says how to confirm it."
+
       - alert: KeelsonBackupUnconfirmed
         expr: keelson_backup_unconfirmed > 0
         labels: {severity: critical}

@@ -393,6 +393,7 @@ func (b *Backups) list(ctx context.Context) ([]inventory.Snapshot, error) {
 	}
 	found := parseNames(names, b.id)
 	b.stamps = b.stamps.Update(found, dateOf, wallClock())
+	b.opt.Metrics.setOldest(found)
 	return found, nil
 }
 

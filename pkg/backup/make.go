@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -129,6 +130,8 @@ func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (remove
 			return removed
 		}
 		removed++
+		found = slices.DeleteFunc(found, func(s inventory.Snapshot) bool { return s == n })
+		b.opt.Metrics.setOldest(found)
 	}
 	if err := b.opt.Place.Tidy(ctx, b.prefix()); err != nil {
 		b.removalFailed(ctx, "the remains of interrupted backups could not be removed", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 )
 
@@ -19,7 +20,7 @@ type Metrics struct {
 	stalled atomic.Int32                    // overdue requests
 
 	size, duration, next, active, ahead, future prometheus.Gauge
-	unconfirmed                                 prometheus.Gauge
+	unconfirmed, oldest                         prometheus.Gauge
 	successes, failures, removalFailures        prometheus.Counter
 }
 
@@ -41,6 +42,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		ahead:           gauge("ahead", "Number of older backups that have a higher revision than the newest backup. This happens after data is lost or replaced. These backups are kept until the server reaches their revisions."),
 		future:          gauge("future", "Number of backups whose names have a date in the future."),
 		unconfirmed:     gauge("unconfirmed", "1 if the server started empty although backups of earlier data exist. To reset this metric, restore those backups or move them away."),
+		oldest:          gauge("oldest_timestamp_seconds", "Time of the oldest backup known to this server; 0 if there is none."),
 		successes:       counter("successes_total", "Backups made."),
 		failures:        counter("failures_total", "Failed attempts to make a backup."),
 		removalFailures: counter("removal_failures_total", "Failed attempts to remove old or incomplete backups."),
@@ -86,6 +88,14 @@ func (m *Metrics) succeeded(size int64, took time.Duration) {
 	m.duration.Set(took.Seconds())
 	m.successes.Inc()
 	m.refused.Store(false)
+}
+
+func (m *Metrics) setOldest(kept []inventory.Snapshot) {
+	if len(kept) == 0 {
+		m.oldest.Set(0)
+		return
+	}
+	m.oldest.Set(seconds(kept[0].Time))
 }
 
 func seconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }

@@ -39,6 +39,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/userpath"
@@ -125,6 +126,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	c.zeroIsOff()
+	c.findWaived(fs)
 	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
 	// embed would use the default, although 0 suggests "at once" or "forever".
 	for _, name := range []string{"continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention"} {
@@ -197,7 +199,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 // warnEmpty warns of settings that an unset shell variable has probably emptied.
 func (c *Config) warnEmpty(fs *pflag.FlagSet, environ []string) {
 	empty := func(name string) bool { return fs.Changed(name) && fs.Lookup(name).Value.String() == "" }
-	if b := c.Server.Backup; empty("backup-encrypt-to") && b.Continuous+b.Schedule != "" {
+	if b := c.Server.Backup; empty("backup-encrypt-to") && b.Continuous+b.Schedule != "" && !slices.Contains(c.Server.Waived, "backup-encrypt-to") {
 		c.warnf("--backup-encrypt-to is empty, so backups are NOT encrypted: set it to a public key, or remove it")
 	} else if b.IdentityFile != "" && b.EncryptTo == "" && b.Continuous+b.Schedule != "" {
 		c.warnf("--backup-identity-file only decrypts, so new backups are NOT encrypted: set --backup-encrypt-to to its public key")
@@ -300,4 +302,23 @@ func helpHint(fs *pflag.FlagSet) string {
 		return "--help lists the flags"
 	}
 	return "keelson --help-all lists the flags"
+}
+
+// findWaived notes the backup settings that the operator has given up. An empty value does not count:
+// it may come from an unset variable.
+func (c *Config) findWaived(fs *pflag.FlagSet) {
+	b := &c.Server.Backup
+	for _, s := range []struct {
+		name  protection.Setting
+		value *string
+	}{{protection.Snapshots, &b.Schedule}, {protection.Continuous, &b.Continuous}, {protection.Encryption, &b.EncryptTo}} {
+		if strings.EqualFold(strings.TrimSpace(*s.value), protection.None) {
+			*s.value, c.Server.Waived = "", append(c.Server.Waived, string(s.name))
+		}
+	}
+	for _, name := range []protection.Setting{protection.SnapshotRetention, protection.ContinuousRetention} {
+		if f := fs.Lookup(string(name)); f.Changed && f.Value.String() == f.DefValue {
+			c.Server.Waived = append(c.Server.Waived, f.Name)
+		}
+	}
 }

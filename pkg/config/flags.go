@@ -152,7 +152,7 @@ func (c *Config) compactionFlags(f *pflag.FlagSet) {
 
 func (c *Config) backupFlags(f *pflag.FlagSet) {
 	b := &c.Server.Backup
-	f.StringVar(&b.Schedule, "snapshot-schedule", "", "backup `schedule`: five cron fields, @hourly, @daily or @every 6h; times are local unless the schedule starts with a zone, such as CRON_TZ=Europe/Berlin (default never)")
+	f.StringVar(&b.Schedule, "snapshot-schedule", "", "backup `schedule`: five cron fields, @hourly, @daily or @every 6h; times are local unless the schedule starts with a zone, such as CRON_TZ=Europe/Berlin (default none)")
 	f.StringVar(&b.Dir, "snapshot-dir", "", "`location` of backups: a directory or s3://bucket/prefix (default <data-dir>/snapshots)")
 	f.StringVar(&b.Retention, "snapshot-retention", b.Retention, "`number` of backups to keep, or a duration such as 30d or 72h; 0 keeps all backups")
 	f.StringVar(&b.S3Endpoint, "snapshot-s3-endpoint", "", "`URL` of the S3-compatible server; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from AWS's configuration files (default AWS_ENDPOINT_URL_S3; if that is unset, Amazon S3)")
@@ -168,7 +168,7 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
 	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the continuous backup, or else the newest snapshot, before serving; fail if the backup cannot be read")
-	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files")
+	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files (default none)")
 	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the private keys that decrypt backups, in the format of the age tool")
 	f.StringVar(&b.S3SSE, "snapshot-s3-sse", "", "`kind` of server-side encryption to request: AES256, aws:kms or aws:kms:KEY-ID (default: the bucket's setting)")
 }

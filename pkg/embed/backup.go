@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -24,9 +25,10 @@ const (
 type BackupConfig = service.Config
 
 func (s *settings) resolveBackup() (err error) {
+	s.protection = protection.NewMonitor(s.ownProtection(), s.Logger)
 	s.backups, err = service.New(service.Options{
 		Config: s.Backup, Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place, Cluster: s.Cluster,
-		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger,
+		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection,
 	})
 	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -98,6 +99,10 @@ type Config struct {
 	// Without a HistoryRetention, an existing history continues until it expires. DiscardHistory
 	// deletes it instead (--history-retention=0).
 	DiscardHistory bool
+
+	// Waived names backup flags, such as "continuous-backup", that are off or at their default on purpose. Otherwise
+	// a server reports it as a problem that it lacks a setting which a server on the same data has had.
+	Waived []string
 
 	// LazySync is how long lease renewals and Events may stay unsynced after they are acknowledged
 	// (--lazy-sync). It is for a single server with a data directory; 0 syncs every write.
@@ -195,6 +200,7 @@ type settings struct {
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
 	policy         compactor.Policy
 	backups        *service.Service
+	protection     *protection.Monitor
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration
 }

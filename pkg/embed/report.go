@@ -34,9 +34,10 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	b := s.backend
 	p := &health.Reporter{
 		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
-		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal,
+		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal, Describe: s.describeProtection,
 		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
 	}
+	p.Self.Protection = &health.Protection{Has: s.set.protection.Has}
 	if s.set.place.Directory() == "" {
 		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")
 	}
@@ -112,13 +113,13 @@ func (b *backend) confirm(ctx context.Context) error {
 	return b.newest().store.Fence(ctx)
 }
 
-// publishFacts tells the other instances on a shared database about this one, until shutdown.
-func (s *Server) publishFacts() {
-	if s.reporter.Roster == nil {
-		return
-	}
+// exchangeFacts keeps the servers that share the data informed of each other, until shutdown.
+func (s *Server) exchangeFacts() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	s.serving.Go(func() { s.reporter.Publish(ctx, s.log) })
+	s.serving.Go(func() { s.set.protection.Run(ctx, s.protectionRecord()) })
+	if s.reporter.Roster != nil {
+		s.serving.Go(func() { s.reporter.Publish(ctx, s.log) })
+	}
 	<-s.closing
 }

@@ -33,7 +33,7 @@ func clientConns(maxFiles int) int {
 func (s *Server) build() error {
 	set := s.set
 	registry := newRegistry(s.backend)
-	registry.MustRegister(expiryCollector{s})
+	registry.MustRegister(expiryCollector{s}, set.protection.Missing)
 	err := set.backups.Attach(s.backend.forBackups(), registry)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (s *Server) serve() {
 		}
 	}
 	s.serving.Go(s.watchCertificates)
-	s.serving.Go(s.publishFacts)
+	s.serving.Go(s.exchangeFacts)
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
 	s.set.backups.Start(s.backend.jobs.Context(context.Background()))

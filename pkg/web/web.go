@@ -112,6 +112,9 @@ type Health struct {
 	Well            bool
 	Verdict         string
 	Facts, Problems []string
+
+	// Rows are pairs of a topic and a text. If there are any, they also cover the backups.
+	Rows [][2]string
 }
 
 // Place is the source of the page's data. Its methods may be called concurrently.

@@ -241,6 +241,9 @@ func healthyRound(ctx context.Context, c *clientv3.Client, events clientv3.Watch
 		return fmt.Errorf("txn: %v", txn)
 	}
 	lease, err := c.Grant(ctx, 600)
+	for errors.Is(err, rpctypes.ErrTimeout) && ctx.Err() == nil {
+		lease, err = c.Grant(ctx, 600)
+	}
 	if err != nil {
 		return fmt.Errorf("lease grant: %w", err)
 	}

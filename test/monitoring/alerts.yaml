@@ -180,6 +180,17 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonBackupUnconfirmed", alertstate="firing", severity="critical", instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
 
+  - name: a server that lacks a setting for longer than a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'keelson_protection_missing{instance="a", setting="continuous-backup"}', values: '1x20'}
+      - {series: 'keelson_protection_missing{instance="b", setting="continuous-backup"}', values: '1x5 0x15'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonProtectionMissing", alertstate="firing", severity="warning", instance="a", setting="continuous-backup"}', value: 1}
+
   - name: a continuous backup that is refused, and a server that does not ship
     interval: 1m
     input_series:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 // removeLeftovers deletes what interrupted uploads, merges and removals have left.
 func (k *keeper) removeLeftovers(ctx context.Context, b *Backup, p *progress) error {
 	var names []string
-	expired := b.expired(k.Now(), k.Retention)
+	expired := k.expired(b)
 	for _, t := range b.timelines {
 		for _, c := range t.orphans {
 			if c.writer <= p.writer && (slices.Contains(expired, t.attached[c][0]) || k.abandoned(ctx, b, c)) {
@@ -71,6 +72,13 @@ func (t *objects) removal(c fullCopy) (names []string) {
 	return append(names, parts...)
 }
 
+func (s *Shipper) expired(b *Backup) []string {
+	if s.KeepAll != nil && s.KeepAll() {
+		return b.expired(s.Now(), math.MaxInt64)
+	}
+	return b.expired(s.Now(), s.Retention)
+}
+
 // expired returns the objects that no state within the retention needs, in a safe order of deletion.
 // The two newest full copies always stay.
 func (l listing) expired(now time.Time, retention time.Duration) (names []string) {
@@ -121,7 +129,7 @@ func (s *Shipper) makeRoom(ctx context.Context) error {
 	if _, _, err := s.survey(ctx, b); err != nil {
 		return err
 	}
-	return s.remove(ctx, b.expired(s.Now(), s.Retention))
+	return s.remove(ctx, s.expired(b))
 }
 
 // abandonCopy frees the space of a full copy that did not fit, which the log needs. It also removes
@@ -130,7 +138,7 @@ func (k *keeper) abandonCopy(ctx context.Context, b *Backup, p *progress) error 
 	if _, err := k.look(ctx, b, p); err != nil {
 		return err
 	}
-	return errors.Join(k.removeLeftovers(ctx, b, p), k.remove(ctx, b.expired(k.Now(), k.Retention)))
+	return errors.Join(k.removeLeftovers(ctx, b, p), k.remove(ctx, k.expired(b)))
 }
 
 // expireAndProve runs once for each full copy: it removes what has expired, and proves the rest.
@@ -145,7 +153,7 @@ func (k *keeper) expireAndProve(ctx context.Context, b *Backup, p *progress) err
 		} else if _, ok := b.sizes[c.name()+checkedSuffix]; ok {
 			k.Metrics.verified(k.stamps[c], k.Now, checkedSuffix)
 		} else if c == t.fulls[len(t.fulls)-1] && c != k.disproved {
-			removeErr := k.remove(ctx, b.expired(k.Now(), k.Retention))
+			removeErr := k.remove(ctx, k.expired(b))
 			if t, err = k.look(ctx, b, p); err == nil {
 				err = k.prove(ctx, b, t, c)
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
@@ -124,6 +125,9 @@ func (k *keeper) look(ctx context.Context, b *Backup, p *progress) (*objects, er
 		return nil, err
 	}
 	k.stamps = k.stamps.Update(t.fulls, func(c fullCopy) time.Time { return time.Unix(c.time, 0) }, k.Now())
+	if i := slices.IndexFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }); i >= 0 {
+		k.Metrics.earliest.Set(float64(b.timelines[i].fulls[0].time))
+	}
 	if t.number != p.timeline {
 		err = errSuperseded
 	} else {

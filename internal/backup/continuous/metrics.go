@@ -16,7 +16,7 @@ type Metrics struct {
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
 	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
-	dataLost                                                   prometheus.Gauge
+	dataLost, earliest                                         prometheus.Gauge
 	failures, requests, bytes                                  prometheus.Counter
 
 	proven, checked timeGauge
@@ -43,6 +43,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
 	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
+	m.earliest = gauge("oldest_timestamp_seconds", "Time of the oldest full copy in the continuous backup; 0 if it is unknown.")
 	timestamp(&m.proven, "last_proof_timestamp_seconds", "Time of the newest backed-up state that a test restore proved identical to the live data; 0 if there is none.")
 	timestamp(&m.checked, "last_check_timestamp_seconds", "Time of the newest backed-up state that passed a test restore. If the backup is encrypted and the server has no private key, the test covers only the checksums and order of the backup's files.")
 	m.failures = counter("failures_total", "Failed attempts to write, merge, remove or verify parts of the continuous backup.")

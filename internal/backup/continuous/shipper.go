@@ -44,6 +44,8 @@ type Options struct {
 	// it is called before each upload until it is sure. Calls may overlap.
 	RefusePlain func(context.Context) (sure bool, err error)
 
+	KeepAll func() bool // if set and true, nothing expires
+
 	Seed Seed // set if this process has restored the data
 
 	Aside   snapshot.Aside   // for full copies and proofs

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -179,4 +180,12 @@ func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, 
 		}
 	}
 	return sure && failed == nil, failed
+}
+
+// refusePlain also refuses if another server encrypts: its backups may be in a location that this one cannot see.
+func (s *Service) refusePlain(ctx context.Context, target string) (sure bool, err error) {
+	if sure, err = s.guard.refusePlain(ctx, target); err == nil && s.Protection.Lacks(protection.Encryption) {
+		return false, fmt.Errorf("%w: set --backup-encrypt-to as on the other servers, or to none to back up unencrypted", continuous.ErrEncrypted)
+	}
+	return sure, err
 }

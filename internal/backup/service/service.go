@@ -18,9 +18,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -37,6 +39,7 @@ type Options struct {
 	MemoryBytes              int64            // 0: unlimited
 	Now                      func() time.Time // the clock of the records; nil: the machine's
 	Log                      *logrus.Entry
+	Protection               *protection.Monitor // may be nil
 }
 
 // Server is a running server.
@@ -52,6 +55,8 @@ type Service struct {
 	keys   agekey.Keys
 	guard  plainGuard
 	server Server
+
+	locating singleflight.Group
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
 	schedule      backup.Schedule

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -50,7 +51,8 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Interval: s.ContinuousInterval, LazyInterval: s.ContinuousLazyInterval, Retention: s.ContinuousRetention,
 		Store: st, Tap: s.tap, Name: data.Name, Leads: data.Leads, Shared: s.server.IsNode || sharedDatabase,
 		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.seed,
-		RefusePlain: func(ctx context.Context) (bool, error) { return s.guard.refusePlain(ctx, continuousFlag) },
+		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
+		KeepAll:     func() bool { return s.Protection.Lacks(protection.ContinuousRetention) },
 	}
 	if s.server.IsNode {
 		name, err := os.ReadFile(filepath.Join(dir, layout.BackupID))

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -100,6 +101,9 @@ func (s *Service) isBackupLeader() (bool, error) {
 
 // retentionHold returns a reason to keep older backups regardless of the retention, if any.
 func (s *Service) retentionHold() string {
+	if s.Protection.Lacks(protection.SnapshotRetention) {
+		return "this server lacks the --snapshot-retention that they were made with"
+	}
 	for _, a := range s.server.Newest().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
 			return "the alarm CORRUPT is raised: the data of the nodes differs, and you may need an older backup"
@@ -110,7 +114,7 @@ func (s *Service) retentionHold() string {
 
 // writeSnapshot writes the current data to a new file.
 func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
-	if _, err := s.guard.refusePlain(ctx, snapshotDirFlag); err != nil {
+	if _, err := s.refusePlain(ctx, snapshotDirFlag); err != nil {
 		return c, err
 	}
 	st, err := s.server.Serving(ctx)

@@ -271,7 +271,7 @@ func TestWebOverview(t *testing.T) {
 	}
 	for _, live := range []*clitest.Visitor{following, clitest.Visit(t, endpoint)} {
 		check(live)
-		matches(t, live, "/", "keelson "+regexp.QuoteMeta(version.Version())+", etcd API 3", `quota 3\.0 GiB`, "No backups are scheduled", "!Not live")
+		matches(t, live, "/", "keelson "+regexp.QuoteMeta(version.Version())+", etcd API 3", `quota 3\.0 GiB`, "no backup is configured", "!Not live")
 	}
 
 	file := filepath.Join(dir, "keelson-0123456789abcdef-89-20260102T030405Z.db")

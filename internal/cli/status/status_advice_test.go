@@ -75,7 +75,7 @@ func TestStatusOfServerWithoutContinuousBackup(t *testing.T) {
 	c, flag := newPair(t, "unix"), "--continuous-backup="+t.TempDir()
 	c.start("a", flag)
 	c.start("b")
-	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "b has no --continuous-backup", "Restart it with the same --continuous-backup as a")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "b has no --continuous-backup", "Restart it with the same --continuous-backup as")
 	c.kill("b")
 	c.start("b", flag)
 	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "s behind", clitest.AllWell)

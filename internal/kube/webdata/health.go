@@ -12,11 +12,10 @@ import (
 
 // Health converts the report of keelson status.
 func Health(r *health.Report) (*web.Health, []web.Node) {
-	summary := &web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK}
+	summary := &web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK, Facts: r.Notes}
 	for _, line := range r.Summary() {
-		summary.Facts = append(summary.Facts, line.Topic+": "+line.Text)
+		summary.Rows = append(summary.Rows, [2]string{line.Topic, line.Text})
 	}
-	summary.Facts = append(summary.Facts, r.Notes...)
 	texts := make(map[string][]string) // by node
 	for _, p := range r.Problems {
 		summary.Problems = append(summary.Problems, p.Text+" Next: "+pageAdvice(p.Next))

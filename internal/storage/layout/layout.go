@@ -31,6 +31,7 @@ const (
 	Lock           = Database + ".lock"       // never synced; it also shows that a server has used the directory
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
+	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
 	Certificates   = "fixtures"               // self-signed certificates, where etcd keeps them

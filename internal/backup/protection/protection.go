@@ -1,0 +1,154 @@
+// Package protection remembers which backup, encryption and history settings the servers that share
+// data have had. A server that lacks one then knows it, even while the others are down.
+//
+// Only the names of the settings are kept. A server cannot adopt another's values, because paths,
+// keys and credentials belong to a machine.
+package protection
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+)
+
+// Setting is the name of a flag. It is stored, and travels between releases.
+type Setting string
+
+// The settings that protect the data.
+const (
+	Snapshots           Setting = "snapshot-schedule"
+	SnapshotDir         Setting = "snapshot-dir"
+	SnapshotRetention   Setting = "snapshot-retention"
+	Continuous          Setting = "continuous-backup"
+	ContinuousRetention Setting = "continuous-backup-retention"
+	Encryption          Setting = "backup-encrypt-to"
+	History             Setting = "history-retention"
+)
+
+// None is the value with which an operator gives up a protection.
+const None = "none"
+
+var settings = map[Setting]struct {
+	partOf      []Setting // it matters only to a server that has one of these
+	effect, off string
+}{
+	Snapshots:           {nil, "it makes no scheduled backups", None},
+	SnapshotDir:         {[]Setting{Snapshots}, "it keeps its backups in the data directory", "DIRECTORY"},
+	SnapshotRetention:   {[]Setting{Snapshots}, "it deletes no old backups", "7"},
+	Continuous:          {nil, "it does not write the continuous backup", None},
+	ContinuousRetention: {[]Setting{Continuous}, "it deletes nothing from the continuous backup", "168h"},
+	Encryption:          {[]Setting{Snapshots, Continuous}, "it refuses to make backups", None},
+	History:             {nil, "undelete may not reach past the last compaction", "0"},
+}
+
+// Explain describes a server that lacks s, and says what to do.
+func (s Setting) Explain(server string) (problem, next string) {
+	problem = fmt.Sprintf("%s has no --%s, which has been protecting this data", server, s)
+	next = fmt.Sprintf("Restart it with the same --%s as the other servers, or as before.", s)
+	if d, ok := settings[s]; ok {
+		problem += ", so " + d.effect
+		next += fmt.Sprintf(" If the change is intended, confirm it with --%s=%s.", s, d.off)
+	}
+	return problem + ".", next
+}
+
+// Own are the settings of one server.
+type Own struct {
+	Has    []Setting
+	Waived []Setting // explicitly turned off, or set to the default
+}
+
+func (o Own) has(s Setting) bool    { return slices.Contains(o.Has, s) }
+func (o Own) waives(s Setting) bool { return slices.Contains(o.Waived, s) }
+
+// lacks returns those of the expected settings that the server should have, but does not.
+func (o Own) lacks(expected []Setting) []Setting {
+	return slices.DeleteFunc(slices.Clone(expected), func(s Setting) bool {
+		d, known := settings[s]
+		return !known || o.has(s) || o.waives(s) || d.partOf != nil && !slices.ContainsFunc(d.partOf, o.has)
+	})
+}
+
+// Record exchanges settings with the other servers, and returns all that are expected. After an
+// error it returns what it knew before.
+type Record func(ctx context.Context, own Own) ([]Setting, error)
+
+const (
+	interval = 2 * time.Second
+	timeout  = 10 * time.Second
+)
+
+// Monitor compares a server's settings with a Record. It is safe for concurrent use.
+type Monitor struct {
+	Own
+	log     *logrus.Entry
+	checked chan struct{} // closed after the first comparison
+	Missing *prometheus.GaugeVec
+
+	mu      sync.Mutex
+	lacking []Setting // mu
+}
+
+// NewMonitor returns a Monitor, which must be run.
+func NewMonitor(own Own, log *logrus.Entry) *Monitor {
+	m := &Monitor{Own: own, log: log, checked: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "keelson_protection_missing", Help: "1 if this server lacks a backup, encryption or history setting that a server on the same data has had.",
+	}, []string{"setting"})}
+	m.update(nil)
+	return m
+}
+
+// Run compares until ctx ends. record is nil if no other server shares the data.
+func (m *Monitor) Run(ctx context.Context, record Record) {
+	checked := sync.OnceFunc(func() { close(m.checked) })
+	defer checked()
+	var limit jobs.Limiter
+	for running := record != nil; running; running = jobs.Sleep(ctx, interval) {
+		bounded, cancel := context.WithTimeout(ctx, timeout)
+		expected, err := record(bounded, m.Own)
+		cancel()
+		if err != nil && ctx.Err() == nil && limit.Allow("", time.Hour) {
+			m.log.WithError(err).Info("cannot compare the backup and history settings with those of other servers; trying again")
+		}
+		m.update(m.lacks(expected))
+		checked()
+	}
+}
+
+func (m *Monitor) update(lacking []Setting) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for s := range settings {
+		if gauge := m.Missing.WithLabelValues(string(s)); !slices.Contains(lacking, s) {
+			gauge.Set(0)
+		} else if !slices.Contains(m.lacking, s) {
+			gauge.Set(1)
+			problem, next := s.Explain("this server")
+			m.log.Warn(problem + " " + next)
+		}
+	}
+	m.lacking = lacking
+}
+
+// Lacks reports whether the server should have s, but does not. It waits for the first comparison.
+func (m *Monitor) Lacks(s Setting) bool {
+	if m == nil {
+		return false
+	}
+	<-m.checked
+	return slices.Contains(m.Lacking(), s)
+}
+
+// Lacking returns the settings that the server is known to lack.
+func (m *Monitor) Lacking() []Setting {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Sorted(slices.Values(m.lacking))
+}

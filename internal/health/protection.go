@@ -1,0 +1,181 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/keelson-io/keelson/internal/backup/protection"
+)
+
+// Protection lists a server's backup, encryption and history settings.
+type Protection struct {
+	Has   []protection.Setting `json:"has,omitempty"`
+	Lacks []protection.Setting `json:"lacks,omitempty"` // although a server on the same data has had them
+}
+
+// Archive is the history of compacted versions.
+type Archive struct {
+	RetentionSeconds float64   `json:"retention_seconds,omitempty"` // 0: it continues with recorded settings
+	Oldest           time.Time `json:"oldest,omitzero"`             // zero before the first compaction
+}
+
+// Storage is where backups of one kind are kept.
+type Storage struct {
+	Location   string    `json:"location,omitempty"`    // hidden from tenants
+	BesideData bool      `json:"beside_data,omitempty"` // on the data's file system
+	Oldest     time.Time `json:"oldest,omitzero"`
+}
+
+// settingsOnlyKey requests a report that costs nothing. Older releases send a full one.
+const settingsOnlyKey = "keelson-settings-only"
+
+// PeerProtection returns the settings of the other members that answer.
+func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting) {
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(WithoutWitness(ctx), settingsOnlyKey, "true"), 2*time.Second)
+	defer cancel()
+	members := p.Members()
+	peers := make([]Node, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		if peers[i] = Member(m); peers[i].ID != p.Self.ID && m.Name != "" { // without a name, it has never started
+			asking.Go(func() { askPeer(ctx, p.Conn(m.ID), &peers[i], members) })
+		}
+	}
+	asking.Wait()
+	if seen := p.peersHad.Swap(nil); seen != nil {
+		all = *seen
+	}
+	return append(all, settingsOf(peers)...)
+}
+
+func settingsOf(nodes []Node) (all []protection.Setting) {
+	for _, n := range nodes {
+		if n.Protection != nil {
+			all = append(all, n.Protection.Has...)
+		}
+		if n.Backup != nil { // older releases report only these two
+			all = append(all, protection.Snapshots)
+		}
+		if n.Continuous != nil {
+			all = append(all, protection.Continuous)
+		}
+	}
+	return all
+}
+
+func (n *Node) lacks(s protection.Setting) bool {
+	return n.Protection != nil && slices.Contains(n.Protection.Lacks, s)
+}
+
+func (r *Report) judgeProtection() {
+	codes := map[protection.Setting]string{protection.Snapshots: "backup", protection.Continuous: "continuous-backup"}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.Protection != nil {
+			for _, s := range n.Protection.Lacks {
+				text, next := s.Explain(n.Label())
+				r.add(cmp.Or(codes[s], "protection"), n, text, next)
+			}
+		}
+	}
+}
+
+// hideLocations removes what a tenant must not learn.
+func (r *Report) hideLocations() {
+	for _, n := range r.Nodes {
+		if n.Backup != nil {
+			n.Backup.Location = ""
+		}
+		if n.Continuous != nil {
+			n.Continuous.Location = ""
+		}
+	}
+}
+
+// reach says how far back the data can be recovered. Older releases do not report enough for that.
+func (r *Report) reach() []Line {
+	via := r.Node(r.Via)
+	if via == nil || via.Protection == nil || r.Datastore == "memory" {
+		return nil
+	}
+	backups := r.restorable()
+	return []Line{{"Undelete", r.undeleteReach(via.Archive)}, {"Restore", r.restoreReach(backups)}, {"Dead disk", r.diskLoss(backups)}}
+}
+
+func (r *Report) undeleteReach(a *Archive) string {
+	if a == nil {
+		return "back to the last compaction, or from a backup; --history-retention is off"
+	}
+	text := "back to the start of the history"
+	if !a.Oldest.IsZero() {
+		text = "back at least " + span(r.Time.Sub(a.Oldest))
+	}
+	if a.RetentionSeconds > 0 {
+		text += "; deleted objects are kept for " + span(seconds(a.RetentionSeconds))
+	}
+	return text
+}
+
+// restorable is a backup of the current data.
+type restorable struct {
+	Storage
+	reach string
+	lag   time.Duration
+}
+
+// restorable returns the usable backups, the most current first.
+func (r *Report) restorable() (all []restorable) {
+	if n := r.shipper(); n != nil && n.Continuous.Active && n.Continuous.Restorable && !n.Continuous.Conflict {
+		c, reach := n.Continuous, "to any moment since the first full copy"
+		if !c.Oldest.IsZero() {
+			reach = "to any moment of the last " + span(r.Time.Sub(c.Oldest))
+		}
+		all = append(all, restorable{c.Storage, reach, max(time.Second, seconds(c.LagSeconds))})
+	}
+	if b := r.lastBackup(); b != nil && !b.Last.IsZero() {
+		reach := "to a snapshot up to " + span(r.Time.Sub(cmp.Or(b.Oldest, b.Last))) + " old"
+		all = append(all, restorable{b.Storage, reach, r.Time.Sub(b.Last)})
+	}
+	slices.SortStableFunc(all, func(a, b restorable) int { return cmp.Compare(a.lag, b.lag) })
+	return all
+}
+
+func (r *Report) restoreReach(backups []restorable) string {
+	var ways []string
+	for _, b := range backups {
+		ways = append(ways, strings.TrimSuffix(b.reach+", from "+b.Location, ", from "))
+	}
+	switch {
+	case ways != nil:
+		return strings.Join(ways, "; or ")
+	case r.shipper() != nil || r.lastBackup() != nil:
+		return "no backup of the current data is confirmed yet"
+	}
+	return r.orUnknown("no backup is configured; see --snapshot-schedule and --continuous-backup")
+}
+
+func (r *Report) diskLoss(backups []restorable) string {
+	if len(backups) == 0 && r.orUnknown("") != "" {
+		return "unknown"
+	}
+	loss := "everything"
+	if i := slices.IndexFunc(backups, func(b restorable) bool { return !b.BesideData }); i >= 0 {
+		if loss = "the last " + span(backups[i].lag); strings.HasPrefix(backups[i].Location, "/") {
+			loss += ", if " + backups[i].Location + " is on another disk"
+		}
+	} else if len(backups) > 0 {
+		loss += ", because the backups share a disk with the data"
+	}
+	switch {
+	case r.shared():
+		return "loses nothing on a keelson server; losing the database and its own backups loses " + loss
+	case r.count(func(n *Node) bool { return n.Votes() && n.Serving }) > 1:
+		return "loses nothing on one node; on all nodes, it loses " + loss
+	}
+	return "loses " + loss
+}

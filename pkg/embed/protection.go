@@ -1,0 +1,63 @@
+package embed
+
+import (
+	"path/filepath"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+)
+
+func (c *Config) ownProtection() (own protection.Own) {
+	for setting, has := range map[protection.Setting]bool{
+		protection.Snapshots:           c.Backup.Schedule != "",
+		protection.SnapshotDir:         c.Backup.Dir != "",
+		protection.SnapshotRetention:   c.Backup.Retention != DefaultSnapshotRetention,
+		protection.Continuous:          c.Backup.Continuous != "",
+		protection.ContinuousRetention: c.Backup.ContinuousRetention != DefaultContinuousRetention,
+		protection.Encryption:          c.Backup.EncryptTo != "",
+		protection.History:             c.HistoryRetention != 0,
+	} {
+		if has {
+			own.Has = append(own.Has, setting)
+		} else if slices.Contains(c.Waived, string(setting)) || setting == protection.History && c.DiscardHistory {
+			own.Waived = append(own.Waived, setting)
+		}
+	}
+	slices.Sort(own.Has)
+	return own
+}
+
+// protectionRecord returns nil if no other server can share the data.
+func (s *Server) protectionRecord() protection.Record {
+	if s.backend.node != nil {
+		return protection.OfPeers(filepath.Join(s.set.DataDir, layout.PeerProtection), s.reporter.PeerProtection)
+	}
+	blobs := s.set.place.History()
+	if s.reporter.Roster == nil || blobs == nil {
+		return nil
+	}
+	return protection.InDatabase(blobs, func() (now struct {
+		id            string
+		others, leads bool
+	}) {
+		now.id, now.others = s.reporter.Roster().Self()
+		now.leads, _ = s.backend.newest().data.Leads()
+		return now
+	})
+}
+
+// describeProtection adds the facts that no metric has.
+func (s *Server) describeProtection(n *health.Node) {
+	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
+	if h := s.backend.history; h != nil && h.Active() {
+		n.Archive = &health.Archive{RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: h.Stats().Oldest.UTC()}
+	}
+	if n.Backup != nil {
+		n.Backup.Location, n.Backup.BesideData = s.set.backups.SnapshotLocation()
+	}
+	if n.Continuous != nil {
+		n.Continuous.Location, n.Continuous.BesideData = s.set.backups.ContinuousLocation()
+	}
+}
