@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,10 +45,18 @@ func Says(t testing.TB, text, phrase string) bool {
 	return strings.Contains(text, phrase)
 }
 
+// packageDir is read before a test can change it. Unlike runtime.Caller, it works with -trimpath.
+var packageDir, _ = os.Getwd()
+
 // Path returns the location of a file of the repository.
 func Path(name string) string {
-	_, self, _, _ := runtime.Caller(0)
-	return filepath.Join(self, "../../..", name)
+	root := packageDir
+	for ; root != filepath.Dir(root); root = filepath.Dir(root) {
+		if _, err := os.Stat(filepath.Join(root, "go.mod")); err == nil {
+			break
+		}
+	}
+	return filepath.Join(root, name)
 }
 
 var sourceStrings = sync.OnceValues(func() (string, error) {
