@@ -42,4 +42,4 @@ overrides:
   deb: {depends: [passwd]}
   rpm: {depends: [/usr/sbin/useradd]}
 rpm: {buildhost: localhost}
-apk: {scripts: {postupgrade: scripts/postinstall.sh}}
+apk: {scripts: {preupgrade: scripts/preinstall.sh, postupgrade: scripts/postinstall.sh}}

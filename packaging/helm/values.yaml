@@ -38,6 +38,10 @@ tls:
   # More names or IP addresses for the server certificate, when the chart creates it. A change issues a new one, from the same CA.
   dnsNames: []
 
+# Keeps 24 hours of history, and takes daily snapshots if there are volumes or a settings.snapshot-dir. Both contain deleted Secrets.
+# auto is true for a new release, and unchanged in an upgrade. false deletes the history.
+protect: auto
+
 # More flags of keelson, without the dashes, such as {auto-compaction-retention: 5m}.
 settings: {}
 

@@ -3,5 +3,5 @@
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload || true
 if [ "$1" = purge ] && [ -d /var/lib/keelson ]; then
-	echo "keelson: its data is still in /var/lib/keelson"
+	echo "keelson: its data is still in /var/lib/keelson, and any snapshots are in /var/backups/keelson"
 fi

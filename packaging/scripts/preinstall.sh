@@ -11,3 +11,8 @@ if ! getent passwd keelson >/dev/null; then
 		adduser -S -D -H -G keelson -h /var/lib/keelson -s /sbin/nologin keelson
 	fi
 fi
+
+# An upgrade replaces a config file that was never edited. postinstall.sh compares the two.
+if [ -f /etc/keelson/keelson.yaml ] && ! grep -q '^history-retention:\|^snapshot-schedule:' /etc/keelson/keelson.yaml; then
+	: >/etc/keelson/.unprotected
+fi

@@ -308,3 +308,22 @@ func TestChangedValues(t *testing.T) {
 	k.run(`kubectl patch configmap db-keelson -p '{"data": {"databaseFormat": null}}' && ` + change + "'postgres://u@db?service=a'")
 	k.refused(change+"'postgres://u@db?service=b'", "the data is in u@db service=a,")
 }
+
+func TestProtect(t *testing.T) {
+	k := startCluster(t)
+	const chart = " keelson packaging/helm --set image=$IMAGE,serviceAccountName=missing" // as in TestLeftoverData
+	for _, step := range []struct{ command, want string }{
+		{"helm install" + chart, "3"},
+		{"helm upgrade" + chart, "3"},
+		{"helm upgrade" + chart + ",settings.snapshot-schedule=none", "1"},
+		{`kubectl patch configmap keelson -p '{"data":{"protect":null}}' && helm upgrade` + chart, "0"}, // as from an older chart
+		{"helm upgrade" + chart + ",protect=true", "3"},
+		{"helm upgrade" + chart + ",protect=false", "0"},
+	} {
+		k.run(step.command)
+		got := k.run("helm get manifest keelson | grep -cE 'history-retention=24h|snapshot-schedule=@daily|restore-if-empty' || :")
+		if strings.TrimSpace(got) != step.want {
+			t.Errorf("%s: %s of the flags are set, want %s", step.command, got, step.want)
+		}
+	}
+}

@@ -24,7 +24,8 @@ func TestDeb(t *testing.T) {
 
 	socket := "unix://" + filepath.Join(dir, "s")
 	harness.StartProcess(t, dir, "keelson", filepath.Join(dir, "deb/usr/bin/keelson"), "--config-file="+filepath.Join(dir, "deb/etc/keelson/keelson.yaml"),
-		"--data-dir="+filepath.Join(dir, "data"), "--listen-client-urls="+socket, "--listen-metrics-urls=", "--unix-socket-group=")
+		"--data-dir="+filepath.Join(dir, "data"), "--listen-client-urls="+socket, "--listen-metrics-urls=", "--unix-socket-group=",
+		"--snapshot-dir="+filepath.Join(dir, "backups"))
 	c := connect(t, socket)
 	put(t, c, "greeting", "hello")
 	wantValue(t, c, "greeting", "hello")
@@ -56,6 +57,26 @@ func TestUpgradeScript(t *testing.T) {
 	upgrade.Env = []string{"PATH=" + dir}
 	if calls, err := upgrade.CombinedOutput(); err != nil || !strings.Contains(string(calls), "--no-block try-restart keelson.service") {
 		t.Errorf("with a systemctl that fails: %v\n%s", err, calls)
+	}
+}
+
+// TestUpgradeKeepsProtectionOff replaces the config file between the scripts, as a package manager does.
+func TestUpgradeKeepsProtectionOff(t *testing.T) {
+	root, err := harness.Root()
+	check(t, err)
+	for before, want := range map[string]string{
+		"true": "4", "cp keelson.yaml $0": "4", "echo '#history-retention: 24h' >$0/keelson.yaml": "0",
+	} {
+		install := exec.Command("sh", "-ec", before+`
+			getent() { :; }
+			script() { eval "$(sed "s|/etc/keelson|$0|g; s|/run/systemd|$0|; s|rc-service|absent|" scripts/$1.sh)" >&2; }
+			script preinstall; cp keelson.yaml $0; script postinstall
+			grep -cE '^(history-|snapshot-|restore-)' $0/keelson.yaml || :
+			ls -A $0`, t.TempDir())
+		install.Dir = filepath.Join(root, "packaging")
+		if out, err := install.Output(); err != nil || string(out) != want+"\nkeelson.yaml\n" {
+			t.Errorf("after %s: %q, %v; want %s active settings", before, out, err, want)
+		}
 	}
 }
 

@@ -141,10 +141,8 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 	if pid := d.pid(t); pid != before {
 		t.Errorf("process %s took the place of %s", pid, before)
 	}
-	d.shell(t, "mkdir /backup; "+page.Take(t, "The service", "chown keelson: /backup"))
-	d.shell(t, "mkdir /etc/systemd/system/keelson.service.d")
-	d.write(t, "/etc/systemd/system/keelson.service.d/override.conf", "[Service]\nReadWritePaths=-/backup\n") // as systemctl edit does
-	d.shell(t, "systemctl daemon-reload; sed -i 's/^#snapshot-\\(schedule\\|dir\\):/snapshot-\\1:/' /etc/keelson/keelson.yaml")
+	d.shell(t, page.Take(t, "The service", "install -d"))
+	d.shell(t, "sed -i 's|^snapshot-dir:.*|snapshot-dir: /mnt/backup/keelson|' /etc/keelson/keelson.yaml")
 	d.shell(t, page.Take(t, "The service", "systemctl restart keelson"))
 	if pid := d.pid(t); pid == before {
 		t.Error("the old process still runs")
@@ -155,7 +153,6 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 		}
 		return nil
 	})
-	d.shell(t, "sed -i 's/^snapshot-/#&/' /etc/keelson/keelson.yaml") // the other service may not write there
 	wantValue(t, c, "greeting", "hello")
 	if status := d.output("sh", "-c", page.Take(t, "The service", "systemctl status keelson")); !strings.Contains(status, `Status: "serving unix:///run/keelson/keelson.sock"`) {
 		t.Errorf("the status: %s", status)

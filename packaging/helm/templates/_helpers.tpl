@@ -131,3 +131,35 @@ metadata:
 {{- define "keelson.bucketEndpoint" }}
 {{- get (.Values.settings | default dict) "snapshot-s3-endpoint" | default "" | toString | trimSuffix "/" }}
 {{- end }}
+
+{{/* "true", "false" if that was chosen, or nothing for a release that has never had the value. */}}
+{{- define "keelson.protect" }}
+{{- $before := (lookup "v1" "ConfigMap" .Release.Namespace (include "keelson.name" .)).data }}
+{{- if kindIs "bool" .Values.protect }}{{ .Values.protect }}
+{{- else if $before }}{{ get $before "protect" }}
+{{- else if .Release.IsInstall }}true
+{{- end }}
+{{- end }}
+
+{{/* The value settings, with the defaults of protect, as JSON. */}}
+{{- define "keelson.settings" }}
+{{- $own := .Values.settings | default dict }}
+{{- $all := dict }}
+{{- $protect := include "keelson.protect" . }}
+{{- if eq $protect "true" }}
+  {{- $all = dict "history-retention" "24h" }}
+  {{- if and (or (eq .Values.mode "cluster") (hasKey $own "snapshot-dir")) (ne (get $own "snapshot-schedule" | toString) "none") }}
+    {{- $all = set $all "snapshot-schedule" "@daily" }}
+    {{- $all = set $all "snapshot-dir" "/var/lib/keelson/snapshots" }}
+    {{- $all = set $all "snapshot-retention" (ternary "7" "3" (hasKey $own "snapshot-dir")) }}
+  {{- end }}
+  {{- $readable := or (not (hasKey $own "backup-encrypt-to")) (hasKey $own "backup-identity-file") }}
+  {{- if and $readable (ne .Values.mode "bucket") (or (hasKey $all "snapshot-dir") (ne (get $own "continuous-backup" | default "none") "none")) }}
+    {{- $all = set $all "restore-if-empty" true }}
+  {{- end }}
+{{- else if eq $protect "false" }}
+  {{- $all = dict "history-retention" "0" "snapshot-schedule" "none" }}
+{{- end }}
+{{- range $flag, $value := $own }}{{ $all = set $all $flag $value }}{{ end }}
+{{- toJson $all }}
+{{- end }}

@@ -57,7 +57,7 @@ spec:
     - {{ print "--continuous-backup=" .Values.bucket.url | quote }}
     - --restore-if-empty
     {{- end }}
-    {{- range $flag, $value := .Values.settings }}
+    {{- range $flag, $value := include "keelson.settings" . | fromJson }}
     {{- /* toJson keeps a large number from becoming 1e+09. */}}
     - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
     {{- end }}

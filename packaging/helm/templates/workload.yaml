@@ -8,6 +8,7 @@ kind: ConfigMap
 {{- end }}
 data:
   mode: {{ .Values.mode }}
+  protect: {{ include "keelson.protect" . | quote }}
   {{- with .Values.bucket.url }}
   bucket: {{ trimSuffix "/" . | quote }}
   bucketEndpoint: {{ include "keelson.bucketEndpoint" $ | quote }}
