@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -20,6 +22,9 @@ const PackagedServer = "unix:///run/keelson/keelson.sock"
 func NearestServer(ctx context.Context, c remote.Config, usual, packaged string) string {
 	// A socket that this user may not see still means that the service is running.
 	if _, err := os.Stat(strings.TrimPrefix(packaged, "unix://")); err != nil && !errors.Is(err, fs.ErrPermission) {
+		if _, err := os.Stat(packagedSettings); err == nil && refuses(ctx, usual) {
+			return packaged // so that errors name the stopped service
+		}
 		return usual
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -28,4 +33,15 @@ func NearestServer(ctx context.Context, c remote.Config, usual, packaged string)
 		return usual
 	}
 	return packaged
+}
+
+// packagedSettings exists if the service is installed. Tests change it.
+var packagedSettings = "/etc/keelson/keelson.yaml"
+
+func refuses(ctx context.Context, url string) bool {
+	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", strings.TrimPrefix(url, "http://"))
+	if err == nil {
+		_ = conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }

@@ -17,7 +17,6 @@ import (
 
 // TestNearestServer: only keelson at the usual address comes before the packaged service.
 func TestNearestServer(t *testing.T) {
-	t.Parallel()
 	serve := func(metrics string, options ...grpc.ServerOption) string {
 		rpc := grpc.NewServer(options...)
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -44,6 +43,13 @@ func TestNearestServer(t *testing.T) {
 			t.Errorf("%s: %s, want %s", when, got, want)
 		}
 	}
+	closed := httptest.NewServer(nil)
+	closed.Close()
+	defer func(path string) { packagedSettings = path }(packagedSettings)
+	packagedSettings = socket + ".yaml"
+	is("nothing", closed.URL, closed.URL)
+	must(t, os.WriteFile(packagedSettings, nil, 0o600))
+	is("a stopped service", closed.URL, packaged)
 	is("only etcd", etcd, etcd)
 	must(t, os.WriteFile(socket, nil, 0o600))
 	is("only the service", packaged+".absent", packaged)

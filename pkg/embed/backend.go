@@ -230,7 +230,7 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		ready(true)
 		current, compacted := next.store.Revision()
 		b.log.WithFields(logrus.Fields{
-			"revision": current, "compacted": compacted, "took": time.Since(start).Round(time.Millisecond).String(),
+			"revision": current, "compacted": max(compacted, 0), "took": time.Since(start).Round(time.Millisecond).String(),
 		}).Info("the data is open again: requests are served, and clients restart their watches")
 	}
 }

@@ -94,7 +94,7 @@ func (g *generation) load(ctx context.Context) error {
 	}
 	current, compacted := s.Revision()
 	b.log.WithFields(map[string]any{
-		"revision": current, "compacted": compacted, "bytes": s.Size().Total, "took": time.Since(start).Round(time.Millisecond).String(),
+		"revision": current, "compacted": max(compacted, 0), "bytes": s.Size().Total, "took": time.Since(start).Round(time.Millisecond).String(),
 	}).Info("loaded the data")
 	if quota := b.set.QuotaBackendBytes; quota > 0 && s.Size().InUse >= quota { // as after an import or a restore
 		b.log.WithField("quota", quota).Warn("the data exceeds the quota, so writes will be refused: restart with a higher --quota-backend-bytes; if a write was refused, also run etcdctl alarm disarm")

@@ -57,7 +57,7 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	ctx = cmp.Or(ctx, context.Background())
 	log := logrus.NewEntry(logger)
 	redirectGRPCLog(log)
-	log.WithFields(logrus.Fields{"version": version.Version(), "commit": version.Commit(), "pid": os.Getpid()}).Info("starting keelson")
+	logStart(log, &c.Server)
 	if len(c.FromEtcd) > 0 {
 		log.WithField("variables", strings.Join(c.FromEtcd, ",")).Info("using etcd's environment variables")
 	}
@@ -116,6 +116,18 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	}
 	log.Info("stopped")
 	return nil
+}
+
+// logStart writes the first line of the log.
+func logStart(log *logrus.Entry, s *embed.Config) {
+	fields := logrus.Fields{
+		"version": version.Version(), "commit": version.Commit(), "pid": os.Getpid(),
+		"listen": cmp.Or(strings.Join(s.ListenClientURLs, ","), embed.DefaultClientURL),
+	}
+	if dir, _, _ := s.Data(); dir != "" { // a database's URL may have a password; its driver names it
+		fields["data-dir"] = dir
+	}
+	log.WithFields(fields).Info("starting keelson")
 }
 
 func fail(log *logrus.Entry, err error, what string) error {

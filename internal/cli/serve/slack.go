@@ -47,5 +47,5 @@ func applyTimerSlack(log *logrus.Entry, slack time.Duration) {
 		log.WithError(err).Log(failure, "--timer-slack has no effect: it needs Linux, and a keelson that is built with CGO_ENABLED=0")
 		return
 	}
-	log.WithField("timer-slack", timerSlack().String()).Info("set the timer slack of all threads")
+	log.WithField("timer-slack", timerSlack().String()).Debug("set the timer slack of all threads")
 }

@@ -24,7 +24,7 @@ func (l *Log) try(ctx context.Context, fn func(context.Context, *pgx.Conn) error
 func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 	c, err := l.pool.Acquire(ctx)
 	if err != nil {
-		return cmp.Or(l.Check(), err)
+		return cmp.Or(l.Check(), withoutTLSProbe(err))
 	}
 	defer c.Release() // closes a connection that is in a transaction
 	if err := fn(c.Conn()); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -198,3 +199,19 @@ func classify(err error) error {
 	}
 	return err
 }
+
+// tlsProbe is pgx's line for the first attempt of sslmode=prefer on a server without TLS.
+var tlsProbe = regexp.MustCompile(`\n\t[^\n]*: server refused TLS connection\n\t`)
+
+// withoutTLSProbe drops that line if the server has named the real cause, such as a missing database.
+func withoutTLSProbe(err error) error {
+	if serverError(err) == nil {
+		return err
+	}
+	return loginError{err}
+}
+
+type loginError struct{ cause error }
+
+func (e loginError) Error() string { return tlsProbe.ReplaceAllString(e.cause.Error(), " ") }
+func (e loginError) Unwrap() error { return e.cause }

@@ -126,7 +126,7 @@ func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
 	}
 	c, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
-		return nil, err
+		return nil, withoutTLSProbe(err)
 	}
 	if err := s.afterConnect(ctx, c); err != nil {
 		disconnect(c)
