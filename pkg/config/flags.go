@@ -64,6 +64,8 @@ func (c *Config) clientFlags(f *pflag.FlagSet) {
 	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in the Host header of HTTP requests without TLS; set this flag to prevent DNS rebinding (default all)")
 	listVar(f, &s.CORS, "cors", "`origins` of web pages that may use the JSON API, such as https://ui.example.com (default: only the server's own origin)")
 	f.DurationVar(&s.WatchProgressNotifyInterval, "watch-progress-notify-interval", s.WatchProgressNotifyInterval, "`time` between the progress notifications of an idle watch")
+	f.Var((*invertedBool)(&s.NoProgressFollowUp), "watch-progress-follow-up", "keep reporting new revisions for 100 ms after a progress request, which speeds up consistent reads; false behaves exactly like etcd")
+	f.Lookup("watch-progress-follow-up").NoOptDefVal = "true"
 	f.DurationVar(&s.GRPCKeepAliveMinTime, "grpc-keepalive-min-time", s.GRPCKeepAliveMinTime, "minimum `time` between a client's keepalive pings; a client that pings more often is disconnected")
 	f.DurationVar(&s.GRPCKeepAliveInterval, "grpc-keepalive-interval", s.GRPCKeepAliveInterval, "idle `time` after which the server pings a client; 0 disables pings")
 	f.DurationVar(&s.GRPCKeepAliveTimeout, "grpc-keepalive-timeout", s.GRPCKeepAliveTimeout, "`time` that the server waits for a client to answer a keepalive ping; 0 uses the gRPC default")

@@ -109,6 +109,7 @@ type Config struct {
 	LazySync time.Duration
 
 	WatchProgressNotifyInterval time.Duration // --watch-progress-notify-interval
+	NoProgressFollowUp          bool          // --watch-progress-follow-up=false
 
 	QuotaBackendBytes    int64  // --quota-backend-bytes: 0 is 2 GiB, negative is no quota
 	QuotaUserBytes       int64  // --quota-user-bytes: of each range that a user may write; 0 is no quota

@@ -43,5 +43,7 @@ func watchOptions(set *settings, open *share.Room) watch.Options {
 		RingBytes:  int(set.memory.Recent),
 		QueueBytes: int(set.memory.Stream),
 		TotalBytes: int(set.memory.Events),
+
+		NoFollowUps: set.NoProgressFollowUp,
 	}
 }

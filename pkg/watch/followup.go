@@ -35,7 +35,7 @@ type followUp struct {
 
 // startFollowUps opens or extends the window of s. The caller holds h.mu.
 func (h *Hub) startFollowUps(s *Stream) {
-	if n := len(s.watchers.notify); n == 0 || n > maxFollowed || s.closed {
+	if n := len(s.watchers.notify); n == 0 || n > maxFollowed || s.closed || h.opt.NoFollowUps {
 		return
 	}
 	s.followUp.until = time.Now().Add(followUpWindow)

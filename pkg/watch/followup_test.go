@@ -52,6 +52,14 @@ func TestFollowUpWindow(t *testing.T) {
 	})
 }
 
+func TestNoFollowUps(t *testing.T) {
+	followed(t, Options{NoFollowUps: true}, func(h *harness, s *Stream) {
+		h.put("b")
+		advance(followUpWindow)
+		h.quiet(s)
+	})
+}
+
 func TestFollowUpPause(t *testing.T) {
 	followed(t, Options{}, func(h *harness, s *Stream) {
 		h.put("b")

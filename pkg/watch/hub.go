@@ -87,6 +87,9 @@ type Options struct {
 
 	// RetryDelay is the pause after a failed read of the past: 100 ms.
 	RetryDelay time.Duration
+
+	// NoFollowUps answers a progress request only once, as etcd does.
+	NoFollowUps bool
 }
 
 func (o Options) withDefaults() Options {
