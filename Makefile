@@ -140,10 +140,13 @@ $(KEELSON_CACHE)/helm-%/bin/helm:
 race: ## run the other packages with the race detector, including their slow scenarios
 	KEELSON_SLOW=1 $(GOTEST) -p 2 -short -race $(RACE_FLAGS) -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
+# test/embedding compiles all of kine, so the job kine of .ci/run lints it.
+LINT_MODULES ?= . bench image pkg/object/generate test test/api test/apiserver test/harness
+
 .PHONY: lint
-lint: $(GOLANGCI) ## check formatting and run the linters, on all modules
+lint: $(GOLANGCI) ## check formatting and run the linters
 	go mod tidy -diff
-	@status=0; for module in . bench image pkg/object/generate test test/api test/apiserver test/harness; do \
+	@status=0; for module in $(LINT_MODULES); do \
 		echo "lint $$module"; (cd $$module && GOGC=200 $(GOLANGCI) run ./...) || status=1; \
 	done; exit $$status
 

@@ -71,6 +71,7 @@ transfer: ## test moving data between kine, etcd and keelson (1 minute)
 .PHONY: kine
 kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver (2 minutes)
 	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines' ./transfer
+	cd embedding && $(GOTEST) .
 
 .PHONY: docs
 docs: ## run the commands of README.md and of docs/, and check the flags that they name (1 minute)

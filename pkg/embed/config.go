@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
@@ -175,6 +176,14 @@ type Config struct {
 	// CORS are the origins, beside the server's own, whose web pages may use the JSON
 	// API (--cors). "*" adds none.
 	CORS []string
+
+	// Kine, if set, selects the data in place of Datastore and DataDir. It also changes the defaults to kine's:
+	// no quota, requests of 2 MiB, progress every 5 s, and the socket kine.sock.
+	Kine *KineConfig
+
+	// MetricsRegisterer, if set, also receives the server's metrics while it runs. Their names all begin with
+	// keelson_ there, so that they cannot collide with those of an etcd in the same program.
+	MetricsRegisterer prometheus.Registerer
 }
 
 // TLS is how https and unixs URLs are secured.
@@ -255,6 +264,10 @@ func (c *Config) setDefaults() {
 
 // Validate reports what cannot work, as ErrConfig. Start does it too.
 func (c Config) Validate() error {
+	if c.Kine != nil {
+		_, _, err := c.resolveKine()
+		return err
+	}
 	_, err := c.resolve()
 	return err
 }

@@ -1,15 +1,21 @@
 package embed
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"os"
 	"regexp"
+	"runtime/pprof"
+	"runtime/trace"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // withPprof returns a mux with the routes of api, and those of the profiler if it is on.
@@ -17,13 +23,48 @@ func (s *settings) withPprof(api http.Handler) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("/", api)
 	if s.EnablePprof {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", serveCommandLine)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		mux.HandleFunc(pprofPath, serveProfile)
+		mux.HandleFunc(pprofPath+"cmdline", serveCommandLine)
 	}
 	return mux
+}
+
+const pprofPath = "/debug/pprof/"
+
+// serveProfile uses net/http/pprof if the program has imported it. Importing it here would add
+// its routes to the default mux of every host, so other programs get only the profiles themselves.
+func serveProfile(w http.ResponseWriter, r *http.Request) {
+	if h, pattern := http.DefaultServeMux.Handler(&http.Request{Method: http.MethodGet, URL: r.URL}); strings.Contains(pattern, pprofPath) {
+		h.ServeHTTP(w, r)
+		return
+	}
+	debug, _ := strconv.Atoi(r.URL.Query().Get("debug"))
+	seconds, _ := strconv.Atoi(r.URL.Query().Get("seconds"))
+	record := func(start func(io.Writer) error, stop func(), seconds int) {
+		if err := start(w); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		jobs.Sleep(r.Context(), time.Duration(seconds)*time.Second)
+		stop()
+	}
+	switch name := strings.TrimPrefix(r.URL.Path, pprofPath); {
+	case name == "profile":
+		record(pprof.StartCPUProfile, pprof.StopCPUProfile, cmp.Or(seconds, 30))
+	case name == "trace":
+		record(trace.Start, trace.Stop, cmp.Or(seconds, 1))
+	case name == "symbol": // profiles contain their symbols
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = io.WriteString(w, "num_symbols: 0\n")
+	case name == "":
+		for _, p := range pprof.Profiles() {
+			_, _ = io.WriteString(w, p.Name()+"\n")
+		}
+	case pprof.Lookup(name) != nil && seconds == 0:
+		_ = pprof.Lookup(name).WriteTo(w, debug)
+	default:
+		http.Error(w, "no such profile; delta profiles need a program that imports net/http/pprof", http.StatusNotFound)
+	}
 }
 
 // serveCommandLine is pprof.Cmdline without the values, any of which may be a secret.

@@ -84,6 +84,15 @@
 // Programs on other machines need a URL that they reach, such as
 // https://10.0.0.1:2379, in ListenClientURLs, and [TLS].
 //
+// # In place of kine
+//
+// A program that calls kine's endpoint.Listen sets [Config].Kine instead, and keeps its data. [Server.Endpoints] and
+// [Server.LeaderElect] replace kine's ETCDConfig. If the endpoint is the URL of an etcd, start nothing and use it
+// directly. To change the listeners, close the server and start it again. The program needs etcd's modules at 3.7 or later.
+//
+// Importing this package registers the SQL drivers sqlite, mysql and pgx, and gRPC's gzip. Running a node of a
+// Raft cluster also lowers the segment size of etcd's WAL package to 16 MiB, unless the program has set one.
+//
 // # The end
 //
 // A server runs until its context ends, Close is called or its storage fails. A

@@ -60,6 +60,18 @@ type Server struct {
 // listen.ErrInUse, eventlog.ErrLocked if another keelson has the data, or
 // another that says why the data cannot be served.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
+	if cfg.Kine != nil {
+		return startOnKine(ctx, cfg)
+	}
+	s, err := launch(ctx, cfg)
+	if err == nil {
+		go s.supervise(ctx, nil)
+	}
+	return s, err
+}
+
+// launch returns a running server, which the caller supervises.
+func launch(ctx context.Context, cfg Config) (*Server, error) {
 	set, err := cfg.resolve()
 	if err != nil {
 		return nil, err
@@ -87,7 +99,6 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if s.backend.node == nil {
 		s.markReady()
 	}
-	go s.supervise(ctx)
 	return s, nil
 }
 
@@ -97,6 +108,11 @@ func (s *Server) Endpoint() string { return s.endpoints[0] }
 // Endpoints are all of them, in the order of ListenClientURLs, with the ports
 // that were picked for port 0.
 func (s *Server) Endpoints() []string { return slices.Clone(s.endpoints) }
+
+// LeaderElect reports whether other servers may share the data, so that the controllers that use it need leader election.
+func (s *Server) LeaderElect() bool {
+	return s.backend.node != nil || sharedOf(s.backend.newest().data) != nil
+}
 
 // Done is closed when the server has ended.
 func (s *Server) Done() <-chan struct{} { return s.done }
@@ -169,8 +185,8 @@ func deriveID(parts ...string) uint64 {
 	return max(1, binary.BigEndian.Uint64(sum[:8]))
 }
 
-// supervise ends the server when it must end.
-func (s *Server) supervise(ctx context.Context) {
+// supervise ends the server when it must end, and then calls release unless it is nil.
+func (s *Server) supervise(ctx context.Context, release func() error) {
 	defer close(s.done)
 	var err error
 	select {
@@ -183,7 +199,16 @@ func (s *Server) supervise(ctx context.Context) {
 	if err != nil && !errors.Is(stopErr, err) {
 		stopErr = errors.Join(err, stopErr)
 	}
-	s.err = stopErr
+	if s.err = stopErr; release != nil {
+		s.err = errors.Join(s.err, release())
+	}
+}
+
+// untilShutdown runs fn in the background. The shutdown ends its context, and waits for it.
+func (s *Server) untilShutdown(fn func(context.Context)) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.serving.Go(func() { fn(ctx) })
+	s.serving.Go(func() { <-s.closing; cancel() })
 }
 
 // fail makes the server stop for err, if it is the first one.

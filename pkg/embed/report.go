@@ -115,11 +115,8 @@ func (b *backend) confirm(ctx context.Context) error {
 
 // exchangeFacts keeps the servers that share the data informed of each other, until shutdown.
 func (s *Server) exchangeFacts() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	s.serving.Go(func() { s.set.protection.Run(ctx, s.protectionRecord()) })
+	s.untilShutdown(func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) })
 	if s.reporter.Roster != nil {
-		s.serving.Go(func() { s.reporter.Publish(ctx, s.log) })
+		s.untilShutdown(func(ctx context.Context) { s.reporter.Publish(ctx, s.log) })
 	}
-	<-s.closing
 }

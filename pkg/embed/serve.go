@@ -140,7 +140,8 @@ func (s *Server) serve() {
 		}
 	}
 	s.serving.Go(s.watchCertificates)
-	s.serving.Go(s.exchangeFacts)
+	s.exchangeFacts()
+	s.shareMetrics()
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
 	s.set.backups.Start(s.backend.jobs.Context(context.Background()))

@@ -20,6 +20,7 @@ func createWAL(dir string, metadata []byte) (*wal.WAL, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	useSegmentSize()
 	w, err := wal.Create(zap.NewNop(), dir, metadata)
 	if err == nil && w == nil {
 		err = errors.New("its directory could not be synced")

@@ -34,7 +34,15 @@ const firstIndex, firstTerm = 1, 1
 // written anew at each start: a few times what is kept of the Raft log.
 const segmentBytes = 16 << 20
 
-func init() { wal.SegmentSizeBytes = segmentBytes }
+// useSegmentSize precedes each use of a WAL. The size is a global of etcd's package, so a program that
+// only imports this one, or has chosen a size itself, keeps its own.
+var useSegmentSize = sync.OnceFunc(func() {
+	if wal.SegmentSizeBytes == etcdSegmentBytes {
+		wal.SegmentSizeBytes = segmentBytes
+	}
+})
+
+var etcdSegmentBytes = wal.SegmentSizeBytes
 
 // disk is the Raft log. etcd's WAL makes it durable. Memory, where raft reads it, has
 // the entries since the mark before last.
@@ -161,6 +169,7 @@ func (d *disk) openWAL() (mark *walpb.Snapshot, state *raftpb.HardState, entries
 	if err := checkEnd(d.walDir()); err != nil {
 		return nil, nil, nil, corrupt(err)
 	}
+	useSegmentSize()
 	for cut := false; ; cut = true {
 		if mark, err = d.newestMark(); err == nil {
 			d.wal, err = wal.Open(zap.NewNop(), d.walDir(), mark)

@@ -87,6 +87,7 @@ func findRagged(dir string) (r ragged) {
 	}
 	r.end, _ = validRecords(data)
 	r.torn = !isZero(data[r.end:])
+	useSegmentSize()
 	r.truncated = int64(len(data)) < wal.SegmentSizeBytes && (r.torn || len(data)-r.end < walFrame)
 	return r
 }

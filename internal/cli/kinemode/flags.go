@@ -19,14 +19,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-// maxRequestBytes keeps every object that kine has accepted writable. It is kine's limit, and
-// the most that kube-apiserver's client sends.
-const maxRequestBytes = 2 << 20
-
-// standIn is the datastore until the takeover names the real one, and is never opened. Unlike
-// memory, it passes the check for a retained history.
-const standIn = "mysql://kine@endpoint.invalid/kine"
-
 // idleFlags tune mechanisms that keelson does not have. Their values are not checked.
 var idleFlags = []string{
 	"compact-batch-size", "compact-interval-jitter", "compact-min-retain", "compact-timeout",
@@ -49,7 +41,7 @@ var ownedVariables = []string{
 
 // settings are the values of kine's flags.
 type settings struct {
-	lazySync time.Duration // withheld from the server while its datastore is standIn
+	lazySync time.Duration // withheld from the server while its datastore is takeover.StandIn
 
 	endpoint, listen, metrics, logFormat string
 	database                             takeover.Options
@@ -134,32 +126,32 @@ func parse(args, environ []string) (*settings, error) {
 	return s, err
 }
 
-// translate returns the endpoint, and keelson's configuration except for the datastore.
-func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Config, error) {
-	e, err := takeover.Parse(s.endpoint, s.database)
+// translate returns keelson's configuration except for the datastore.
+func (s *settings) translate(environ []string) (*config.Config, error) {
+	_, err := takeover.Parse(s.endpoint, s.database)
 	if err != nil {
-		return nil, nil, config.Usagef("--endpoint: %s", err)
+		return nil, config.Usagef("--endpoint: %s", err)
 	}
 	for _, suffix := range ownedVariables {
 		if cli.LookupEnviron(environ, config.EnvPrefix+suffix) != "" {
-			return nil, nil, config.Usagef("%s%s cannot be used in kine mode, where --endpoint selects the data: unset it", config.EnvPrefix, suffix)
+			return nil, config.Usagef("%s%s cannot be used in kine mode, where --endpoint selects the data: unset it", config.EnvPrefix, suffix)
 		}
 	}
 	if environ, err = s.takeLazySync(environ); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	s.inheritTLS(environ)
 	args, err := s.serverArgs()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	c := config.New()
 	c.Server.QuotaBackendBytes = -1 // kine has no quota, and its data may exceed the default
-	c.Server.MaxRequestBytes = maxRequestBytes
+	c.Server.MaxRequestBytes = takeover.MaxRequestBytes
 	f := pflag.NewFlagSet(Name, pflag.ContinueOnError)
 	c.AddFlags(f)
 	if err := f.Parse(args); err != nil {
-		return nil, nil, config.FlagError(err, args, f)
+		return nil, config.FlagError(err, args, f)
 	}
 	environ = slices.DeleteFunc(slices.Clone(environ), func(pair string) bool { return strings.HasPrefix(pair, config.EtcdEnvPrefix) })
 	err = c.Load(f, environ)
@@ -171,7 +163,7 @@ func (s *settings) translate(environ []string) (takeover.Endpoint, *config.Confi
 	if len(forNodes) > 0 {
 		err = config.Usagef("%s is for the nodes of a Raft cluster, and cannot be used in kine mode: unset it", variableOf(forNodes[0]))
 	}
-	return e, c, err
+	return c, err
 }
 
 // takeLazySync moves its variable from environ to s. The server can check it only after the
@@ -204,7 +196,7 @@ func (s *settings) serverArgs() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"--datastore=" + standIn, "--auto-tls=false", "--listen-client-urls=" + client, "--log-format=" + format, "--watch-progress-notify-interval=" + s.notifyInterval.String()}
+	args := []string{"--datastore=" + takeover.StandIn, "--auto-tls=false", "--listen-client-urls=" + client, "--log-format=" + format, "--watch-progress-notify-interval=" + s.notifyInterval.String()}
 	if s.metrics != "0" {
 		metrics, err := listenURL("metrics-bind-address", cmp.Or(s.metrics, ":8080"), secure && !s.plainMetrics)
 		if err != nil {

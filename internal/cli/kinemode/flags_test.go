@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -20,7 +19,7 @@ func outcome(t *testing.T, line string, environ ...string) string {
 	s, err := parse(strings.Fields(line), environ)
 	var c *config.Config
 	if err == nil {
-		_, c, err = s.translate(environ)
+		c, err = s.translate(environ)
 	}
 	if err != nil {
 		if !errors.Is(err, config.ErrUsage) || strings.Contains(err.Error(), "secret") {
@@ -32,47 +31,6 @@ func outcome(t *testing.T, line string, environ ...string) string {
 	return fmt.Sprintf("%v %v notify=%v quota=%d compact=%s cert=%s pprof=%v log=%s,%s name=%s idle=%v ca=%s history=%v %v", v.ListenClientURLs, v.ListenMetricsURLs,
 		v.WatchProgressNotifyInterval, v.QuotaBackendBytes, v.AutoCompactionRetention, v.TLS.CertFile, v.EnablePprof, c.Log.Format, c.Log.Level, v.Name, s.idle,
 		v.TLS.TrustedCAFile, v.HistoryRetention, c.Warnings)
-}
-
-func TestLongSocketPathPrecedesTakeover(t *testing.T) {
-	c := config.New()
-	c.Server.ListenClientURLs = []string{"unix:///" + strings.Repeat("x", 120)}
-	if err := checkAddresses(t.Context(), c); err == nil {
-		t.Error("the path is accepted")
-	}
-	c.Server.ListenClientURLs, c.Server.ListenClientHTTPURLs = nil, c.Server.ListenClientURLs
-	if err := checkAddresses(t.Context(), c); err == nil {
-		t.Error("the path is accepted as an HTTP URL")
-	}
-}
-
-func TestSocketGroupPrecedesTakeover(t *testing.T) {
-	t.Chdir(t.TempDir())
-	c := config.New()
-	c.Server.ListenClientURLs = []string{"unix://./k"}
-	for group, valid := range map[string]bool{"": true, strconv.Itoa(os.Getgid()): true, "no-such-group": false} {
-		c.Server.SocketGroup = group
-		if err := checkAddresses(t.Context(), c); (err == nil) != valid {
-			t.Errorf("group %q: %v", group, err)
-		}
-	}
-}
-
-func TestSocketDirectoryPrecedesTakeover(t *testing.T) {
-	t.Chdir(t.TempDir())
-	if err := errors.Join(os.WriteFile("file", nil, 0o600), os.Symlink("missing", "link")); err != nil {
-		t.Fatal(err)
-	}
-	c := config.New()
-	for path, valid := range map[string]bool{"k": true, "new/dir/k": true, "file": false, "file/k": false, "link/k": false} {
-		c.Server.ListenClientURLs = []string{"unix://./" + path}
-		if err := checkAddresses(t.Context(), c); (err == nil) != valid {
-			t.Errorf("%s: %v", path, err)
-		}
-	}
-	if left, err := os.ReadDir("."); err != nil || len(left) != 2 {
-		t.Errorf("the check left %v, %v", left, err)
-	}
 }
 
 func TestFlags(t *testing.T) {

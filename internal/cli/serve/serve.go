@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	_ "net/http/pprof" // for --enable-pprof; package embed must not register it in its host
 	"os"
 	"os/signal"
 	"strings"
@@ -23,32 +24,10 @@ import (
 )
 
 // Run serves until a signal arrives or the server fails.
-func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, Hooks{}) }
+func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, func(*logrus.Entry) {}) }
 
-// Hooks are optional steps of the start. An error ends it.
-type Hooks struct {
-	Prepare func(context.Context, *logrus.Entry) error // before the datastore is opened; it may change the configuration
-	Started func(context.Context) error                // as soon as the server serves
-}
-
-// start is embed.Start with the hooks.
-func (h Hooks) start(ctx context.Context, c *config.Config) (*embed.Server, error) {
-	if h.Prepare != nil {
-		if err := h.Prepare(ctx, c.Server.Logger); err != nil {
-			return nil, err
-		}
-	}
-	server, err := embed.Start(ctx, c.Server)
-	if err == nil && h.Started != nil {
-		if err := h.Started(ctx); err != nil {
-			return nil, errors.Join(err, server.Close())
-		}
-	}
-	return server, err
-}
-
-// RunWith is Run with hooks.
-func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
+// RunWith is Run with a function that sees the log before the server starts.
+func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry)) error {
 	signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 	logger, reopen, err := c.Log.Open()
 	if err != nil {
@@ -88,7 +67,8 @@ func RunWith(ctx context.Context, c *config.Config, hooks Hooks) error {
 	defer end()
 	starting := context.AfterFunc(ctx, end)
 	stopExtending := background(func(done <-chan struct{}) { extendStartTimeout(log, done) })
-	server, err := hooks.start(life, c)
+	prepare(log)
+	server, err := embed.Start(life, c.Server)
 	stopExtending()
 	starting()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {

@@ -15,6 +15,14 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 )
 
+// MaxRequestBytes keeps every object that kine has accepted writable. It is kine's limit, and
+// the most that kube-apiserver's client sends.
+const MaxRequestBytes = 2 << 20
+
+// StandIn is the datastore until Take names the real one, and is never opened. Unlike
+// memory, it passes the check for a retained history.
+const StandIn = "mysql://kine@endpoint.invalid/kine"
+
 // Options are kine's flags for the connection to a database server.
 type Options struct {
 	CAFile, CertFile, KeyFile string

@@ -1,0 +1,169 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/listen"
+)
+
+// KineConfig names the data of a kine. The first start takes it over, and kine fails on it from then on;
+// keelson export hands it back.
+type KineConfig struct {
+	Endpoint string // as in kine's endpoint.Config; empty is sqlite://db/state.db
+	Database KineDatabase
+}
+
+// KineDatabase has kine's settings for the connection to PostgreSQL or MySQL.
+type KineDatabase = takeover.Options
+
+// withKineDefaults sets the limits that kine's data and clients need.
+func (c Config) withKineDefaults() Config {
+	orDefault(&c.QuotaBackendBytes, -1)
+	orDefault(&c.MaxRequestBytes, takeover.MaxRequestBytes)
+	orDefault(&c.WatchProgressNotifyInterval, 5*time.Second)
+	if len(c.ListenClientURLs) == 0 {
+		c.ListenClientURLs = []string{"unix://./kine.sock"}
+	}
+	return c
+}
+
+// resolveKine checks what can be checked before the takeover has named the datastore.
+func (c Config) resolveKine() (takeover.Endpoint, *settings, error) {
+	kine, err := takeover.Parse(c.Kine.Endpoint, c.Kine.Database)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: kine's endpoint: %w", ErrConfig, err)
+	}
+	if c.Datastore = takeover.StandIn; strings.HasPrefix(cmp.Or(c.Kine.Endpoint, "sqlite://"), "sqlite://") {
+		c.LazySync = min(c.LazySync, 0)
+	}
+	set, err := c.withKineDefaults().resolve()
+	return kine, set, err
+}
+
+// startOnKine is Start for kine's data.
+func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
+	kine, set, err := cfg.resolveKine()
+	if err != nil {
+		return nil, err
+	}
+	cfg, log := cfg.withKineDefaults(), set.Logger
+	if tls := cfg.TLS; tls.CertFile != "" {
+		files := listen.TLSFiles{CertFile: tls.CertFile, KeyFile: tls.KeyFile, TrustedCAFile: tls.TrustedCAFile, CRLFile: tls.CRLFile}
+		if _, err := listen.LoadCertsPatiently(ctx, files, log); err != nil {
+			return nil, err
+		}
+	}
+	err = takeover.Retry(ctx, log, func() (err error) {
+		if err = checkAddresses(ctx, &cfg); err == nil {
+			cfg.Datastore, cfg.DataDir, err = kine.Take(set.withRestore(ctx), log)
+		}
+		return err
+	})
+	var s *Server
+	if err == nil {
+		s, err = launch(ctx, cfg)
+	}
+	if err != nil {
+		return nil, errors.Join(err, kine.Close())
+	}
+	if err := takeover.Retry(ctx, log, func() error { return kine.Confirm(ctx) }); err != nil {
+		return nil, errors.Join(err, s.shutdown(), kine.Close())
+	}
+	s.untilShutdown(func(ctx context.Context) { s.fail(takeover.Watch(ctx, log, kine)) })
+	go s.supervise(ctx, kine.Close)
+	return s, nil
+}
+
+// withRestore runs --restore-if-empty during the takeover, after which the datastore is never empty.
+func (s *settings) withRestore(ctx context.Context) context.Context {
+	if !s.Backup.RestoreIfEmpty {
+		return ctx
+	}
+	return takeover.WithRestore(ctx, func(ctx context.Context, to driver.Location) (bool, error) {
+		backups, err := service.New(service.Options{Config: s.Backup, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger})
+		if err != nil {
+			return false, err
+		}
+		return backups.Restore(ctx, driver.Config{Logger: s.Logger}, false)
+	})
+}
+
+// checkAddresses fails if an address is unavailable, as when the old kine still listens on it. The
+// takeover cuts kine off, so it must not precede a start that is bound to fail.
+func checkAddresses(ctx context.Context, c *Config) error {
+	urls, err := listen.ParseURLs(slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs))
+	if err != nil {
+		return err
+	}
+	opt := listen.SocketOptions{Mode: c.SocketMode, Group: c.SocketGroup, ReusePort: c.SocketReusePort}
+	var held []net.Listener // until the end, since the addresses may overlap
+	defer func() {
+		for _, l := range held {
+			_ = l.Close()
+		}
+	}()
+	for i, u := range urls {
+		if u.Network() == "unix" {
+			if err := checkSocket(ctx, u, opt); err != nil {
+				return err
+			}
+		} else if !slices.ContainsFunc(urls[:i], u.SamePlace) { // http and https may share a port
+			l, err := listen.Listen(ctx, u, opt)
+			if err != nil {
+				return err
+			}
+			held = append(held, l)
+		}
+	}
+	return nil
+}
+
+// checkSocket does not create the socket itself: scripts take its appearance for readiness.
+func checkSocket(ctx context.Context, u listen.URL, opt listen.SocketOptions) error {
+	if path, err := filepath.Abs(u.Address); err == nil && len(path) > listen.MaxSocketPath {
+		return fmt.Errorf("%w: %s is longer than the %d bytes of a unix socket's path: choose a shorter one", takeover.ErrRefused, path, listen.MaxSocketPath)
+	}
+	if strings.Trim(opt.Group, "0123456789") != "" {
+		if _, err := user.LookupGroup(opt.Group); err != nil {
+			return fmt.Errorf("%w: KEELSON_UNIX_SOCKET_GROUP: %w: use a group this machine knows, or its number", takeover.ErrRefused, err)
+		}
+	}
+	if info, err := os.Lstat(u.Address); err == nil && info.Mode().Type() != fs.ModeSocket {
+		return fmt.Errorf("%w: %s is not a socket: remove it or choose another path", takeover.ErrRefused, u.Address)
+	}
+	switch conn, err := new(net.Dialer).DialContext(ctx, "unix", u.Address); {
+	case err == nil:
+		return errors.Join(fmt.Errorf("%s: %w: stop the other process or choose another path", u, listen.ErrInUse), conn.Close())
+	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Errorf("check %s: %w", u, err)
+	}
+	// Try another name in the nearest directory that exists. The start creates the missing ones.
+	dir := filepath.Dir(u.Address)
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(dir); err == nil {
+			break
+		}
+	}
+	probe := filepath.Join(dir, rand.Text())
+	l, err := listen.Listen(ctx, listen.URL{Scheme: "unix", Address: probe[:min(len(probe), listen.MaxSocketPath)]}, opt)
+	if err != nil {
+		return fmt.Errorf("cannot create %s: %w", u, err)
+	}
+	return l.Close()
+}
