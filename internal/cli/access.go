@@ -45,6 +45,9 @@ const EtcdctlPrefix = "ETCDCTL_"
 
 // Complete fills unset flags from the environment.
 func (a *AccessFlags) Complete(f *pflag.FlagSet, environ []string) error {
+	if a.typed != nil { // a command may open its sources again
+		return nil
+	}
 	a.typed = new(a.Config)
 	a.to.password = LookupEnviron(environ, config.EnvPrefix+"TO_PASSWORD")
 	if name, password, ok := strings.Cut(a.to.user, ":"); ok {

@@ -77,7 +77,7 @@ func (s *ServerFlags) Complete(f *pflag.FlagSet, environ []string) error {
 	for _, name := range serverFlagNames {
 		variable := EtcdctlPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		value := LookupEnviron(environ, variable)
-		if value == "" || f.Lookup(name) == nil || f.Changed(name) {
+		if value == "" || f.Lookup(name) == nil || f.Lookup(name).Hidden || f.Changed(name) { // a hidden flag is an alias
 			continue
 		}
 		if err := f.Set(name, value); err != nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -164,7 +165,7 @@ func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Versio
 	return s.callVersions(ctx, ranges, func(resp *historypb.VersionsResponse) error {
 		// It may be lower: to a tenant's watches, revisions before the tenant's own are compacted.
 		if r := resp.Revisions; r != nil && r.Compacted > max(s.compacted, 1) {
-			return errors.New("the history was compacted while it was read: try again")
+			return explainCompaction(rpctypes.ErrCompacted)
 		}
 		for _, v := range resp.Versions {
 			if _, ok := sel.find(v.Key); !ok || v.ModRevision > newest {
@@ -195,6 +196,8 @@ func (s *server) callVersions(ctx context.Context, ranges []*historypb.Range, fn
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
+		case status.Code(err) == codes.OutOfRange, status.Code(err) == codes.Aborted: // the latter: a segment has expired
+			return explainCompaction(rpctypes.ErrCompacted)
 		case err != nil:
 			return err
 		}

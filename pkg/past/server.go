@@ -223,7 +223,7 @@ var errWatchRefused = errors.New("the server does not show its history")
 
 // explainCompaction tells the user to retry if the server compacted during the read.
 func explainCompaction(err error) error {
-	if errors.As(err, new(*compactedError)) || errors.Is(err, rpctypes.ErrCompacted) {
+	if errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("the history was compacted while it was read: try again: %w", err)
 	}
 	return err
@@ -233,6 +233,8 @@ func explainCompaction(err error) error {
 type compactedError struct{ revision int64 }
 
 func (e *compactedError) Error() string { return fmt.Sprintf("compacted at revision %d", e.revision) }
+
+func (e *compactedError) Unwrap() error { return rpctypes.ErrCompacted }
 
 // A watch requests progress every progressInterval, and fails after progressTimeout without a
 // response.

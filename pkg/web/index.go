@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/pkg/cowtree"
 	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // index holds the live keys and the recent changes.
@@ -144,6 +145,40 @@ func largest(shares map[string]*usageRow) []usageRow {
 	return all
 }
 
+// commonKinds are the resources that people look for, in the order in which lists show them.
+var commonKinds = strings.Fields(`deployments.apps statefulsets.apps daemonsets.apps cronjobs.batch services ingresses.networking.k8s.io
+	pods jobs.batch configmaps secrets persistentvolumeclaims persistentvolumes namespaces nodes`)
+
+func kindRank(resource string) int {
+	if i := slices.Index(commonKinds, resource); i >= 0 {
+		return i
+	}
+	return len(commonKinds)
+}
+
+// kind is a choice of the resource filter.
+type kind struct {
+	Resource, Name, Group string
+	Count                 int
+}
+
+// kindsOf counts objects by resource. The selected one is listed even if it has none.
+func kindsOf(objects []*Write, selected string) (kinds []kind) {
+	counts := map[string]int{selected: 0}
+	for _, w := range objects {
+		counts[w.Resource]++
+	}
+	for resource, n := range counts {
+		if name, group, _ := strings.Cut(resource, "."); resource != "" && printable.Line(resource) == resource { // see namespaces
+			kinds = append(kinds, kind{resource, name, group, n})
+		}
+	}
+	slices.SortFunc(kinds, func(a, b kind) int {
+		return cmp.Or(kindRank(a.Resource)-kindRank(b.Resource), cmp.Compare(a.Resource, b.Resource))
+	})
+	return kinds[:min(len(kinds), maxFeed)] // each plain key can be a resource
+}
+
 // query is a search.
 type query struct {
 	Text, Resource, Namespace string
@@ -163,6 +198,7 @@ func (x *index) find(q query) []*Write {
 	ranks, terms := make(map[int][]*Write), termsOf(q.Text)
 	keys.Ascend("", func(l *liveKey) bool {
 		if rank, ok := q.match(terms, &l.Write); ok {
+			rank = rank*(len(commonKinds)+1) + kindRank(l.Resource)
 			ranks[rank] = append(ranks[rank], &l.Write)
 		}
 		return true
@@ -177,19 +213,19 @@ func (x *index) find(q query) []*Write {
 	return found
 }
 
-// findDeleted returns the last deletions that match, the newest first.
+// findDeleted returns the last deletions that match, the newest first and routine ones last.
 func (x *index) findDeleted(q query) (found []Change) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	terms := termsOf(q.Text)
-	for _, c := range slices.Backward(x.recent[deletions]) {
+	for _, c := range slices.Backward(x.allDeletions()) {
 		_, exists := x.keys.Get(c.Key)
 		if _, ok := q.match(terms, &c.Write); ok && !exists {
 			found = append(found, c)
 		}
 	}
 	if q == (query{Sort: q.Sort}) {
-		return x.collapse(found)
+		return x.collapse(slices.DeleteFunc(found, func(c Change) bool { return c.Routine }))
 	}
 	return found
 }

@@ -158,6 +158,7 @@ func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
 
 type list struct {
 	Found           int
+	Kinds           []kind
 	Objects         []*Write
 	Deleted         []Change
 	From, To        int // of those that are found, from 1
@@ -170,7 +171,7 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 	x := p.index.Load()
 	revision := x.revisionOf("")
 	found := x.find(q)
-	l := list{Found: len(found)}
+	l := list{Found: len(found), Kinds: kindsOf(x.find(query{Text: q.Text, Namespace: q.Namespace}), q.Resource)}
 	page, _ := strconv.Atoi(form.Get("page"))
 	page = min(max(page, 1), max((len(found)+perPage-1)/perPage, 1))
 	from, to := (page-1)*perPage, min(page*perPage, len(found))
@@ -185,8 +186,8 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 }
 
 type changes struct {
-	Deleted, Status bool
-	Changes         []Change
+	Deleted, Routine, Status bool
+	Changes                  []Change
 }
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
@@ -195,9 +196,12 @@ func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
 	form := r.URL.Query()
 	q := query{Namespace: form.Get("namespace")}
 	c, f := changes{}, edits
-	if form.Has("deleted") {
+	switch {
+	case form.Has("deleted"):
 		c.Deleted, f = true, deletions
-	} else if form.Has("status") {
+	case form.Has("routine"):
+		c.Routine, f = true, routineDeletions
+	case form.Has("status"):
 		c.Status, f = true, statusUpdates
 	}
 	c.Changes = p.markCompacted(x.last(f, q.Namespace, maxChanges))
@@ -244,7 +248,7 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *Page) fail(w http.ResponseWriter, code int, err error) {
-	p.render(w, code, view{Title: http.StatusText(code), Page: "failure", Data: err.Error()})
+	p.render(w, code, view{Title: http.StatusText(code), Page: "failure", Data: strings.Split(err.Error(), "\n")})
 }
 
 // revision lets page.js poll for changes.

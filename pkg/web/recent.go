@@ -16,6 +16,7 @@ type feed int
 const (
 	edits feed = iota
 	deletions
+	routineDeletions
 	statusUpdates
 	feeds // their number
 )
@@ -52,9 +53,12 @@ func (x *index) record(c Change) {
 		}
 	}
 	f := edits
-	if c.Deleted {
+	switch {
+	case c.Routine:
+		f = routineDeletions
+	case c.Deleted:
 		f = deletions
-	} else if c.StatusOnly {
+	case c.StatusOnly:
 		f = statusUpdates
 	}
 	if x.recent[f] = append(x.recent[f], c); len(x.recent[f]) >= 2*maxFeed {
@@ -124,7 +128,7 @@ func (p *Page) markCompacted(rows []Change) []Change {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	gone := make(map[string]bool)
-	for _, c := range x.recent[deletions] {
+	for _, c := range x.allDeletions() {
 		_, exists := x.keys.Get(c.Key)
 		gone[c.Key] = !exists && c.Revision <= compacted
 	}
@@ -135,6 +139,11 @@ func (p *Page) markCompacted(rows []Change) []Change {
 		}
 	}
 	return rows
+}
+
+// allDeletions returns the routine deletions, and then the others.
+func (x *index) allDeletions() []Change {
+	return slices.Concat(x.recent[routineDeletions], x.recent[deletions])
 }
 
 // namespaceOf returns the namespace that an item is, or is in.
@@ -188,7 +197,7 @@ func (x *index) namespaces(selected string) []string {
 	for g := range x.groups {
 		names[g.namespace] = true
 	}
-	for _, c := range x.recent[deletions] {
+	for _, c := range x.allDeletions() {
 		names[namespaceOf(c.Item)] = true
 	}
 	// A form cannot carry control characters. Links still lead to such namespaces.

@@ -64,14 +64,28 @@ func TestLists(t *testing.T) {
 	}
 }
 
+func TestKindsAndRoutineDeletions(t *testing.T) {
+	api := Write{Revision: 2, Item: Item{Key: "/registry/a", Resource: "apiservices.k8s.io", Kind: "apiservice", Name: "v1"}}
+	pod := Write{Revision: 4, Item: write("shop", "replaced", 0).Item, Deleted: true, Routine: true}
+	b := open(t, &store{writes: []Write{api, write("shop", "web", 3), pod}}, Options{}).enter()
+	if _, page := b.get("/objects", nil); !regexp.MustCompile(`(?s)>web<.*>v1<`).MatchString(page) {
+		t.Errorf("want workloads first:\n%s", page)
+	}
+	b.has("/objects?resource=apiservices.k8s.io", "resource=deployments.apps", " selected>apiservices.k8s.io (1)", ">v1<", "!>web<")
+	b.has("/objects?namespace=shop", "!apiservices")
+	for path, want := range map[string]string{"/": "!", "/objects": "!", "/changes?deleted": "!", "/changes?routine": "", "/objects?q=repl": ""} {
+		b.has(path, want+">replaced<")
+	}
+}
+
 func TestNamesStayWhole(t *testing.T) {
 	b := open(t, &store{writes: []Write{write("shop", "web", 2)}}, Options{}).enter()
 	for _, path := range []string{"/", "/objects", "/changes"} {
 		b.has(path, `<span class="kind word">deployment.apps/</span><span class="word" title="web">web</span>`)
 	}
 	b.has("/", `<a class="word" title="deployments.apps"`, `<a class="word" title="shop"`)
-	if _, css := b.get("/style.css", nil); !regexp.MustCompile(`(?m)^\.word\b.*inline-block.*ellipsis; overflow-wrap: normal`).MatchString(css) {
-		t.Error("the style lets names break inside a word")
+	if _, css := b.get("/style.css", nil); !regexp.MustCompile(`(?m)^\.word\b.*inline-block; max-width: 100%; overflow-wrap: break-word`).MatchString(css) {
+		t.Error("the style cuts names off, or breaks those that would fit")
 	}
 }
 

@@ -45,6 +45,7 @@ type Write struct {
 
 	Created     time.Time // when the object or key was created; zero if unknown
 	StatusOnly  bool      // the write changed only the object's status
+	Routine     bool      // the deletion is normal turnover, such as that of a Deployment's pod
 	Terminating bool      // the object's deletion has begun
 
 	DeletionBegan time.Time // zero unless Terminating is set

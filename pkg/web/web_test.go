@@ -275,7 +275,7 @@ func TestSearch(t *testing.T) {
 		x.load(w)
 	}
 	for text, want := range map[string]string{
-		"web":         "other/web shop/web shop/web-2 /config/web shop/my-web webs/db",
+		"web":         "other/web shop/web shop/web-2 shop/my-web /config/web webs/db",
 		"shop/web":    "shop/web shop/web-2 shop/my-web",
 		"deploy web":  "other/web shop/web-2 shop/my-web webs/db",
 		"deploy/WEB":  "other/web shop/web-2 shop/my-web",
@@ -331,7 +331,7 @@ func TestFollow(t *testing.T) {
 	if _, body := b.get("/changes", nil); !strings.Contains(body, ">new<") || !strings.Contains(body, "created") {
 		t.Errorf("the new one is not among the changes:\n%s", body)
 	}
-	if _, body := b.get("/objects?q=web-000", nil); !strings.Contains(body, "Nothing is there") || !strings.Contains(body, "deleted") {
+	if _, body := b.get("/objects?q=web-000", nil); !strings.Contains(body, "No objects found") || !strings.Contains(body, "deleted") {
 		t.Errorf("what was deleted is not found as that:\n%s", body)
 	}
 }

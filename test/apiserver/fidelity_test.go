@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -72,6 +73,30 @@ func TestUndeleteThenKubectlApply(t *testing.T) {
 			t.Errorf("%s: the data is %s, want %s", name, got, want)
 		}
 	}
+	c.restoreAddresses(t)
 	check(t, c.api.Stop())
 	check(t, c.backend.Stop())
+}
+
+// restoreAddresses: a Service gets each of its allocations back unless another one has taken it, even after an earlier restore.
+func (c *cluster) restoreAddresses(t *testing.T) {
+	t.Helper()
+	create := func(name, spec string) {
+		c.kubectl(t, `{"apiVersion":"v1","kind":"Service","metadata":{"name":"`+name+`"},"spec":{`+spec+`}}`, "create", "-f", "-")
+	}
+	allocated := func() []string {
+		return strings.Fields(c.kubectl(t, "", "get", "svc/web", "-o", "jsonpath={.spec.clusterIP} {.spec.ports[*].nodePort} {.spec.healthCheckNodePort}"))
+	}
+	create("web", `"type":"LoadBalancer","externalTrafficPolicy":"Local","ports":[{"name":"a","port":80},{"name":"b","port":81}]`)
+	old := allocated()
+	out := c.mustShell(t, "kubectl delete svc/web && keelson undelete svc/web --apply")
+	if now := allocated(); !slices.Equal(now, old) || strings.Contains(out, "warning") {
+		t.Errorf("the Service had %v, and has %v:\n%s", old, now, out)
+	}
+	c.kubectl(t, "", "delete", "svc/web")
+	create("rival", `"type":"NodePort","clusterIP":"`+old[0]+`","ports":[{"name":"a","port":80,"nodePort":`+old[2]+`},{"name":"b","port":81,"nodePort":`+old[3]+`}]`)
+	contains(t, c.mustShell(t, "keelson undelete svc/web --apply"), "cannot keep its old", "clusterIP "+old[0], "nodePort "+old[2], "healthCheckNodePort "+old[3])
+	if now := allocated(); now[1] != old[1] {
+		t.Errorf("the Service had %v, of which %s was free, and has %v", old, old[1], now)
+	}
 }

@@ -65,13 +65,13 @@ func TestUndeleteApply(t *testing.T) {
 			refuse.Store(false)
 		}
 	}
-	contains(t, log, "writing to the API server http://127.0.0.1:", "outcome unknown", "failed: not attempted", "lease.coordination.k8s.io/lock -n shop")
+	contains(t, log, "writing to the API server http://127.0.0.1:", "outcome unknown", "failed: not attempted", "1 Lease (short-lived)")
 	contains(t, c.mustShell(t, undelete), " 0 created", " 0 failed")
 	if strings.Contains(log, "Y29ycmVjdCBob3JzZQ") {
 		t.Error("the report shows a Secret")
 	}
 
-	compareObjects(t, before, c.settled(t), log)
+	compareObjects(t, before, c.settled(t))
 	if ref := c.volume(t).Spec.ClaimRef; ref.Namespace != "shop" {
 		t.Errorf("the volume belongs to %v", ref)
 	}
@@ -327,7 +327,7 @@ func documentedDifferences(t *testing.T) map[string]string {
 	return kinds
 }
 
-func compareObjects(t *testing.T, before, after map[string]*unstructured.Unstructured, log string) {
+func compareObjects(t *testing.T, before, after map[string]*unstructured.Unstructured) {
 	t.Helper()
 	documented, index := documentedDifferences(t), regexp.MustCompile(`\[\d+\]`)
 	// These hold values that their authors chose, in fields that may otherwise differ.
@@ -347,7 +347,6 @@ func compareObjects(t *testing.T, before, after map[string]*unstructured.Unstruc
 	for _, name := range slices.Sorted(maps.Keys(old)) {
 		if now[name] == nil {
 			missing = append(missing, name)
-			contains(t, log, "\n  "+name+" -n shop\n")
 			continue
 		}
 		paths := maps.Clone(old[name])

@@ -2,7 +2,6 @@ package docs
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -26,7 +25,6 @@ func TestObjectsPage(t *testing.T) {
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "http://10.0.0.1:2379", "$ETCDCTL_ENDPOINTS", "48230", "9", "/registry/", "${PREFIX}")
 	m.Mkdir("/var/lib", "/run", "/backup")
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
-	check(t, os.WriteFile(m.Path("/bin/kubectl"), []byte("#!/bin/sh\ncat\n"), 0o700)) // prints its input
 	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
 	put := func(key, kind, metadata string) {
 		name := key[strings.LastIndex(key, "/")+1:]
@@ -60,22 +58,16 @@ func TestObjectsPage(t *testing.T) {
 	says(objectsTop, "keelson check", "2 objects, revision 5: all is well")
 	says(objectsNames, "keelson get --raw", "plain")
 	says(objectsNames, "keelson ls --raw", "config/app")
-	page.Leave(t, "it is what the first one prints", objectsTop, "$ keelson log", "REVISION", "48211", "48230", "48231", "48235")
+	page.Leave(t, "it is what the first one prints", objectsTop, "$ keelson log", "REVISION", "48211", "48230", "48235")
 
 	m.Run("keelson snapshot save backup.db --endpoints=$ETCDCTL_ENDPOINTS")
 	m.Run("cp backup.db /backup/")
 	put("namespaces/shop", "Namespace", `"deletionTimestamp":"2026-01-02T03:04:05Z",`) // as at the begin of its deletion
 	m.Run(`etcdctl del "$PREFIX"deployments/shop/web`)
 	m.Run(`etcdctl del "$PREFIX"namespaces/shop`)
-	for _, section := range []string{objectsTop, objectsTop, objectsWhere} {
-		says(section, "keelson undelete ns/shop", "kind: Namespace", "---\n")
-	}
+	says(objectsTop, "keelson undelete", "namespace/shop", "deleted with 1 object")
 	says(objectsWhere, "keelson diff", "-kind: Deployment")
 	says(objectsBack, "keelson log", "created", "deleted")
-	says(objectsBack, "keelson undelete", "kind: Namespace", "---\n")
-	page.Leave(t, "TestFromS3 of pkg/cmd has some", objectsBack, "keelson log -n shop --from='s3")
-	page.Leave(t, "TestSeveralBackups of pkg/cmd prints such lines", objectsBack, "REVISION", "48230", "48103")
-	page.Leave(t, "TestGet and TestFromS3 of pkg/cmd read such places, and test/cluster has servers with TLS", objectsWhere, "keelson get", "keelson get")
 
 	put("configmaps/shop/app", "ConfigMap", `"namespace":"shop","uid":"same",`) // revision 9
 	m.Run("etcdctl put /registry/configmaps/shop/app damaged")

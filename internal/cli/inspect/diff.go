@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -44,8 +45,8 @@ func newDiff(environ []string) *cobra.Command {
 	f.StringVar(&m.At[1], "to-at", "", "second `time`, instead of --to-revision")
 	summary := f.Bool("summary", false, "print one line for each object: created, changed or deleted")
 	flags.Access.AddSecond(f)
-	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		n, err := compare(ctx, cmd, flags, m, *summary)
+	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		n, err := compare(ctx, cmd, flags, *m, *summary)
 		if err != nil {
 			return &cli.CompareError{Err: err}
 		}
@@ -59,11 +60,11 @@ func newDiff(environ []string) *cobra.Command {
 
 // compare prints the differences between the two sides, and returns the number of keys
 // that differ.
-func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m *source.Pair, summary bool) (n int, err error) {
+func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m source.Pair, summary bool) (n int, err error) {
 	if err := m.Open(ctx, flags); err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, m.Close()) }()
+	defer func() { err = errors.Join(m.First.Explain(ctx, err), m.Close()) }()
 	args := cmd.Flags().Args()
 	what, err := m.First.Targets(ctx, args)
 	if err != nil {
@@ -93,7 +94,10 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m *so
 	if summary { // its lines do not name the sides
 		cli.Notef(cmd, "comparing revision %d of %s with revision %d of %s", m.Revision[0], m.First.Location, m.Revision[1], m.Second.Location)
 	}
-	n, err = d.Print(ctx, cmd.OutOrStdout(), what.Selection(), differing)
+	var out bytes.Buffer // a retry must not repeat lines
+	if n, err = d.Print(ctx, &out, what.Selection(), differing); err == nil {
+		_, err = out.WriteTo(cmd.OutOrStdout())
+	}
 	warnUnmatched(cmd, m.First)
 	if err == nil && n == 0 && len(m.First.Unmatched) > 0 {
 		err = errors.New("only objects with unknown labels differ")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -97,7 +96,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, all.Close()) }()
+		defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
 		revision, err := all.SelectedRevision(ctx)
 		if err != nil {
 			return err
@@ -146,12 +145,12 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 			cli.Warnf(cmd, "%s", text)
 		}
 		if unreadable > 0 && slices.Contains([]string{"one", "yaml", "json"}, format) {
-			cli.Warnf(cmd, "%d objects cannot be read, such as %s; the output has no manifests for them", unreadable, example)
+			cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
 		}
 		warnUnmatched(cmd, all)
 		newest, _ := all.Revisions()
 		for _, from := range slices.Sorted(maps.Keys(missing)) {
-			err = errors.Join(err, fmt.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
+			err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
 				missing[from], cmp.Or(revision, newest), all.Location))
 		}
 		if n == 0 && err == nil {
@@ -172,7 +171,7 @@ func namespaceHint(cmd *cobra.Command, what objects.Targets) string {
 
 func warnUnmatched(cmd *cobra.Command, o *source.Reader) {
 	if len(o.Unmatched) > 0 {
-		cli.Warnf(cmd, "-l left out %d objects whose labels cannot be read: "+
-			"they are encrypted (use --encryption-provider-config), damaged or compacted", len(o.Unmatched))
+		cli.Warnf(cmd, "-l left out %s whose labels cannot be read: "+
+			"they are encrypted (use --encryption-provider-config), damaged or compacted", objects.Count(len(o.Unmatched), "object", "objects"))
 	}
 }

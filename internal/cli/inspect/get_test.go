@@ -51,7 +51,7 @@ func TestGet(t *testing.T) {
 			{"get cm/a -A -o name", "configmap/a\nconfigmap/a\n"},
 			{"get secret/s -n shop -o json", "{\n    \"apiVersion\": \"v1\",\n    \"data\": {\n        \"p\": \"***\"\n    },\n    \"kind\": \"Secret\",\n    \"metadata\": {\n        \"name\": \"s\",\n        \"namespace\": \"shop\",\n        \"resourceVersion\": \"5\"\n    }\n}\n"},
 			{"get secret/x -n shop", "created: 8\nkey: /registry/secrets/shop/x\nproblem: encrypted by aescbc with the key \"key1\"\nrevision: 8\n" +
-				"keelson: warning: 1 objects cannot be read, such as secret/x -n shop: encrypted by aescbc with the key \"key1\"; the output has no manifests for them\n"},
+				"keelson: warning: 1 object cannot be read, such as secret/x -n shop: encrypted by aescbc with the key \"key1\"; the output has no manifests for them\n"},
 			{"get shp -n shop -o name", "ship.test.io/argo\n"},
 			{"get ships.test.io/argo -n shop -o name", "ship.test.io/argo\n"},
 			{"ls -n shop -o name", "configmap/a\npod/bad\nsecret/s\nsecret/x\nship.test.io/argo\n"},
@@ -197,7 +197,7 @@ func TestUnreadableObjectsAreReported(t *testing.T) {
 	const key = "/registry/configmaps/shop/app"
 	s.Set(key, "k8s:enc:aescbc:v1:key1:\x01\x02")
 	for _, args := range []string{"cm/app", "cm -o yaml", "cm -o json"} {
-		prints(t, clitest.ExitOK, "get -n shop "+args+" --from="+s.Endpoint, "warning: 1 objects cannot be read, such as configmap/app -n shop: encrypted")
+		prints(t, clitest.ExitOK, "get -n shop "+args+" --from="+s.Endpoint, "warning: 1 object cannot be read, such as configmap/app -n shop: encrypted")
 	}
 	s.Remove(key)
 	prints(t, clitest.ExitFailed, "undelete cm"+applyFlagsFor(t, s), "configmap/app -n shop: failed: encrypted", "1 failed")

@@ -51,7 +51,7 @@ func newLog(environ []string) *cobra.Command {
 	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
 	noStatus := cmd.Flags().Bool("no-status", false, "omit changes to status")
 	cmd.Flags().StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
-	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		write, ok := logFormats[*format]
 		if !ok {
 			return config.Usagef("--output %s: use wide or json", *format)
@@ -64,7 +64,7 @@ func newLog(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, all.Close()) }()
+		defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
 		what, err := all.Targets(ctx, args)
 		if err != nil {
 			return err
@@ -83,7 +83,7 @@ func newLog(environ []string) *cobra.Command {
 		warnUnmatched(cmd, all)
 		newest, compacted := all.Revisions()
 		if stored == 0 {
-			return fmt.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(cmd, what))
+			return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(cmd, what))
 		}
 		if hint := namespaceHint(cmd, what); len(lines) == 0 && hint != "" {
 			cli.Notef(cmd, "no changes found since that time%s", hint)

@@ -110,7 +110,7 @@ func TestObjectsInDatabases(t *testing.T) {
 				{[]string{"undelete", "cm/a", "-n", "shop", "--revision=4"}, "k: old"},
 				{[]string{"top"}, "configmaps   shop        1"},
 				{[]string{"top", "--writes"}, "ci    configmaps"},
-				{[]string{"check", "--objects"}, "1 objects, revision 5: all is well"},
+				{[]string{"check", "--objects"}, "1 object, revision 5: all is well"},
 				{[]string{"undelete", "cm/b", "-n", "shop", "--from=" + url, "--from=" + dir}, "k: gone"},
 			} {
 				out, errs, _ := clitest.Run(t, environ, tt.args...) // diff ends with exit code 1
@@ -164,7 +164,7 @@ func TestSeveralBackups(t *testing.T) {
 	clitest.Finds(t, dir, "apiVersion: v1\ndata:\n  k: \"4\"\nkind: ConfigMap\nmetadata:\n  name: a\n  namespace: shop\n---\n"+
 		strings.Replace(gone, "printed: 1", "printed: 2", 1), "undelete", "cm/b", "cm/a", "-n", "shop")
 	clitest.Finds(t, dir, "apiVersion: v1\ndata:\n  k: \"4\"\nkind: ConfigMap\nmetadata:\n  name: a\n  namespace: shop\nkeelson: objects printed: 1\n"+
-		"keelson: warning: 1 more objects of these types were deleted before the end of PLACE; to print them, name each (keelson log lists them)\n",
+		"keelson: warning: 1 more object of these types was deleted before the end of PLACE; to print them, name each (keelson log lists them)\n",
 		"undelete", "cm", "-n", "shop")
 	clitest.Finds(t, dir, "apiVersion: v1\ndata:\n  k: \"1\"\nkind: ConfigMap\nmetadata:\n  name: a\n  namespace: shop\n"+
 		"keelson: warning: the history has a gap after revision 3, so the selected state may be much older than 2026-01-02T08:00:00Z; "+
@@ -174,7 +174,7 @@ func TestSeveralBackups(t *testing.T) {
 	clitest.Finds(t, dir, "keelson: revision 5: it was compacted: no backup has it; the nearest ones that are known are 3 and 6\nexit code 1\n", "get", "cm/a", "-n", "shop", "--revision=5")
 	clitest.Finds(t, dir, "NAME          CREATED                REVISION   SIZE\nconfigmap/a   2026-01-02T03:04:00Z   8          260 B\n", "ls", "-n", "shop", "--from="+s.Endpoint)
 	clitest.Finds(t, dir, "configmap/a\n", "get", "cm", "-n", "shop", "-o", "name")
-	clitest.Finds(t, dir, "PLACE/"+filepath.Base(second)+": 1 objects, revision 7: all is well\n", "check", "--objects")
+	clitest.Finds(t, dir, "PLACE/"+filepath.Base(second)+": 1 object, revision 7: all is well\n", "check", "--objects")
 	clitest.PrintsLine(t, clitest.ExitUsage, "no file matches "+dir+"/*.snap", "log", "--from="+dir+"/*.snap")
 	clitest.PrintsLine(t, clitest.ExitFailed, "none.db: no such file", "log", "--from="+dir, "--from=none.db")
 
@@ -340,7 +340,7 @@ func TestPrefixDetection(t *testing.T) {
 	prints(t, clitest.ExitFailed, "check --objects"+from, "object: /openshift.io/routes/shop/web")
 	s.Set("/tenant/configmaps/shop/a", configMap)
 	prints(t, clitest.ExitUnchecked, "check --objects"+from, "such as /kubernetes.io, /tenant")
-	prints(t, clitest.ExitOK, "check --objects --etcd-prefix=tenant"+from, "1 objects", "all is well")
+	prints(t, clitest.ExitOK, "check --objects --etcd-prefix=tenant"+from, "1 object", "all is well")
 }
 
 func TestCompressedSnapshots(t *testing.T) {

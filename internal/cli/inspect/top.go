@@ -36,7 +36,7 @@ func newTop(environ []string) *cobra.Command {
 	writes := cmd.Flags().Bool("writes", false, "show how much each program has written since the last compaction, "+
 		"or the start of the retained history")
 	show := cmd.Flags().Int("show", 20, "number of lines to print; 0 prints all")
-	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		if *show < 0 {
 			return config.Usagef("--show=%d: use 0 for all lines", *show)
 		}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,49 +22,49 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-const undeleteHelp = `Undelete prints deleted objects as manifests, in an order that kubectl create can apply.
-With --apply, it creates them through the API server instead. That also restores owner
-references and the status of custom resources, skips what exists, and can be repeated.
+const undeleteHelp = `Undelete brings back deleted Kubernetes objects. Without arguments, it lists recent
+deletions. With --apply, it creates the named objects through the API server of your
+kubeconfig, skips those that exist, and can be repeated. Without --apply, it prints
+manifests for kubectl create, which cannot restore owner references or status.
 Undelete never writes to the store, so admission control applies as usual.
 
 A namespace comes with everything it had when its deletion began, and a custom resource
-definition with all its resources. From a running server, or a database that servers use,
-undelete prints only objects that are gone. From a backup, it prints the objects at the
-backup's end, or deleted ones if none of these exist. With several --from, or a directory
-of backups, it looks in all of them. --revision and --at print a past version of any
-object; keelson log lists the revisions.
+definition with all its resources. Undelete reports the objects that it leaves out, and
+--include restores them anyway.
 
-The manifests lack what the API server sets itself. Undelete lists the objects that it
-leaves out on stderr, and --include restores them anyway.`
+If a named object is older than the server's history, undelete searches the server's
+backups, or prints the command that does. From a backup alone, it restores the objects at
+the backup's end, or deleted ones if none of these exist. --revision and --at select a
+past version of any object; keelson log lists the revisions.`
 
-const undeleteExamples = `  # A namespace that was deleted a moment ago, and from a backup
+const undeleteExamples = `  # List recent deletions, then preview and restore a namespace
+  keelson undelete
   keelson undelete ns/shop --apply --dry-run
   keelson undelete ns/shop --apply
-  keelson undelete ns/shop --apply --from=backup.db
 
-  # The same with kubectl
+  # One object, from a backup
+  keelson undelete deploy/web -n shop --apply --from=backup.db
+
+  # With kubectl: restore a namespace, and undo a bad change
   keelson undelete ns/shop --show-secrets | kubectl create -f -
-
-  # One object, and as it was before a bad change
-  keelson undelete deploy/web -n shop | kubectl create -f -
   keelson undelete deploy/web -n shop --at=10m | kubectl replace -f -`
 
 func newUndelete(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "undelete TYPE[/NAME]…",
-		Short:   "Restore what was deleted, or print it as manifests for kubectl create",
+		Use:     "undelete [TYPE[/NAME]…]",
+		Short:   "List deleted Kubernetes objects, and restore them",
 		Long:    undeleteHelp,
 		Example: undeleteExamples,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return config.Usagef("name the deleted object: keelson undelete ns/shop")
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && slices.ContainsFunc([]string{"apply", "revision", "at", "raw", "show-secrets"}, cmd.Flags().Changed) {
+				return config.Usagef("name the deleted object: keelson undelete ns/shop; keelson undelete alone lists recent deletions")
 			}
 			return nil
 		},
 	}
 	flags := source.AddObjectFlags(cmd, environ)
 	flags.AddStateFlags()
-	cmd.Flags().StringVar(&flags.Since, "since", "", "when restoring by type, leave out objects that were deleted before this `time`; "+
+	cmd.Flags().StringVar(&flags.Since, "since", "", "when listing, or restoring by type, leave out objects that were deleted before this `time`; "+
 		"also fetch a continuous backup only from the last full copy before it: "+cli.TimeFormats)
 	var request undelete.Request
 	cmd.Flags().StringSliceVar(&request.Include, "include", nil, "also restore objects that are left out for these `reasons`: "+undelete.IncludeChoices)
@@ -83,7 +84,10 @@ func newUndelete(environ []string) *cobra.Command {
 			return err
 		}
 		var plan *undelete.Plan
-		err = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+		err = retrying(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
+			if len(args) == 0 {
+				return listDeletions(ctx, cmd, flags, request.Since)
+			}
 			if plan, err = planUndelete(ctx, cmd, flags, request, api); err != nil || api != nil {
 				return err
 			}
@@ -92,7 +96,7 @@ func newUndelete(environ []string) *cobra.Command {
 		if err != nil || api == nil {
 			return err
 		}
-		return applyPlan(cmd, plan, api, apply.dryRun)
+		return apply.run(cmd, plan, api)
 	}
 	return cmd
 }
@@ -103,7 +107,7 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, all.Close()) }()
+	defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
 	if flags.Raw {
 		return nil, config.Usagef("undelete prints only Kubernetes objects; for a key, use keelson get --raw --revision=…")
 	}
@@ -124,7 +128,59 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 				"for those of one namespace, restore it with --no-contents, and then undelete their type with -n", escape(t.Label))
 		}
 	}
-	return undelete.New(ctx, all.Store, r)
+	byType := func(t objects.Target) bool { return !t.Single() } // backups would add objects that were deleted long ago
+	plan, err := undelete.New(ctx, all.Store, r)
+	if errors.Is(err, undelete.ErrNotFound) && !slices.ContainsFunc(r.Targets, byType) && all.AddBackups(ctx) {
+		return planUndelete(ctx, cmd, flags, r, api)
+	} else if err != nil {
+		return nil, err
+	}
+	if plan.Truncated && len(plan.Warnings) > 0 {
+		plan.Warnings[len(plan.Warnings)-1] += all.Reach(ctx)
+	}
+	if n := plan.Earlier(); n > 0 {
+		plan.Warnings = append(plan.Warnings, fmt.Sprintf("NOT RESTORED: %s deleted just before the namespace or definition. To restore everything, run:\n  %s",
+			objects.Count(n, "object that was", "objects that were"), all.Command()+" --include=earlier"))
+	}
+	return plan, nil
+}
+
+// maxDeletions limits the list of deletions, unless --since does.
+const maxDeletions = 20
+
+// listDeletions prints the recent deletions, in all namespaces unless -n is set.
+func listDeletions(ctx context.Context, cmd *cobra.Command, flags *source.Flags, since time.Time) (err error) {
+	flags.AllNamespaces = flags.AllNamespaces || !cmd.Flags().Changed("namespace")
+	all, err := flags.Open(ctx, true)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, all.Close()) }()
+	what, err := all.Targets(ctx, nil)
+	if err != nil {
+		return err
+	}
+	lines, err := undelete.Recent(ctx, all.Store, what.Selection())
+	if err != nil {
+		return err
+	}
+	if lines = objects.LinesSince(lines, since); len(lines) == 0 {
+		cli.Notef(cmd, "no deletions found in %s%s", all.Name, all.Reach(ctx))
+		return nil
+	}
+	if n := len(lines); n > maxDeletions && since.IsZero() {
+		cli.Notef(cmd, "showing the last %d of %d deletions; for more, use --since=24h", maxDeletions, n)
+		lines = lines[n-maxDeletions:]
+	}
+	out := newColumns(cmd.OutOrStdout())
+	fmt.Fprintln(out, "TIME\tOBJECT\tCHANGE")
+	for _, line := range lines {
+		cells := line.Cells(0)
+		fmt.Fprintf(out, "%s\t%s\t%s\n", cells[1], cells[3], cells[4])
+	}
+	err = out.Flush()
+	cli.Notef(cmd, "to restore one, run: keelson undelete OBJECT%s --apply%s", all.SourceFlags(), all.Reach(ctx))
+	return err
 }
 
 // printPlan prints the manifests, and on stderr what they lack.
@@ -142,16 +198,18 @@ func printPlan(cmd *cobra.Command, plan *undelete.Plan) error {
 	return errors.Join(plan.Empty, plan.Incomplete)
 }
 
-// explainPlan names the objects that are left out, and prints the warnings.
+// explainPlan reports the objects that are left out, and prints the warnings.
 func explainPlan(cmd *cobra.Command, plan *undelete.Plan) {
 	var overrides []string
 	for _, reason := range slices.Sorted(maps.Keys(plan.Skipped)) {
-		var counts, names []string
+		counts, names := []string(nil), []string{""}
 		for _, kind := range slices.Sorted(maps.Keys(plan.Skipped[reason])) {
 			counts = append(counts, fmt.Sprintf("%d %s", len(plan.Skipped[reason][kind]), escape(kind)))
-			names = append(names, plan.Skipped[reason][kind]...)
+			if !reason.Routine() {
+				names = append(names, plan.Skipped[reason][kind]...)
+			}
 		}
-		cli.Notef(cmd, "left out: %s (%s)\n  %s", strings.Join(counts, ", "), plan.Explain(reason), strings.Join(names, "\n  "))
+		cli.Notef(cmd, "left out: %s (%s)%s", strings.Join(counts, ", "), plan.Explain(reason), strings.Join(names, "\n  "))
 		if name := reason.Override(); name != "" && !slices.Contains(overrides, name) {
 			overrides = append(overrides, name)
 		}

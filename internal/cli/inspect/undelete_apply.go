@@ -1,13 +1,18 @@
 package inspect
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
@@ -16,14 +21,15 @@ import (
 )
 
 type applyFlags struct {
-	apply, dryRun bool
-	options       client.Options
+	apply, dryRun, yes bool
+	options            client.Options
 }
 
 func addApplyFlags(cmd *cobra.Command) *applyFlags {
 	a, f := &applyFlags{}, cmd.Flags()
 	f.BoolVar(&a.apply, "apply", false, "create the objects through the Kubernetes API server instead of printing them")
 	f.BoolVar(&a.dryRun, "dry-run", false, "with --apply, report what would happen and change nothing")
+	f.BoolVar(&a.yes, "yes", false, "with --apply, do not ask before restoring objects into another cluster")
 	f.StringVar(&a.options.Kubeconfig, "kubeconfig", "", "with --apply, the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
 	f.StringVar(&a.options.Context, "context", "", "with --apply, the `name` of the kubeconfig's context (default its current context)")
 	return a
@@ -64,30 +70,58 @@ func checkContextNamespace(cmd *cobra.Command, api *client.Client, what objects.
 		api.Context, api.Namespace)
 }
 
-// applyPlan creates the objects through the API server, and reports each on stdout.
-func applyPlan(cmd *cobra.Command, plan *undelete.Plan, api *client.Client, dryRun bool) error {
+// checkCluster warns if the objects come from another cluster, and asks if somebody can answer.
+func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client.Client) error {
+	if origin == "" {
+		return nil
+	}
+	system, err := api.Do(cmd.Context(), http.MethodGet, "/api/v1/namespaces/kube-system", nil)
+	switch uid := nested.String(system, "metadata", "uid"); {
+	case err != nil:
+		cli.Notef(cmd, "cannot check that the objects come from this cluster: %s", escape(err.Error()))
+	case uid != origin:
+		cli.Warnf(cmd, "these objects come from ANOTHER CLUSTER: kube-system has the UID %s in the source, but %s at %s (context %s); "+
+			"--context or --kubeconfig selects the target", escape(origin), escape(uid), escape(api.Server), escape(api.Context))
+		if a.yes || a.dryRun || a.options.Terminal == nil || !cli.IsTerminal(cmd.ErrOrStderr()) {
+			return nil
+		}
+		fmt.Fprint(cmd.ErrOrStderr(), "Create them there anyway? [y/N] ")
+		answer, _ := bufio.NewReader(a.options.Terminal).ReadString('\n') // no answer means no
+		if !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
+			return errors.New("canceled: nothing was changed")
+		}
+	}
+	return nil
+}
+
+// run creates the objects through the API server, and reports each on stdout.
+func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Client) error {
 	defer api.Close()
-	explainPlan(cmd, plan)
+	if err := a.checkCluster(cmd, plan.Cluster, api); err != nil {
+		return err
+	}
 	action := "writing to"
-	if dryRun {
+	if a.dryRun {
 		action = "dry run against"
 	}
 	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(api.Server), escape(api.Context))
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	sum, err := plan.Apply(ctx, api, dryRun, func(title, outcome string) { cli.Printf(cmd, "%s: %s", title, outcome) })
+	sum, err := plan.Apply(ctx, api, a.dryRun, func(title, outcome string) { cli.Printf(cmd, "%s: %s", title, outcome) })
 	for _, text := range sum.Warnings {
 		cli.Warnf(cmd, "%s", text)
 	}
 	created, updated := "created", "updated"
-	if dryRun {
+	if a.dryRun {
 		created, updated = "would be created", "would be updated"
 	}
-	line := fmt.Sprintf("%d objects: %d %s, %d exist, %d failed", sum.Total, sum.Created, created, sum.Existing, sum.Failed)
+	total := objects.Count(sum.Total, "object", "objects")
+	line := fmt.Sprintf("%s: %d %s, %d exist, %d failed", total, sum.Created, created, sum.Existing, sum.Failed)
 	if sum.Updated > 0 {
 		line += fmt.Sprintf(", %d %s", sum.Updated, updated)
 	}
 	cli.Notef(cmd, "%s", line)
+	explainPlan(cmd, plan)
 	for _, text := range sum.Advice {
 		cli.Notef(cmd, "%s", text)
 	}
@@ -97,7 +131,7 @@ func applyPlan(cmd *cobra.Command, plan *undelete.Plan, api *client.Client, dryR
 	case err != nil:
 		err = fmt.Errorf("%s; fix this and run the command again to continue", escape(err.Error()))
 	case sum.Failed > 0:
-		err = fmt.Errorf("%d of %d objects failed; fix the causes and run the command again", sum.Failed, sum.Total)
+		err = fmt.Errorf("%d of %s failed; fix the causes and run the command again", sum.Failed, total)
 	}
 	return errors.Join(cmp.Or(err, plan.Empty), plan.Incomplete)
 }

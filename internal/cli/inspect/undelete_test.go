@@ -130,7 +130,7 @@ func TestUndeleteWithEverythingCompacted(t *testing.T) {
 	prints(t, clitest.ExitFailed, "undelete all"+applyFlagsFor(t, s), "nothing to restore")
 	undeletes(s, "cm -n shop", "", clitest.ExitFailed, "nothing to restore", "a backup may have them")
 	putDeleted(s, "configmaps/shop/later", "v1", "ConfigMap", "", "")
-	undeletes(s, "cm -n shop", "later", clitest.ExitOK, "1 more objects were deleted")
+	undeletes(s, "cm -n shop", "later", clitest.ExitOK, "1 more deleted object are compacted")
 }
 
 func TestUndeleteKeepsTextAfterByteOrderMark(t *testing.T) {
@@ -156,7 +156,7 @@ func TestUndeleteNamesWhatItCannotRestore(t *testing.T) {
 	undeletes(s, "cm/applied -n shop", "applied", clitest.ExitOK, "server-side apply", "\n  configmap/applied -n shop")
 
 	putDeleted(s, "configmaps/shop/file", "v1", "ConfigMap", `"annotations":{"kubectl.kubernetes.io/last-applied-configuration":"{}"},`, "")
-	if out := undeletes(s, "cm/file -n shop", "file", clitest.ExitOK, "1 objects are printed without the record of their last kubectl apply"); strings.Contains(out, "annotations") {
+	if out := undeletes(s, "cm/file -n shop", "file", clitest.ExitOK, "1 object is printed without the record of the last kubectl apply"); strings.Contains(out, "annotations") {
 		t.Errorf("kubectl would overwrite the annotation:\n%s", out)
 	}
 }
@@ -291,7 +291,7 @@ func TestUndeleteSince(t *testing.T) {
 	endpoint := "unix://" + dir + "/k.sock"
 	clitest.StartProcess(t, dir, nil, "--data-dir=data", "--history-retention=1h", "--listen-client-urls="+endpoint).Says(clitest.Ready)
 	dated, undated := &clitest.Store{T: t, Endpoint: endpoint, Client: clitest.Connect(t, endpoint)}, clitest.NewStore(t)
-	for s, want := range map[*clitest.Store]string{dated: "left out: 1 ConfigMap (deleted before --since)", undated: "--since does not apply to 1 objects"} {
+	for s, want := range map[*clitest.Store]string{dated: "left out: 1 ConfigMap (deleted before --since)", undated: "--since does not apply to 1 object"} {
 		const key = "/registry/configmaps/shop/a"
 		s.Object(key, "v1", "ConfigMap", "", "")
 		s.Remove(key)
@@ -364,7 +364,7 @@ func TestUndeleteAdvice(t *testing.T) {
 	for _, key := range keys {
 		s.Remove(key)
 	}
-	undeletes(s, "ns/shop", "shop db argo", clitest.ExitOK, "configmap/early -n shop", "lease.coordination.k8s.io/lock -n shop", "any of: earlier,short-lived", "add --show-secrets", "undelete crd/ships.test.io")
+	undeletes(s, "ns/shop", "shop db argo", clitest.ExitOK, "configmap/early -n shop", "1 Lease (short-lived)\nkeelson:", "any of: earlier,short-lived", "add --show-secrets", "undelete crd/ships.test.io")
 	undeletes(s, "ns/shop --include=earlier", "shop db early argo", clitest.ExitOK)
 	undeletes(s, "ns/shop cm/early -n shop", "shop db early argo", clitest.ExitOK)
 	undeletes(s, "crd/ships.test.io ns/shop --include=all", "shop ships.test.io db early argo lock", clitest.ExitOK)

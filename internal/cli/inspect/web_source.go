@@ -12,13 +12,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -126,29 +124,10 @@ func (s *webSource) Describe(ctx context.Context, writes []web.Write) (changes [
 // Object implements web.Place.
 func (s *webSource) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
 	err = s.withReader(ctx, func(all *source.Reader) (err error) {
-		o, err = webdata.Object(ctx, all.Store, key, revision, against, s.sourceFlags())
-		return err
+		o, err = webdata.Object(ctx, all.Store, key, revision, against, s.reader.SourceFlags())
+		return all.Explain(ctx, err)
 	})
 	return o, err
-}
-
-// sourceFlags returns the flags that make another command read the same source.
-func (s *webSource) sourceFlags() (flags string) {
-	s.cmd.Flags().Visit(func(f *pflag.Flag) {
-		switch f.Name {
-		case "from":
-			for _, from := range s.reader.From {
-				flags += " --from=" + shellquote.Word(from)
-			}
-		case "user": // the flag would override a variable that has the password, and a colon would begin one
-			if access := &s.flags.Access; access.WithoutVariables().User != "" && !strings.Contains(access.User, ":") {
-				flags += " --user=" + shellquote.Word(access.User)
-			}
-		case "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag:
-			flags += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
-		}
-	})
-	return flags
 }
 
 // healthTimeout limits the report for the page. Nobody waits for most of them, so it is longer

@@ -65,10 +65,14 @@ func (o *Flags) sources(ctx context.Context) (all []part, err error) {
 			if at.Address == "" {
 				at.Address = cli.NearestServer(ctx, o.Access.ClientConfig(false), defaultServer, cli.PackagedServer)
 			}
-			return []part{{Location: at, given: at.String(), exact: true}}, nil
+			texts, o.servers[at.Address] = []string{at.Address}, true
 		}
 	}
 	for _, text := range texts {
+		if o.servers[text] {
+			all = append(all, part{Location: cli.ServerLocation(text), given: text, exact: true})
+			continue
+		}
 		if len(o.From) > 0 {
 			cli.WarnIfPassword(o.cmd, text, config.EnvPrefix+"FROM")
 		}

@@ -40,6 +40,7 @@ type Flags struct {
 	timeline int64
 	state    state
 	window   continuous.Query // the part of a continuous backup that the command needs; zero: all
+	servers  map[string]bool  // the sources that are servers, even without a scheme
 	noticed  sync.Map         // the notices that were printed
 }
 
@@ -48,13 +49,22 @@ const defaultServer = "http://127.0.0.1:2379"
 
 // AddFlags adds the flags that select the sources.
 func AddFlags(cmd *cobra.Command, environ []string) *Flags {
-	o := &Flags{cmd: cmd, environ: environ}
+	o := &Flags{cmd: cmd, environ: environ, servers: make(map[string]bool)}
 	o.Access = cli.AccessFlags{WhileRunning: true, WithoutAuth: true, SkipHashCheck: true, Unpack: true} // the command only reads
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&o.From, "from", nil, "`source` to read: a server, data directory, database, snapshot or continuous backup, "+
 		"or a directory of snapshots; several are read as one history; or KEELSON_FROM "+
 		"(default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
+	f.Func("endpoints", "--from, as other commands name a server", func(text string) error {
+		if text == "" {
+			return errors.New("name a server's client URL")
+		}
+		address := cli.ServerLocation(text).Address
+		o.servers[address] = true
+		return f.Set("from", address)
+	})
+	f.Lookup("endpoints").Hidden = true
 	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; by default it is detected if /registry has no objects")
 	f.StringVar(&o.Encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file`")
 	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")

@@ -35,9 +35,11 @@ type Reader struct {
 
 	EncryptionConfig []byte
 
-	cmd       *cobra.Command
-	flags     *Flags
-	timelines []*timeline // those of continuous backups that were read
+	cmd        *cobra.Command
+	flags      *Flags
+	session    *Session    // nil without a server
+	unarchived bool        // keelson's data has no retained history
+	timelines  []*timeline // those of continuous backups that were read
 }
 
 // Targets resolves the arguments of the command; see objects.Store.FindOrDefault.
@@ -107,7 +109,9 @@ func (o *Reader) openReader(ctx context.Context, from part, second bool) (past.R
 		return r, nil
 	}
 	defer at.StartWait(ctx).End()
-	return past.WithArchive(ctx, r, at.Data.History(), snapshot.Aside{})
+	all, err := past.WithArchive(ctx, r, at.Data.History(), snapshot.Aside{})
+	o.unarchived = all == past.Reader(r)
+	return all, err
 }
 
 // detectPrefix selects the only prefix with Kubernetes objects, if --etcd-prefix is not given

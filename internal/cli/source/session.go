@@ -59,7 +59,7 @@ func (o *Reader) openServer(ctx context.Context, p cli.Location, second bool, le
 	if err != nil {
 		return nil, err
 	}
-	o.InUse = true
+	o.InUse, o.session = true, s
 	if s.Serializable {
 		o.notice(staleNotice(s.Endpoints()[0]))
 		o.Stale = true

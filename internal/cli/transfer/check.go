@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -208,7 +209,7 @@ func summary(at cli.Location, r *check.Report) string {
 		case len(r.Notes) > 0:
 			verdict = "no damage found, but see the notes"
 		}
-		return fmt.Sprintf("%s: %d objects, revision %d: %s\n", at, r.Keys, r.Revision, verdict)
+		return fmt.Sprintf("%s: %s, revision %d: %s\n", at, objects.Count(int(r.Keys), "object", "objects"), r.Revision, verdict)
 	}
 	return fmt.Sprintf("%s (%s): %d records, %d keys, %d leases, revision %d, compacted %d: %s\n",
 		at, r.Driver, r.Records, r.Keys, r.Leases, r.Revision, r.Compacted, verdict)

@@ -1,4 +1,7 @@
 // Package check predicts whether kube-apiserver can read the objects in a store.
+//
+// It assumes the version of the newest kubelet, or 1.36 without Nodes. It ignores unknown and removed fields, a missing UID,
+// rarely used parts of a CRD, years after 9999, and all but the last value of a repeated JSON field.
 package check
 
 import (
@@ -111,10 +114,11 @@ func Objects(ctx context.Context, all *objects.Store, configName string, config 
 	})
 	for _, why := range slices.Sorted(maps.Keys(c.unchecked)) {
 		c.Unchecked += c.unchecked[why].n
-		c.Note("%d objects were not checked, such as %s: %s", c.unchecked[why].n, escape(c.unchecked[why].example), escape(why))
+		c.Note("%s not checked, such as %s: %s", objects.Count(c.unchecked[why].n, "object was", "objects were"),
+			escape(c.unchecked[why].example), escape(why))
 	}
 	for _, what := range slices.Sorted(maps.Keys(c.unusual)) {
-		c.Note("%d objects, such as %s, %s", c.unusual[what].n, escape(c.unusual[what].example), what)
+		c.Note("objects such as %s (%d in all) %s", escape(c.unusual[what].example), c.unusual[what].n, what)
 	}
 	if c.Keys == 0 {
 		c.Note("there are no objects under %s; set --etcd-prefix to the value that kube-apiserver uses", escape(all.Prefix))

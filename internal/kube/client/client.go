@@ -17,6 +17,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
 )
 
 // requestTimeout exceeds kube-apiserver's own limit of a minute, so that its error arrives.
@@ -38,6 +40,7 @@ var ErrNoAnswer = errors.New("no answer from the API server")
 type StatusError struct {
 	Code    int
 	Message string
+	Field   string // the path of an invalid field, if the response names any
 }
 
 func (e *StatusError) Error() string { return e.Message }
@@ -221,7 +224,11 @@ func (c *Client) send(ctx context.Context, method, path string, body any) (answe
 	err = d.Decode(&answer)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		message, _ := answer["message"].(string)
-		return nil, &StatusError{Code: resp.StatusCode, Message: cmp.Or(message, resp.Status)}
+		status := &StatusError{Code: resp.StatusCode, Message: cmp.Or(message, resp.Status)}
+		if causes := nested.List(answer, "details", "causes"); len(causes) > 0 {
+			status.Field = nested.String(causes[0], "field")
+		}
+		return nil, status
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: the response is not a JSON object: %w", ErrNoAnswer, err)

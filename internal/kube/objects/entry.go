@@ -66,8 +66,8 @@ func (o *Store) UnknownFields(became string) string {
 	if o.unknownCount == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d objects have fields that Kubernetes %s does not know, such as %s; they were %s",
-		o.unknownCount, object.Kubernetes(), escape(o.unknownExample), became)
+	return fmt.Sprintf("%s fields that Kubernetes %s does not know, such as %s; they were %s",
+		Count(o.unknownCount, "object has", "objects have"), object.Kubernetes(), escape(o.unknownExample), became)
 }
 
 // DecodeUnmasked decodes a value without masking secrets, for comparisons. Its result must not

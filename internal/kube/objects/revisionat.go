@@ -29,6 +29,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 	var newest, over, misdated int64 // over is the first revision after until; misdated is a later one from before
 	var overAt time.Time             // zero if the source has dated that revision, so that no clock is in doubt
 	var gap int64                    // the last gap that began by until follows this revision
+	oldest := fmt.Sprint(max(compacted, 1))
 	renewed := make(map[string]time.Time)
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
 		if over != 0 && overAt.IsZero() {
@@ -45,12 +46,15 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			renewed[string(v.Key)] = at
 		}
 		switch {
-		case v.Revision <= compacted:
+		case v.Revision < compacted, v.Revision == compacted && v.Time.IsZero():
 		case over != 0:
 			if !at.IsZero() && !at.After(until) && overAt.Sub(at) > clockTolerance {
 				misdated = v.Revision
 			}
 		case at.After(until), v.After.After(until):
+			if !at.IsZero() {
+				oldest += ", and the oldest time to select is " + FormatTime(at.Add(time.Second-1))
+			}
 			if over = v.Revision; v.Time.IsZero() && !v.After.After(until) {
 				overAt = at
 			}
@@ -71,8 +75,8 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			gap, FormatTime(until))
 	}
 	if err == nil && newest == 0 {
-		err = fmt.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %d; a backup may have it",
-			o.Name, FormatTime(until), max(compacted, 1))
+		err = ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s; a backup may have it",
+			o.Name, FormatTime(until), oldest)
 	}
 	return newest, err
 }

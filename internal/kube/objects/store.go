@@ -14,6 +14,17 @@ import (
 // ErrArgument means that the name of a type or object, or a label selector, is invalid.
 const ErrArgument advice.Code = "invalid argument"
 
+// ErrNotStored means that something was not found, and may be older than the history.
+const ErrNotStored advice.Code = "not stored"
+
+// Count returns a number with the words that agree with it.
+func Count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprint(n, " ", many)
+}
+
 // escape makes stored text safe to print on a terminal.
 var escape = printable.Line
 

@@ -26,6 +26,8 @@ func (r *restorer) complete(ctx context.Context, o *Object) error {
 		err = r.awaitQuota(ctx, o)
 	case o.is("HorizontalPodAutoscaler"):
 		err = r.restoreScaledToZero(ctx, o)
+	case o.is("Service"):
+		err = r.disown(ctx, o)
 	default:
 		err = r.restoreStatus(ctx, o)
 	}

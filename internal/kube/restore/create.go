@@ -36,11 +36,12 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		metadata["managedFields"] = []any{marker(o.Manifest["apiVersion"])}
 	}
 	var made map[string]any
+	var refused []string
 	err = retry(ctx, func(err error) bool {
 		unserved := client.Code(err) == http.StatusNotFound && !strings.HasPrefix(err.Error(), `namespaces "`)
 		return defined && unserved || r.awaitsController(o, err)
 	}, func() (err error) {
-		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
+		made, refused, err = r.post(ctx, o)
 		return err
 	})
 	if client.Code(err) == http.StatusConflict {
@@ -69,7 +70,9 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		r.dropped = append(r.dropped, o.lostFields(made)...)
 	}
 	o.statusUnknown = slices.Contains(r.dropped, "status")
-	r.did(o, "created")
+	if r.did(o, "created"); len(refused) > 0 {
+		r.report(o.Title, "cannot keep its old "+strings.Join(refused, ", ")+": in use, or not allowed in this cluster")
+	}
 	return nil
 }
 

@@ -19,7 +19,11 @@ import (
 var awaited = map[string]string{"Secret": "v1", "PersistentVolumeClaim": "v1", "NetworkPolicy": "networking.k8s.io/v1"}
 
 // planApply makes the objects for Plan.Apply.
-func (p *planner) planApply() {
+func (p *planner) planApply(ctx context.Context) {
+	if e, _ := p.read(ctx, p.Prefix+"namespaces/kube-system", 0); e != nil { // the user may have no right to read it
+		p.plan.Cluster = nested.String(e.Object.Fields, "metadata", "uid")
+	}
+	p.maker.Reallocates = true
 	p.maker.Retained = func(string) bool { return true } // the API server is asked later
 	p.plan.secrets = make(map[string]map[string]any)
 	for _, c := range p.candidates {

@@ -265,7 +265,7 @@ func (p *planner) noteDeletion(t objects.Target, d deletion) {
 // noteLate warns of a revision during the deletion of t. It names a better one, because the log
 // of t lists only its own revisions, at which its contents may be long outdated.
 func (p *planner) noteLate(ctx context.Context, t objects.Target) {
-	advice := p.OlderAdvice("them")
+	advice := p.Store.OlderAdvice("them")
 	if began, _, err := p.deletions(ctx, t, p.Revision-1); err == nil && p.reversible(began) {
 		advice = fmt.Sprintf("for what it contained before its deletion began, use --revision=%d", began.revision-1)
 	}

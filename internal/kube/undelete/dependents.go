@@ -198,8 +198,8 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 		}
 	}
 	if len(names) > 0 {
-		p.warnf("%d unreadable objects, such as %s, may belong to the restored objects%s; "+
-			"to restore an object without its dependents, use --revision", len(names), names[0], advice)
+		p.warnf("%s, such as %s, may belong to the restored objects%s; "+
+			"to restore an object without its dependents, use --revision", objects.Count(len(names), "unreadable object", "unreadable objects"), names[0], advice)
 	}
 }
 

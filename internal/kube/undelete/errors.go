@@ -9,31 +9,41 @@ import (
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
+// ErrNotFound means that the history has no version of a named object. It is also an objects.ErrNotStored.
+var ErrNotFound = objects.ErrNotStored.Errorf("not found")
+
+// OlderAdvice also records that the plan may lack something.
+func (p *planner) OlderAdvice(pronoun string) string {
+	p.plan.Truncated = true
+	return p.Store.OlderAdvice(pronoun)
+}
+
 func (p *planner) notFound(t objects.Target) error {
 	if p.pastVersion() {
 		return p.absentThen("not found: " + t.Label + ",")
 	}
 	newest, compacted := p.Revisions()
-	return fmt.Errorf("not found: %s, in revisions %d to %d of %s; %s", t.Label, compacted, newest, p.Name, p.OlderAdvice("it"))
+	return fmt.Errorf("%w: %s, in revisions %d to %d of %s; %s", ErrNotFound, t.Label, compacted, newest, p.Name, p.OlderAdvice("it"))
 }
 
 func (p *planner) notDeleted(t objects.Target) error {
 	err := fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.Label)
 	if _, compacted := p.Revisions(); compacted > 1 {
-		return fmt.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, p.OlderAdvice("that one"))
+		return objects.ErrNotStored.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, p.OlderAdvice("that one"))
 	}
 	return err
 }
 
 func (p *planner) nothingFound() error {
 	if len(p.candidates) > 0 && len(p.Labels) > 0 {
-		return fmt.Errorf("%d objects found, but none matches the label selector", len(p.candidates))
+		return fmt.Errorf("%s found, but none matches the label selector", objects.Count(len(p.candidates), "object", "objects"))
 	}
 	if p.pastVersion() {
 		return p.absentThen("no objects found")
 	}
 	newest, compacted := p.Revisions()
-	return fmt.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s", compacted, newest, p.Name, p.OlderAdvice("them"), p.Hint)
+	return objects.ErrNotStored.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s",
+		compacted, newest, p.Name, p.OlderAdvice("them"), p.Hint)
 }
 
 // absentThen explains that --revision or --at has selected nothing. People often give the time of the deletion.
@@ -50,8 +60,8 @@ func (p *planner) incomplete() (err error) {
 	if len(p.unreadable) == 0 {
 		return err
 	}
-	return errors.Join(err, fmt.Errorf("%d objects cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
-		"%s:\n%s", len(p.unreadable), p.keyAdvice, strings.Join(p.unreadable, "\n")))
+	return errors.Join(err, fmt.Errorf("%s cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
+		"%s:\n%s", objects.Count(len(p.unreadable), "object", "objects"), p.keyAdvice, strings.Join(p.unreadable, "\n")))
 }
 
 // decryptAdvice returns a clause to append to a message if a key may fix err.

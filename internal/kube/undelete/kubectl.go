@@ -205,11 +205,11 @@ func (p *planner) count(sum *shortfalls, e *objects.Entry, made object.Object) {
 func (p *planner) describe(sum shortfalls) (warnings []string) {
 	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	if sum.secrets > 0 && !p.ShowSecrets {
-		warnf("the values of %d Secrets are masked; to restore them, add --show-secrets", sum.secrets)
+		warnf("the values of %s are masked; to restore them, add --show-secrets", objects.Count(sum.secrets, "Secret", "Secrets"))
 	}
 	if sum.unrecorded > 0 {
-		warnf("%d objects are printed without the record of their last kubectl apply, so the next apply removes no fields from them; "+
-			"see docs/undelete.md#restore-with-kubectl", sum.unrecorded)
+		warnf("%s printed without the record of the last kubectl apply, so the next apply removes no fields; "+
+			"see docs/undelete.md#restore-with-kubectl", objects.Count(sum.unrecorded, "object is", "objects are"))
 	}
 	if len(sum.applied) > 0 {
 		warnf("if kubectl creates these objects, server-side apply can no longer remove their fields; "+
@@ -217,14 +217,15 @@ func (p *planner) describe(sum shortfalls) (warnings []string) {
 			strings.Join(sum.applied, "\n  "))
 	}
 	if sum.ownerless > 0 && (p.pastVersion() || !p.Server) { // see ownerExists
-		warnf("%d objects are printed without references to their owners; kubectl replace removes these links from objects that exist, "+
-			"and --apply restores them for objects that are gone, if the owners exist or are restored too", sum.ownerless)
+		warnf("%s printed without references to owners; kubectl replace removes these links from objects that exist, "+
+			"and --apply restores them for objects that are gone, if the owners exist or are restored too", objects.Count(sum.ownerless, "object is", "objects are"))
 	} else if sum.ownerless > 0 {
-		warnf("%d objects are printed without references to deleted owners; "+
-			"to restore these links, restore the objects with their owners, and use --apply instead of kubectl", sum.ownerless)
+		warnf("%s printed without references to deleted owners; "+
+			"to restore these links, restore the objects with their owners, and use --apply instead of kubectl", objects.Count(sum.ownerless, "object is", "objects are"))
 	}
 	if sum.statusless > 0 {
-		warnf("%d custom resources are printed without their status; to restore it, use --apply instead of kubectl", sum.statusless)
+		warnf("%s printed without a status; to restore it, use --apply instead of kubectl",
+			objects.Count(sum.statusless, "custom resource is", "custom resources are"))
 	}
 	if sum.immutable > 0 && p.pastVersion() {
 		warnf("kubectl replace refuses Jobs and pods, whose specs are immutable; " +

@@ -7,8 +7,11 @@
 //  3. Order the candidates (order.go).
 //  4. Make the manifest of each, or leave it out (manifest.go), for kubectl or for Plan.Apply.
 //
-// Invariant: only index.go scans the history, and it decodes the versions of a key at most once.
+// Invariant: only index.go scans the history for a plan, and it decodes the versions of a key at most once.
 // A new rule adds a fact to the index, or a row to related.go, but no scan.
+//
+// docs/undelete.md omits these limits: a paused Deployment with gang scheduling gets a second Workload, the API server
+// refuses JSON above 3 MiB, and creating a custom resource with a field "items" may have an unknown outcome.
 package undelete
 
 import (
@@ -48,8 +51,10 @@ type Plan struct {
 
 	Skipped    map[Reason]map[string][]string // the titles of the objects that are left out, by kind
 	Warnings   []string
-	Empty      error // why there is nothing to restore, if that is a failure
-	Incomplete error // names the objects that were requested, but have no manifest
+	Empty      error  // why there is nothing to restore, if that is a failure
+	Incomplete error  // names the objects that were requested, but have no manifest
+	Truncated  bool   // a warning says that older versions are missing
+	Cluster    string // with Request.Apply, the UID of kube-system in the store, if it can be read
 
 	unreadable            []*restore.Object         // those that are not among Objects
 	secrets               map[string]map[string]any // by title, the data that Apply must not report
@@ -94,12 +99,12 @@ func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
 	var limits []string
 	var err error
 	if r.Apply {
-		p.planApply()
+		p.planApply(ctx)
 	} else if limits, err = p.planKubectl(ctx); err != nil {
 		return nil, err
 	}
+	p.plan.Warnings, p.plan.Incomplete = slices.Concat(limits, p.totals(), p.plan.Warnings), p.incomplete()
 	plan := p.plan // a copy, so that the index can be freed
-	plan.Warnings, plan.Incomplete = slices.Concat(limits, p.totals(), plan.Warnings), p.incomplete()
 	switch {
 	case len(plan.Manifests)+len(plan.Objects)+len(plan.unreadable) > 0:
 	case plan.Skipped[existsAgain] != nil && plan.Skipped[notGoneYet] != nil:
@@ -121,10 +126,12 @@ func (p *planner) warnf(format string, args ...any) {
 // totals returns the warnings that count objects.
 func (p *planner) totals() (warnings []string) {
 	if p.lost > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d more objects were deleted, but their versions are compacted; a backup may have them", p.lost))
+		warnings = append(warnings, fmt.Sprintf("the versions of %s are compacted; %s",
+			objects.Count(p.lost, "more deleted object", "more deleted objects"), p.OlderAdvice("them")))
 	}
 	if p.undated > 0 {
-		warnings = append(warnings, fmt.Sprintf("--since does not apply to %d objects, because the time of their deletion is unknown", p.undated))
+		warnings = append(warnings, fmt.Sprintf("--since does not apply to %s, because the time of deletion is unknown",
+			objects.Count(p.undated, "object", "objects")))
 	}
 	if text := p.UnknownFields("left out"); text != "" {
 		warnings = append(warnings, text)

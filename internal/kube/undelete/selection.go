@@ -169,8 +169,8 @@ func (p *planner) noteDeleted(ctx context.Context, types objects.Targets) error 
 	gone, err := p.deletedKeys(ctx, types.Selection())
 	maps.DeleteFunc(gone, func(key string, still bool) bool { return !still || objects.Noisy(p.parse(key).Resource) })
 	if len(gone) > 0 {
-		p.warnf("%d more objects of these types were deleted before the end of %s; to print them, name each (keelson log lists them)",
-			len(gone), p.Name)
+		p.warnf("%s deleted before the end of %s; to print them, name each (keelson log lists them)",
+			objects.Count(len(gone), "more object of these types was", "more objects of these types were"), p.Name)
 	}
 	return err
 }

@@ -51,6 +51,16 @@ func (r *Request) includes(reason Reason) bool {
 	return slices.Contains(r.Include, reason.Override()) || slices.Contains(r.Include, "all")
 }
 
+// Routine reports whether nobody misses such objects, so that a count says enough.
+func (r Reason) Routine() bool {
+	return r == manifest.Momentary || r == manifest.Controlled || r == manifest.Superseded
+}
+
+// Earlier counts the objects that are left out because they were deleted just before their namespace or definition.
+func (p *Plan) Earlier() int {
+	return len(slices.Concat(slices.Collect(maps.Values(p.Skipped[deletedEarlier]))...))
+}
+
 // Explain returns the text of a reason, with the advice that fits the objects that it leaves out.
 func (p *Plan) Explain(r Reason) string {
 	storage := len(p.Skipped[r]["PersistentVolumeClaim"]) + len(p.Skipped[r]["PersistentVolume"])

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -69,7 +70,7 @@ func writeOf(o *objects.Store, e *objects.Entry) web.Write {
 	w.Item = web.Item{Key: e.Key, Resource: e.Group(), Namespace: e.Namespace, Name: e.Name}
 	if e.Resource.Name != "" {
 		w.Kind = strings.TrimSuffix(e.Title(), "/"+e.Name)
-		w.Quiet = objects.Noisy(e.Resource)
+		w.Quiet = objects.Noisy(e.Resource) || e.Resource.Kind == "IPAddress"
 	} else {
 		w.Name = e.Key
 		w.Quiet = strings.HasPrefix(e.Key, o.Prefix) || strings.HasPrefix(e.Key, "compact_rev_key") // kube-apiserver's own keys
@@ -85,6 +86,7 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 		w.Created = e.Time
 	}
 	if e.Deleted || e.Resource.Name == "" {
+		w.Routine = e.Resource.Name != "" && !w.Quiet && undelete.Routine(o, e)
 		return w
 	}
 	short := objects.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}

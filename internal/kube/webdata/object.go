@@ -22,7 +22,7 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 		return nil, err
 	}
 	if len(versions) == 0 {
-		return nil, fmt.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)",
+		return nil, objects.ErrNotStored.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)",
 			web.ErrNotFound, key)
 	}
 	last := len(versions) - 1
@@ -161,7 +161,7 @@ func listContents(ctx context.Context, o *objects.Store, namespace *web.Object) 
 		}
 	}
 	deleted := make(map[string]web.Change)
-	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}}
+	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true}
 	selection.Match = func(key []byte) bool { return o.ParseKey(&past.Version{Key: key}).Namespace == namespace.Name }
 	if err := o.Versions(ctx, selection, func(v *past.Version) error {
 		revision := v.Revision
@@ -180,10 +180,10 @@ func listContents(ctx context.Context, o *objects.Store, namespace *web.Object) 
 		return err
 	}
 	for _, c := range deleted {
-		if c.Revision < began {
-			namespace.DeletedEarlier = append(namespace.DeletedEarlier, c)
-		} else {
+		if c.Revision >= began {
 			namespace.Contents = append(namespace.Contents, c)
+		} else if !c.Routine {
+			namespace.DeletedEarlier = append(namespace.DeletedEarlier, c)
 		}
 	}
 	byName := func(a, b web.Change) int { return cmp.Compare(a.Title(), b.Title()) }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -122,6 +123,7 @@ func Finds(t *testing.T, from, want string, args ...string) {
 	t.Helper()
 	stdout, stderr, code := Run(t, nil, append(args, "--from="+from)...)
 	got := strings.ReplaceAll(stdout+stderr, from, "PLACE")
+	got = regexp.MustCompile(`(?m)^The history .*\n`).ReplaceAllString(got, "") // it depends on the kind of source
 	if code != ExitOK {
 		got += fmt.Sprintf("exit code %d\n", code)
 	}

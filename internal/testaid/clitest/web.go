@@ -36,12 +36,18 @@ func (v *Visitor) Shows(text string, has bool) {
 // Get returns the text of a page.
 func (v *Visitor) Get(path string) string {
 	v.t.Helper()
+	return v.GetStatus(path, http.StatusOK)
+}
+
+// GetStatus is Get for a page with another status.
+func (v *Visitor) GetStatus(path string, status int) string {
+	v.t.Helper()
 	resp, err := v.Client.Get(v.page + path)
 	testaid.Must(v.t, err)
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(resp.Body)
 	testaid.Must(v.t, err)
-	if resp.StatusCode != http.StatusOK {
+	if resp.StatusCode != status {
 		v.t.Errorf("%s: %s: %s", path, resp.Status, body)
 	}
 	return html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(string(body), ""))

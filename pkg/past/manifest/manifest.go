@@ -67,6 +67,9 @@ type Maker struct {
 	// Warn is told why the manifest that is being made may be refused, or differ in effect.
 	Warn func(text string)
 
+	// Reallocates suppresses the warnings about a service's allocated addresses and ports, because the caller requests them again.
+	Reallocates bool
+
 	selecting map[string]bool // for each service seen, whether a controller makes its endpoints
 }
 
@@ -238,14 +241,14 @@ func (m *Maker) cleanService(o object.Object, spec map[string]any) {
 		})
 		switch number := nested.Get[int64](port, "nodePort"); {
 		case pinned || chosen[number] || replaces:
-		case number != 0 && spec["allocateLoadBalancerNodePorts"] == false:
+		case number != 0 && spec["allocateLoadBalancerNodePorts"] == false && !m.Reallocates:
 			delete(port, "nodePort")
 			m.warn("had nodePort %d, and gets no new one, because allocateLoadBalancerNodePorts is false", number)
 		default:
 			release(port, "nodePort")
 		}
 	}
-	if len(lost) > 0 {
+	if len(lost) > 0 && !m.Reallocates {
 		m.warn("had %s; creating it allocates new values, and replacing it keeps the current ones", strings.Join(lost, ", "))
 	}
 	m.warnLoadBalancer(o)

@@ -46,10 +46,12 @@ function prepare() {
     const span = (textContent) => Object.assign(document.createElement("span"), { textContent });
     command.replaceChildren(...command.textContent.split(/( )/).map((part) => (part.trim() ? span(part) : part)));
   }
-  const filter = main().querySelector("select");
-  if (filter) {
+  for (const filter of main().querySelectorAll("select")) {
     filter.form.querySelector("button").hidden = true;
     filter.addEventListener("change", () => filter.form.submit());
+  }
+  for (const word of main().querySelectorAll(".word")) { // browsers do not wrap at dots and colons
+    word.replaceChildren(...word.textContent.split(/(?=[.:])/).flatMap((part) => [part, document.createElement("wbr")]));
   }
   const button = document.getElementById("help-button");
   button.hidden = false;

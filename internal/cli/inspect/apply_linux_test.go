@@ -1,0 +1,76 @@
+package inspect_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+)
+
+func TestApplyChecksCluster(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	s.Object("/registry/namespaces/kube-system", "v1", "Namespace", `"uid":"prod",`, "")
+	putDeleted(s, "secrets/default/key", "v1", "Secret", "", "")
+	for _, tt := range []struct {
+		uid, flag, typed, says string // without typed, there is no terminal
+		writes                 bool
+	}{
+		{uid: "prod", says: "!warning", writes: true},
+		{uid: "test", says: "ANOTHER CLUSTER", writes: true},
+		{uid: "", says: "cannot check", writes: true},
+		{uid: "prod", typed: "n\n", writes: true},
+		{uid: "test", typed: "\n"},
+		{uid: "test", typed: "y\n", writes: true},
+		{uid: "test", typed: "n\n", flag: " --yes", writes: true},
+	} {
+		var wrote atomic.Bool
+		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == http.MethodPost:
+				wrote.Store(true)
+			case strings.HasSuffix(r.URL.Path, "/key"):
+				w.WriteHeader(http.StatusNotFound)
+			case strings.HasSuffix(r.URL.Path, "/kube-system") && tt.uid == "":
+				w.WriteHeader(http.StatusForbidden)
+			}
+			fmt.Fprintf(w, `{"metadata":{"uid":%q},"resources":[{"name":"secrets","kind":"Secret","namespaced":true}]}`, tt.uid)
+		}))
+		t.Cleanup(api.Close)
+		line := "undelete secret/key --apply --from=" + s.Endpoint + " --kubeconfig=" + kubeconfigFor(t, api) + tt.flag
+		if tt.typed == "" {
+			prints(t, clitest.ExitOK, line, tt.says, "1 object: 1 created")
+		} else {
+			cmd, tty := clitest.Command(t.TempDir(), strings.Fields(line)...), terminalWith(t, tt.typed)
+			cmd.Stdin, cmd.Stderr = tty, tty
+			if err := cmd.Run(); (err == nil) != tt.writes {
+				t.Errorf("%+v: %v", tt, err)
+			}
+		}
+		if wrote.Load() != tt.writes {
+			t.Errorf("%+v: wrote is %v", tt, wrote.Load())
+		}
+	}
+}
+
+// terminalWith returns a terminal on which the user has typed a text.
+func terminalWith(t *testing.T, text string) *os.File {
+	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	testaid.Must(t, err)
+	testaid.Must(t, unix.IoctlSetPointerInt(int(window.Fd()), unix.TIOCSPTLCK, 0))
+	n, err := unix.IoctlGetInt(int(window.Fd()), unix.TIOCGPTN)
+	testaid.Must(t, err)
+	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	testaid.Must(t, err)
+	t.Cleanup(func() { _, _ = tty.Close(), window.Close() })
+	testaid.Must(t, clitest.ErrOf(window.WriteString(text)))
+	return tty
+}

@@ -1,0 +1,68 @@
+package source
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cli"
+)
+
+// sourceFlags say what to read, and how.
+var sourceFlags = []string{
+	"from", "user", "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag,
+}
+
+// SourceFlags returns the flags that make another command read the same sources.
+func (o *Reader) SourceFlags() string {
+	return o.formatFlags(func(name string) bool { return slices.Contains(sourceFlags, name) })
+}
+
+// Command returns the running command for a shell, without passwords, and with further sources.
+func (o *Reader) Command(more ...string) string {
+	line := o.cmd.CommandPath()
+	for _, arg := range o.cmd.Flags().Args() {
+		line += " " + shellquote.Word(arg)
+	}
+	line += o.formatFlags(func(name string) bool {
+		return !slices.Contains([]string{"from", "endpoints", "password", "to-user"}, name)
+	})
+	if len(o.flags.From)+len(more) > 0 {
+		line += o.formatSources(slices.Concat(o.From, more))
+	}
+	return line
+}
+
+func (o *Reader) formatFlags(wanted func(name string) bool) (flags string) {
+	o.cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch list, isList := f.Value.(pflag.SliceValue); {
+		case !wanted(f.Name):
+		case f.Name == "from":
+			flags += o.formatSources(o.From)
+		case f.Name == "user": // the flag would override a variable that has the password, and a colon would begin one
+			if access := &o.flags.Access; access.WithoutVariables().User != "" && !strings.Contains(access.User, ":") {
+				flags += " --user=" + shellquote.Word(access.User)
+			}
+		case isList:
+			flags += " --" + f.Name + "=" + shellquote.Word(strings.Join(list.GetSlice(), ","))
+		case f.NoOptDefVal != "" && f.Value.String() == f.NoOptDefVal:
+			flags += " --" + f.Name
+		default:
+			flags += " --" + f.Name + "=" + shellquote.Word(f.Value.String())
+		}
+	})
+	return flags
+}
+
+func (o *Reader) formatSources(sources []string) (flags string) {
+	for _, from := range sources {
+		name := " --from="
+		if o.flags.servers[from] && !strings.Contains(from, "://") { // --from would take host:port for a file
+			name = " --endpoints="
+		}
+		flags += name + shellquote.Word(from)
+	}
+	return flags
+}

@@ -1,0 +1,53 @@
+package undelete
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// Routine reports whether a tombstone, read with Selection.Before, is part of a cluster's normal
+// turnover: a controller had created the object, or it was short-lived.
+func Routine(store *objects.Store, e *objects.Entry) bool {
+	last, err := store.DecodeUnmasked(e.Key, e.Before, e.Revision)
+	if err != nil {
+		return disposable(e)
+	}
+	_, left := new(manifest.Maker).Make(last)
+	return left != "" && (left != manifest.Ended || len(ownerRefs(last)) > 0) // any pod looks finished when it is deleted
+}
+
+// Recent returns the last deletion of each selected object in revision order, except routine ones.
+// A namespace or definition stands for the objects that were deleted with it or before it.
+func Recent(ctx context.Context, store *objects.Store, s past.Selection) ([]*objects.LogLine, error) {
+	s.Before = true
+	lines, contents := make(map[string]*objects.LogLine), make(map[string][]string) // keys by namespace and by resource
+	err := store.Versions(ctx, s, func(v *past.Version) error {
+		e := store.ParseKey(v)
+		if line := lines[e.Key]; line != nil && v.Created == v.Revision {
+			line.Change += "; created again"
+		}
+		if !v.Deleted || Routine(store, e) || len(store.Labels) > 0 && !store.SelectedBefore(e, e.Before) {
+			return nil
+		}
+		lines[e.Key] = store.LineOf(e)
+		if n := len(lines); hasContents(e.Resource) {
+			for _, key := range contents[e.Name] {
+				delete(lines, key)
+			}
+			lines[e.Key].Change += " with " + objects.Count(n-len(lines), "object", "objects")
+		}
+		if contents[e.Namespace] = append(contents[e.Namespace], e.Key); isCustom(e.Resource) {
+			contents[e.Group()] = append(contents[e.Group()], e.Key)
+		}
+		return nil
+	})
+	return slices.SortedFunc(maps.Values(lines), func(a, b *objects.LogLine) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Name, b.Name))
+	}), err
+}
