@@ -64,7 +64,7 @@ func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
 	kill(server)
 
 	mount := unmount(t, p.dir+"/mnt")
-	p.logs("which is not mounted: mount it, or, if it is lost, run keelson snapshot restore "+location+" --data-dir="+dir, flags...)
+	p.logs("which is not mounted: mount it, or, if it is lost, run keelson restore "+location+" --data-dir="+dir, flags...)
 	mount()
 	server, c = p.serve(flags...)
 	p.put(c, location, "b")

@@ -144,8 +144,8 @@ func (b *Backups) warnOfNewData(ctx context.Context) {
 	}
 	warn(cmp.Or(newer, pathOf(v.Lost.String())),
 		"this server started with new, empty data, but backups of earlier data exist. If a volume is not mounted, mount it and restart. "+
-			"If the data is lost, stop the clients and all servers, then run the restore command; it discards what was written since. "+
-			"In a cluster, run each node's own command if it has --initial-cluster. If it does not, restore only the first node, and move the data directories of the others aside, so that they join it. "+
+			"If the data is lost, stop the clients and all servers, then run keelson restore, which finds the backup and prints the next steps. "+
+			"The attached command does the same without asking; in a cluster, run each node's own if it has --initial-cluster. If it does not, restore only the first node, and move the data directories of the others aside, so that they join it. "+
 			"To keep the new data, move the earlier backups out of --snapshot-dir. Until then, new backups get hidden names that end in "+inventory.UnconfirmedSuffix)
 	const choose = ". Look at both backups, and restore the one with the data that you need"
 	if v.Forked.ID != "" {

@@ -43,7 +43,7 @@ func NewS3(opt S3Options) (*S3, error) { return objstore.NewS3(opt) }
 func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64) (io.Writer, error), report func(done, total int64)) error {
 	err := objstore.Fetch(ctx, url, opt, open, report)
 	if errors.Is(err, objstore.ErrPrefix) {
-		return advice.Hint(err, ": name one snapshot in it; a continuous backup must first be restored with keelson snapshot restore")
+		return advice.Hint(err, ": name one snapshot in it; a continuous backup must first be restored with keelson restore")
 	}
 	return err
 }

@@ -1,11 +1,9 @@
 package docs
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
@@ -135,31 +133,5 @@ func TestSaveAndRestoreAdvice(t *testing.T) {
 		hasKeys(t, m, "a b c")
 		m.Run("etcdctl put c 4")
 		check(t, server.Stop())
-	}
-}
-
-// TestSecondRestoreAdvice: with the number that docs/restore.md gives, a second restore does not
-// reuse the revisions that clients saw after the first.
-func TestSecondRestoreAdvice(t *testing.T) {
-	t.Parallel()
-	m := newAdvised(t)
-	const service = "keelson --data-dir=/var/lib/keelson" + onSocket
-	larger := regexp.MustCompile("same\\s+backup\\s+again,\\s+use\\s+`([^`]+)`").FindStringSubmatch(docspage.Read(t, "docs/restore.md"))
-	if larger == nil {
-		t.Fatal("the page does not have the advice")
-	}
-	server := m.Serve(service)
-	m.Run("etcdctl put saved 1 && keelson snapshot save saved.db")
-	var seen string
-	byRepair := fmt.Sprint("--bump-revision=", time.Now().Add(-time.Hour).UnixMilli())
-	for _, bump := range []string{"--bump-revision=1000000000", byRepair, larger[1]} {
-		check(t, server.Stop())
-		m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/keelson --force --mark-compacted " + bump)
-		server = m.Serve(service)
-		hasKeys(t, m, "saved")
-		if bump == larger[1] {
-			advice(t, m, "etcdctl get saved --rev="+seen, "has been compacted")
-		}
-		seen = strings.TrimSpace(m.Run(`etcdctl put later 1 -w fields | awk '/"Revision"/ {print $3}'`))
 	}
 }

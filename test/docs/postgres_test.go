@@ -131,9 +131,8 @@ func empty(m *docspage.Machine) {
 	}
 }
 
-// afterDisaster runs the commands of docs/restore.md for a lost database.
+// afterDisaster follows docs/restore.md for a lost database.
 func afterDisaster(t *testing.T, m *docspage.Machine, service string) {
-	page := docspage.Open(t, "docs/restore.md", restoreInDatabase)
 	m.Mkdir("/backup")
 	a := m.Serve(service)
 	m.Run("etcdctl del --prefix ''")
@@ -141,8 +140,7 @@ func afterDisaster(t *testing.T, m *docspage.Machine, service string) {
 	m.Run("keelson snapshot save /backup/keelson.db --endpoints=unix:///run/a.sock")
 	check(t, a.Stop())
 	empty(m)
-	m.Export(page.Take(t, restoreInDatabase, "export KEELSON_DATASTORE="))
-	m.Run(page.Take(t, restoreInDatabase, "keelson snapshot restore"))
+	m.Run("keelson restore /backup/keelson.db --yes")
 	m.Serve(service)
 	restored(t, m, "etcdctl ")
 }

@@ -13,7 +13,7 @@ const (
 	hintOwnLocation   = ": give each datastore its own --continuous-backup"
 	hintEncrypt       = ": set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted"
 	hintRemains       = ". Put the missing objects back, or, to start without data, set --continuous-backup to an empty location"
-	hintEarlier       = "; if keelson snapshot status shows an earlier timeline, keelson snapshot restore and keelson get select it with --timeline"
+	hintEarlier       = "; if keelson snapshot status shows an earlier timeline, keelson restore and keelson get select it with --timeline"
 	hintTimelines     = ": keelson snapshot status lists the timelines"
 	hintWindow        = ", which keelson snapshot status shows"
 	hintUnconditional = ", so two servers could overwrite each other's backup: use other storage, or --snapshot-schedule"
@@ -21,7 +21,7 @@ const (
 )
 
 func useRestore(timeline, revision int64) string {
-	return fmt.Sprintf("use keelson snapshot restore with --timeline=%d --revision=%d", timeline, revision)
+	return fmt.Sprintf("use keelson restore with --timeline=%d --revision=%d", timeline, revision)
 }
 
 // withLastRestorable adds the state at which err has stopped s.
@@ -36,14 +36,14 @@ func (t Timeline) Lacks(previous Timeline) string {
 	case !t.Restorable() || !previous.Restorable() || previous.unusedRestore():
 	case previous.Newest.Revision > t.Newest.Revision:
 		return fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
-			"to restore the higher revision, use keelson snapshot restore with --timeline=%[1]d", previous.Number, previous.Newest.Revision)
+			"to restore the higher revision, use keelson restore with --timeline=%[1]d", previous.Number, previous.Newest.Revision)
 	case t.Reason == reasonRestored && t.start.Data != "" && t.start.Data == previous.tip.Data: // a restore renames the data
 		return fmt.Sprintf("timeline %d began with repaired data, which may lack writes that timeline %d has, up to revision %d, from %s: "+
-			"to restore that state, without the changes since the repair, use keelson snapshot restore with --timeline=%[2]d",
+			"to restore that state, without the changes since the repair, use keelson restore with --timeline=%[2]d",
 			t.Number, previous.Number, previous.Newest.Revision, previous.Newest.Time.Format(time.RFC3339))
 	case t.Reason == reasonDiverged: // at any revision: a failover raises it, and an old copy catches up
 		return fmt.Sprintf("timeline %d began with data that may lack writes that timeline %d has, up to revision %d: "+
-			"to restore that state, without the later changes, use keelson snapshot restore with --timeline=%[2]d", t.Number, previous.Number, previous.Newest.Revision)
+			"to restore that state, without the later changes, use keelson restore with --timeline=%[2]d", t.Number, previous.Number, previous.Newest.Revision)
 	}
 	return ""
 }
@@ -68,7 +68,7 @@ func Losses(all []Timeline) (warnings []string) {
 
 // reportMissed logs the writes of the previous timeline that the data of a new one lacks by accident.
 func (s *Shipper) reportMissed(reason string, previous Timeline) {
-	how := s.restoreAdvice(fmt.Sprintf("--timeline=%d --force", previous.Number))
+	how := restoreAdvice(fmt.Sprint(" with --timeline=", previous.Number))
 	switch {
 	case reason == reasonDiverged && previous.Restorable() && !previous.unusedRestore():
 		s.Log.Errorf("the continuous backup has writes that this server's data lacks: timeline %d reaches revision %d. "+
@@ -80,21 +80,12 @@ func (s *Shipper) reportMissed(reason string, previous Timeline) {
 			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision, how)
 	default:
 		s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
-			"To get them, stop both servers and run keelson snapshot restore with --timeline=%[2]d --force, which discards the current data",
+			"To get them, stop both servers and run keelson restore with --timeline=%[2]d, which discards the current data",
 			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
 	}
 }
 
-// restoreAdvice says how to replace this server's data with a restore that has these flags.
-func (s *Shipper) restoreAdvice(flags string) string {
-	how := " and run keelson snapshot restore with " + flags + ", which discards the current data"
-	switch {
-	case !s.Shared:
-		return "stop the server" + how
-	case s.DataDir == "":
-		return "stop all servers" + how
-	}
-	return "stop all servers" + how + ". In a cluster with --initial-cluster, restore every node before you start any, each with its own --name " +
-		"and --data-dir, and with --initial-cluster. In other clusters, restore only the first node, and move the data directories of the others aside " +
-		"(docs/restore.md#a-cluster)"
+// restoreAdvice says how to replace a server's data with a restore that has these flags.
+func restoreAdvice(with string) string {
+	return "stop all servers and run keelson restore" + with + ", which replaces the current data"
 }

@@ -55,7 +55,7 @@ func TestDamageBeforeTheNewestCopy(t *testing.T) {
 		}
 		must(t, src.Close())
 		_, err = read(t, m, s.Keys, Query{History: true, Since: Moment{Revision: 2}})
-		if expectError(t, err, "the history is intact from revision 8"); testaid.Says(t, err.Error(), "snapshot restore") {
+		if expectError(t, err, "the history is intact from revision 8"); testaid.Says(t, err.Error(), "keelson restore") {
 			t.Errorf("the advice discards intact changes: %v", err)
 		}
 	}

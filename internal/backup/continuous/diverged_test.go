@@ -24,7 +24,7 @@ func TestServerOnOlderDataNamesTheLostWrites(t *testing.T) {
 	older.put("c", "3")
 	older.sync()
 	if !slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool {
-		return e.Level == logrus.ErrorLevel && strings.Contains(e.Message, "restore with --timeline=1 --force")
+		return e.Level == logrus.ErrorLevel && strings.Contains(e.Message, "restore with --timeline=1")
 	}) {
 		t.Error("no error names the timeline with the lost writes")
 	}

@@ -8,7 +8,7 @@ import (
 func TestRestoreNamesTimelineWithLaterRevisions(t *testing.T) {
 	s, m := takenOver(t)
 	for q, want := range map[Query][]string{
-		{}:            {"timeline 1 reaches revision 3, but a server then started on older data: to restore the higher revision, use keelson snapshot restore with --timeline=1"},
+		{}:            {"timeline 1 reaches revision 3, but a server then started on older data: to restore the higher revision, use keelson restore with --timeline=1"},
 		{Timeline: 2}: nil,
 	} {
 		src, err := read(t, m, s.Keys, q)

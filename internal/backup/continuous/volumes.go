@@ -83,7 +83,7 @@ func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
 	}
 	last, err := b.lastHome(ctx)
 	if now := homeOf(dataDir); now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
-		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson snapshot restore %s --data-dir=%s", last.Mount, b.bucket, now.Dir)
+		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s", last.Mount, b.bucket, now.Dir)
 	}
 	return err
 }
@@ -120,7 +120,7 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 		}
 	}
 	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, %s. To keep the current data, set --continuous-backup to an empty location",
-		conflict, newest.Newest.Revision, cause, s.restoreAdvice("--force"))
+		conflict, newest.Newest.Revision, cause, restoreAdvice(""))
 }
 
 // unusedRestore reports whether the timeline has only data that an earlier one has.

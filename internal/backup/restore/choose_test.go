@@ -22,9 +22,9 @@ func TestBestSnapshot(t *testing.T) {
 		"newer":                {second: of("a", 9, 20), want: 9},
 		"after the time":       {second: of("a", 9, 20), at: time.Unix(19, 0), want: 5},
 		"all after the time":   {second: of("a", 9, 20), at: time.Unix(1, 0)},
-		"restored":             {second: of(continuous.RestoredName("a"), 9, 20), want: 9},
+		"restored":             {second: of("b", 2e9, 20), want: 2e9},
 		"empty":                {second: of("b", 1, 20), want: 5},
-		"forked":               {second: of("a", 3, 20), want: unsure},
+		"forked":               {second: of("a", 9, 5), want: unsure},
 		"unknown store":        {second: of("b", 9, 20), want: unsure},
 		"known to be stranger": {second: of("b", 9, 20), own: []string{continuous.RestoredName("a")}, want: 5},
 	} {

@@ -17,9 +17,10 @@ import (
 
 const keptPrefix = "before-restore-"
 
-// dataFiles are the entries of a data directory that a restore destroys, in the order in which Empty removes them.
+// dataFiles are the entries of a data directory that hold its data, in the order in which Empty removes them.
 var dataFiles = []string{
-	layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal, layout.History, layout.BackupID, layout.Raft, layout.NodeMarker,
+	layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal,
+	layout.History, layout.BackupID, layout.Raft, layout.NodeMarker, layout.Lock,
 }
 
 // Kept returns the copies that earlier restores have kept in dir, and the highest revision among them.
@@ -113,7 +114,7 @@ func copyTree(from *os.Root, name string, to *os.Root, target string) error {
 // Empty removes the data of a stopped node, so that it joins a cluster like a new one. The database
 // goes first, so a server refuses whatever an interruption leaves.
 func Empty(dir string) error {
-	for _, name := range slices.Concat(dataFiles, []string{layout.Lock}) {
+	for _, name := range dataFiles {
 		if name == layout.Raft {
 			if err := raftlog.Forget(dir); err != nil {
 				return err

@@ -64,5 +64,5 @@ func warnIfMember(cmd *cobra.Command, dir string) {
 	if dir == "" || layout.Inspect(dir).Marker != layout.Shared {
 		return
 	}
-	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To keep a cluster, run keelson snapshot restore on every node with --force, --name and --initial-cluster before you start any of them, or move the data directories of the other nodes aside and let them join this one (docs/restore.md#a-cluster)", dir)
+	cli.Warnf(cmd, "%s belongs to a cluster node that has or had other members. This command makes it a separate store. To restore a cluster, use keelson restore (docs/restore.md#a-cluster)", dir)
 }

@@ -98,7 +98,7 @@ func (r *recovery) printResult(b *chosen) {
 	if r.kept != "" && (r.old.obstacle == "" || r.to.Directory() == "") {
 		say("To undo: keelson restore %s%s", shellquote.Word(r.kept), r.typed)
 	} else if r.kept != "" {
-		say("To undo: stop keelson, move %s aside, and put its subdirectory %s in its place.", r.to, filepath.Base(r.kept))
+		say("To undo: stop keelson, and on each of its nodes move %s aside, and put the copy in it (here %s) in its place.", r.to, filepath.Base(r.kept))
 	}
 	if all, _ := restore.Kept(keptDir(r.to, r.DataFlags)); len(all) > 0 {
 		say("Replaced data has all Secrets, so delete it when you no longer need it: %s", strings.Join(all, " "))

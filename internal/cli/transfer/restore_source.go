@@ -137,12 +137,11 @@ func (r *recovery) raise(ctx context.Context, b *chosen) (err error) {
 	revision := b.State().Revision
 	_, kept := restore.Kept(keptDir(r.to, r.DataFlags)) // an interrupted restore may have left nothing else
 	seen := max(revision, b.highest, r.old.Revision, kept)
-	raised := seen + bump.Restore
+	var raised, byLog int64
 	state, isLog := b.Source.(*continuous.Source)
 	if !isLog { // the clock tells two restores apart if the disk was lost between them
-		raised = max(raised, max(revision, b.highest)+bump.ByClock())
+		raised = max(revision, b.highest) + bump.ByClock()
 	}
-	var byLog int64
 	switch {
 	case isLog && r.SeveralNodes():
 		_, err = r.Raise(ctx, state)
@@ -158,6 +157,9 @@ func (r *recovery) raise(ctx context.Context, b *chosen) (err error) {
 	if r.newRevision != 0 && r.newRevision < seen {
 		return fmt.Errorf("nothing was changed: this node has reached revision %d: restore it without --new-revision, and then all other nodes", seen)
 	}
-	r.Bump = cmp.Or(r.newRevision, max(raised, byLog)) - revision
+	if raised = max(raised, byLog); raised <= seen { // only then, or the revision would run ahead of the clock
+		raised = seen + bump.Restore
+	}
+	r.Bump = cmp.Or(r.newRevision, raised) - revision
 	return err
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"filippo.io/age"
+	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/cli/installed"
@@ -51,7 +53,7 @@ func (s *site) swap(old, next string) {
 		s.Says(clitest.Ready)
 	}
 	c := clitest.Connect(s.t, "unix://"+s.dir+"/sock")
-	put, err := c.Put(s.t.Context(), "k", next, clientv3.WithPrevKV())
+	put, err := c.Put(s.t.Context(), "/k", next, clientv3.WithPrevKV())
 	testaid.Must(s.t, errors.Join(err, c.Close()))
 	if got := string(put.PrevKv.GetValue()); got != old || put.Header.Revision <= s.revision {
 		s.t.Fatalf("%q at revision %d, want %q after %d", got, put.Header.Revision, old, s.revision)
@@ -123,7 +125,10 @@ func TestRestoreAndUndo(t *testing.T) {
 func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
 	t.Parallel()
 	testaid.Slow(t)
-	s := newSite(t, "continuous-backup: DIR/log")
+	key, err := age.GenerateX25519Identity()
+	testaid.Must(t, err)
+	s := newSite(t, "continuous-backup: DIR/log", "backup-identity-file: DIR/key", "backup-encrypt-to: "+key.Recipient().String())
+	testaid.Must(t, os.WriteFile(s.dir+"/key", []byte(key.String()), 0o600))
 	s.start()
 	s.swap("", "old")
 	s.save(s.dir + "/data/snapshots/keelson-00000000000000aa-2-20260102T060000Z.db")
@@ -131,7 +136,7 @@ func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
 	clitest.Settles(t, clitest.ExitOK, s.restore+"--dry-run", "/log (verified)", "revision 3")
 	shows(t, clitest.ExitOK, s.restore+"--dry-run --at=2026-01-03T00:00:00Z", ".db (verified)")
 	s.stop()
-	s.start("--continuous-backup=")
+	s.start("--continuous-backup=", "--backup-encrypt-to=")
 	s.swap("shipped", "unshipped")
 	newest := s.save(s.dir + "/data/snapshots/keelson-00000000000000aa-4-20990102T060000Z.db")
 	s.stop()
@@ -188,6 +193,13 @@ func TestRestoreCluster(t *testing.T) {
 			if _, _, code := clitest.Run(t, nil, strings.Fields(last.restore+"--rejoin --yes")...); code == clitest.ExitOK {
 				t.Fatal("--rejoin has emptied the restored node")
 			}
+			if name == "join" { // the others were forgotten
+				others[0].start()
+				last.start()
+				last.Says("run keelson restore --rejoin on each")
+				last.Ends()
+				others[0].stop()
+			}
 			for _, n := range others {
 				shows(t, clitest.ExitOK, n.restore+next, "before-restore-")
 			}
@@ -231,6 +243,39 @@ func TestRestoreInstalledService(t *testing.T) {
 		owner, _ = strconv.Atoi(nobody.Uid)
 	}
 	clitest.BelongTo(t, owner, s.dir+"/data")
+}
+
+func TestRestoreKeepsHistoryInCopy(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "history-retention: 1h")
+	s.start()
+	s.swap("", "compacted")
+	s.swap("compacted", "saved")
+	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, "unix://"+s.dir+"/sock").Compact(t.Context(), 3, clientv3.WithCompactPhysical())))
+	file := s.save(s.dir + "/backup.db")
+	s.stop()
+	shows(t, clitest.ExitOK, s.restore+"--yes "+file, "--from=COPY")
+	clitest.Finds(t, s.dir+"/data/before-restore-3", "compacted", "get", "/k", "--revision=2")
+}
+
+func TestRestoreOverDamagedDatabase(t *testing.T) {
+	t.Parallel()
+	testaid.Slow(t)
+	url := pgtest.ForTest(t).URL("postgres")
+	s := newSite(t, "datastore: "+url)
+	s.start()
+	s.swap("", "saved")
+	restore := s.restore + "--yes " + s.save(s.dir+"/backup.db")
+	db, err := pgx.Connect(t.Context(), url)
+	testaid.Must(t, err)
+	_, err = db.Exec(t.Context(), "UPDATE keelson.records SET key = 'x'")
+	testaid.Must(t, errors.Join(err, db.Close(t.Context())))
+	shows(t, clitest.ExitFailed, restore+" --no-copy", "a server uses it")
+	s.stop()
+	shows(t, clitest.ExitFailed, restore, "(damaged)", "add --no-copy")
+	shows(t, clitest.ExitOK, restore+" --no-copy", "cannot be undone")
+	s.start()
+	s.swap("saved", "restored")
 }
 
 func TestExportOfOnlyMember(t *testing.T) {

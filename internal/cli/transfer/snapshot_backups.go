@@ -163,7 +163,7 @@ func printTimelines(ctx context.Context, cmd *cobra.Command, b *continuous.Backu
 		cli.Warnf(cmd, "%v", err)
 	}
 	if cmd.Flags().Changed("backup-identity-file") {
-		cli.Notef(cmd, "status does not test the private key of a continuous backup: keelson snapshot restore --dry-run does")
+		cli.Notef(cmd, "status does not test the private key of a continuous backup: keelson restore --dry-run does")
 	}
 	var problems []error
 	table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)

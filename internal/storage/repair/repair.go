@@ -90,16 +90,9 @@ func (r *repair) command() string {
 	return remedy.RepairCommand(filepath.Join(r.Dir, sqlite.FileName))
 }
 
-// restoreAdvice has a bump that exceeds the current revision, however old the backup is. If
-// that revision cannot be read, the time in milliseconds exceeds it and every earlier bump.
 func (r *repair) restoreAdvice() string {
-	by := r.report.Kept + bump.Restore
-	if r.report.Kept <= 1 {
-		by = bump.ByClock()
-	}
-	return fmt.Sprintf("Restore a backup (docs/restore.md). This replaces the damaged data and its history, so copy the directory first if you want to keep them:\n"+
-		"    keelson snapshot restore BACKUP --data-dir=%s --force --bump-revision=%d --mark-compacted",
-		shellquote.Word(r.Dir), by)
+	return "Restore a backup (docs/restore.md). This keeps a copy of the damaged files. For an installed service, you can leave out BACKUP:\n" +
+		"    keelson restore BACKUP --data-dir=" + shellquote.Word(r.Dir)
 }
 
 func (r *repair) run(ctx context.Context) (err error) {

@@ -293,7 +293,7 @@ func TestBeyondRepair(t *testing.T) {
 		t.Error("the files changed")
 	}
 	_, command, _ := strings.Cut(out, "\n    keelson ")
-	succeeds(t, strings.Fields(strings.Replace(command, "BACKUP", backup, 1))...)
+	succeeds(t, strings.Fields(strings.Replace(command, "BACKUP", backup+" --yes", 1))...)
 	s, _, err = start(t, embed.Config{DataDir: dir})
 	must(t, err)
 	got, err := connect(t, s).Get(t.Context(), key(2))
