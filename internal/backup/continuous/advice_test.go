@@ -61,13 +61,13 @@ func TestSharedDataWarnsOfEmptyLocation(t *testing.T) {
 	}
 }
 
-func TestClusterIsAdvisedToRestoreAllNodes(t *testing.T) {
+func TestClusterIsAdvisedToRestore(t *testing.T) {
 	_, m := filled(t)
 	s := newServer(t, m, "empty")
 	s.Shared = true
 	expectError(t, s.flush(), "stop all servers")
 	s.DataDir = t.TempDir()
-	expectError(t, s.flush(), "restore every node")
+	expectError(t, s.flush(), "stop all servers and run keelson restore")
 }
 
 func TestRunningServerAdvisesNoRestore(t *testing.T) {

@@ -111,9 +111,11 @@ func (r *recovery) printResult(b *chosen) {
 		}
 	}
 	where := ""
-	if r.SeveralNodes() || r.old.member || len(c.Join) > 0 || c.TokenFile != "" {
+	if r.SeveralNodes() || r.old.member || len(c.Join) > 0 {
 		say("Start no node yet: the others would serve the old data. First run this once on EVERY other node, with that node's settings:\n  keelson restore %s", others)
 		where = " on all nodes together"
+	} else if c.InitialCluster != "" || len(c.ListenPeerURLs) > 0 { // a lost disk has no record of them
+		say("If other nodes have joined this one, first stop them, and run keelson restore --rejoin on each.")
 	}
 	say("Next: start keelson%s%s, and check it with keelson status.\nThen start kube-apiserver, and restart the controller manager, the scheduler and the kubelets.", r.how("start"), where)
 }

@@ -268,7 +268,7 @@ func TestRestoreOverDamagedDatabase(t *testing.T) {
 	restore := s.restore + "--yes " + s.save(s.dir+"/backup.db")
 	db, err := pgx.Connect(t.Context(), url)
 	testaid.Must(t, err)
-	_, err = db.Exec(t.Context(), "UPDATE keelson.records SET key = 'x'")
+	_, err = db.Exec(t.Context(), "UPDATE keelson.log SET key = 'x'")
 	testaid.Must(t, errors.Join(err, db.Close(t.Context())))
 	shows(t, clitest.ExitFailed, restore+" --no-copy", "a server uses it")
 	s.stop()
