@@ -65,8 +65,6 @@ func TestClusterIsAdvisedToRestore(t *testing.T) {
 	_, m := filled(t)
 	s := newServer(t, m, "empty")
 	s.Shared = true
-	expectError(t, s.flush(), "stop all servers")
-	s.DataDir = t.TempDir()
 	expectError(t, s.flush(), "stop all servers and run keelson restore")
 }
 

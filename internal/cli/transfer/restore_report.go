@@ -106,15 +106,20 @@ func (r *recovery) printResult(b *chosen) {
 	c, others := r.DataFlags.Config.Server.Cluster, "--rejoin"
 	if r.SeveralNodes() {
 		others = fmt.Sprintf("%s --new-revision=%d", shellquote.Word(b.address), revision)
-		if _, isLog := b.Source.(*continuous.Source); isLog {
-			others += r.selection.flags(b.at)
+		if state, isLog := b.Source.(*continuous.Source); isLog && b.at.IsZero() {
+			others += fmt.Sprintf(" --timeline=%d --revision=%d", state.Timeline, state.State().Revision)
+		} else if isLog { // leases and users change between revisions
+			others += fmt.Sprintf(" --timeline=%d --at=%s", state.Timeline, moment(b.at))
 		}
 	}
 	where := ""
-	if r.SeveralNodes() || r.old.member || len(c.Join) > 0 {
-		say("Start no node yet: the others would serve the old data. First run this once on EVERY other node, with that node's settings:\n  keelson restore %s", others)
+	switch {
+	case r.newRevision != 0:
+		where = " on all nodes once all are restored"
+	case r.SeveralNodes() || r.old.member || len(c.Join) > 0:
+		say("Start no node yet: the others would serve the old data. First run this on EVERY other node, with that node's settings:\n  keelson restore %s", others)
 		where = " on all nodes together"
-	} else if c.InitialCluster != "" || len(c.ListenPeerURLs) > 0 { // a lost disk has no record of them
+	case c.InitialCluster != "" || len(c.ListenPeerURLs) > 0: // a lost disk has no record of them
 		say("If other nodes have joined this one, first stop them, and run keelson restore --rejoin on each.")
 	}
 	say("Next: start keelson%s%s, and check it with keelson status.\nThen start kube-apiserver, and restart the controller manager, the scheduler and the kubelets.", r.how("start"), where)

@@ -161,7 +161,7 @@ func TestRestoreCluster(t *testing.T) {
 	}{
 		"join":    {3, "join: unix://ALL/0,unix://ALL/1,unix://ALL/2\ncluster-size: 3\nwal-dir: DIR/wal"},
 		"witness": {2, "join: unix://ALL/0,unix://ALL/1\ncluster-size: 2\nwitness: ALL/witness"},
-		"listed":  {2, "initial-cluster: n0=unix://ALL/0,n1=unix://ALL/1"},
+		"listed":  {2, "initial-cluster: n0=unix://ALL/0,n1=unix://ALL/1\ncontinuous-backup: ALL/log"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -183,6 +183,10 @@ func TestRestoreCluster(t *testing.T) {
 			last, others := nodes[c.nodes-1], nodes[:c.nodes-1]
 			nodes[0].swap("", "saved")
 			restore := last.restore + "--yes " + nodes[0].save(shared+"/backup.db")
+			if name == "listed" {
+				clitest.Settles(t, clitest.ExitOK, last.restore+"--dry-run", "revision 2,")
+				restore = last.restore + "--yes --revision=2"
+			}
 			nodes[0].swap("saved", "later")
 			last.stop()
 			shows(t, clitest.ExitFailed, restore, "/0 is running")

@@ -56,19 +56,6 @@ func (s *selection) query(cmd *cobra.Command, severalNodes bool) (q continuous.Q
 	return q, err
 }
 
-// flags returns the flags that select the same state on another node. at is the parsed --at.
-func (s *selection) flags(at time.Time) (text string) {
-	if s.timeline != 0 {
-		text = fmt.Sprint(" --timeline=", s.timeline)
-	}
-	if s.revision != 0 {
-		text += fmt.Sprint(" --revision=", s.revision)
-	} else if !at.IsZero() {
-		text += " --at=" + moment(at)
-	}
-	return text
-}
-
 // locate resolves the argument of restore to a continuous backup, or else to one snapshot.
 func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) (*continuous.Backup, cli.Location, error) {
 	found, err := cli.FindBackups(ctx, cmd, text)
