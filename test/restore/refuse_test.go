@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -165,7 +166,7 @@ func TestFullDisk(t *testing.T) {
 		// The unit is 512 bytes: half a megabyte.
 		out, err := try(t, nil, "sh", "-c", `ulimit -f 1024 && exec "$0" "$@"`,
 			harness.KeelsonBinary(t), "snapshot", "restore", file, "--data-dir", data, "--force")
-		if err == nil || strings.Count(out, "\n") != 1 || !strings.HasPrefix(out, "keelson: "+data) {
+		if err == nil || strings.Count(out, "\n") != 1+strings.Count(out, "keeps no copy") || !strings.HasPrefix(out, "keelson: "+data) {
 			t.Errorf("a full disk: %v, %s", err, out)
 		}
 		if tree(t, dir) != before {
@@ -313,6 +314,9 @@ func TestInterrupted(t *testing.T) {
 		t.Errorf("one of both never came out: %v", outcomes)
 	}
 	files, err := os.ReadDir(dataDir(srv))
+	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool { // complete copies of the replaced data
+		return strings.HasPrefix(f.Name(), "before-restore-") && !strings.Contains(f.Name(), ".part-")
+	})
 	if err != nil || len(files) > 3 {
 		t.Errorf("left in the data directory: %v, %v", files, err)
 	}

@@ -50,7 +50,7 @@ const (
 
 // Nodes that disagree about their history.
 const (
-	OtherCluster Hint = ": keep every data directory, and see " + startedEmpty
+	OtherCluster Hint = ": keep every data directory, and see " + startedEmpty + ". After a restore, the nodes that you missed have the old data: stop them, and restore them too"
 	OtherOrigin  Hint = ": keep every data directory, and follow " + startedEmpty
 	Conflict     Hint = ". This node may hold the only copy of acknowledged writes, and its data directory must be kept: " +
 		`see "Conflicting histories" in docs/cluster.md`
