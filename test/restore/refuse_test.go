@@ -166,7 +166,10 @@ func TestFullDisk(t *testing.T) {
 		// The unit is 512 bytes: half a megabyte.
 		out, err := try(t, nil, "sh", "-c", `ulimit -f 1024 && exec "$0" "$@"`,
 			harness.KeelsonBinary(t), "snapshot", "restore", file, "--data-dir", data, "--force")
-		if err == nil || strings.Count(out, "\n") != 1+strings.Count(out, "keeps no copy") || !strings.HasPrefix(out, "keelson: "+data) {
+		if data == full {
+			_, out, _ = strings.Cut(out, "\n") // the warning that the copy does not fit either
+		}
+		if err == nil || strings.Count(out, "\n") != 1 || !strings.HasPrefix(out, "keelson: "+data) {
 			t.Errorf("a full disk: %v, %s", err, out)
 		}
 		if tree(t, dir) != before {
