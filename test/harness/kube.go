@@ -8,20 +8,23 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // KubeRelease is a release of Kubernetes whose programs the tests can build.
 type KubeRelease struct {
 	Version   string
-	module    string // directory of the module that requires it
+	module    string // directory of the module that requires it; empty if its programs come from conda-forge
 	toolchain string // if it needs a newer Go than keelson does
 }
 
-// KubeReleases are the supported releases, newest first.
+// KubeReleases are the tested releases, newest first.
 var KubeReleases = []KubeRelease{
 	{KubeVersion, "test/tools/kubernetes-1.38", "go1.27.3"},
 	{"v1.37.3", "test/tools/kubernetes-1.37", ""},
 	{"v1.36.3", "test/apiserver", ""}, // the tests use its libraries, which compile with keelson's Go
+	{"v1.34.3", "", ""},
+	{"v1.31.4", "", ""},
 }
 
 var kubePrograms = []string{"kube-apiserver", "kube-controller-manager", "kubeadm", "kubectl"}
@@ -66,6 +69,9 @@ func (r KubeRelease) KineFlags() []string {
 
 // Build returns the path of one of the release's programs, and builds it unless it is in the cache.
 func (r KubeRelease) Build(program string) (string, error) {
+	if r.module == "" {
+		return r.install(program)
+	}
 	ldflags := "-s -w" +
 		" -X k8s.io/component-base/version.gitVersion=" + r.Version +
 		" -X k8s.io/component-base/version.gitMajor=1" +
@@ -73,6 +79,28 @@ func (r KubeRelease) Build(program string) (string, error) {
 		" -X k8s.io/component-base/version.gitTreeState=clean" +
 		" -X k8s.io/client-go/pkg/version.gitVersion=" + r.Version
 	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, ldflags, r.env()}.build(program)
+}
+
+var installing sync.Mutex
+
+func (r KubeRelease) install(program string) (string, error) {
+	installing.Lock()
+	defer installing.Unlock()
+	bin, err := binDir()
+	if err != nil {
+		return "", err
+	}
+	prefix, version := filepath.Join(bin, "kubernetes-"+r.Version), strings.TrimPrefix(r.Version, "v")
+	path := filepath.Join(prefix, "bin", program)
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
+	}
+	out, err := exec.CommandContext(context.Background(), "micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge",
+		"kubernetes-server="+version, "kubernetes-client="+version).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("install Kubernetes %s: %w\n%s", version, err, out)
+	}
+	return path, nil
 }
 
 // Go returns a go command in the module that requires the release.
