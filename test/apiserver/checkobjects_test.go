@@ -45,6 +45,9 @@ type verdicts struct {
 
 // TestCheckObjects: check --objects fails exactly when kube-apiserver cannot list a resource.
 func TestCheckObjects(t *testing.T) {
+	if release(t).Minor() < 32 {
+		t.Skip("it needs CBOR, which Kubernetes 1.32 added")
+	}
 	t.Parallel()
 	config := filepath.Join(harness.TempDir(t), "encryption.yaml")
 	check(t, os.WriteFile(config, []byte(strictEncryption), 0o600))

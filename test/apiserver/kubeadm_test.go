@@ -117,7 +117,11 @@ func (n *controlPlane) kubeadm(args ...string) {
 func (n *controlPlane) manifest(name string, phase ...string) (pod corev1.Pod) {
 	n.t.Helper()
 	n.kubeadm(append([]string{"init", "phase"}, append(phase, "--dry-run")...)...)
-	text, err := os.ReadFile(filepath.Join(n.dir, name+".yaml"))
+	file := filepath.Join(n.dir, name+".yaml")
+	if below, _ := filepath.Glob(filepath.Join(n.dir, "kubeadm-init-dryrun*", name+".yaml")); below != nil { // as older releases do
+		check(n.t, os.Rename(below[0], file))
+	}
+	text, err := os.ReadFile(file)
 	check(n.t, err)
 	check(n.t, yaml.UnmarshalStrict(text, &pod))
 	return pod

@@ -46,6 +46,9 @@ var storedVersions = strings.NewReplacer(
 // TestObjects: keelson get prints objects of all kinds exactly like kubectl get, which
 // reads them from kube-apiserver.
 func TestObjects(t *testing.T) {
+	if release(t).Minor() < 36 {
+		t.Skip("it needs the source of Kubernetes, and the kubectl of 1.36 or later, whose output keelson follows")
+	}
 	t.Parallel()
 	config := filepath.Join(harness.TempDir(t), "encryption.yaml")
 	check(t, os.WriteFile(config, []byte(encryption), 0o600))

@@ -86,6 +86,9 @@ func TestTraces(t *testing.T) {
 	for i, name := range []string{"keelson.yaml", "tracing.yaml"} {
 		files = append(files, filepath.Join(harness.TempDir(t), name))
 		text := strings.NewReplacer("127.0.0.1:4317", l.Addr().String(), "PerMillion: 1000", "PerMillion: 1000000").Replace(blocks[i][1])
+		if release(t).Minor() < 34 {
+			text = strings.Replace(text, "k8s.io/v1 ", "k8s.io/v1beta1 ", 1)
+		}
 		check(t, os.WriteFile(files[i], []byte(text), 0o600))
 	}
 	k := startOn(t, harness.StartServer(t, harness.Keelson, "--config-file", files[0]), "--tracing-config-file="+files[1])

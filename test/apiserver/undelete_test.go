@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +93,9 @@ func TestUndelete(t *testing.T) {
 				{"get", shopKinds, "-n", "shop", "-o", "name"},
 				{"get", "deploy,svc", "-n", "shop", "-l", "app=web", "-o", "name"},
 			} {
+				if release(t).Minor() < 34 && !slices.Contains(args, "name") {
+					continue // its templates have "creationTimestamp: null", which keelson omits as later releases do
+				}
 				got := strings.Split(strings.TrimSpace(c.keelson(t, c.backend.Endpoint, append(args, "--show-secrets")...)), "\n")
 				for i, want := range strings.Split(c.kubectl(t, "", args...), "\n") {
 					if i >= len(got) || got[i] != want {
