@@ -64,7 +64,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Origin, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but Standby, Origin, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -89,6 +89,10 @@ type Options struct {
 	// Mine reports whether this process makes the backups now. The error says why no
 	// process can.
 	Mine func() (bool, error)
+
+	// Standby makes another process's backup a minute later if Place does not have it, as when each
+	// process has its own directory.
+	Standby bool
 
 	// Doubt returns the reason if older backups may be better than a new one, so that
 	// they must stay; else an empty text.
@@ -337,7 +341,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		b.removeFailed(ctx)
 		mine, err := b.opt.Mine()
 		b.opt.Metrics.active.Set(truth(mine && err == nil))
-		if err == nil && !mine {
+		if err == nil && !mine && (!other || !b.opt.Standby) {
 			if !other {
 				b.log.Debug("a backup is due; another server makes it, and this one only if that server stops")
 			}

@@ -475,6 +475,23 @@ func TestMismatch(t *testing.T) {
 	})
 }
 
+func TestStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, shared := range []bool{false, true} {
+			f := newFixture(t, "@every 1h", "1")
+			f.opt.Standby = true
+			f.mine.Store(false)
+			f.put(t, name(ourID, 2, time.Now().Add(-30*time.Minute)))
+			if shared {
+				time.AfterFunc(30*time.Minute+time.Second, func() { f.put(t, name(ourID, 3, time.Now())) })
+			}
+			if f.run(t, 50*time.Minute); (f.written == 0) != shared {
+				t.Errorf("shared %v: %d written", shared, f.written)
+			}
+		}
+	})
+}
+
 // TestNotMine: a server that does not make the backups changes nothing. When it becomes
 // the one that makes them, it makes the missing one.
 func TestNotMine(t *testing.T) {

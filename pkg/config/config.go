@@ -126,7 +126,6 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	c.zeroIsOff()
-	c.findWaived(fs)
 	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
 	// embed would use the default, although 0 suggests "at once" or "forever".
 	for _, name := range []string{"continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention"} {
@@ -188,6 +187,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	if len(errs) > 0 {
 		return usageLines(errs)
 	}
+	c.findWaived(fs)
 	warnings, err := userpath.ExpandFlags(fs, environ)
 	if err != nil {
 		return usageLines(strings.Split(err.Error(), "\n"))

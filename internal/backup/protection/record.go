@@ -39,8 +39,8 @@ func OfPeers(path string, ask func(context.Context) []Setting) Record {
 	}
 }
 
-// blobPrefix is followed by a Setting. Package archive ignores such names, in every release.
-const blobPrefix = "protection-"
+// BlobPrefix is followed by a Setting. Package archive ignores such names, in every release.
+const BlobPrefix = "protection-"
 
 // InDatabase is the Record of a shared database: a blob for each setting, in the history's table. Each access
 // opens a connection, so it looks once a minute, and when the server's situation has changed.
@@ -62,7 +62,7 @@ func InDatabase[T comparable](blobs archive.Blobs, situation func() T) Record {
 		}
 		expected = nil
 		for s := range settings {
-			name := blobPrefix + string(s)
+			name := BlobPrefix + string(s)
 			switch _, stored := names[name]; {
 			case stored && own.waives(s):
 				err = errors.Join(err, blobs.Delete(ctx, name))

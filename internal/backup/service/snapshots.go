@@ -50,6 +50,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Verify:   readSnapshot,
 		Size:     func() int64 { return s.server.Newest().Size().InUse },
 		Mine:     s.isBackupLeader,
+		Standby:  s.RestoreIfEmpty && !objstore.IsS3(s.Dir), // any server may be the one that restores
 		Doubt:    s.retentionHold,
 		Origin:   s.origin(),
 		FileName: place.stored,

@@ -3,10 +3,13 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"maps"
+	"strings"
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -36,6 +39,7 @@ func hasHistory(ctx context.Context, at cli.Location) bool {
 		return false
 	}
 	segments, _ := history.List(ctx) // replaced data is often damaged
+	maps.DeleteFunc(segments, func(name string, _ int64) bool { return strings.HasPrefix(name, protection.BlobPrefix) })
 	return len(segments) > 0
 }
 
