@@ -118,7 +118,7 @@ func (n *controlPlane) manifest(name string, phase ...string) (pod corev1.Pod) {
 	n.t.Helper()
 	n.kubeadm(append([]string{"init", "phase"}, append(phase, "--dry-run")...)...)
 	file := filepath.Join(n.dir, name+".yaml")
-	if below, _ := filepath.Glob(filepath.Join(n.dir, "kubeadm-init-dryrun*", name+".yaml")); below != nil { // as older releases do
+	if below, _ := filepath.Glob(filepath.Join(n.dir, "tmp/kubeadm-init-dryrun*", name+".yaml")); below != nil { // as older releases do
 		check(n.t, os.Rename(below[0], file))
 	}
 	text, err := os.ReadFile(file)

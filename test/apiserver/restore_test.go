@@ -30,6 +30,9 @@ import (
 // namespaced kind is deleted and restored by runs that keep losing their connection. The
 // result may differ from the original only in the fields that docs/undelete.md lists.
 func TestUndeleteApply(t *testing.T) {
+	if release(t).Minor() < 34 {
+		t.Skip("it needs kinds that Kubernetes 1.34 added; TestUndeleteAgain covers --apply")
+	}
 	t.Parallel()
 	c := startCluster(t, harness.Keelson, "--event-ttl=1h", "--feature-gates=HPAScaleToZero=true") // off by default before 1.37
 	controllers := c.startControllers(t)

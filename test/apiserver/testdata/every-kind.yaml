@@ -42,7 +42,7 @@ items:
 - apiVersion: apps/v1
   kind: StatefulSet
   metadata: {name: db}
-  spec: {serviceName: db, selector: {matchLabels: {app: db}}, template: {metadata: {labels: {app: db}}, spec: *pod}, volumeClaimTemplates: [{metadata: {name: data}, spec: *claim}]}
+  spec: {selector: {matchLabels: {app: db}}, template: {metadata: {labels: {app: db}}, spec: *pod}, volumeClaimTemplates: [{metadata: {name: data}, spec: *claim}]}
 - {apiVersion: batch/v1, kind: Job, metadata: {name: running}, spec: &job {template: {spec: {<<: *pod, restartPolicy: Never}}}}
 - {apiVersion: batch/v1, kind: Job, metadata: {name: named, labels: {job-name: mine, a: b}}, spec: {<<: *job, suspend: true}}
 - {apiVersion: batch/v1, kind: Job, metadata: {name: inherits}, spec: {suspend: true, template: {metadata: {labels: {a: b}}, spec: {<<: *pod, restartPolicy: Never}}}}
