@@ -73,7 +73,7 @@ func newRecovery(environ []string) *cobra.Command {
 // parse completes the job from the settings.
 func (r *recovery) parse(source string) error {
 	server := &r.DataFlags.Config.Server
-	r.to, r.Replace, r.Job.Config = r.data, r.rehearsal == "", datastore.Config{Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
+	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", datastore.Config{Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
 	switch typed := r.cmd.Flags().Changed; {
 	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
 		return config.Usagef("--to takes a new directory")
@@ -166,7 +166,7 @@ func (r *recovery) change(ctx context.Context, needs snapshot.State, replace fun
 			return err
 		}
 	}
-	defer func() { err = errors.Join(err, restore.GiveToOwner(r.To, r.Job.Config.Cluster.WALDir)) }() // a failure leaves files, too
+	defer func() { err = errors.Join(err, restore.GiveToOwner(r.To, r.Config.Cluster.WALDir)) }() // a failure leaves files, too
 	if r.kept != "" {
 		if err := keepCopy(ctx, r.cmd, r.to, r.kept, needs); err != nil {
 			return fmt.Errorf("nothing was changed, because the current data cannot be copied: %w\n"+

@@ -32,13 +32,13 @@ func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 		return config.Usagef("--rejoin needs --join in this node's settings, or the empty node would start a second cluster: set it to the peer URLs of all nodes")
 	case r.rejoin, r.DryRun:
 	case len(members) > 1:
-		r.Job.Config.Cluster = c
+		r.Config.Cluster = c
 	case c.DiscoverySRV != "":
 		return config.Usagef("a restore cannot use --discovery-srv: add --initial-cluster with the names and peer URLs of all nodes")
 	case len(c.Join) > 0 && (c.ClusterSize == 0 || c.InitialClusterState != driver.ClusterStateNew):
 		return config.Usagef("this node's settings only let it join a cluster: restore on the node that created the cluster, or set --cluster-size, without --initial-cluster-state")
 	case c.InitialClusterToken != driver.DefaultClusterToken:
-		r.Job.Config.Cluster.InitialClusterToken = c.InitialClusterToken
+		r.Config.Cluster.InitialClusterToken = c.InitialClusterToken
 	}
 	return nil
 }
