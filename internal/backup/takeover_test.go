@@ -60,33 +60,38 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 	p.expectBackup(a.location, "ac")
 }
 
-// This follows the manual's section on taking over a backup.
-func TestTakeoverByTestRestore(t *testing.T) {
+func TestDrillLeavesBackupAlone(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
 	p := newSite(t)
 	location, data := p.dir+"/log", "--data-dir="+p.dir+"/data"
-	production, c := p.serve(data, "--continuous-backup="+location)
+	ship := "--continuous-backup=" + location
+	production, c := p.serve(data, ship)
 	p.put(c, location, "a")
-	p.expectBackup(location, "a") // without the flag, a test restore is harmless
+	copied := p.restored(location)
+	drill, _ := p.serve(copied, ship)
+	drill.Says("counts as a restore drill")
 	p.put(c, location, "b")
 
-	production.Signal(syscall.SIGSTOP) // it keeps the backup if it renews its claim before the other has checked its own
-	test, testClient := p.serve(p.restored(location), "--continuous-backup="+location)
-	p.put(testClient, location, "t")
-	production.Signal(syscall.SIGCONT)
-	_, err := c.Put(t.Context(), "c", "")
-	testaid.Must(t, err)
-	production.Says("has taken over the backup")
+	kill(production)
+	kill(drill)
+	drill, c = p.serve(copied, ship)
+	drill.Says("counts as a restore drill")
+	p.expectBackup(location, "ab")
 
-	kill(test)
-	kill(production)
-	production, c = p.serve(data, "--continuous-backup="+p.dir+"/new")
-	p.put(c, p.dir+"/new", "d")
-	kill(production)
-	p.expectBackup(p.dir+"/new", "abcd")
-	p.expectBackup(location, "abt")
-	p.expectBackup(location, "ab", "--timeline=1", "--revision=3")
+	markers, err := filepath.Glob(location + "/drill-*")
+	testaid.Must(t, errors.Join(err, os.Remove(markers[0]))) // as the error advises
+	p.put(c, location, "t")
+
+	// This is also the state after a drill that began while production was down.
+	production, c = p.serve(data, ship)
+	_, err = c.Put(t.Context(), "c", "")
+	testaid.Must(t, err)
+	production.Says("NOT backed up")
+	p.expectBackup(location, "at")
+	kill(drill)
+	p.put(c, location, "d")
+	p.expectBackup(location, "abcd")
 }
 
 func TestUnreadableNameIsNotOtherData(t *testing.T) {

@@ -62,12 +62,15 @@ func (s *Shipper) attach(ctx context.Context) error {
 	}
 	_, s.used = b.sizes[usedName]
 	if s.writer == 0 || b.writer != s.writer {
-		name := fmt.Sprintf(writerName, b.writer+1)
-		claim := frame{header: header{ID: rand.Text(), Name: name, Server: s.Server, Home: homeOf(s.DataDir), Time: s.Now().Unix()}}
-		if err := create(ctx, s.Bucket, name, claim.encode()); err != nil {
+		if err := s.awaitTurn(ctx, b, newest, reason == ""); err != nil {
 			return err
 		}
-		s.writer, s.claim = b.writer+1, claim.ID
+		s.Metrics.Drill.Store(false)
+		id, err := s.addClaim(ctx, b, false)
+		if err != nil {
+			return err
+		}
+		s.writer, s.claim, s.claimName = b.writer, id, fmt.Sprintf(writerName, b.writer)
 		// The previous writer may have added objects until now, or begun a timeline with other data.
 		if newest, reason, err = s.survey(ctx, b); err != nil {
 			return err
@@ -131,7 +134,10 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	if s.name, err = s.Name(ctx); err != nil || b.newest() == nil {
 		return newest, reasonFirst, err
 	}
-	s.fenced = s.fenced || s.writer != 0 && b.writer > s.writer
+	if s.writer != 0 && b.writer > s.writer {
+		holder, _ := b.holder(ctx, "") // an unreadable claim fences
+		s.fenced = s.fenced || holder.ID != s.claim
+	}
 	seen, err := s.observe(ctx, b, newest)
 	if err != nil {
 		return newest, "", err
@@ -141,7 +147,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 		if seen.log == logDiffers {
 			s.rememberLoss()
 		}
-		claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)) // only for the message
+		claim, _ := b.holder(ctx, "") // only for the message
 		err := fmt.Errorf("%w: another server (%s) has taken over the backup with other data", errConflict, claim.Server)
 		return newest, "", advice.Hint(err, hintOwnLocation)
 	case contest:

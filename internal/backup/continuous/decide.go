@@ -60,3 +60,33 @@ func decide(o observation) (action, string) {
 	}
 	return contest, reasonDiverged
 }
+
+// contender is what a server knows about the holder of the claim that it wants.
+type contender struct {
+	own      bool // the holder is this server
+	sameData bool // it has this data, or a copy
+	sameLog  bool // if so, it is no copy: it shares this server's log, or ran in its data directory
+	stopped  bool // it is known to have stopped
+	answered bool // it has recently shown that it runs
+	drill    bool // this data was restored while the backup's server ran
+}
+
+type turn int
+
+const (
+	claimNow turn = iota
+	askFirst
+	stayOut
+)
+
+func (c contender) turn() turn {
+	switch {
+	case c.drill:
+		return stayOut
+	case c.own, c.stopped, c.sameData && c.sameLog:
+		return claimNow
+	case c.answered:
+		return stayOut
+	}
+	return askFirst
+}

@@ -11,6 +11,7 @@
 // Objects are created conditionally and never replaced. A server claims the next writer number
 // before it ships, and looks for a later one after each upload. Claims are never deleted.
 // decide has the rules for whether a server continues a timeline, begins one, or stays out.
+// takeover.go keeps it from displacing a running writer.
 //
 // Invariant: an object is deleted only after its replacement is stored, and a full copy is
 // deleted before the chain that follows it. So every prefix of the steps leaves a valid backup.

@@ -64,6 +64,10 @@ type header struct {
 	Parent parent                      `json:"parent,omitzero"`  // timeline: the state that End was restored from
 	Server string                      `json:"server,omitempty"` // writer: its name and host
 	Home   home                        `json:"home,omitzero"`    // writer
+
+	Asks    bool    `json:"asks,omitempty"`    // writer: it only asks whether the previous one runs
+	Session string  `json:"session,omitempty"` // writer: Options.Session
+	Process process `json:"process,omitzero"`  // writer
 }
 
 type frame struct {

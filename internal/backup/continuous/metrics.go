@@ -13,6 +13,7 @@ import (
 
 // Metrics are the metrics of a server's continuous backup. They outlive a Shipper.
 type Metrics struct {
+	Drill  atomic.Bool               // the server is a restore drill, or is finding out
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
 	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge

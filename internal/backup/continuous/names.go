@@ -26,6 +26,9 @@ const (
 	mergedName   = "t%08d-merged-%016d-%016d"
 	fullName     = "t%08d-full-%016d-r%d-%d-w%d-p%d" // the manifest; the rest are suffixes of it
 
+	drillPrefix   = "drill-"   // and the name of data that must not take over; the operator deletes it
+	stoppedSuffix = ".stopped" // of a claim
+
 	partSuffix    = ".%d"
 	provenSuffix  = ".proven"  // restoring gave the hash of the live data
 	checkedSuffix = ".checked" // checksums and chain were verified, without a private key
@@ -176,9 +179,7 @@ func (l listing) lostCopy(t *objects) error {
 
 // verified reports whether a full copy has a marker, so it was finished and its removal has not begun.
 func (l listing) verified(c fullCopy) bool {
-	_, proven := l.sizes[c.name()+provenSuffix]
-	_, checked := l.sizes[c.name()+checkedSuffix]
-	return proven || checked
+	return l.has(c.name()+provenSuffix) || l.has(c.name()+checkedSuffix)
 }
 
 func (l listing) hasAllParts(c fullCopy) bool {
@@ -190,8 +191,10 @@ func (l listing) hasAllParts(c fullCopy) bool {
 	return true
 }
 
-func (l listing) pending(t *objects) bool {
-	_, ok := l.sizes[fmt.Sprintf(pendingName, t.number)]
+func (l listing) pending(t *objects) bool { return l.has(fmt.Sprintf(pendingName, t.number)) }
+
+func (l listing) has(name string) bool {
+	_, ok := l.sizes[name]
 	return ok
 }
 

@@ -78,6 +78,10 @@ func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
 	if unreadable := b.unreadable.Load(); len(names) == 0 && unreadable != nil {
 		return false, unreadable
 	}
+	// Only one node of a cluster may have a NodeName, and the leader may have changed since it asked.
+	if claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)); s.Shared && claim.Data == s.name {
+		return true, err
+	}
 	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
 		prefix := originPrefix(name)
 		return name == s.name || strings.HasPrefix(s.name, prefix) || strings.HasPrefix(s.NodeName, prefix)

@@ -35,6 +35,9 @@ type Options struct {
 	Shared bool                                  // other servers have the same log
 	Server string                                // names this server to one that it supersedes
 
+	Session  string        // random; the same for all Shippers of a server
+	Patience time.Duration // how long the previous writer has to answer; 0: it is not asked
+
 	DataDir string // empty if the data is not in a directory
 
 	// NodeName is the name that a restore gave to a node's data. Name is that of the whole cluster.
@@ -96,7 +99,9 @@ type Shipper struct {
 	gap       bool  // the batches after tip are compacted
 	hasParent bool  // the timeline can be restored before its first full copy
 	claim     string
-	detached  int64 // Unix time of the first attempt to attach since the last success
+	claimName string    // of the last claim, even after resign
+	answered  time.Time // when another writer last showed that it runs
+	detached  int64     // Unix time of the first attempt to attach since the last success
 	name      string
 	tip       header // of the last frame
 	uploaded  time.Time
@@ -156,6 +161,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 	ctx, cancel := context.WithCancel(ctx)
 	defer keeping.Wait()
 	defer cancel()
+	defer s.release(ctx)
 	keeping.Go(func() { (&keeper{Shipper: s}).run(ctx) })
 	if s.Shared {
 		keeping.Go(func() { s.watchLeader(ctx) })
@@ -182,7 +188,9 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 			hasBase := s.hasParent || s.copied.Load() == s.progress.Load().timeline
 			failures, logged, complete = 0, time.Time{}, final && hasBase // the keeper still gets its time
 		default:
-			s.Metrics.failures.Inc()
+			if !errors.Is(err, errSuperseded) { // the next attach tells whether that is a problem
+				s.Metrics.failures.Inc()
+			}
 			complete = false
 			// One failure is normal after a change of leader, unless it is a timeout.
 			if failures++; (failures > 1 || time.Since(began) > maxPause) && time.Since(logged) >= logInterval {

@@ -78,6 +78,7 @@ const standbyTries = 4
 func (s *Shipper) shipRest(ctx context.Context, b *Backup) error {
 	last := &Shipper{Options: s.Options} // without a keeper
 	last.progress.Store(&progress{next: make(chan struct{})})
+	defer last.release(ctx)
 	_, reason, err := last.survey(ctx, b)
 	if err == nil && reason != "" {
 		err = fmt.Errorf("the backup needs a new timeline: %s", reason)

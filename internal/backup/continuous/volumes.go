@@ -54,15 +54,6 @@ func IsMount(dir string) bool {
 	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
 }
 
-// lastHome returns the home of the newest writer, or zero if damage hides it.
-func (b *Backup) lastHome(ctx context.Context) (home, error) {
-	claim, err := b.named(ctx, fmt.Sprintf(writerName, b.writer))
-	if errors.Is(err, errDamaged) {
-		err = nil
-	}
-	return claim.Home, err
-}
-
 // CheckVanished returns an error if the backup took the place of another one. Below a mount point,
 // it ends when the volume was mounted again, and only the volume has the later changes.
 func (b *Backup) CheckVanished() error {
@@ -81,22 +72,24 @@ func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
 	if err := b.CheckVanished(); err != nil && local {
 		return err
 	}
-	last, err := b.lastHome(ctx)
-	if now := homeOf(dataDir); now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
+	holder, err := b.holder(ctx, "")
+	if now, last := homeOf(dataDir), holder.Home; now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
 		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s", last.Mount, b.bucket, now.Dir)
 	}
 	return err
 }
 
-// displaced returns nil if the server's data can take the backup back from a restored copy of it:
-// the copy ran in this data directory, so it has stopped, and it has shipped no change.
+// displaced returns nil if the server's data can take the backup back from a restored copy of it. Either
+// the copy ran in this data directory, and has shipped no change. Or it passes for a drill that began while
+// this server was down: it ran elsewhere, has had no daily full copy yet, and clients write to this server.
 func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) error {
 	revision, _ := s.Store.Revision()
-	last, err := b.lastHome(ctx)
+	last, err := b.holder(ctx, s.name)
 	if err != nil {
 		return err
 	}
-	unused := homeOf(s.DataDir).is(last)
+	unused := homeOf(s.DataDir).is(last.Home)
+	drill := !unused
 	conflict := errConflict
 	if related, _ := s.related(ctx, b); revision == 1 || !related && !bump.IsRestore(0, revision) { // only selects the message
 		conflict = errDataLost
@@ -108,10 +101,10 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 			return err
 		}
 		if d.tip.Data != s.name {
-			unused = unused && d.unusedRestore()
+			unused, drill = unused && d.unusedRestore(), drill && len(t.fulls) <= 1
 			continue
 		}
-		if unused && revision >= d.Newest.Revision {
+		if unused && revision >= d.Newest.Revision || drill && t.bytes > 0 && revision > d.Newest.Revision {
 			return nil
 		}
 		if t != b.newest() && revision > 1 {

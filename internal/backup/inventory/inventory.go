@@ -6,6 +6,8 @@
 //	.keelson-<id>-<revision>-<time>.db.unconfirmed   one of new data, beside the snapshots of lost data
 //	.keelson-<id>.owner-<hash>                       marker: this server has had the data <id>
 //	.keelson-<id>.follows-<snapshot>                 marker: <id> began empty when <snapshot> was the newest
+//	.keelson-<id>.drill-<time>                       marker: that snapshot is of a restore drill
+//	.keelson-<id>.was-<name>                         marker: the cluster <id> was founded on the data <name>
 //
 // The name of an encrypted snapshot also ends in .age.
 package inventory
@@ -159,7 +161,7 @@ func (inv Inventory) Newest() (newest, rival Snapshot) {
 
 // NewerThan returns the file of the best snapshot that exceeds both a revision and a time, or "".
 func (inv Inventory) NewerThan(revision int64, at time.Time) string {
-	for _, s := range slices.Backward(inv.Snapshots) {
+	for _, s := range slices.Backward(inv.WithoutDrills().Snapshots) {
 		if s.Revision > revision && s.Time.After(at) {
 			return inv.File(s)
 		}

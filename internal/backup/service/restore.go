@@ -97,7 +97,7 @@ func (s *Service) findBackup(ctx context.Context) (b *continuous.Backup, file st
 
 func (s *Service) newestSnapshot(ctx context.Context) (string, error) {
 	inv, err := s.listSnapshots(ctx)
-	newest, rival := inv.Of(s.origin().Server).Successor()
+	newest, rival := inv.Of(s.origin().Server).WithoutDrills().Successor()
 	if rival.ID != "" {
 		return "", fmt.Errorf("%s has snapshots of different data, such as %s and %s: pass the right one to keelson restore. "+
 			"For a new datastore, set --snapshot-dir to an empty location", s.snapshotStore, inv.File(newest), inv.File(rival))

@@ -12,6 +12,8 @@ import (
 	"github.com/sirupsen/logrus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -164,4 +166,28 @@ func awaitFile(t *testing.T, pattern string) {
 		files, _ := filepath.Glob(pattern)
 		return len(files) > 0
 	})
+}
+
+func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
+	testaid.Slow(t)
+	t.Parallel()
+	cfg := embed.Config{Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), RestoreIfEmpty: true}}
+	production, _ := start(t, cfg)
+	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, putSome(t, clientOf(t, production), "a")))
+	node := cfg
+	node.Cluster.ListenPeerURLs = []string{"unix://" + clitest.ShortDir(t) + "/peer"}
+	drill, _ := start(t, node)
+	<-drill.Ready()
+	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, putSome(t, clientOf(t, drill), "drill")))
+	testaid.Must(t, drill.Close())
+	testaid.Eventually(t, "the drill's snapshots are marked", func() bool {
+		names, _ := objstore.Directory(cfg.Backup.Dir).List(t.Context(), "")
+		newest, _ := inventory.Parse(slices.Values(names)).WithoutDrills().Newest()
+		return newest.Revision == 2
+	})
+	testaid.Must(t, production.Close())
+	replacement, _ := start(t, cfg)
+	if resp, err := clientOf(t, replacement).Get(t.Context(), "", clientv3.WithPrefix()); err != nil || resp.Count != 1 {
+		t.Error(resp, err)
+	}
 }

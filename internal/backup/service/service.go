@@ -12,8 +12,10 @@ package service
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"maps"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -66,6 +68,7 @@ type Service struct {
 
 	logStore objstore.Store // nil without a continuous backup
 	metrics  *continuous.Metrics
+	session  string
 	seed     continuous.Seed // set by Restore
 
 	// These are of the newest generation, and belong to the goroutine that replaces it.
@@ -76,7 +79,7 @@ type Service struct {
 
 // New checks the settings. It accesses no backup.
 func New(opt Options) (s *Service, err error) {
-	s = &Service{Options: opt}
+	s = &Service{Options: opt, session: rand.Text()}
 	s.Continuous = strings.TrimSpace(s.Continuous) // with a stray space, --restore-if-empty would find no backup
 	if s.Now == nil {
 		s.Now = time.Now
@@ -112,7 +115,12 @@ func (s *Service) NextSnapshot(t time.Time) time.Time { return s.schedule.Next(t
 // Start begins the scheduled snapshots.
 func (s *Service) Start(ctx context.Context) {
 	if s.scheduler != nil {
-		s.scheduling = startTask(ctx, func(ctx context.Context) { _ = s.scheduler.Run(ctx) }) // the result is always nil
+		s.scheduling = startTask(ctx, func(ctx context.Context) {
+			var watching sync.WaitGroup
+			defer watching.Wait()
+			watching.Go(func() { s.watchDrills(ctx) })
+			_ = s.scheduler.Run(ctx) // the result is always nil
+		})
 	}
 }
 

@@ -53,6 +53,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.seed,
 		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
 		KeepAll:     func() bool { return s.Protection.Lacks(protection.ContinuousRetention) },
+		Session:     s.session, Patience: continuous.Patience(s.logStore),
 	}
 	if s.server.IsNode {
 		name, err := os.ReadFile(filepath.Join(dir, layout.BackupID))

@@ -97,6 +97,9 @@ func (s *Service) isBackupLeader() (bool, error) {
 	if now.Phase != driver.Serving {
 		return false, errors.New("the server is not serving the data now")
 	}
+	if s.metrics != nil && s.metrics.Drill.Load() {
+		return false, nil
+	}
 	return now.Log.Leads()
 }
 

@@ -28,6 +28,7 @@ type catalog struct {
 	log       *continuous.Backup // nil if there is none
 	logAt     string
 	files     map[inventory.Snapshot]string // paths or URLs
+	eligible  []inventory.Snapshot          // all but those of restore drills
 }
 
 // findBackups returns, even with an error, all that it has found.
@@ -39,6 +40,7 @@ func findBackups(ctx context.Context, cmd *cobra.Command, locations ...string) (
 		if err = errors.Join(err, findErr); c.log == nil {
 			c.log, c.logAt = found.Continuous, location
 		}
+		c.eligible = append(c.eligible, found.WithoutDrills().Snapshots...)
 		for _, s := range found.Snapshots {
 			c.files[s] = strings.TrimSuffix(location, "/") + "/" + found.File(s)
 		}

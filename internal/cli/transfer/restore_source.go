@@ -57,7 +57,7 @@ func (r *recovery) choose(ctx context.Context, source string, q continuous.Query
 		return nil, tryAnother(err)
 	}
 	b.at, b.origin = q.At, b.address
-	if last, sure := restore.BestSnapshot(own.snapshots(), nil, time.Time{}); sure && b.time.IsZero() {
+	if last, sure := restore.BestSnapshot(own.eligible, nil, time.Time{}); sure && b.time.IsZero() {
 		b.origin = own.files[last]
 	}
 	for _, s := range append(own.snapshots(), c.snapshots()...) {
@@ -93,7 +93,7 @@ func (r *recovery) openBest(ctx context.Context, c catalog, q continuous.Query) 
 			own = append(own, s.ID)
 		}
 	}
-	switch best, sure := restore.BestSnapshot(c.snapshots(), own, q.At); {
+	switch best, sure := restore.BestSnapshot(c.eligible, own, q.At); {
 	case state != nil && (exact || !sure || best.Revision <= state.State().Revision || best.Time.Before(state.Time)):
 		for _, warning := range state.Warnings {
 			cli.Warnf(r.cmd, "%s", warning)
