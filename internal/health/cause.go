@@ -24,6 +24,9 @@ const (
 // WaitingToJoin is the message with which an empty node answers its peers.
 const WaitingToJoin = "this node has no data, and is waiting to join"
 
+// WaitingHeader has the reason in the HTTP responses of a node that waits to join.
+const WaitingHeader = "Keelson-Waiting"
+
 var (
 	errStranger = causeStranger.Errorf("another server answers at its address")
 	errSwapped  = causeSwapped.Errorf("another member of this cluster answers at its address")

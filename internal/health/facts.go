@@ -96,6 +96,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 			n.Certificates[l["certificate"]] = expires
 		}
 	})
+	n.Stalled = m.value("keelson_disk_stalled") > 0
 	n.Damaged = int(m.value("keelson_damaged_values"))
 	m.Each("keelson_background_failing", func(l map[string]string, failing float64) {
 		if failing > 0 {

@@ -299,6 +299,9 @@ func (r *Report) judgeResources(n *Node) {
 				"Replace its file; keelson reads the new one without a restart. If --auto-tls or --peer-auto-tls made it, move it out of <data-dir>/fixtures and restart.")
 		}
 	}
+	if n.Stalled {
+		r.add("disk-stalled", n, "A write to the database of "+n.Label()+" hangs.", "Check the disk of its data directory. The node catches up when the disk responds.")
+	}
 	if n.Damaged > 0 {
 		r.add("damage", n, fmt.Sprintf("%s has found damaged values: reading them fails, and so do its backups.", n.Label()),
 			"Follow docs/damage.md: keelson check names the keys and the fix. A restart hides this problem until the values are read again.")
@@ -462,7 +465,7 @@ func (r *Report) judgeContinuous() {
 			"If its volume is not mounted, mount it and restart. If the data is lost, stop all servers and run: keelson restore. "+
 				"If the backup belongs to other data, set --continuous-backup to an empty location.")
 	case c.Conflict:
-		r.add(code, n, "Nothing is backed up: the continuous backup belongs to other data, or needs encryption.",
+		r.add(code, n, "Nothing is backed up: the continuous backup belongs to another server or other data, or needs encryption.",
 			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")
 	case !c.Active && r.Serving() && lacks < 0:
 		r.add(code, nil, "No server ships the continuous backup.", "Give every server the same --continuous-backup. After a start or a failover, wait a few seconds.")

@@ -113,6 +113,7 @@ type Node struct {
 	ReadError    string               `json:"read_error,omitempty"`   // why a recent read of values from a shared database failed
 	LostWrites   *time.Time           `json:"lost_writes,omitempty"`  // when it last found that a shared database had lost writes
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
+	Stalled      bool                 `json:"disk_stalled,omitempty"`
 	Damaged      int                  `json:"damaged_values,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`

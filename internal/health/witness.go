@@ -21,18 +21,24 @@ type Witness struct {
 	Error    string `json:"error,omitempty"`     // why this node cannot read the record, or add the witness
 	Late     bool   `json:"late,omitempty"`      // Error only says that the check ran out of time
 
+	SeaweedFS bool `json:"seaweedfs,omitempty"`
+
 	Cause advice.Code `json:"cause,omitempty"` // the kind of Error; older nodes omit it
 
 	Wanted      string `json:"wanted,omitempty"`       // this node's --witness, if that asks for a change
 	ChangeError string `json:"change_error,omitempty"` // why this node, as the leader, cannot make that change
 }
 
+// SeaweedWitness is the warning about a witness on SeaweedFS.
+const SeaweedWitness = "the witness is on SeaweedFS, which by default does not sync before it answers, " +
+	"so a power cut there can lose acknowledged writes: use other storage for --witness"
+
 func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {
 		return nil
 	}
 	w := &Witness{Location: s.Location, Votes: s.ID != 0, Alone: s.Alone, Local: s.OwnDisk, Late: s.Late, Wanted: s.Wanted, ChangeError: s.ChangeErr}
-	w.Refuses, w.Loopback = s.Refuses, s.Loopback
+	w.Refuses, w.Loopback, w.SeaweedFS = s.Refuses, s.Loopback, s.SeaweedFS
 	if s.Pin != 0 {
 		w.PinnedTo = FormatID(s.Pin)
 	}
@@ -85,6 +91,9 @@ func (r *Report) judgeWitness() bool {
 			r.add("witness", n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
 				"Restore its access to "+n.Witness.Location+". "+r.adviceForLostWitness())
 		}
+	}
+	if n := r.withWitness(func(w *Witness) bool { return w.SeaweedFS }); n != nil {
+		r.Notes = append(r.Notes, warningFrom+n.Label()+": "+SeaweedWitness+".")
 	}
 	r.judgeWitnessChange()
 	hosted := r.judgeLocalWitness()

@@ -32,3 +32,6 @@ func set[T any](t *testing.T, variable *T, value T) {
 	*variable = value
 	t.Cleanup(func() { *variable = before })
 }
+
+// SetWitnessInterval changes witnessInterval. The test must not be parallel.
+func SetWitnessInterval(t *testing.T, d time.Duration) { set(t, &witnessInterval, d) }

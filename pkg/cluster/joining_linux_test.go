@@ -22,11 +22,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
+	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 // Linux has every address of 127.0.0.0/8, so the machines here can share a port, as DNS requires.
@@ -544,4 +546,31 @@ func TestBadTokenFile(t *testing.T) {
 	b.start().refuses("too weak")
 	b.cfg.Cluster.TokenFile = b.token
 	b.start().refuses("looks like a token")
+}
+
+// Nothing here runs keelson status on a member, which would test the witness itself.
+func TestWitnessIsTestedRegularly(t *testing.T) {
+	testaid.Slow(t)
+	cluster.SetWitnessInterval(t, 50*time.Millisecond)
+	share := filepath.Join(t.TempDir(), "share")
+	must(t, os.Mkdir(share, 0o700))
+	all := newMachines(t, 2)
+	a, b := all[0], all[1]
+	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = share, share
+	b.join(a).start().waits("no member")
+	testaid.Eventually(t, "status says what the node waits for", func() bool {
+		r, _ := (&probe.Prober{Config: remote.Config{Endpoints: b.cfg.ListenClientURLs}, Timeout: 30 * time.Second}).Report(t.Context())
+		return strings.Contains(r.Text(), "is waiting to join a cluster: no member")
+	})
+	a.start()
+	logs := func(text string) {
+		testaid.Eventually(t, text, func() bool { return strings.Contains(a.said(), text) && strings.Contains(b.said(), text) })
+	}
+	logs("the witness was added")
+	if b.serves().put("k"); strings.Contains(a.said(), "log: closed") {
+		t.Error("a healthy join has logged a warning")
+	}
+	must(t, os.Rename(share, share+".away"))
+	logs("cannot use the witness")
+	must(t, os.Rename(share+".away", share))
 }

@@ -23,6 +23,9 @@ func (n *Node) Metrics() []prometheus.Collector {
 			Namespace: "keelson", Name: "raft_log_bytes",
 			Help: "Size of the Raft log's files. A file is removed only after its entries are durable in the database.",
 		}, func() float64 { return float64(n.newest().DiskBytes()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "keelson", Name: "disk_stalled", Help: "1 if a write to this cluster node's database hangs.",
+		}, func() float64 { return truth(n.newest().Stalled()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "etcd_server_heartbeat_send_failures_total",
 			Help: "Heartbeats that this node has sent late while it led the cluster, since its disk or processor was too slow.",
@@ -31,6 +34,13 @@ func (n *Node) Metrics() []prometheus.Collector {
 	own = append(own, walMetrics()...)
 	database := sqlite.Metrics(func() sqlite.Stats { return n.newest().LocalStats() })
 	return append(append(own, database...), n.space.Metrics()...)
+}
+
+func truth(is bool) float64 {
+	if is {
+		return 1
+	}
+	return 0
 }
 
 // walMetrics returns what etcd's package wal, which writes the Raft log, has measured. It

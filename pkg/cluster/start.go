@@ -244,6 +244,9 @@ func (n *Node) retry(ctx context.Context, try func() error) error {
 		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
+		if n.cfg.OnWait != nil {
+			n.cfg.OnWait(err)
+		}
 		if limit.Allow(err.Error(), time.Minute) {
 			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -40,6 +41,9 @@ const (
 	witnessCallTimeout = 30 * time.Second
 )
 
+// witnessInterval is the time between tests of a usable witness. Tests change it.
+var witnessInterval = time.Minute
+
 // witnessKeeper is the state of keepWitness.
 type witnessKeeper struct {
 	bucket  func() *witnessbucket.Bucket // at --witness
@@ -47,7 +51,8 @@ type witnessKeeper struct {
 	late    atomic.Bool                  // keelson status could not wait for the witness, so keepWitness reads it
 
 	// The following belong to keepWitness.
-	checked   uint64         // the witness that this process has read
+	checked   uint64 // the witness that this process has read
+	checkedAt time.Time
 	probed    bool           // as the only member, this process has tested --witness
 	candidate witness.Member // created, and not added yet; attempts reuse it
 }
@@ -93,7 +98,7 @@ func (n *Node) askPeer(ctx context.Context, peer raftlog.Member, id uint64) erro
 	}
 }
 
-// keepWitness reads the record once, and again for as long as that fails. On the leader it also
+// keepWitness tests the witness regularly, and more often while that fails. On the leader it also
 // makes the changes that the members and the flags call for.
 func (n *Node) keepWitness(ctx context.Context) {
 	for {
@@ -120,14 +125,15 @@ func (n *Node) keepWitness(ctx context.Context) {
 	}
 }
 
-// readWitness returns the witness's state. It reads the record if that is new to this process, or
-// if the last access has failed or was given up.
+// readWitness returns the witness's state. It tests reading and writing if the witness is new to this
+// process, or if the last access is old, has failed or was given up.
 func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State {
 	state := log.WitnessState(ctx, false)
-	if state.ID == 0 || state.ID == n.witness.checked && state.Err == nil && !n.witness.late.Swap(false) {
+	isNew := state.ID != n.witness.checked
+	if state.ID == 0 || !isNew && time.Since(n.witness.checkedAt) < witnessInterval && state.Err == nil && !n.witness.late.Swap(false) {
 		return state
 	}
-	if state.ID != n.witness.checked {
+	if isNew {
 		logger := n.log.WithField("witness", state.Location)
 		if n.set.Witness != state.Location {
 			logger.WithField("flag", n.set.Witness).Warn("this node uses the cluster's witness, although --witness does not name it: the witness changes only when both nodes have the same new value")
@@ -136,8 +142,12 @@ func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State 
 			logger.Warn("the witness is on this machine's own disk, which is only good for trying it out: use a bucket, or a share on a third machine")
 		}
 	}
-	n.witness.checked = state.ID
-	return log.WitnessState(ctx, true)
+	state = log.WitnessState(ctx, true)
+	n.witness.checked, n.witness.checkedAt = state.ID, time.Now()
+	if isNew && witnessbucket.IsSeaweedFS(state.Location) {
+		n.log.WithField("witness", state.Location).Warn(health.SeaweedWitness)
+	}
+	return state
 }
 
 // changeWitness makes the change that the table above calls for, if this node leads.
@@ -229,11 +239,7 @@ func (n witnessMetrics) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	for desc, is := range map[*prometheus.Desc]bool{witnessUsable: s.ID != 0 && s.Err == nil, witnessAlone: s.Alone} {
-		value := 0.0
-		if is {
-			value = 1
-		}
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, truth(is))
 	}
 }
 
@@ -260,6 +266,7 @@ func (n *Node) CheckWitness(ctx context.Context) witness.State {
 		s.Late, s.Err = known == nil, cmp.Or(known, s.Err)
 	}
 	s.OwnDisk = s.ID != 0 && s.Err == nil && witnessbucket.IsLocal(ctx, s.Location)
+	s.SeaweedFS = witnessbucket.IsSeaweedFS(s.Location)
 	s.Loopback = witnessbucket.IsLoopback(s.Location)
 	if s.ID != 0 && n.set.Witness != s.Location {
 		s.Wanted = n.set.Witness

@@ -160,7 +160,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
 	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u listen.URL) bool { return u.Network() != "unix" })
-	if s.backend, err = openBackend(ctx, s.set); err != nil {
+	stop := s.explainWaits(ctx)
+	s.backend, err = openBackend(ctx, s.set)
+	if stop(); err != nil {
 		return durable.Explain(err, s.set.place.Directory())
 	}
 	if err := s.listenAll(ctx); err != nil {

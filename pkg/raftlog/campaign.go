@@ -40,6 +40,7 @@ func (n *node) hurry(gone uint64) {
 func (n *node) tickOnce() {
 	n.sayFarewell()
 	n.watchStall()
+	n.watchDatabase()
 	if n.starts || n.tickWitness() { // else raft would campaign, too early
 		return
 	}

@@ -46,10 +46,11 @@ type node struct {
 	appends *mailbox[*raftpb.Message]
 	applies *mailbox[*raftpb.Message]
 
-	apply  func(context.Context, []*raftpb.Entry) error // by the apply goroutine
-	onRead func(request, index uint64)                  // does not block
-	voters func() []uint64                              // does not block
-	stuck  func() bool                                  // does not block; the node takes no entries
+	apply   func(context.Context, []*raftpb.Entry) error // by the apply goroutine
+	onRead  func(request, index uint64)                  // does not block
+	voters  func() []uint64                              // does not block
+	stuck   func() bool                                  // does not block; the node takes no entries
+	writing func() uint64                                // writebehind.Log.Writing
 
 	witness witnessing // witness.go
 
@@ -61,10 +62,12 @@ type node struct {
 	campaign campaign        // see hurry
 	farewell *farewell       // see leave
 	stall    stall           // see watchStall
+	hang     hang            // see watchDatabase
 	halted   error           // ends the loop
 
 	// What the loop lets others know.
 	status    atomic.Pointer[Status]
+	hangs     atomic.Bool   // a write to the database
 	changes   *progress     // of the status
 	committed atomic.Uint64 // index of the newest entry known to be committed
 	settled   atomic.Uint64 // the newest term that has a committed entry: its leader knows all that is committed

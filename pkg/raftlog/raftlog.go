@@ -127,6 +127,10 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 	if err := checkRetired(opt.Dir); err != nil {
 		return nil, err
 	}
+	// The next steps change files, and sqlite.Open takes the lock only afterwards.
+	if err := sqlite.CheckImport(sqlite.ImportOptions{Dir: opt.Dir, Replace: true}); errors.Is(err, sqlite.ErrLocked) {
+		return nil, fmt.Errorf("open %s: %w", opt.Dir, errors.Unwrap(err))
+	}
 	if err := findWAL(opt, id); err != nil {
 		return nil, err
 	}
@@ -260,7 +264,7 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 	l.reads.init(opt, l.askAgain)
 	l.members.now.Store(&d.members)
 	l.members.onChange(d.members)
-	n.apply, n.onRead = l.applyEntries, l.confirmRead
+	n.apply, n.onRead, n.writing = l.applyEntries, l.confirmRead, l.behind.Writing
 	d.relieve = l.relieve
 	l.behind.Delay = writeDelay
 	// A node that has made promises to others keeps its database current: that reveals a Raft log

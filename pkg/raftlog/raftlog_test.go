@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
@@ -262,5 +264,16 @@ func TestLog(t *testing.T) {
 				},
 			})
 		})
+	}
+}
+
+func TestSecondOpenChangesNothing(t *testing.T) {
+	dir := t.TempDir()
+	defer openNode(t, newNetwork(), dir, 1, 1).Close()
+	received := filepath.Join(dir, "node1", layout.Raft, layout.Received)
+	testaid.Must(t, os.Mkdir(received, 0o700))
+	_, err := raftlog.Open(t.Context(), raftlog.Options{Dir: filepath.Join(dir, "node1"), Cluster: 7, ID: 1})
+	if _, statErr := os.Stat(received); !errors.Is(err, eventlog.ErrLocked) || statErr != nil {
+		t.Error(err, statErr)
 	}
 }

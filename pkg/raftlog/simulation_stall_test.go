@@ -47,3 +47,29 @@ func TestHangingDisk(t *testing.T) {
 		})
 	}
 }
+
+func TestHangingDatabase(t *testing.T) {
+	mustPlay(t, func(w *world, a, b *host) {
+		a.log.node.writing = func() uint64 { return 1 }
+		if w.wait(2 * hangElections * simElection); b.state != raft.StateLeader || !a.log.Stalled() {
+			w.failf("the leader has not handed over")
+		}
+		w.progress()
+	})
+}
+
+func TestSlowDatabaseDoesNotHang(t *testing.T) {
+	var h hang
+	for i, write := range []struct {
+		elections int
+		hangs     bool
+	}{{4, false}, {12, true}, {12, false}, {20, false}, {300, true}, {30, true}} {
+		hangs := false
+		for range write.elections {
+			hangs = h.tick(uint64(i+1), 1)
+		}
+		if hangs != write.hangs {
+			t.Errorf("write %d: want %+v", i, write)
+		}
+	}
+}

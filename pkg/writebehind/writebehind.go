@@ -63,6 +63,7 @@ type Log struct {
 	writing chan struct{} // holds a token while somebody writes to the database
 	wake    chan struct{} // buffered: due has changed
 	wrote   chan struct{} // buffered: less is pending
+	writes  atomic.Uint64 // that have finished
 	starved atomic.Bool   // the database has no space for what is pending
 
 	position atomic.Int64 // that of head, for those who need nothing else
@@ -337,7 +338,13 @@ func (w *Log) lock(ctx context.Context) error {
 	}
 }
 
-func (w *Log) unlock() { <-w.writing }
+func (w *Log) unlock() {
+	w.writes.Add(1)
+	<-w.writing
+}
+
+// Writing returns the number of the write to the database that is in flight, or 0. It never blocks.
+func (w *Log) Writing() uint64 { return uint64(len(w.writing)) * (w.writes.Load() + 1) }
 
 // writeUpTo writes what is pending up to position to, except for what fits into a last
 // transaction: that is returned.

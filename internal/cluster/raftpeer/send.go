@@ -166,6 +166,7 @@ func (p *peer) close() error {
 // pump sends the messages in q until p closes, and reopens the stream when it fails.
 func (ps *Peers) pump(p *peer, q *queue) {
 	logger := ps.opt.Logger.WithFields(logrus.Fields{"node": formatID(p.id), "addresses": p.addresses})
+	added := time.Now()
 	for lost := ""; ; { // the reason that was last logged
 		introduced := ps.addresses()
 		moved := func() bool { return !slices.Equal(introduced, ps.addresses()) }
@@ -192,7 +193,9 @@ func (ps *Peers) pump(p *peer, q *queue) {
 		} else if known, ok := status.FromError(err); ok { // without gRPC's code
 			err = errors.New(known.Message())
 		}
-		if why != lost && q == &p.others { // both streams fail together
+		// A node that joins reopens its port, and then its data.
+		starting := (why == codes.Unavailable.String() || code == codes.NotFound) && time.Since(added) < 2*time.Second
+		if why != lost && !starting && code != codes.Aborted && q == &p.others { // both streams fail together
 			logger.WithError(err).Warn("cannot connect to the node; trying again")
 			lost = why
 		}

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Peers holds the connections to the other nodes.
@@ -306,7 +307,7 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	}
 	sent := Incarnations{Sender: strings.Join(md.Get(headerSender), ""), Receiver: strings.Join(md.Get(headerReceiver), "")}
 	if err := ps.local().CheckIncarnations(from, sent); err != nil {
-		return status.Error(codes.PermissionDenied, err.Error())
+		return streamError(codes.PermissionDenied, err)
 	}
 	ps.heard(from, 1)
 	defer func() {
@@ -344,9 +345,17 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 			ps.follow(from, addresses)
 		}
 		if err := node.Step(m); err != nil {
-			return status.Error(codes.Unavailable, err.Error())
+			return streamError(codes.Unavailable, err)
 		}
 	}
+}
+
+// streamError ends a stream with code, or with Aborted if nothing is wrong.
+func streamError(code codes.Code, err error) error {
+	if errors.Is(err, eventlog.ErrClosed) || errors.Is(err, eventlog.ErrReplaced) {
+		return status.Error(codes.Aborted, "the node is reopening its data, or stopping")
+	}
+	return status.Error(code, err.Error())
 }
 
 // admit returns the status with which node refuses what node from sends, or nil.

@@ -27,6 +27,8 @@ type State struct {
 	Late     bool   // Err only says that the caller had no time to wait for the answer
 	Err      error  // of this node's last access
 
+	SeaweedFS bool // the storage says that it is one
+
 	Wanted    string // this node's --witness, if that asks for a change
 	ChangeErr string // why this node, as the leader, cannot make that change
 }

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,10 +56,24 @@ func Open(location string) *Bucket {
 	case *objstore.S3:
 		b.s3 = objects
 		hasten(objects.Transport())
+		objstore.OnServer(objects, func(server string) {
+			if strings.HasPrefix(server, "SeaweedFS") {
+				seaweed.Store(location, true)
+			}
+		})
 	case objstore.Directory: // it may vanish after the check
 		b.objects = objstore.Existing{Directory: objects}
 	}
 	return b
+}
+
+// seaweed has the locations at which SeaweedFS has answered.
+var seaweed sync.Map
+
+// IsSeaweedFS reports whether a response from location has come from SeaweedFS.
+func IsSeaweedFS(location string) bool {
+	_, is := seaweed.Load(location)
+	return is
 }
 
 // Create implements witness.Bucket.

@@ -152,3 +152,19 @@ func firstVersion() []byte {
 	line := []byte(`{"cluster":1,"witness":2,"serial":1,"nonce":"","term":0,"vote":0,"last":{"term":0,"index":0},"pin":0}`)
 	return fmt.Appendf(line, "\n%08x\n", crc32.ChecksumIEEE(line))
 }
+
+func TestRecognizesSeaweedFS(t *testing.T) {
+	for name, want := range map[string]bool{"SeaweedFS": true, "MinIO": false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Server", name+" 4")
+			w.WriteHeader(http.StatusForbidden)
+		}))
+		t.Cleanup(server.Close)
+		t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
+		t.Setenv("AWS_ACCESS_KEY_ID", "key")
+		t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+		if err := Open("s3://bucket/" + name).Probe(t.Context()); IsSeaweedFS("s3://bucket/"+name) != want {
+			t.Error(name, err)
+		}
+	}
+}

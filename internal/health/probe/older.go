@@ -170,6 +170,9 @@ func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) (health
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if why := resp.Header.Get(health.WaitingHeader); why != "" {
+		return nil, fmt.Errorf("%s %w: %s", endpoint, errWaiting, why)
+	}
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	return parser.TextToMetricFamilies(io.LimitReader(resp.Body, maxMetricsBytes))
 }

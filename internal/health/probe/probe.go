@@ -27,6 +27,8 @@ var ErrLogin = errors.New("the server requires a login")
 // ErrTimeout means that a server has not answered in time. It may well be healthy.
 var ErrTimeout = errors.New("no answer in time: the link or the login is slow, or the server is paused, overloaded or unreachable")
 
+var errWaiting = errors.New("is waiting to join a cluster")
+
 // Prober asks the endpoints of Config. It is for one goroutine at a time.
 type Prober struct {
 	Config  remote.Config
@@ -93,6 +95,8 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 			})
 		case errors.Is(a.err, remote.ErrNoLeader):
 			r.Problems = append(r.Problems, health.Problem{Code: "no-leader", Text: a.err.Error(), Next: "Start the nodes that are down, or the database."})
+		case errors.Is(a.err, errWaiting):
+			r.Problems = append(r.Problems, health.Problem{Code: "endpoint", Text: a.err.Error(), Next: "Start the other nodes, or fix that cause. The node keeps trying."})
 		case errors.Is(a.err, ErrTimeout):
 			r.Problems = append(r.Problems, health.Problem{
 				Code: "endpoint", Text: a.err.Error(),
@@ -149,6 +153,13 @@ func rank(r *health.Report) (rank int) {
 func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report, error) {
 	c.Endpoints = []string{endpoint}
 	r, err := askForReport(ctx, c)
+	if status.Code(err) == codes.Unavailable {
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if _, err := fetchMetrics(brief, c, endpoint); errors.Is(err, errWaiting) {
+			return nil, err
+		}
+	}
 	switch code := status.Code(err); {
 	case err == nil:
 	case code == codes.Unimplemented, code == codes.Unavailable: // package remote explains why a connection fails

@@ -85,6 +85,9 @@ type Config struct {
 	// has. With dryRun, it only reports whether a backup has data. A node calls it before it founds a cluster.
 	Restore func(ctx context.Context, cfg Config, dryRun bool) (bool, error)
 
+	// OnWait, if set, is told each time that a starting node cannot join its cluster yet.
+	OnWait func(why error)
+
 	// LazySync is --lazy-sync. Only a data directory supports it, and its log is then a LazyLog.
 	LazySync time.Duration
 }

@@ -64,6 +64,7 @@ type S3 struct {
 	aws            bool
 	region         string
 	lookup         minio.BucketLookupType
+	onServer       func(string)
 	transport      *http.Transport
 	sse            encrypt.ServerSide
 	cached         *atomic.Pointer[cachedClient]
@@ -182,6 +183,9 @@ func (c *patientConn) Write(p []byte) (int, error) {
 // Secure reports whether the connection is encrypted.
 func (s *S3) Secure() bool { return s.secure }
 
+// OnServer passes the Server header of each response of s to fn. Call it before the first request.
+func OnServer(s *S3, fn func(string)) { s.onServer = fn }
+
 // Transport returns the transport of all requests, which may be adjusted before the first one.
 func (s *S3) Transport() *http.Transport { return s.transport }
 
@@ -197,7 +201,7 @@ func (s *S3) object(name string) string { return path.Join(s.prefix, name) }
 
 func (s *S3) connect(c *credentials.Credentials, transport http.RoundTripper) (*minio.Client, error) {
 	return minio.New(s.host, &minio.Options{
-		Creds: c, Secure: s.secure, Transport: checkedListings{transport}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
+		Creds: c, Secure: s.secure, Transport: checkedListings{transport, s.onServer}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
 		CustomMD5: newContentMD5,
 	})
 }
