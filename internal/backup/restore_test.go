@@ -150,13 +150,8 @@ func TestRestoreIfEmptyInKineMode(t *testing.T) {
 func TestStatusOfEmptyStore(t *testing.T) {
 	t.Parallel()
 	p, location := stoppedBackup(t)
-	server, c := p.serve("--data-dir="+p.dir+"/first", "--snapshot-schedule=@daily")
-	server.Says("backups are scheduled")
-	clitest.MustRun(t, "status", "--endpoints="+c.Endpoints()[0]) // the first snapshot is not late
-	server, c = p.serve("--data-dir="+p.dir+"/lost", "--continuous-backup="+location)
-	server.Says("NOT backed up")
-	out, _, _ := clitest.Run(t, nil, "status", "--endpoints="+c.Endpoints()[0])
-	if !testaid.Shows(t, out, "started empty, but its continuous backup has data", "keelson restore") {
-		t.Error(out)
-	}
+	_, c := p.serve("--data-dir="+p.dir+"/first", "--snapshot-schedule=@daily")
+	clitest.Settles(t, 0, "status --endpoints="+c.Endpoints()[0], "none yet") // the first snapshot is not late
+	_, c = p.serve("--data-dir="+p.dir+"/lost", "--continuous-backup="+location)
+	clitest.Settles(t, clitest.ExitFailed, "status --endpoints="+c.Endpoints()[0], "started empty, but its continuous backup has data", "keelson restore")
 }

@@ -461,9 +461,9 @@ func (r *Report) judgeContinuous() {
 	}
 	switch c := n.Continuous; {
 	case c.DataLost:
-		r.add(code, n, "The store started empty, but its continuous backup has data. Nothing new is backed up.",
+		r.add(code, n, "The store started empty, but its continuous backup has data. Nothing is backed up.",
 			"If its volume is not mounted, mount it and restart. If the data is lost, stop all servers and run: keelson restore. "+
-				"If the backup belongs to other data, set --continuous-backup to an empty location.")
+				`If the backup belongs to other data, follow the error "NOT backed up" in the log.`)
 	case c.Conflict:
 		r.add(code, n, "Nothing is backed up: the continuous backup belongs to another server or other data, or needs encryption.",
 			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")
