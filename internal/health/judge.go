@@ -408,7 +408,7 @@ func (r *Report) judgeBackups() {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
 			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
 				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
-					`Stop it and run keelson restore, or move the backups out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
+					`Restore one with keelson restore, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md.`)
 			return
 		}
 	}
