@@ -213,7 +213,9 @@ func (d *debian) installFiles(t *testing.T) {
 	d.copy(t, harness.KeelsonBinary(t), "/usr/bin/keelson")
 	check(t, os.Mkdir(d.root+"/etc/keelson", 0o755))
 	d.copy(t, filepath.Join(root, "packaging/keelson.yaml"), "/etc/keelson/keelson.yaml")
-	d.copy(t, filepath.Join(root, "packaging/systemd/keelson.service"), "/usr/lib/systemd/system/keelson.service")
+	for _, unit := range []string{"keelson.service", "keelson-ready@.target"} {
+		d.copy(t, filepath.Join(root, "packaging/systemd", unit), "/usr/lib/systemd/system/"+unit)
+	}
 	for _, script := range []string{"preinstall.sh", "postinstall.sh"} {
 		d.copy(t, filepath.Join(root, "packaging/scripts", script), "/root/"+script)
 		d.run(t, "sh", "/root/"+script)
