@@ -66,11 +66,11 @@ crash: ## test kill -9 and pauses under load, and check linearizability (1 minut
 
 .PHONY: transfer
 transfer: ## test moving data between kine, etcd and keelson (1 minute)
-	$(GOTEST) -timeout 20m -v -skip TestStartLines ./transfer
+	$(GOTEST) -timeout 20m -v -skip 'TestStartLines|TestK3s' ./transfer
 
 .PHONY: kine
-kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver (2 minutes)
-	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines' ./transfer
+kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver, and keelson migrate in k3s's layout (4 minutes)
+	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines|TestK3s' ./transfer
 	cd embedding && $(GOTEST) .
 
 .PHONY: docs

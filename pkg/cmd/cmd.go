@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
 	"github.com/keelson-io/keelson/internal/cli/kinemode"
+	"github.com/keelson-io/keelson/internal/cli/migrate"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -131,7 +132,7 @@ func newRoot(args, environ []string) *cobra.Command {
 		Args:  cli.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd, false) },
 	})
-	root.AddCommand(tokenCommand())
+	root.AddCommand(tokenCommand(), migrate.Command())
 	root.AddCommand(kinemode.Command(environ))
 	root.AddCommand(etcdProxyCommands()...)
 	allowUnits(root)

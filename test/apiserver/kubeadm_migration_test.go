@@ -62,7 +62,7 @@ func TestKubeadmMigration(t *testing.T) {
 	leave, join := others[:4], others[4:]
 
 	for _, step := range []struct{ to, heading string }{
-		{"keelson", "One control plane node"},
+		{"keelson", "Switching a single member"},
 		{"etcd", "Back to etcd in the static pod"},
 	} {
 		before := cp1.stored()
@@ -93,6 +93,9 @@ func TestKubeadmMigration(t *testing.T) {
 		c.kubectl(t, "", "create", "namespace", "made-after-"+step.to)
 	}
 	w.stop()
+	if _, err := os.Stat(filepath.Join(cp1.dir, "patches", "etcd.yaml")); err == nil {
+		t.Error("the patch remains, so the next upgrade would switch to keelson again")
+	}
 }
 
 // kubelet runs the static pod etcd of a control plane node according to its manifest.
@@ -134,7 +137,11 @@ func (k *kubelet) manifestFile() string { return filepath.Join(k.dir, "manifests
 
 func (k *kubelet) steps(commands []string) {
 	k.t.Helper()
-	for _, command := range commands {
+	for i, command := range commands {
+		if strings.Contains(command, "&& cp /root/keelson.yaml") {
+			// A kubelet reacts late, so the next command must not be satisfied by the old etcd.
+			command += " && ! timeout 2 bash -c '" + commands[i+1] + "'"
+		}
 		k.shell(command)
 	}
 }

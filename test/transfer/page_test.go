@@ -21,9 +21,8 @@ type world struct {
 	root    string
 	replace []string          // pairs: a text of the page, and its replacement
 	env     []string          // exported variables
-	units   map[string]func() // what systemctl commands do, such as "stop k3s"
+	units   map[string]func() // what systemctl commands do, such as "start etcd"
 	after   map[string]func() // what happens after a command
-	service string            // the command of the service keelson, if the page has one
 }
 
 // The addresses of servers that no command on the page names, and of keelson's service.
@@ -36,12 +35,8 @@ const (
 // sections has the sections with commands, and what each expects to exist.
 var sections = map[string]func(*world){
 	"From k3s": func(w *world) {
-		k3s := w.kine("/var/lib/rancher/k3s/server")
-		w.units["stop k3s"] = k3s.Kill
-		w.mkdir("/etc/rancher/k3s")
-		w.units["start k3s"] = func() {
-			w.contains("/etc/rancher/k3s/config.yaml", "datastore-endpoint: "+w.here(keelsonURL))
-			w.keys(keelsonURL, "/registry/health")
+		w.kine(k3sServer).Kill()
+		w.after["keelson verify /var/lib/rancher/k3s /var/lib/keelson"] = func() {
 			// The next subsection is for a k3s with etcd, whose directory the first one refuses.
 			check(w.t, os.Rename(w.path("/k3s-etcd"), w.path("/var/lib/rancher/k3s/server/db/etcd")))
 		}
@@ -62,27 +57,16 @@ var sections = map[string]func(*world){
 		w.replace = append(w.replace, "http://127.0.0.1:12379", w.kine("/third").endpoint)
 	},
 	"From etcd": func(w *world) {
-		w.mkdir("/root", "/backup", "/etc/kubernetes/manifests", "/etc/kubernetes/pki/etcd")
+		w.mkdir("/etc/kubernetes/pki/etcd")
 		pki := harness.NewPKI(w.t, w.t.TempDir())
 		for name, from := range map[string]string{
-			"ca.crt": pki.CA, "server.crt": pki.ServerCert, "server.key": pki.ServerKey,
-			"healthcheck-client.crt": pki.ClientCert, "healthcheck-client.key": pki.ClientKey,
+			"ca.crt": pki.CA, "healthcheck-client.crt": pki.ClientCert, "healthcheck-client.key": pki.ClientKey,
 		} {
 			check(w.t, os.Link(from, w.path("/etc/kubernetes/pki/etcd/"+name)))
 		}
-		for _, name := range []string{"etcd.yaml", "kube-apiserver.yaml"} {
-			check(w.t, os.WriteFile(w.path("/etc/kubernetes/manifests/"+name), []byte("kind: Pod\n"), 0o600))
-		}
-		etcd := w.etcd("/var/lib/etcd", "https://127.0.0.1:2379", "--cert-file", pki.ServerCert, "--key-file", pki.ServerKey,
+		w.etcd("/var/lib/etcd", "https://127.0.0.1:2379", "--cert-file", pki.ServerCert, "--key-file", pki.ServerKey,
 			"--client-cert-auth", "--trusted-ca-file", pki.CA)
 		w.fill("unix://" + etcdSocket)
-		const moveEtcd, etcdYAML = "mv /etc/kubernetes/manifests/etcd.yaml /root/", "/etc/kubernetes/manifests/etcd.yaml"
-		w.after[moveEtcd] = func() {
-			check(w.t, etcd.Stop())
-			// The rest is about other control planes; this one is replaced by a keelson.
-			check(w.t, os.WriteFile(w.path(etcdYAML), nil, 0o600))
-			delete(w.after, moveEtcd)
-		}
 	},
 	"Into PostgreSQL or a cluster": func(w *world) {
 		w.mkdir("/backup")
@@ -91,8 +75,8 @@ var sections = map[string]func(*world){
 	},
 	"Back to etcd": func(w *world) {
 		w.mkdir("/backup")
-		w.service = "keelson --data-dir=/var/lib/keelson --listen-client-urls=" + keelsonURL
-		w.keelson()
+		p := harness.StartProcess(w.t, w.root, "keelson", harness.KeelsonBinary(w.t), "--datastore=sqlite", "--listen-client-urls="+w.here(keelsonURL))
+		w.waits(p, "unix", w.path(keelsonSocket))
 		w.fill(keelsonURL)
 		w.mkdir("/var/lib/etcd/member") // left from an earlier installation
 		w.units["start etcd"] = func() { w.etcd("/var/lib/etcd", "http://127.0.0.1:2379") }
@@ -102,7 +86,7 @@ var sections = map[string]func(*world){
 }
 
 // elsewhere names the tests of the other sections.
-var elsewhere = map[string]string{"In kubeadm's static pod": "test/apiserver TestKubeadmMigration"}
+var elsewhere = map[string]string{"One control plane node": "TestK3s", "In kubeadm's static pod": "test/apiserver TestKubeadmMigration"}
 
 // TestMigrationPage runs every command of docs/migration.md, section by section.
 func TestMigrationPage(t *testing.T) {
@@ -125,12 +109,6 @@ func TestMigrationPage(t *testing.T) {
 		seen++
 		t.Run(title, func(t *testing.T) {
 			w := newWorld(t)
-			for _, command := range commands {
-				if w.service == "" && strings.HasPrefix(command, "keelson --") {
-					w.service = command
-				}
-			}
-			service := w.service
 			prepare(w)
 			const target = "--to=/var/lib/keelson"
 			imports := 0
@@ -142,13 +120,7 @@ func TestMigrationPage(t *testing.T) {
 							command = strings.Replace(command, target, target+strconv.Itoa(imports), 1)
 						}
 					}
-					switch {
-					case command == service:
-					case strings.HasPrefix(command, "keelson --"): // the command of another machine: only its flags are checked
-						w.run(command + " --version")
-					default:
-						w.run(command)
-					}
+					w.run(command)
 				}
 			}
 		})
@@ -182,7 +154,7 @@ func TestMigrationStopsAtRefusal(t *testing.T) {
 			t.Errorf("%s\ncontinues after a refusal: %v\n%s", script, err, out)
 		}
 	}
-	if blocks < 6 {
+	if blocks < 4 {
 		t.Errorf("found only %d blocks", blocks)
 	}
 }
@@ -201,13 +173,9 @@ func commandsOf(text string) (commands []string) {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, root: harness.TempDir(t), units: map[string]func(){}, after: map[string]func(){}}
 	w.replace = []string{"127.0.0.1:2379", harness.FreeAddress(t)}
-	w.units["enable --now keelson"] = w.keelson
 	w.mkdir("/run/keelson", "/bin")
 	for name, program := range map[string]string{"keelson": harness.KeelsonBinary(t), "etcdctl": harness.Tool(t, "etcdctl"), "etcdutl": harness.Tool(t, "etcdutl")} {
 		check(t, os.Symlink(program, w.path("/bin/"+name)))
-	}
-	for _, name := range []string{"chown", "crictl"} { // the user and the containers do not exist
-		check(t, os.WriteFile(w.path("/bin/"+name), []byte("#!/bin/sh\n"), 0o700))
 	}
 	return w
 }
@@ -304,40 +272,4 @@ func (w *world) waits(p *harness.Process, network, address string) {
 		}
 		return conn.Close()
 	}))
-}
-
-// keelson starts the service with the page's command, or with a port and a socket.
-func (w *world) keelson() {
-	w.t.Helper()
-	command := w.service
-	if command == "" {
-		command = "keelson --data-dir=/var/lib/keelson --listen-client-urls=http://127.0.0.1:2379," + keelsonURL
-	}
-	args := append(strings.Fields(w.here(command))[1:], "--datastore=sqlite")
-	p := harness.StartProcess(w.t, w.root, "keelson", harness.KeelsonBinary(w.t), args...)
-	w.units["stop keelson"] = func() { check(w.t, p.Stop()) }
-	if strings.Contains(command, keelsonURL) {
-		w.waits(p, "unix", w.path(keelsonSocket))
-	} else {
-		w.waits(p, "tcp", w.here("127.0.0.1:2379"))
-	}
-}
-
-// keys checks that a server has a key.
-func (w *world) keys(endpoint, key string) {
-	w.t.Helper()
-	resp, err := connect(w.t, w.here(endpoint)).Get(w.t.Context(), key)
-	check(w.t, err)
-	if len(resp.Kvs) != 1 {
-		w.t.Errorf("%s has no %s", endpoint, key)
-	}
-}
-
-func (w *world) contains(path, text string) {
-	w.t.Helper()
-	data, err := os.ReadFile(w.path(path))
-	check(w.t, err)
-	if !strings.Contains(string(data), text) {
-		w.t.Errorf("%s has %s", path, data)
-	}
 }

@@ -1,0 +1,93 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+const (
+	configDir  = "/etc/keelson"
+	configFile = configDir + "/keelson.yaml"
+)
+
+func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine, error) {
+	service, err := installed.Find("")
+	if err != nil {
+		return nil, err
+	} else if service == nil || !service.Systemd {
+		return nil, switchover.ErrLayout.Errorf("the systemd service keelson is not installed")
+	}
+	flags := cli.AddDataFlags(new(cobra.Command))
+	if err := flags.Flags.Parse(config.Args(service.Args, flags.Flags)); err != nil {
+		return nil, fmt.Errorf("keelson.service: %w", err)
+	}
+	data, err := flags.Location(cmd, service.Environ)
+	if err != nil {
+		return nil, err
+	}
+	server, dir := flags.Config.Server, data.Directory()
+	isNode := server.Cluster.InitialCluster != "" || len(server.Cluster.FlagsForNodes()) > 0
+	if dir == "" || isNode || !slices.Contains(server.ListenClientURLs, cli.PackagedServer) {
+		return nil, switchover.ErrLayout.Errorf("the keelson service is not a single server on SQLite that listens on %s", cli.PackagedServer)
+	}
+	return &switchover.Machine{
+		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
+		Timeout: timeout, Exec: execute, API: request,
+		Revision: func(ctx context.Context) (int64, error) {
+			from := data
+			if !layout.Inspect(dir).Database {
+				return 0, nil
+			} else if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
+				from = cli.ServerLocation(cli.PackagedServer)
+			}
+			src, err := cli.AddAccessFlags(new(cobra.Command), false).Open(ctx, cmd, from, false)
+			if err != nil {
+				return 0, err
+			}
+			return src.State().Revision, src.Close()
+		},
+	}, nil
+}
+
+// execute runs keelson's own commands in this process, so that none outlives a killed migration.
+func execute(ctx context.Context, args ...string) (string, error) {
+	if args[0] != "keelson" {
+		out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
+		return string(out), cmp.Or(ctx.Err(), err)
+	}
+	var out strings.Builder
+	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	root.AddCommand(transfer.Commands(nil)...)
+	root.SetArgs(args[1:])
+	root.SetOut(&out)
+	root.SetErr(io.Discard)
+	err := root.ExecuteContext(ctx)
+	return out.String(), err
+}
+
+// request reads the kubeconfig each time, because k3s rewrites it when it starts.
+func request(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error) {
+	c, err := client.Open(client.Options{Kubeconfig: kubeconfig})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return c.Do(ctx, method, path, body)
+}

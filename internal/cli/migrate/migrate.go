@@ -1,0 +1,137 @@
+// Package migrate implements keelson migrate.
+package migrate
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+const help = `Migrate moves a running k3s or kubeadm cluster from SQLite or etcd to the keelson
+service on this machine. Run it as root on the cluster's only control plane node. It prints
+its plan and asks before it changes anything.
+
+The API is down for about a minute, and pods keep running. If a step fails, the cluster
+returns to its previous datastore. If migrate is killed or the machine reboots, the API may
+stay down until you run migrate again. For other setups, see docs/migration.md.`
+
+const examples = `  # Check the cluster and print the plan, then migrate
+  keelson migrate --dry-run
+  keelson migrate
+
+  # Return to SQLite or etcd, with all writes made since
+  keelson migrate --back`
+
+type options struct {
+	back, dryRun, yes bool
+	timeout           time.Duration
+}
+
+// Command returns keelson migrate.
+func Command() *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use: "migrate", Short: "Move this machine's k3s or kubeadm cluster to keelson, or back", Long: help, Example: examples, Args: cli.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd, o) },
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().BoolVar(&o.back, "back", false, "return to the previous datastore, with all writes made since")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "run the checks and print the plan, but change nothing")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum `time` to wait for a component to stop or start")
+	return cmd
+}
+
+func run(cmd *cobra.Command, o options) error {
+	if os.Geteuid() != 0 {
+		return errors.New("migrate stops and starts services: run it as root")
+	}
+	lock, err := os.Open(configDir)
+	if err != nil {
+		return advice.Hint(err, ": install keelson's deb or rpm package first, or follow docs/migration.md")
+	}
+	defer func() { _ = lock.Close() }()
+	if errors.Is(unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		return errors.New("another keelson migrate is running")
+	}
+	m, err := thisMachine(cmd, o.timeout)
+	if err != nil {
+		return explain(nil, err)
+	}
+	p, err := switchover.NewPlan(cmd.Context(), m, !o.back)
+	if err != nil {
+		return explain(p, err)
+	}
+	target := p.Datastore(!o.back)
+	if len(p.Steps()) == 0 {
+		cli.Printf(cmd, "The cluster already runs on %s.", target)
+		return nil
+	}
+	if p.Unfinished {
+		cli.Printf(cmd, "An earlier migration was interrupted.")
+	}
+	cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
+	for i, step := range p.Steps() {
+		cli.Printf(cmd, "  %d. %s", i+1, step.Text)
+	}
+	cli.Printf(cmd, "The API will be down for about %.0f min. Pods keep running, but controllers with leader election restart.", p.Downtime().Minutes())
+	if o.dryRun {
+		cli.Printf(cmd, "Nothing was changed.")
+		return nil
+	}
+	if !o.yes && !confirm(cmd) {
+		return errors.New("nothing was changed: answer y, or add --yes")
+	}
+	ctx, stop := cli.Interruptible(cmd)
+	defer stop()
+	began := time.Now()
+	if err := p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) }); err != nil {
+		return explain(p, err)
+	}
+	cli.Printf(cmd, "The cluster runs on %s after %.0f s.", target, time.Since(began).Seconds())
+	if !o.back {
+		cli.Printf(cmd, "Check it with keelson status, or undo the move with keelson migrate --back.")
+	}
+	return nil
+}
+
+func confirm(cmd *cobra.Command) bool {
+	fmt.Fprint(cmd.OutOrStdout(), "Continue? [y/N] ")
+	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
+}
+
+// explain adds the state of the cluster, and what to do next.
+func explain(p *switchover.Plan, err error) error {
+	switch {
+	case errors.Is(err, switchover.ErrUnfinished):
+		return advice.Hint(err, "\nThe API may be down, and the current data is in %s. Fix the cause, and run keelson migrate or keelson migrate --back.", p.Datastore(p.OnKeelson))
+	case errors.Is(err, switchover.ErrRolledBack):
+		err = advice.Hint(err, "\nThe cluster runs on %s again, with all its data.", p.Datastore(p.OnKeelson))
+	default:
+		err = advice.Hint(err, "\nNothing was changed.")
+	}
+	switch {
+	case errors.Is(err, switchover.ErrSeveral):
+		return advice.Hint(err, " For several control planes, follow docs/migration.md#other-setups")
+	case errors.Is(err, switchover.ErrLayout):
+		return advice.Hint(err, " To move the data by hand, follow docs/migration.md#other-setups")
+	case errors.Is(err, switchover.ErrOccupied):
+		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson, and move the directory's contents away.")
+	case errors.Is(err, switchover.ErrQuota):
+		return advice.Hint(err, " Set quota-backend-bytes: %dGiB in %s", 3*p.Bytes>>30+1, configFile)
+	}
+	return err
+}

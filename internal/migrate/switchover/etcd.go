@@ -1,0 +1,103 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+)
+
+// openEtcd fails while etcd runs.
+func (p *Plan) openEtcd() (*bolt.DB, error) {
+	return bolt.Open(filepath.Join(p.Old, etcddir.Database), 0, &bolt.Options{ReadOnly: true, Timeout: time.Millisecond})
+}
+
+func (p *Plan) checkEtcdStopped() error {
+	db, err := p.openEtcd()
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return db.Close()
+}
+
+// checkMembers finds members of etcd that are not labeled nodes.
+func (p *Plan) checkMembers(ctx context.Context) error {
+	if !p.Etcd {
+		return nil
+	}
+	db, err := etcdfile.Open(ctx, filepath.Join(p.Old, etcddir.Database), etcdfile.OpenOptions{})
+	if err != nil {
+		return err
+	}
+	members, err := db.Members()
+	if members > 1 {
+		err = ErrSeveral.Errorf("etcd has %d members", members)
+	}
+	return errors.Join(err, db.Close())
+}
+
+// exportToEtcd replaces the database of the stopped member, and keeps its write-ahead log, which
+// the import has found to be fully applied. This needs no etcdutl, which nodes rarely have.
+func (p *Plan) exportToEtcd(ctx context.Context) error {
+	file := filepath.Join(p.Old, "keelson-export.db")
+	defer func() { _ = os.Remove(file) }()
+	if err := p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=" + file}); err != nil {
+		return err
+	}
+	if err := p.copyIdentity(file); err != nil {
+		return err
+	}
+	if err := p.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", p.DataDir, file}); err != nil {
+		return err
+	}
+	return rename(file, filepath.Join(p.Old, etcddir.Database))
+}
+
+// copyIdentity gives a snapshot the old member's cluster, storage version and position in the log.
+func (p *Plan) copyIdentity(file string) error {
+	info, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	if err := os.Truncate(file, info.Size()-sha256.Size); err != nil {
+		return err
+	}
+	old, err := p.openEtcd()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = old.Close() }()
+	db, err := bolt.Open(file, 0, nil)
+	if err != nil {
+		return err
+	}
+	return errors.Join(old.View(func(from *bolt.Tx) error {
+		return db.Update(func(to *bolt.Tx) (err error) {
+			for _, name := range [][]byte{[]byte("cluster"), []byte("members"), []byte("members_removed")} {
+				err = cmp.Or(err, to.DeleteBucket(name))
+				bucket, createErr := to.CreateBucket(name)
+				if err = cmp.Or(err, createErr); err == nil && from.Bucket(name) != nil {
+					err = from.Bucket(name).ForEach(bucket.Put)
+				}
+			}
+			meta := []byte("meta")
+			for _, key := range []string{"consistent_index", "term", "confState", "storageVersion"} {
+				err = cmp.Or(err, to.Bucket(meta).Delete([]byte(key)))
+				if value := from.Bucket(meta).Get([]byte(key)); value != nil {
+					err = cmp.Or(err, to.Bucket(meta).Put([]byte(key), value))
+				}
+			}
+			return err
+		})
+	}), db.Close())
+}

@@ -1,0 +1,87 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/keelson-io/keelson/pkg/etcddir"
+)
+
+const (
+	k3sData       = "/var/lib/rancher/k3s/server/db"
+	k3sKubeconfig = "/etc/rancher/k3s/k3s.yaml"
+	k3sConfig     = "/etc/rancher/k3s/config.yaml"
+	k3sDropIn     = k3sConfig + ".d/keelson.yaml"
+	k3sUnit       = "/etc/systemd/system/k3s.service"
+	k3sUnitDropIn = k3sUnit + ".d/keelson.conf"
+)
+
+// k3sCustom matches the flags, keys and variables that move k3s's files, or that compete with the
+// drop-in file.
+var k3sCustom = regexp.MustCompile(`(?m)^(?:[^#\n]*?[\s'"={,])?(` +
+	`(?:--)?(?:datastore-\w+|etcd-servers[\w-]*|disable-etcd)|--(?:data-dir|config|server)|-[cds]|data-dir:|server:|` +
+	`K3S_(?:DATASTORE_\w+|DATA_DIR|CONFIG_FILE|URL))(?:[\s'"=:]|$)`)
+
+type k3s struct{ *Plan }
+
+func (k k3s) inspect(ctx context.Context) error {
+	unit, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
+	if err != nil || k.systemctl(ctx, "is-active k3s") != nil {
+		return ErrLayout.Errorf("k3s does not run as the systemd service k3s")
+	}
+	settings := map[string]string{"k3s.service": unit}
+	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*.y*ml", k3sUnit + ".env", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
+		files, _ := filepath.Glob(k.Root + pattern)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				return err
+			}
+			settings[file] = string(text)
+		}
+	}
+	for file, text := range settings {
+		if found := k3sCustom.FindStringSubmatch(text); found != nil {
+			return ErrLayout.Errorf("%s sets %q, so k3s may not use its default datastore", file, found[1])
+		}
+	}
+	// If etcd's log exists, k3s uses etcd, whatever its settings say.
+	k.Old = k.Root + k3sData + "/etcd"
+	if k.Etcd = exists(filepath.Join(k.Old, etcddir.Log)); !k.Etcd {
+		k.Old = k.Root + k3sData + "/state.db"
+	}
+	return nil
+}
+
+// extendUnit writes a drop-in file for k3s.service. systemd warns of private ones.
+func (k k3s) extendUnit(lines string) error {
+	return errors.Join(write(k.Root+k3sUnitDropIn, "[Unit]\n"+lines+"\n"), os.Chmod(k.Root+k3sUnitDropIn, 0o644))
+}
+
+// stop leaves the pods running, because k3s's unit has KillMode=process.
+func (k k3s) stop(ctx context.Context) error {
+	if err := k.extendUnit("AssertPathExists=/run-keelson-migrate-again-to-finish"); err != nil {
+		return err
+	}
+	return k.systemctl(ctx, "daemon-reload", "stop k3s")
+}
+
+func (k k3s) start(ctx context.Context) (err error) {
+	if k.OnKeelson {
+		if err = write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n"); err == nil {
+			err = k.extendUnit("Wants=keelson.service\nAfter=keelson.service")
+		}
+	} else if err = remove(k.Root + k3sDropIn); err == nil {
+		err = remove(k.Root + k3sUnitDropIn)
+	}
+	if err != nil {
+		return err
+	}
+	if err := k.systemctl(ctx, "daemon-reload", "start k3s"); err != nil {
+		return err
+	}
+	return k.awaitAPI(ctx)
+}

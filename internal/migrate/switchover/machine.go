@@ -1,0 +1,120 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+const (
+	socketDir = "/run/keelson"
+	endpoint  = "unix://" + socketDir + "/keelson.sock"
+)
+
+// Machine is the host, with its keelson service.
+type Machine struct {
+	Root    string // a prefix of the well-known paths, for tests
+	DataDir string
+	User    string
+	Quota   int64
+	Timeout time.Duration // for a component to start or stop
+
+	// Exec runs systemctl, chown or a keelson command, and returns its output.
+	Exec func(ctx context.Context, args ...string) (string, error)
+	// API sends a request to Kubernetes.
+	API func(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error)
+	// Revision returns the revision of keelson's data, or 0 if there is none.
+	Revision func(ctx context.Context) (int64, error)
+}
+
+func (m *Machine) exec(ctx context.Context, commands ...[]string) error {
+	for _, args := range commands {
+		if out, err := m.Exec(ctx, args...); err != nil {
+			return fmt.Errorf("%s: %w%s", strings.Join(args, " "), err, strings.TrimRight("\n"+out, "\n"))
+		}
+	}
+	return nil
+}
+
+func (m *Machine) systemctl(ctx context.Context, commands ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	for _, command := range commands {
+		if err := m.exec(ctx, strings.Fields("systemctl "+command)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// await repeats try until it succeeds.
+func (m *Machine) await(ctx context.Context, what string, try func() error) error {
+	for deadline := time.Now().Add(m.Timeout); ctx.Err() == nil; time.Sleep(time.Second) {
+		if err := try(); err == nil {
+			return nil
+		} else if time.Now().After(deadline) {
+			return fmt.Errorf("waited %v for %s: %w", m.Timeout, what, err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (p *Plan) get(ctx context.Context, path string) (map[string]any, error) {
+	kubeconfig := k3sKubeconfig
+	if p.Kubeadm {
+		kubeconfig = adminKubeconfig
+	}
+	return p.API(ctx, kubeconfig, http.MethodGet, path, nil)
+}
+
+func (p *Plan) clusterUID(ctx context.Context) (string, error) {
+	namespace, err := p.get(ctx, "/api/v1/namespaces/kube-system")
+	metadata, _ := namespace["metadata"].(map[string]any)
+	return fmt.Sprint(metadata["uid"]), err
+}
+
+// awaitAPI proves which datastore is in use, since only one with this cluster's data is available.
+func (p *Plan) awaitAPI(ctx context.Context) error {
+	return p.await(ctx, "the API", func() error {
+		uid, err := p.clusterUID(ctx)
+		if err == nil && uid != p.UID {
+			return errors.New("it serves a different cluster")
+		}
+		return err
+	})
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, os.ErrNotExist)
+}
+
+// write, rename and remove are durable and idempotent.
+func write(path, text string) error {
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return errors.Join(durable.Write(path, []byte(text)), durable.Sync(filepath.Dir(dir)))
+}
+
+func rename(from, to string) error {
+	if !exists(from) {
+		return nil
+	}
+	return errors.Join(os.Rename(from, to), durable.Sync(filepath.Dir(to)), durable.Sync(filepath.Dir(from)))
+}
+
+func remove(path string) error {
+	if !exists(path) {
+		return nil
+	}
+	return errors.Join(os.Remove(path), durable.Sync(filepath.Dir(path)))
+}

@@ -1,0 +1,212 @@
+package switchover_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+)
+
+const (
+	apiManifest  = "/etc/kubernetes/manifests/kube-apiserver.yaml"
+	etcdManifest = "/etc/kubernetes/manifests/etcd.yaml"
+	k3sConfig    = "/etc/rancher/k3s/config.yaml"
+
+	// A layout is named by its old datastore.
+	sqlite  = "/var/lib/rancher/k3s/server/db/state.db"
+	k3sEtcd = "/var/lib/rancher/k3s/server/db/etcd"
+	kubeadm = "/var/lib/etcd"
+	keelson = "/var/lib/keelson"
+
+	apiPod = `# The operator's comment.
+spec:
+  containers:
+  - name: kube-apiserver
+    command:
+    - kube-apiserver
+    - --etcd-cafile=/etc/kubernetes/pki/etcd/ca.crt
+    - --etcd-servers=https://127.0.0.1:2379
+    - --secure-port=6443
+  volumes:
+  - {name: k8s-certs}
+`
+)
+
+// machine simulates systemd, a kubelet and the copying commands. A datastore holds one character
+// for each write, and a client writes whenever the API is up.
+type machine struct {
+	switchover.Machine
+	t        *testing.T
+	old      string
+	snapshot []byte
+	active   map[string]bool
+	enabled  bool // keelson.service
+	written  string
+	fault    func() error // called before and after each command and request
+
+	unit, config, version, built string
+	nodes                        int
+}
+
+func newSnapshot(t *testing.T) []byte {
+	dir, _ := clitest.NewData(t)
+	file := filepath.Join(t.TempDir(), "snapshot.db")
+	clitest.MustRun(t, "export", "--from="+dir, "--to="+file)
+	data, err := os.ReadFile(file)
+	testaid.Must(t, err)
+	return data
+}
+
+func newMachine(t *testing.T, old string, snapshot []byte) *machine {
+	m := &machine{
+		t: t, old: old, snapshot: snapshot, active: map[string]bool{"k3s": true, "keelson": true}, written: "ww", fault: func() error { return nil },
+		unit:   "ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server --cluster-init --disable metrics-server ; }",
+		config: "etcd: {local: {dataDir: /var/lib/etcd}}\n", version: "v1.34.9+k3s1", built: "2026-06-20T10:00:00Z", nodes: 1,
+	}
+	root, err := os.MkdirTemp("/dev/shm", "switchover") // thousands of fsyncs would take a minute
+	if err != nil {
+		root = t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(root) })
+	m.Machine = switchover.Machine{Root: root, DataDir: root + keelson, Exec: m.exec, API: m.api,
+		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
+	m.store(keelson, "1")
+	if old != sqlite {
+		m.write(old+"/member/wal/0.wal", "")
+		m.write(old+"/member/snap/db", string(snapshot[:len(snapshot)-sha256.Size]))
+	}
+	if m.store(old, m.written); old == kubeadm {
+		m.write(apiManifest, apiPod)
+		m.write(etcdManifest, "spec: {volumes: [{name: etcd-data, hostPath: {path: /var/lib/etcd}}]}")
+	} else {
+		m.write(k3sConfig, "# datastore-endpoint: none\ndisable:\n- metrics-server\n")
+	}
+	return m
+}
+
+func (m *machine) read(path string) string {
+	text, _ := os.ReadFile(m.Root + path)
+	return string(text)
+}
+
+func (m *machine) write(path, text string) {
+	testaid.Must(m.t, os.MkdirAll(filepath.Dir(m.Root+path), 0o700))
+	testaid.Must(m.t, os.WriteFile(m.Root+path, []byte(text), 0o600))
+}
+
+// update changes the content of a datastore, and returns it.
+func (m *machine) update(path string, change func(string) string) (data string) {
+	switch path {
+	case keelson:
+		path += "/keelson.db"
+		fallthrough
+	case sqlite:
+		m.write(path, change(m.read(path)))
+		return m.read(path)
+	case m.old:
+		path += "/member/snap/db"
+	}
+	db, err := bolt.Open(m.Root+path, 0, &bolt.Options{NoSync: true, NoGrowSync: true})
+	testaid.Must(m.t, err)
+	testaid.Must(m.t, errors.Join(db.Update(func(tx *bolt.Tx) error {
+		meta := tx.Bucket([]byte("meta"))
+		data = change(string(meta.Get([]byte("test"))))
+		return meta.Put([]byte("test"), []byte(data))
+	}), db.Close()))
+	return data
+}
+
+func (m *machine) load(path string) string { return m.update(path, func(s string) string { return s }) }
+func (m *machine) store(path, data string) { m.update(path, func(string) string { return data }) }
+
+// serve returns the datastore that the API runs on, if any, and checks it and writes to it.
+func (m *machine) serve() string {
+	running, oldRunning := m.active["k3s"], true
+	switched := m.read(k3sConfig+".d/keelson.yaml") != ""
+	if _, err := os.Stat(m.Root + k3sEtcd + "/member/wal"); err == nil {
+		switched = false
+	}
+	if m.old == kubeadm {
+		running, oldRunning, switched = m.read(apiManifest) != "", m.read(etcdManifest) != "", strings.Contains(m.read(apiManifest), "keelson.sock")
+	}
+	on := m.old
+	if !running || switched && !m.active["keelson"] || !switched && !oldRunning {
+		return ""
+	} else if switched {
+		on = keelson
+	}
+	m.written += "w"
+	if data := m.update(on, func(s string) string { return s + "w" }); data != m.written {
+		m.t.Fatalf("%s serves %d of %d writes", on, len(data), len(m.written))
+	}
+	return on
+}
+
+func (m *machine) held() bool {
+	return strings.Contains(m.read("/etc/systemd/system/k3s.service.d/keelson.conf"), "Assert")
+}
+
+func (m *machine) reboot() {
+	m.active = map[string]bool{"keelson": m.enabled, "k3s": !m.held()}
+	m.serve()
+}
+
+func (m *machine) exec(_ context.Context, args ...string) (out string, err error) {
+	if err := m.fault(); err != nil {
+		return "", err
+	}
+	m.serve()
+	path := func(back int) string { _, path, _ := strings.Cut(args[len(args)-back], m.Root); return path }
+	switch verb, unit := args[1], args[len(args)-1]; verb {
+	case "show":
+		out = m.unit
+	case "enable", "disable":
+		m.enabled = verb == "enable"
+		m.active[unit] = m.enabled
+	case "start", "stop":
+		m.active[unit] = verb == "start" && (unit != "k3s" || !m.held())
+	case "verify":
+		if m.load(path(2)) != m.load(path(1)) {
+			return "", errors.New("they differ")
+		}
+	case "import", "export":
+		if m.active["keelson"] {
+			return "", errors.New("the data directory is in use")
+		}
+		if to := path(1); to == keelson || to == sqlite {
+			m.store(to, m.load(path(2)))
+		} else {
+			m.write(to, string(m.snapshot))
+			m.store(to, m.load(keelson))
+			m.write(to, m.read(to)+strings.Repeat("#", sha256.Size))
+		}
+	}
+	return out, m.fault()
+}
+
+func (m *machine) api(_ context.Context, _, method, _ string, body any) (map[string]any, error) {
+	if err := m.fault(); err != nil {
+		return nil, err
+	}
+	if m.serve() == "" {
+		return nil, client.ErrNoAnswer
+	}
+	if method == http.MethodPatch {
+		m.config = body.(map[string]any)["data"].(map[string]any)["ClusterConfiguration"].(string)
+	}
+	return map[string]any{
+		"metadata": map[string]any{"uid": "1"}, "items": make([]any, m.nodes), "gitVersion": m.version, "buildDate": m.built,
+		"data": map[string]any{"ClusterConfiguration": m.config},
+	}, m.fault()
+}

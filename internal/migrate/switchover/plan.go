@@ -1,0 +1,166 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// The errors of NewPlan and Run.
+const (
+	ErrLayout     advice.Code = "unknown-layout"
+	ErrSeveral    advice.Code = "several-control-planes"
+	ErrOccupied   advice.Code = "target-has-data"
+	ErrQuota      advice.Code = "quota-too-small"
+	ErrRolledBack advice.Code = "rolled-back"
+	ErrUnfinished advice.Code = "unfinished"
+)
+
+const oldestMinor = 31 // of Kubernetes
+
+// Plan is a migration in one direction.
+type Plan struct {
+	*Machine
+	journal
+	Bytes     int64 // the size of the current data
+	toKeelson bool
+}
+
+// NewPlan inspects the machine, and changes nothing.
+func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
+	p := &Plan{Machine: m, toKeelson: toKeelson}
+	text, err := os.ReadFile(m.Root + journalFile)
+	if err == nil {
+		err = json.Unmarshal(text, &p.journal)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", journalFile, err)
+	}
+	if p.OnKeelson && !p.Unfinished && !p.retired() { // the cluster was reinstalled, or moved back by hand
+		p.journal = journal{}
+	}
+	switch p.measure(); {
+	case !toKeelson && p.Old == "":
+		return p, ErrLayout.Errorf("there is no migration to undo on this machine")
+	case p.Unfinished || p.OnKeelson == toKeelson:
+		return p, nil
+	case toKeelson:
+		return p, p.checkForward(ctx)
+	}
+	if err := p.checkAlone(ctx); errors.Is(err, ErrSeveral) { // the way back also works without the API
+		return p, err
+	}
+	if old := p.oldFiles()[0] + aside; p.Etcd && !exists(old) {
+		return p, ErrLayout.Errorf("%s is missing", old)
+	}
+	return p, durable.CheckRoom(filepath.Dir(p.oldFiles()[0]), 2*p.Bytes, 0)
+}
+
+func (p *Plan) checkForward(ctx context.Context) (err error) {
+	p.journal = journal{Abandoned: p.Abandoned, Kubeadm: exists(p.Root + apiManifest)}
+	if p.Kubeadm == exists(p.Root+k3sData) {
+		return ErrLayout.Errorf("this machine must have either kubeadm's %s or k3s's %s", apiManifest, k3sData)
+	}
+	if p.UID, err = p.clusterUID(ctx); err != nil {
+		return fmt.Errorf("the cluster must be running: %w", err)
+	}
+	if err := cmp.Or(p.checkAlone(ctx), p.distribution().inspect(ctx), p.checkVersion(ctx)); err != nil {
+		return err
+	}
+	if p.measure(); p.Bytes == 0 || p.Etcd && !etcddir.Is(p.Old) {
+		return ErrLayout.Errorf("%s has no data of %s", p.Old, p.Datastore(false))
+	}
+	for _, file := range p.oldFiles() {
+		if exists(file + aside) {
+			return fmt.Errorf("%s is left from an earlier migration: move it away", file+aside)
+		}
+	}
+	if revision, err := p.Revision(ctx); err != nil {
+		return err
+	} else if revision > 1 && revision != p.Abandoned {
+		return ErrOccupied.Errorf("%s already has data, at revision %d", p.DataDir, revision)
+	}
+	if p.Quota > 0 && 2*p.Bytes > p.Quota { // half-empty pages can double the size
+		return ErrQuota.Errorf("the data may need %s, and keelson's quota is %s", printable.Bytes(2*p.Bytes), printable.Bytes(p.Quota))
+	}
+	// A rollback needs room for an export, perhaps on the same disk.
+	return cmp.Or(durable.CheckRoom(p.DataDir, 3*p.Bytes, 0), durable.CheckRoom(p.Old, p.Bytes, 0))
+}
+
+func (p *Plan) checkAlone(ctx context.Context) error {
+	for _, role := range []string{"control-plane", "etcd"} {
+		answer, err := p.get(ctx, "/api/v1/nodes?labelSelector=node-role.kubernetes.io/"+role)
+		if err != nil {
+			return err
+		}
+		if nodes, _ := answer["items"].([]any); len(nodes) > 1 {
+			return ErrSeveral.Errorf("the cluster has %d %s nodes", len(nodes), role)
+		}
+	}
+	return nil
+}
+
+func (p *Plan) checkVersion(ctx context.Context) error {
+	version, err := p.get(ctx, "/version")
+	if err != nil {
+		return err
+	}
+	name, minor := fmt.Sprint(version["gitVersion"]), 0
+	if _, err := fmt.Sscanf(name, "v1.%d", &minor); err != nil || minor < oldestMinor {
+		return fmt.Errorf("the cluster runs Kubernetes %s: upgrade it to 1.%d or later first", name, oldestMinor)
+	}
+	// Reproducible builds claim to be from 1970.
+	if built := fmt.Sprint(version["buildDate"]); !p.Kubeadm && built > "2000" && built < "2026-06" {
+		return ErrLayout.Errorf("k3s %s cannot use keelson's socket: upgrade to a release from June 2026 or later", name)
+	}
+	return nil
+}
+
+func (p *Plan) measure() {
+	file := p.Old
+	if p.OnKeelson {
+		file = filepath.Join(p.DataDir, layout.Database)
+	} else if p.Etcd {
+		file = filepath.Join(p.Old, etcddir.Database)
+	}
+	p.Bytes = 0
+	for _, part := range []string{file, file + "-wal"} {
+		if info, err := os.Stat(part); err == nil {
+			p.Bytes += info.Size()
+		}
+	}
+}
+
+// Downtime estimates how long the API is down: a restart, and a copy on a slow disk.
+func (p *Plan) Downtime() time.Duration {
+	return time.Minute + time.Duration(p.Bytes/(10<<20))*time.Second
+}
+
+// Datastore names keelson or the old datastore.
+func (p *Plan) Datastore(keelson bool) string {
+	if keelson {
+		return "keelson"
+	} else if p.Etcd {
+		return "etcd"
+	}
+	return "SQLite"
+}
+
+func (p *Plan) distribution() distribution {
+	if p.Kubeadm {
+		return kubeadm{p}
+	}
+	return k3s{p}
+}

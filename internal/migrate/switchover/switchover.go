@@ -1,0 +1,215 @@
+// Package switchover moves the only control plane of a k3s or kubeadm cluster to the packaged
+// keelson service, and back.
+//
+// A journal says which datastore has the current data. Both directions take the same steps:
+//
+//	stop the API → copy → verify → update the journal → configure → start the API
+//
+// Invariant: the API runs only on the datastore that the journal names. To keep that true across a
+// reboot, a stopped API stays stopped until the last step. Every step is idempotent, so an
+// interrupted run is simply repeated. A rollback is a run in the other direction, and therefore
+// keeps any writes that the new datastore has accepted.
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+const journalFile = "/var/lib/keelson-migrate/journal.json"
+
+// journal is the stored state of a migration.
+type journal struct {
+	Kubeadm   bool     // otherwise k3s
+	Etcd      bool     // otherwise SQLite
+	Old       string   // etcd's data directory, or the SQLite file
+	UID       string   // of the namespace kube-system; it identifies the cluster
+	EtcdFlags []string // kube-apiserver's original flags
+	EtcdYAML  string   // the original etcd section of kubeadm's configuration
+
+	OnKeelson  bool  // keelson has the current data
+	Unfinished bool  // the API may be stopped
+	Abandoned  int64 // the revision of the copy left in keelson, which a new migration may replace
+}
+
+// distribution controls Kubernetes. Its methods are idempotent, and their changes are durable.
+type distribution interface {
+	// inspect describes the old datastore in the journal, or returns ErrLayout.
+	inspect(ctx context.Context) error
+	// stop stops the API and the old datastore until start, even across a reboot.
+	stop(ctx context.Context) error
+	// start returns when the API runs on the datastore that the journal names.
+	start(ctx context.Context) error
+}
+
+// Step is a part of a migration.
+type Step struct {
+	Text string
+	do   func(context.Context) error
+}
+
+// Steps returns what Run will do. It is empty if the cluster is already there.
+func (p *Plan) Steps() []Step {
+	if p.OnKeelson == p.toKeelson && !p.Unfinished {
+		return nil
+	}
+	return p.steps(p.toKeelson)
+}
+
+func (p *Plan) steps(toKeelson bool) (steps []Step) {
+	stop, edit := "k3s", "add "+k3sDropIn
+	if p.Kubeadm {
+		stop, edit = "kube-apiserver and its datastore", "update its manifest and the ConfigMap kubeadm-config"
+	} else if !toKeelson {
+		edit = "remove " + k3sDropIn
+	}
+	transfer := Step{fmt.Sprintf("import %s into %s, and verify the copy", p.Old, p.DataDir), p.importData}
+	enable := Step{"enable keelson, and keep the old data as " + p.oldFiles()[0] + aside, p.enableKeelson}
+	if !toKeelson {
+		transfer = Step{fmt.Sprintf("export %s to %s", p.DataDir, p.Old), p.exportData}
+		enable = Step{"disable keelson, and keep its data", p.disableKeelson}
+	}
+	if p.OnKeelson != toKeelson {
+		steps = []Step{{"stop " + stop, p.stop}, transfer}
+	}
+	return append(steps, enable, Step{"start the API on " + p.Datastore(toKeelson) + ": " + edit, p.distribution().start})
+}
+
+// Run carries out the plan, and announces each step. If a step fails or ctx is canceled, it rolls
+// back. Its error is ErrRolledBack or ErrUnfinished.
+func (p *Plan) Run(ctx context.Context, announce func(string)) error {
+	err := p.move(ctx, p.toKeelson, announce)
+	if err == nil {
+		return nil
+	}
+	announce("roll back, because that step failed")
+	if again := p.move(context.WithoutCancel(ctx), !p.toKeelson, announce); again != nil {
+		return ErrUnfinished.Errorf("%w\nThe rollback also failed: %w", err, again)
+	}
+	return advice.Tag(err, ErrRolledBack)
+}
+
+func (p *Plan) move(ctx context.Context, toKeelson bool, announce func(string)) error {
+	if err := p.record(p.OnKeelson, true); err != nil {
+		return err
+	}
+	for _, step := range p.steps(toKeelson) {
+		announce(step.Text)
+		if err := step.do(ctx); err != nil {
+			return err
+		}
+	}
+	return p.record(toKeelson, false)
+}
+
+// record updates the journal. After an error, either version may be on disk, so move writes it
+// again before it acts.
+func (p *Plan) record(onKeelson, unfinished bool) error {
+	p.OnKeelson, p.Unfinished = onKeelson, unfinished
+	text, err := json.Marshal(p.journal)
+	if err != nil {
+		return err
+	}
+	return write(p.Root+journalFile, string(text))
+}
+
+func (p *Plan) stop(ctx context.Context) error {
+	if err := p.distribution().stop(ctx); err != nil {
+		return err
+	}
+	return p.systemctl(ctx, "stop keelson")
+}
+
+// importData starts keelson before it updates the journal, so that a server which cannot start
+// causes no export.
+func (p *Plan) importData(ctx context.Context) error {
+	if err := p.checkMembers(ctx); err != nil {
+		return err
+	}
+	if err := p.exec(ctx,
+		[]string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir},
+		[]string{"keelson", "verify", p.Old, p.DataDir},
+		[]string{"chown", "-RH", p.User + ":", p.DataDir},
+	); err != nil {
+		return err
+	}
+	if err := p.systemctl(ctx, "start keelson"); err != nil {
+		return err
+	}
+	return p.record(true, true)
+}
+
+func (p *Plan) exportData(ctx context.Context) error {
+	err := p.restoreOld()
+	if err == nil && p.Etcd {
+		err = p.exportToEtcd(ctx)
+	} else if err == nil {
+		err = p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=kine:" + p.Old})
+	}
+	if err != nil {
+		return err
+	}
+	return p.record(false, true)
+}
+
+func (p *Plan) enableKeelson(ctx context.Context) error {
+	if err := p.retireOld(); err != nil {
+		return err
+	}
+	return p.systemctl(ctx, "enable --now keelson")
+}
+
+func (p *Plan) disableKeelson(ctx context.Context) error {
+	err := p.systemctl(ctx, "disable --now keelson")
+	p.Abandoned, _ = p.Revision(ctx) // a damaged copy must not prevent the rollback
+	return err
+}
+
+const (
+	aside = ".before-keelson"
+	// tombstone is the target of a dangling link that replaces the old data. If an upgrade brings
+	// the old configuration back, etcd or k3s fails instead of serving stale or empty data.
+	tombstone = "moved to keelson/undo with keelson migrate --back"
+)
+
+func (p *Plan) oldFiles() []string {
+	if p.Etcd {
+		return []string{filepath.Join(p.Old, "member")}
+	}
+	return []string{p.Old, p.Old + "-wal", p.Old + "-shm"}
+}
+
+func (p *Plan) retired() bool {
+	target, _ := os.Readlink(p.oldFiles()[0])
+	return target == tombstone
+}
+
+func (p *Plan) retireOld() error {
+	if p.retired() {
+		return nil
+	}
+	files := p.oldFiles()
+	for _, file := range files {
+		if err := rename(file, file+aside); err != nil {
+			return err
+		}
+	}
+	return errors.Join(os.Symlink(tombstone, files[0]), durable.Sync(filepath.Dir(files[0])))
+}
+
+func (p *Plan) restoreOld() (err error) {
+	if p.retired() {
+		err = remove(p.oldFiles()[0])
+	}
+	for _, file := range p.oldFiles() {
+		err = errors.Join(err, rename(file+aside, file))
+	}
+	return err
+}

@@ -1,0 +1,196 @@
+package switchover_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+var layouts = map[string]string{"k3s on SQLite": sqlite, "k3s on etcd": k3sEtcd, "kubeadm": kubeadm}
+
+func (m *machine) plan(toKeelson bool) *switchover.Plan {
+	m.t.Helper()
+	p, err := switchover.NewPlan(m.t.Context(), &m.Machine, toKeelson)
+	testaid.Must(m.t, err)
+	return p
+}
+
+func (m *machine) migrate(toKeelson bool) {
+	m.t.Helper()
+	if p := m.plan(toKeelson); p.Steps() != nil {
+		testaid.Must(m.t, p.Run(m.t.Context(), func(string) {}))
+	}
+	m.settled(toKeelson)
+}
+
+// settled checks where the cluster runs, also after a reboot and in kubeadm's configuration.
+func (m *machine) settled(onKeelson bool) {
+	m.t.Helper()
+	for range 2 {
+		if on := m.serve(); on == "" || (on == keelson) != onKeelson || m.active["keelson"] != onKeelson {
+			m.t.Fatalf("the API runs on %q, with the services %v", on, m.active)
+		}
+		m.reboot()
+	}
+	if m.old == kubeadm && strings.Contains(m.config, "keelson") != onKeelson {
+		m.t.Fatalf("kubeadm's configuration:\n%s", m.config)
+	}
+}
+
+// TestFaults interrupts a migration at each point. The machine checks all along that no write is lost.
+func TestFaults(t *testing.T) {
+	snapshot := newSnapshot(t)
+	for name, old := range layouts {
+		for _, fault := range []string{"fails once", "keeps failing", "killed", "rebooted", "rebooted and reversed"} {
+			t.Run(name+"/"+fault, func(t *testing.T) {
+				t.Parallel()
+				m, point := newMachine(t, old, snapshot), 0
+				for more := true; more; point++ {
+					more = m.interrupt(true, fault, point)
+					more = m.interrupt(false, fault, point) || more
+				}
+				if point < 20 {
+					t.Errorf("only %d points", point)
+				}
+			})
+		}
+	}
+}
+
+// interrupt migrates despite a fault, and reports whether the migration got as far as that point.
+func (m *machine) interrupt(toKeelson bool, fault string, point int) bool {
+	p, calls := m.plan(toKeelson), -1
+	m.fault = func() error {
+		if calls++; calls < point || calls > point && fault == "fails once" {
+			return nil
+		} else if !strings.Contains(fault, "fail") {
+			runtime.Goexit()
+		}
+		return errors.New("injected")
+	}
+	var err error
+	var process sync.WaitGroup
+	process.Go(func() { err = p.Run(m.t.Context(), func(string) {}) })
+	process.Wait()
+	m.fault = func() error { return nil }
+	want := map[string]error{"fails once": switchover.ErrRolledBack, "keeps failing": switchover.ErrUnfinished}[fault]
+	switch {
+	case calls < point:
+		testaid.Must(m.t, err)
+	case !errors.Is(err, want):
+		m.t.Fatalf("point %d: got %v, want %v", point, err, want)
+	case fault == "fails once":
+		m.settled(!toKeelson)
+	case fault == "rebooted":
+		m.reboot()
+	case fault == "rebooted and reversed":
+		m.reboot()
+		m.migrate(!toKeelson)
+	}
+	m.migrate(toKeelson)
+	return calls >= point
+}
+
+func (m *machine) files() (all string) {
+	testaid.Must(m.t, fs.WalkDir(os.DirFS(m.Root), ".", func(path string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			all += "/" + path + "\n"
+			if strings.HasPrefix(path, "etc/") {
+				all += "  | " + strings.ReplaceAll(strings.TrimSpace(m.read("/"+path)), "\n", "\n  | ") + "\n"
+			}
+		}
+		return err
+	}))
+	return all
+}
+
+func TestFiles(t *testing.T) {
+	snapshot := newSnapshot(t)
+	var out strings.Builder
+	for _, old := range []string{sqlite, kubeadm} {
+		m := newMachine(t, old, snapshot)
+		for _, toKeelson := range []bool{true, false} {
+			for _, step := range m.plan(toKeelson).Steps() {
+				fmt.Fprintln(&out, "#", strings.ReplaceAll(step.Text, m.Root, ""))
+			}
+			if m.migrate(toKeelson); old == kubeadm {
+				out.WriteString(m.config)
+			}
+			fmt.Fprintln(&out, m.files())
+		}
+	}
+	testaid.Transcript(t, out.String())
+}
+
+func TestRefusals(t *testing.T) {
+	snapshot, layout := newSnapshot(t), switchover.ErrLayout
+	file := func(path, text string) func(*machine) { return func(m *machine) { m.write(path, text) } }
+	flag := func(text string) func(*machine) {
+		return file(apiManifest, strings.Replace(apiPod, "2379", "2379"+text, 1))
+	}
+	for name, tt := range map[string]struct {
+		old     string
+		prepare func(*machine)
+		want    error // nil: any error
+	}{
+		"several control planes": {kubeadm, func(m *machine) { m.nodes = 3 }, switchover.ErrSeveral},
+		"both distributions":     {kubeadm, file(sqlite, ""), layout},
+		"external etcd":          {kubeadm, func(m *machine) { m.config = "etcd: {external: {}}" }, layout},
+		"second etcd":            {kubeadm, flag(",https://b:2379"), layout},
+		"etcd for events":        {kubeadm, flag("\n    - --etcd-servers-overrides=/events#https://b"), layout},
+		"invalid manifest":       {kubeadm, file(etcdManifest, "{"), layout},
+		"old Kubernetes":         {kubeadm, func(m *machine) { m.version = "v1.30.2" }, nil},
+		"old k3s":                {sqlite, func(m *machine) { m.built = "2026-05-20T10:00:00Z" }, layout},
+		"stopped":                {sqlite, func(m *machine) { m.active["k3s"] = false }, client.ErrNoAnswer},
+		"endpoint in the unit":   {sqlite, func(m *machine) { m.unit += " --datastore-endpoint=mysql://" }, layout},
+		"directory in the unit":  {sqlite, func(m *machine) { m.unit += " -d /k3s" }, layout},
+		"endpoint in a variable": {sqlite, file("/etc/systemd/system/k3s.service.env", "K3S_DATASTORE_ENDPOINT='x'"), layout},
+		"endpoint in a drop-in":  {sqlite, file(k3sConfig+".d/z.yml", `{"datastore-endpoint": "x"}`), layout},
+		"joined server":          {k3sEtcd, file(k3sConfig, "server: https://a:6443"), layout},
+		"leftover":               {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
+		"keelson has data":       {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},
+		"quota":                  {kubeadm, func(m *machine) { m.Quota = 1000 }, switchover.ErrQuota},
+		"space": {sqlite, func(m *machine) {
+			m.write(sqlite+"-wal", "")
+			testaid.Must(m.t, os.Truncate(m.Root+sqlite+"-wal", 15<<40))
+		}, durable.ErrRoom},
+		"keelson was used after the way back": {sqlite, func(m *machine) {
+			m.migrate(true)
+			m.migrate(false)
+			m.store(keelson, m.load(keelson)+"w")
+		}, switchover.ErrOccupied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMachine(t, tt.old, snapshot)
+			tt.prepare(m)
+			before := m.files()
+			if _, err := switchover.NewPlan(t.Context(), &m.Machine, true); err == nil || tt.want != nil && !errors.Is(err, tt.want) {
+				t.Errorf("got %v, want %v", err, tt.want)
+			}
+			if after := m.files(); after != before {
+				t.Errorf("the files have changed:\n%s", after)
+			}
+		})
+	}
+}
+
+// TestReinstalled checks that an outdated journal does not lead --back to overwrite a new cluster.
+func TestReinstalled(t *testing.T) {
+	m := newMachine(t, sqlite, nil)
+	m.migrate(true)
+	testaid.Must(t, os.RemoveAll(m.Root+"/var/lib/rancher"))
+	m.write(sqlite, "new")
+	if _, err := switchover.NewPlan(t.Context(), &m.Machine, false); !errors.Is(err, switchover.ErrLayout) {
+		t.Errorf("got %v", err)
+	}
+}

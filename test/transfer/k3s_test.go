@@ -1,0 +1,201 @@
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+const k3sServer = "/var/lib/rancher/k3s/server"
+
+// k3s is a real kube-apiserver on a real kine or etcd, with k3s's files and its rules for
+// choosing a datastore. The test plays systemd.
+type k3s struct {
+	*world
+	pki            harness.PKI
+	api            apiServer
+	store, service *harness.Process
+	on             string // the datastore in use
+	versions       map[string]string
+	failStart      bool // once, after the API has accepted a write
+	requests       chan string
+	answers        chan bool
+}
+
+// TestK3s runs keelson migrate with the packaged settings.
+func TestK3s(t *testing.T) {
+	const there, back = "One control plane node", "The way back"
+	page := docspage.Open(t, "docs/migration.md", there, back)
+	dryRun, migrate, undo := page.Take(t, there, "keelson migrate --dry-run"), page.Take(t, there, "keelson migrate"), page.Take(t, back, "keelson migrate --back")
+	status := page.Take(t, there, "keelson status")
+	page.File(t, there) // the output
+	for _, old := range []string{"SQLite", "etcd"} {
+		t.Run(old, func(t *testing.T) {
+			k := newK3s(t, old)
+			k.systemctl("start keelson")
+			k.systemctl("start k3s")
+			k.shell(undo, false, old, "docs/migration.md")
+			k.shell(dryRun, true, old, "Nothing was changed")
+			k.shell(migrate, false, old, "--yes")
+			k.shell("flock /etc/keelson "+migrate, false, old, "another keelson migrate")
+			k.shell("echo 'quota-backend-bytes: 1000' >>/etc/keelson/keelson.yaml; "+dryRun, false, old, "quota-backend-bytes: 1GiB")
+			k.shell("sed -i '$s/1000/1GiB/' /etc/keelson/keelson.yaml; "+dryRun, true, old, "The plan")
+			k.failStart = true
+			k.shell(migrate+" --yes", false, old, "runs on "+old+" again")
+			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
+			k.shell(migrate, true, "keelson", "already runs on keelson")
+			k.shell(status+" --endpoints="+keelsonURL, true, "keelson", "All is well")
+			k.oldRefuses(old)
+			k.shell(undo+" --yes", true, old, "runs on "+old+" after")
+
+			k.systemctl("start keelson")
+			_, err := connect(t, k.here(keelsonURL)).Put(t.Context(), "other", "data")
+			check(t, err)
+			k.shell(dryRun, false, old, "move the directory's contents away")
+			k.shell("systemctl stop keelson; mkdir /var/lib/aside; mv /var/lib/keelson/* /var/lib/aside; "+dryRun, true, old, "The plan")
+		})
+	}
+}
+
+func newK3s(t *testing.T, old string) *k3s {
+	k := &k3s{world: newWorld(t), pki: harness.NewPKI(t, t.TempDir()), versions: map[string]string{}, requests: make(chan string), answers: make(chan bool)}
+	k.mkdir(k3sServer+"/db", "/etc/keelson", "/etc/systemd/system", "/etc/rancher/k3s", "/var/backups/keelson")
+	if old == "etcd" {
+		etcd := k.etcd(k3sServer+"/db/etcd", "--snapshot-count=100")
+		k.fill("unix://" + etcdSocket)
+		check(t, etcd.Stop())
+	}
+	systemd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if k.requests <- r.FormValue("args"); !<-k.answers {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	}))
+	t.Cleanup(func() { close(k.answers); systemd.Close() })
+	k.write("/bin/systemctl", "#!/bin/sh\nexec curl -sf --data-urlencode \"args=$*\" "+systemd.URL)
+	k.write("/bin/chown", "#!/bin/sh\n") // the user does not exist
+	k.write("/etc/keelson/keelson.yaml", docspage.Read(t, "packaging/keelson.yaml"))
+	k.write("/etc/systemd/system/keelson.service", docspage.Read(t, "packaging/systemd/keelson.service"))
+	return k
+}
+
+func (k *k3s) write(path, text string) { check(k.t, os.WriteFile(k.path(path), []byte(text), 0o700)) }
+
+// shell runs a command as root of the simulated machine, and checks its result and the datastore.
+func (k *k3s) shell(command string, succeeds bool, on, says string) {
+	k.t.Helper()
+	cmd := exec.CommandContext(k.t.Context(), "unshare", "--map-root-user", "--mount", "sh", "-ec", "for d in var/lib run etc; do mount -n --bind $d /$d; done; "+command)
+	cmd.Dir, cmd.Env = k.root, []string{"PATH=" + k.path("/bin") + ":" + os.Getenv("PATH")}
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	done := make(chan error, 1)
+	go func() { done <- cmd.Run() }()
+	for {
+		select {
+		case args := <-k.requests:
+			k.answers <- k.systemctl(args)
+		case err := <-done:
+			k.t.Logf("%s\n%s", command, &out)
+			if (err == nil) != succeeds || k.on != on || !strings.Contains(out.String(), says) {
+				k.t.Fatalf("got %v on %s, want %q on %s", err, k.on, says, on)
+			}
+			return
+		}
+	}
+}
+
+func (k *k3s) systemctl(args string) bool {
+	stop := func(p **harness.Process) {
+		if *p != nil {
+			check(k.t, (*p).Stop())
+		}
+		*p = nil
+	}
+	switch args {
+	case "is-active keelson":
+		return k.service != nil
+	case "start keelson", "enable --now keelson":
+		if k.service == nil {
+			k.write("/keelson.yaml", k.here(docspage.Read(k.t, "packaging/keelson.yaml")))
+			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=", "--listen-metrics-urls=http://127.0.0.1:0")
+			k.waits(k.service, "unix", k.path(keelsonSocket))
+		}
+	case "stop keelson", "disable --now keelson":
+		stop(&k.service)
+	case "stop k3s":
+		k.api.Kill()
+		stop(&k.store)
+		k.on = ""
+	case "start k3s":
+		k.start()
+		failed := k.failStart
+		k.failStart = false
+		return !failed
+	}
+	return true
+}
+
+// start starts k3s, checks the objects of all earlier starts, and adds one.
+func (k *k3s) start() {
+	t := k.t
+	dropIn, _ := os.ReadFile(k.path("/etc/rancher/k3s/config.yaml.d/keelson.yaml"))
+	_, endpoint, external := strings.Cut(strings.TrimSpace(k.here(string(dropIn))), "datastore-endpoint: ")
+	if _, err := os.Stat(k.path(k3sServer + "/db/etcd/member/wal")); !errors.Is(err, os.ErrNotExist) {
+		k.on, k.store, endpoint = "etcd", k.etcd(k3sServer+"/db/etcd", "--snapshot-count=100"), "unix://"+k.path(etcdSocket)
+	} else if external {
+		k.on = "keelson"
+	} else {
+		kine := startKine(t, k.path(k3sServer), "")
+		k.on, k.store, endpoint = "SQLite", kine.Process, kine.endpoint
+	}
+	k.api = startAPIServer(t, k.root, k.pki, endpoint)
+	k.write("/etc/rancher/k3s/k3s.yaml", fmt.Sprintf(`current-context: default
+contexts: [{name: default, context: {cluster: default, user: default}}]
+clusters: [{name: default, cluster: {server: %q, certificate-authority: %q}}]
+users: [{name: default, user: {client-certificate: %q, client-key: %q}}]`, k.api.url, k.pki.CA, k.pki.ClientCert, k.pki.ClientKey))
+
+	// k3s keeps its encrypted certificates outside /registry, under a hash of its token.
+	const bootstrap, path = "/bootstrap/0123456789ab", "/api/v1/namespaces/kube-public/configmaps"
+	c := connect(t, endpoint)
+	created, err := c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(bootstrap), "=", 0)).Then(clientv3.OpPut(bootstrap, "secret")).Commit()
+	check(t, errors.Join(err, c.Close()))
+	if created.Succeeded && len(k.versions) > 0 {
+		t.Errorf("%s lacks the bootstrap data", k.on)
+	}
+	for name, version := range k.versions {
+		var cm configMap
+		if check(t, k.api.do(t.Context(), http.MethodGet, path+"/"+name, nil, &cm)); cm.Metadata.ResourceVersion != version {
+			t.Errorf("%s has %s at version %s, want %s", k.on, name, cm.Metadata.ResourceVersion, version)
+		}
+	}
+	var cm configMap
+	cm.Metadata.Name = fmt.Sprint("start-", len(k.versions))
+	check(t, k.api.do(t.Context(), http.MethodPost, path, cm, &cm))
+	k.versions[cm.Metadata.Name] = cm.Metadata.ResourceVersion
+}
+
+// oldRefuses checks that the old datastore serves neither stale nor empty data.
+func (k *k3s) oldRefuses(old string) {
+	args := []string{"kine", "--listen-address=unix://kine.sock", "--metrics-bind-address=0"}
+	if old == "etcd" {
+		args = []string{"etcd", "--data-dir=db/etcd", "--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=unix://etcd:0", "--advertise-client-urls=unix://etcd:0"}
+	}
+	p := harness.StartProcess(k.t, k.path(k3sServer), "refusing", harness.Tool(k.t, args[0]), args[1:]...)
+	defer p.Kill()
+	refusal := map[string]string{"SQLite": "unable to open database file", "etcd": "cannot access member directory"}[old]
+	for deadline := time.Now().Add(patience); !strings.Contains(string(p.Log()), refusal); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			k.t.Fatalf("%s does not refuse to start:\n%s", args[0], p.LogTail(10))
+		}
+	}
+}
