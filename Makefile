@@ -136,6 +136,19 @@ $(KEELSON_CACHE)/helm-%/bin/helm:
 	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_HELM to a helm program" >&2; exit 1; }
 	micromamba create -y -q -p $(KEELSON_CACHE)/helm-$* -c conda-forge 'kubernetes-helm=$*'
 
+NODE_KUBERNETES_VERSION = 1.34.3
+KEELSON_NODE_BIN ?= $(KEELSON_CACHE)/kubernetes-node-$(NODE_KUBERNETES_VERSION)/bin
+
+# RUN selects tests. KEELSON_DEB names a package to test instead of a new one.
+.PHONY: test-node
+test-node: $(if $(KEELSON_DEB),,packages) $(KEELSON_NODE_BIN) ## test the deb and keelson migrate under a real kubelet in a virtual machine; as root on amd64, with qemu and mmdebstrap
+	cd test && KEELSON_DEB=$$(ls $(abspath $(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$(abspath $(KEELSON_NODE_BIN)) \
+		PATH="$$PATH:/usr/sbin" go test -count=1 -timeout 4h -v -run '$(RUN)' ./node
+
+$(KEELSON_CACHE)/kubernetes-node-%/bin:
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_NODE_BIN to a directory with Kubernetes' server programs and kubectl" >&2; exit 1; }
+	micromamba create -y -q -p $(@D) -c conda-forge 'kubernetes-server=$*' 'kubernetes-client=$*'
+
 .PHONY: race
 race: ## run the other packages with the race detector, including their slow scenarios
 	KEELSON_SLOW=1 $(GOTEST) -p 2 -short -race $(RACE_FLAGS) -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))

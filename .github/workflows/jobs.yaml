@@ -24,7 +24,7 @@ jobs:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
       - uses: mamba-org/setup-micromamba@v2 # make installs MinIO and helm with it
-        if: matrix.job == 'minio' || matrix.job == 'helm'
+        if: matrix.job == 'minio' || matrix.job == 'helm' || matrix.job == 'node'
         with: {init-shell: none}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:
