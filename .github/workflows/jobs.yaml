@@ -23,8 +23,8 @@ jobs:
         with:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
-      - uses: mamba-org/setup-micromamba@v2 # make installs MinIO and helm with it
-        if: matrix.job == 'minio' || matrix.job == 'helm' || matrix.job == 'node'
+      - uses: mamba-org/setup-micromamba@v2 # for MinIO, helm and older releases of Kubernetes
+        if: matrix.job == 'minio' || matrix.job == 'helm' || matrix.job == 'node' || matrix.job == 'kubernetes'
         with: {init-shell: none}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:

@@ -12,7 +12,7 @@ import (
 
 // synonyms are words that people try for a command.
 var synonyms = map[string]string{
-	"backup": "snapshot save", "list": "ls", "history": "log", "ui": "web", "health": "status", "migrate": "import", "fsck": "check", "recover": "restore",
+	"backup": "snapshot save", "list": "ls", "history": "log", "ui": "web", "health": "status", "fsck": "check", "recover": "restore",
 }
 
 // NoArgs refuses arguments, and suggests what was probably meant.

@@ -90,9 +90,9 @@ type Options struct {
 	// process can.
 	Mine func() (bool, error)
 
-	// Standby makes another process's backup a minute later if Place does not have it, as when each
+	// Standby, if set and true, makes another process's backup a minute later if Place does not have it, as when each
 	// process has its own directory.
-	Standby bool
+	Standby func() bool
 
 	// Doubt returns the reason if older backups may be better than a new one, so that
 	// they must stay; else an empty text.
@@ -341,7 +341,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		b.removeFailed(ctx)
 		mine, err := b.opt.Mine()
 		b.opt.Metrics.active.Set(truth(mine && err == nil))
-		if err == nil && !mine && (!other || !b.opt.Standby) {
+		if err == nil && !mine && (!other || b.opt.Standby == nil || !b.opt.Standby()) {
 			if !other {
 				b.log.Debug("a backup is due; another server makes it, and this one only if that server stops")
 			}

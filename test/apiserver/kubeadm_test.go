@@ -195,7 +195,11 @@ func (n *controlPlane) probe(p *harness.Process, pod corev1.Pod) {
 	container := pod.Spec.Containers[0]
 	for _, probe := range []*corev1.Probe{container.StartupProbe, container.ReadinessProbe, container.LivenessProbe} {
 		get := probe.HTTPGet
-		url := fmt.Sprintf("http://%s:%d%s", n.here(get.Host), container.Ports[0].ContainerPort, get.Path)
+		port := get.Port.IntVal
+		if port == 0 { // newer releases name it
+			port = container.Ports[0].ContainerPort
+		}
+		url := fmt.Sprintf("http://%s:%d%s", n.here(get.Host), port, get.Path)
 		err := p.WaitReady(patience, func(ctx context.Context) error {
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 			if err != nil {

@@ -106,8 +106,8 @@ func (c *cluster) followLateVolumeAdvice(t *testing.T, name string) {
 	c.mustShell(t, "keelson undelete --apply pv/"+old)
 	if name == "bound" {
 		c.kubectl(t, "", "wait", "--for=jsonpath={.status.phase}=Available", "--timeout=180s", "pv/"+old) // the controller has seen it
-		c.kubectl(t, "", "delete", claim, pod, "--timeout=180s")
-		await("Bound " + old) // the StatefulSet is faster than a person
+		c.kubectl(t, "", "delete", claim, pod, "--wait=false")                                            // both come back at once
+		await("Bound " + old)                                                                             // the StatefulSet is faster than a person
 		c.mustShell(t, "keelson undelete --apply "+claim+" "+regexp.MustCompile(`--revision=\d+`).FindString(out))
 	}
 	await("Bound " + old)

@@ -50,7 +50,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Verify:   readSnapshot,
 		Size:     func() int64 { return s.server.Newest().Size().InUse },
 		Mine:     s.isBackupLeader,
-		Standby:  s.RestoreIfEmpty && !objstore.IsS3(s.Dir), // any server may be the one that restores
+		Standby:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
 		Doubt:    s.retentionHold,
 		Origin:   s.origin(),
 		FileName: place.stored,
@@ -97,11 +97,13 @@ func (s *Service) isBackupLeader() (bool, error) {
 	if now.Phase != driver.Serving {
 		return false, errors.New("the server is not serving the data now")
 	}
-	if s.metrics != nil && s.metrics.Drill.Load() {
+	if s.isDrill() {
 		return false, nil
 	}
 	return now.Log.Leads()
 }
+
+func (s *Service) isDrill() bool { return s.metrics != nil && s.metrics.Drill.Load() }
 
 // retentionHold returns a reason to keep older backups regardless of the retention, if any.
 func (s *Service) retentionHold() string {

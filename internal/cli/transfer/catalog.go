@@ -41,6 +41,7 @@ func findBackups(ctx context.Context, cmd *cobra.Command, locations ...string) (
 			c.log, c.logAt = found.Continuous, location
 		}
 		c.eligible = append(c.eligible, found.WithoutDrills().Snapshots...)
+		slices.SortFunc(c.eligible, inventory.ByRevision)
 		for _, s := range found.Snapshots {
 			c.files[s] = strings.TrimSuffix(location, "/") + "/" + found.File(s)
 		}
