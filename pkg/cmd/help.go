@@ -70,7 +70,7 @@ const examples = firstExample + `
 
   # Take a snapshot every night, and keep it for 30 days
   keelson --data-dir=/var/lib/keelson --snapshot-schedule='30 3 * * *' \
-    --snapshot-dir=/backup --snapshot-retention=30d
+    --snapshot-dir=/backup --snapshot-retention=30d --restore-if-empty
 
   # Read settings from the environment, or from a file
   KEELSON_DATA_DIR=/var/lib/keelson keelson
