@@ -117,7 +117,8 @@ func (r *Report) judgeCluster() {
 	case r.Serving() || voters == 0:
 	case answering+unknown < majority:
 		r.add("no-majority", nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
-			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster.md.`)
+			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster.md, or stop all nodes and run keelson restore. `+
+				"If you have just restored another node, stop this one and run the command that the restore printed.")
 	default:
 		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
 			"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the peer URLs of all others.")

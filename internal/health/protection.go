@@ -103,6 +103,9 @@ func (r *Report) reach() []Line {
 	if via == nil || via.Protection == nil || r.Datastore == "memory" {
 		return nil
 	}
+	if !r.Serving() { // no server is in charge of the backups, so their state is unknown
+		return []Line{{"Restore", "keelson snapshot list shows the backups, and keelson restore restores one"}}
+	}
 	backups := r.restorable()
 	return []Line{{"Undelete", r.undeleteReach(via.Archive)}, {"Restore", r.restoreReach(backups)}, {"Dead disk", r.diskLoss(backups)}}
 }
@@ -134,6 +137,9 @@ func (r *Report) restorable() (all []restorable) {
 		c, reach := n.Continuous, "to any moment since the first full copy"
 		if !c.Oldest.IsZero() {
 			reach = "to any moment of the last " + span(r.Time.Sub(c.Oldest))
+		}
+		if seconds(c.LagSeconds) > shippingLag {
+			reach += " except the last " + span(seconds(c.LagSeconds))
 		}
 		all = append(all, restorable{c.Storage, reach, max(time.Second, seconds(c.LagSeconds))})
 	}

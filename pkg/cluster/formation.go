@@ -19,6 +19,7 @@ type formation struct {
 	size    int      // --cluster-size; 0 if the node must not found a cluster
 
 	witnessUnread bool  // there is a witness, which has not been checked just before this survey
+	restores      bool  // it has --restore-if-empty, so its operator may expect a separate copy of the data
 	overdue       bool  // the other nodes have had time to load their certificates
 	walDir        error // why --wal-dir cannot take a new Raft log
 }
@@ -74,13 +75,18 @@ func (f formation) join(members []profile) (plan, error) {
 		return plan{}, fmt.Errorf("%w: %s has no node: if its disk is not mounted, mount it. Otherwise: %w", driver.ErrConfig, f.dir, f.walDir)
 	}
 	var leader raftlog.Member
+	running := make(map[uint64]bool) // a node may have answered at several addresses
 	for _, p := range members {
-		if p.otherCluster(members[0]) {
+		if running[p.ID] = true; p.otherCluster(members[0]) {
 			return plan{}, fmt.Errorf("%s and %s belong to different clusters: stop the wrong one, or correct --join", members[0], p)
 		}
 		if m, ok := (raftlog.Members{Members: p.Members}).Member(p.Leader); ok && (leader.ID == 0 || p.ID == p.Leader) {
 			leader = m
 		}
+	}
+	if f.restores && f.size > 0 && len(running) >= f.size && !slices.ContainsFunc(members[0].Members, f.isSelf) {
+		return plan{}, fmt.Errorf("the cluster of %s already has %d running nodes: to add this one, raise its --cluster-size. "+
+			"To rehearse a restore, use keelson restore --to", members[0], len(running))
 	}
 	if leader.ID != 0 {
 		return plan{step: stepAskLeader, leader: leader}, nil
@@ -94,12 +100,14 @@ func (f formation) join(members []profile) (plan, error) {
 		`If most have lost their data, see "When the majority is lost for good" in docs/cluster.md`, members[0])
 }
 
+func (f formation) isSelf(m raftlog.Member) bool { return sharePeerURL(m.PeerURLs, f.self.PeerURLs) }
+
 // awaitedBy returns this node's ID if it was added to p's cluster as the second voter and has never
 // been up, or else 0. That cluster has no leader until this node takes the ID. See askMembers for why
 // p's answer is certain.
 func (f formation) awaitedBy(p profile) uint64 {
 	if voters := votersOf(p.Members); len(voters) == 2 && hasMember(voters, p.ID) {
-		if m := without(voters, p.ID)[0]; m.Name == "" && !hasBeenUp(m) && sharePeerURL(m.PeerURLs, f.self.PeerURLs) {
+		if m := without(voters, p.ID)[0]; m.Name == "" && !hasBeenUp(m) && f.isSelf(m) {
 			return m.ID
 		}
 	}

@@ -119,7 +119,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 	}
 	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first}}
 	defer n.serveNewcomer(c)()
-	f := formation{self: c.self, dir: n.dir, targets: addresses(n.set.Join), witnessUnread: n.set.namesWitness()}
+	f := formation{self: c.self, dir: n.dir, targets: addresses(n.set.Join), witnessUnread: n.set.namesWitness(), restores: n.cfg.Restore != nil}
 	if n.set.mayFound() { // this node counts, and the others must be able to reach it
 		f.size, f.targets = n.set.ClusterSize, append(f.targets, addresses(n.self.PeerURLs)...)
 	}

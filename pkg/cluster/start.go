@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sirupsen/logrus"
+
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -239,7 +241,7 @@ func (n *Node) hasData(ctx context.Context) (bool, error) {
 // and the same one again every minute.
 func (n *Node) retry(ctx context.Context, try func() error) error {
 	var limit jobs.Limiter
-	for {
+	for began := time.Now(); ; {
 		err := try()
 		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -247,8 +249,12 @@ func (n *Node) retry(ctx context.Context, try func() error) error {
 		if n.cfg.OnWait != nil {
 			n.cfg.OnWait(err)
 		}
+		level := logrus.WarnLevel
+		if time.Since(began) < 30*time.Second { // nodes that start together wait for each other
+			level = logrus.InfoLevel
+		}
 		if limit.Allow(err.Error(), time.Minute) {
-			n.log.WithError(err).Warn("cannot join the cluster yet; trying again")
+			n.log.WithError(err).Log(level, "cannot join the cluster yet; trying again")
 		}
 		if !jobs.Sleep(ctx, joinPause) {
 			return ctx.Err()

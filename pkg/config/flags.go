@@ -169,7 +169,7 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is written to the continuous backup")
 	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
-	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the continuous backup, or else the newest snapshot, before serving; fail if the backup cannot be read")
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the continuous backup, or the newest snapshot if none is configured, before serving; fail if the backup cannot be read")
 	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files (default none)")
 	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the private keys that decrypt backups, in the format of the age tool")
 	f.StringVar(&b.S3SSE, "snapshot-s3-sse", "", "`kind` of server-side encryption to request: AES256, aws:kms or aws:kms:KEY-ID (default: the bucket's setting)")

@@ -2,10 +2,14 @@ package embed
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -50,4 +54,15 @@ func (g *generation) ship() { g.backend.set.backups.Ship(g.store, g.data, shared
 
 func (b *backend) forBackups() service.Server {
 	return service.Server{Server: b, Newest: func() *store.Store { return b.newest().store }, IsNode: b.node != nil}
+}
+
+// checkRehearsal keeps a restore drill away from production's database, cluster and backups.
+func (s *settings) checkRehearsal() error {
+	marker := filepath.Join(s.DataDir, layout.Rehearsal)
+	alone := s.Datastore == DefaultDatastore && s.Cluster.InitialCluster == "" && len(s.Cluster.FlagsForNodes()) == 0
+	if info, err := os.Stat(marker); err != nil || info.IsDir() || alone && s.Backup.Schedule+s.Backup.Continuous == "" {
+		return nil //nolint:nilerr // opening the data reports an unreadable directory
+	}
+	return fmt.Errorf("%s is a rehearsal, and settings for a database, a cluster or backups would let it write to production: "+
+		"start it with only --data-dir and --listen-client-urls. To use this data for real, delete %s", s.DataDir, marker)
 }

@@ -286,7 +286,7 @@ func (c Config) resolve() (*settings, error) {
 	if s.Logger == nil {
 		s.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	for _, step := range []func() error{s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate} {
+	for _, step := range []func() error{s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}

@@ -18,6 +18,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -66,7 +68,7 @@ func (s *Service) Restore(ctx context.Context, cfg driver.Config, dryRun bool) (
 
 var errFirstStart = errors.New("nothing was ever backed up")
 
-// findBackup returns the continuous backup if it has data, or else the name of a snapshot, or errFirstStart.
+// findBackup returns the continuous backup if one is configured, or else the name of a snapshot, or errFirstStart.
 func (s *Service) findBackup(ctx context.Context) (b *continuous.Backup, file string, err error) {
 	if err := checkMounted("/", s.Location.Directory()); err != nil {
 		return nil, "", err
@@ -84,12 +86,17 @@ func (s *Service) findBackup(ctx context.Context) (b *continuous.Backup, file st
 		if location == s.snapshotStore && b == nil && err == nil {
 			file, err = s.newestSnapshot(ctx)
 		}
+		if file != "" && s.logStore != nil { // the snapshot may be much older than the backup on a missing volume
+			return nil, "", fmt.Errorf("%s has no continuous backup with data, although snapshots exist: mount its volume, or run keelson restore %s",
+				s.logStore, shellquote.Word(location.String()))
+		}
 		if b != nil || file != "" || err != nil {
 			return b, file, err
 		}
 		// A bucket may accept only conditional writes.
 		if err := location.Try(ctx); err != nil && !errors.Is(err, objstore.ErrNotRemoved) && objstore.CheckCreate(ctx, location) != nil {
-			return nil, "", fmt.Errorf("%s has no backup and is not writable, so this may not be a first start: mount its volume, or grant access: %w", location, err)
+			return nil, "", fmt.Errorf("%s has no backup and is not writable (%s): mount its volume. "+
+				"Only if this is a new installation, make it writable, and keelson starts empty", location, advice.Cause(err))
 		}
 	}
 	return nil, "", errFirstStart

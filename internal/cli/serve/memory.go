@@ -50,7 +50,7 @@ func limitMemory(log *logrus.Entry, s *embed.Config) {
 	warnAboutLimits(log, s, limit.Bytes, collector)
 	parts := memlimit.Divide(s.MemoryBytes)
 	log.WithFields(logrus.Fields{
-		"limit": inMiB(s.MemoryBytes), "from": source, "gc-limit": inMiB(collector),
+		"limit": inMiB(s.MemoryBytes), "from": source, "collector": inMiB(collector),
 		"values": inMiB(cmp.Or(s.CacheBytes, parts.Values)), "requests": inMiB(parts.Requests),
 		"responses": inMiB(cmp.Or(s.ResponseBytes, parts.Responses)), "watchers": inMiB(parts.Events),
 	}).Info("memory budgets")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,7 +18,6 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // catalog has the backups of both kinds at some locations.
@@ -56,8 +54,8 @@ func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catal
 		b.Dir = filepath.Join(cmp.Or(s.Config.Server.DataDir, dir), layout.Snapshots)
 	}
 	c, err := findBackups(ctx, cmd, b.Continuous, b.Dir)
-	if _, missing := os.Stat(b.Continuous); missing != nil && b.Continuous != "" && !objstore.IsS3(b.Continuous) {
-		err = errors.Join(err, fmt.Errorf("the continuous backup: %w: check that its volume is mounted", missing))
+	if err == nil && b.Continuous != "" && c.log == nil { // a snapshot may be much older
+		err = fmt.Errorf("%s has no continuous backup: check that its volume is mounted", b.Continuous)
 	}
 	return c, err
 }
@@ -69,7 +67,8 @@ func (c catalog) snapshots() []inventory.Snapshot {
 func (c catalog) empty() bool { return c.log == nil && len(c.files) == 0 }
 
 func (c catalog) errEmpty() error {
-	return fmt.Errorf("found no backup in %s: check that its volume is mounted, or name its directory or s3:// URL",
+	return fmt.Errorf("found no backup in %s: check that its volume is mounted, or name a snapshot file, a directory or an s3:// URL. "+
+		"Only scheduled snapshots are found automatically, and a new server takes its first after a minute",
 		cmp.Or(strings.Join(c.locations, " or "), "the server's settings"))
 }
 

@@ -13,9 +13,11 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -79,6 +81,10 @@ func newCheck(environ []string) *cobra.Command {
 		}
 		if len(sources.From) > 0 {
 			return config.Usagef("--from works only with --objects; use --data-dir, --datastore or --config-file")
+		}
+		environ := environ
+		if !data.Changed() && layout.Lacks(".", embed.DefaultName+".keelson") {
+			environ, _ = (&serverSettings{DataFlags: data}).adoptService(environ) // Location reports unusable settings
 		}
 		at, err := data.Location(cmd, environ)
 		if err != nil {

@@ -5,15 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -189,6 +192,9 @@ func (r *recovery) write(ctx context.Context, b *chosen) error {
 	}
 	if err == nil {
 		err = r.Finish(ctx)
+	}
+	if err == nil && !r.Replace {
+		err = durable.Write(filepath.Join(r.to.Directory(), layout.Rehearsal), nil)
 	}
 	if err != nil {
 		return advice.Hint(r.to.Explain(err), "\nFix the cause, and run the command again before you start keelson")

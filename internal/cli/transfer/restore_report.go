@@ -67,7 +67,7 @@ func (r *recovery) losses(ctx context.Context, b *chosen) string {
 	if created+changed+deleted == 0 {
 		return "no keys; the backup has the same ones, with the same values"
 	}
-	return fmt.Sprintf("%s: %s created, %d changed, %d deleted", unknown, english.Plural(created, "key", ""), changed, deleted)
+	return fmt.Sprintf("%s: %s removed, %d reverted, %d brought back", unknown, english.Plural(created, "key", ""), changed, deleted)
 }
 
 func (r *recovery) confirm(ctx context.Context) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // site is a server with a configuration file.
@@ -108,7 +109,7 @@ func TestRestoreAndUndo(t *testing.T) {
 			shows(t, clitest.ExitFailed, s.restore+"--to="+s.dir+"/drill", "name a new directory")
 			shows(t, clitest.ExitFailed, s.restore+"--yes", "a server uses it")
 			s.stop()
-			clitest.Prints(t, clitest.ExitFailed, s.restore, "0 keys created, 1 changed", "confirm with --yes")
+			clitest.Prints(t, clitest.ExitFailed, s.restore, "0 keys removed, 1 reverted", "confirm with --yes")
 			shows(t, clitest.ExitFailed, s.restore+"--yes --at=2026-01-01T00:00:00Z", "no backup has data from that time")
 			out := shows(t, clitest.ExitOK, s.restore+"--yes", "Next: start keelson", "!warning")
 			shows(t, clitest.ExitOK, s.restore+"--yes", "no keys", "before-restore-3")
@@ -236,8 +237,10 @@ func TestRestoreInstalledService(t *testing.T) {
 		files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(text, "DIR/", s.dir+"/"))}
 	}
 	shows(t, clitest.ExitFailed, "restore --yes --data-dir=other", "found no backup")
-	shows(t, clitest.ExitOK, "snapshot restore "+file, "run keelson restore")
 	shows(t, clitest.ExitOK, "restore --yes", s.dir+"/data (no data yet)", "systemctl start keelson")
+	shows(t, clitest.ExitOK, "check", s.dir+"/data")
+	shows(t, clitest.ExitOK, "snapshot restore "+file, "run keelson restore")
+	shows(t, clitest.ExitOK, "check", "default.keelson")
 	shows(t, clitest.ExitOK, "restore --yes --data-dir=data", "systemctl start keelson")
 	if os.Getenv("AWS_REGION") != "moon" {
 		t.Error("the S3 client lacks the variables of the unit")
@@ -247,6 +250,48 @@ func TestRestoreInstalledService(t *testing.T) {
 		owner, _ = strconv.Atoi(nobody.Uid)
 	}
 	clitest.BelongTo(t, owner, s.dir+"/data")
+}
+
+func TestRehearsalRefusesProductionSettings(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.start()
+	s.swap("", "saved")
+	drill := s.dir + "/drill"
+	shows(t, clitest.ExitOK, s.restore+s.save(s.dir+"/backup.db")+" --to="+drill)
+	s.stop()
+	for _, cfg := range []embed.Config{
+		{Backup: embed.BackupConfig{Schedule: "@daily"}},
+		{Backup: embed.BackupConfig{Continuous: s.dir}},
+		{Datastore: "postgres://u@127.0.0.1:1/production"},
+		{Cluster: embed.ClusterConfig{ListenPeerURLs: []string{"unix://" + s.dir + "/peer"}}},
+	} {
+		if cfg.DataDir = drill; !strings.Contains(fmt.Sprint(cfg.Validate()), "is a rehearsal") {
+			t.Errorf("%s %+v: %v", cfg.Datastore, cfg.Backup, cfg.Validate())
+		}
+	}
+	s.start("--data-dir=" + drill)
+	s.swap("saved", "rehearsed")
+	s.stop()
+	testaid.Must(t, os.Remove(drill+"/rehearsal"))
+	s.start("--data-dir="+drill, "--snapshot-schedule=@daily")
+	s.swap("rehearsed", "for real")
+}
+
+// An empty location may be a mount point, and the snapshot a day older than the backup on its volume.
+func TestEmptyContinuousBackupIsNoReasonForSnapshot(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "snapshot-dir: DIR/daily", `snapshot-schedule: "@daily"`, "continuous-backup: "+t.TempDir())
+	s.start("--continuous-backup=none", "--snapshot-dir=elsewhere")
+	s.swap("", "saved")
+	s.save(s.dir + "/daily/keelson-00000000000000aa-2-20260102T060000Z.db")
+	s.stop()
+	testaid.Must(t, os.RemoveAll(s.dir+"/data"))
+	shows(t, clitest.ExitFailed, s.restore+"--yes", "check that its volume is mounted")
+	s.start("--restore-if-empty")
+	s.Says("keelson restore " + s.dir + "/daily")
+	s.Ends()
+	shows(t, clitest.ExitOK, s.restore+"--yes "+s.dir+"/daily", "Restored")
 }
 
 func TestRestoreKeepsHistoryInCopy(t *testing.T) {

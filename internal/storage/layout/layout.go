@@ -32,6 +32,7 @@ const (
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
+	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
 	Certificates   = "fixtures"               // self-signed certificates, where etcd keeps them
@@ -74,7 +75,7 @@ const (
 )
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Database, Lock, BackupID, RestoredFrom, NodeMarker, Raft, NewRaft}
+var Restored = []string{Rehearsal, Database, Lock, BackupID, RestoredFrom, NodeMarker, Raft, NewRaft}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {

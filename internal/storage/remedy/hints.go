@@ -23,7 +23,7 @@ const (
 	RepairCopy = "; to recover this copy, put its files into a directory under their original names, and run keelson repair on " +
 		"that directory"
 	RestoreInstead = ". If etcdutl restored it, the restore has no effect: use keelson snapshot restore instead (docs/restore.md)"
-	CheckTables    = ": run keelson check for advice"
+	CheckTables    = ": run keelson check for advice; if the whole database was lost, stop all servers and run keelson restore"
 )
 
 // Hints about shared databases.

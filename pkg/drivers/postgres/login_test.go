@@ -26,7 +26,7 @@ func TestMissingDatabaseIsNoTLSError(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	_, err = Open(t.Context(), Options{URL: "postgres://u@"+l.Addr().String()+"/d"})
+	_, err = Open(t.Context(), Options{URL: "postgres://u@" + l.Addr().String() + "/d"})
 	if !isCode(err, "3D000") || strings.Contains(err.Error(), "TLS") {
 		t.Error(err)
 	}
