@@ -28,7 +28,7 @@ func (s *Server) defaultAdvertise() []string {
 		}
 	}
 	warning := ""
-	if n := s.backend.node; n != nil && best != viaNetwork && !s.set.data.LocalClients && !slices.ContainsFunc(n.PeerURLs(), listen.URL.Loopback) {
+	if n := s.backend.node; n != nil && best != viaNetwork && urls[0].Network() != "unix" && !slices.ContainsFunc(n.PeerURLs(), listen.URL.Loopback) {
 		warning = "clients on other machines cannot use this node's URLs in the member list: set --advertise-client-urls"
 	}
 	advertise := make([]string, len(urls))

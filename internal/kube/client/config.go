@@ -139,7 +139,7 @@ func (e entry) refuse(what string, settings map[string]any) error {
 			continue
 		}
 		return fmt.Errorf("%s: %s %q sets %s, which keelson does not support; "+
-			"it supports certificate authorities, client certificates, tokens and exec plugins", e.file, what, e.Name, name)
+			"it supports certificate authorities, client certificates, tokens and exec plugins. Otherwise, pipe the manifests to kubectl create", e.file, what, e.Name, name)
 	}
 	return nil
 }
