@@ -27,8 +27,12 @@ contents:
   - {src: completions/keelson.zsh, dst: /usr/share/zsh/site-functions/_keelson, packager: apk}
   - {src: LICENSE, dst: /usr/share/doc/keelson/copyright}
   - {src: monitoring/*, dst: /usr/share/doc/keelson/monitoring}
-  - {src: systemd/*, dst: /usr/lib/systemd/system, packager: deb}
-  - {src: systemd/*, dst: /usr/lib/systemd/system, packager: rpm}
+  - {src: systemd/keelson*, dst: /usr/lib/systemd/system, packager: deb}
+  - {src: systemd/keelson*, dst: /usr/lib/systemd/system, packager: rpm}
+  - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/cri-containerd-.scope.d/keelson.conf, packager: deb}
+  - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/cri-containerd-.scope.d/keelson.conf, packager: rpm}
+  - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/crio-.scope.d/keelson.conf, packager: deb}
+  - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/crio-.scope.d/keelson.conf, packager: rpm}
   - {src: openrc/keelson, dst: /etc/init.d/keelson, packager: apk, file_info: {mode: 0755}}
 
 scripts:

@@ -34,19 +34,22 @@ data-dir: /var/lib/keelson-b
 listen-client-urls: unix:///run/keelson-b/keelson.sock
 initial-cluster: b=http://127.0.0.1:3001,c=http://127.0.0.1:3002,d=http://127.0.0.1:3003
 `)
+	v.run("systemctl enable keelson@b")
+	v.scale(2) // systemd stops only the containers that have started since its last reload
 	written := v.duringWrites(0, func() {})
 	boot := v.run("cat /proc/sys/kernel/random/boot_id")
-	v.run("systemctl enable --no-reload keelson@b; systemd-run --on-active=1 --timer-property=AccuracySec=1s systemctl reboot")
+	v.run("systemd-run --on-active=1 --timer-property=AccuracySec=1s systemctl reboot")
 	v.eventually("the next boot", func() (string, error) {
 		v.disconnect()
 		return v.try("", "! grep "+boot+" /proc/sys/kernel/random/boot_id")
 	})
-	shutdown := v.run("journalctl --boot=-1 _PID=1 | grep -E 'keelson|kubepods.slice|timed out|multi-user|reboot'")
-	if _, later, _ := strings.Cut(shutdown, "Removed slice kubepods.slice"); !strings.Contains(later, "Stopping keelson.service") || strings.Contains(shutdown, "timed out") {
+	shutdown := v.run("journalctl --boot=-1 _PID=1 | grep -E 'Stopping keelson.service|Stopped cri-containerd|timed out'")
+	const stopped = "Stopped cri-containerd"
+	before, after, found := strings.Cut(shutdown, "Stopping keelson.service")
+	if !found || !strings.Contains(before, stopped) || strings.Contains(after, stopped) || strings.Contains(shutdown, "timed out") {
 		t.Error("the pods did not stop cleanly before keelson")
 	}
 	v.serves(written)
-	v.scale(2)
 	if state := v.run("systemctl show --value -p SubState -p NRestarts keelson@b | sort"); state != "0\nstart" {
 		t.Errorf("the second server is not waiting: %s", v.run("journalctl -n 20 -u keelson@b"))
 	}
