@@ -16,7 +16,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "snapshot save", "snapshot status", "snapshot restore", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web",
+var commands = []string{"", "snapshot", "restore", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "web",
 	"tenant", "tenant create", "tenant list", "tenant backup", "tenant restore", "tenant move", "tenant resume", "tenant delete", "kine", "token", "version",
 	"status", "member", "member list", "member remove", "member leave"}
 
@@ -61,20 +61,19 @@ var runBy = map[string]struct{ file, name string }{
 
 // foreign lists flags of other programs that pages mention without the program's name.
 var foreign = map[string]string{
-	"no-owner":                 "pg_restore",
-	"cluster-init":             "k3s",
-	"command-timeout":          "etcdctl",
-	"datastore-endpoint":       "kine and k3s",
-	"etcd-compaction-interval": "kube-apiserver",
-	"etcd-servers":             "kube-apiserver",
-	"etcd-servers-overrides":   "kube-apiserver",
-	"ignore-preflight-errors":  "kubeadm",
-	"interactive":              "etcdctl",
-	"kine-image":               "Kamaji",
-	"learner":                  "etcdctl",
-	"patches":                  "kubeadm",
-	"tracing-config-file":      "kube-apiserver",
-	"user":                     "docker",
+	"no-owner":                "pg_restore",
+	"cluster-init":            "k3s",
+	"command-timeout":         "etcdctl",
+	"datastore-endpoint":      "kine and k3s",
+	"etcd-servers":            "kube-apiserver",
+	"etcd-servers-overrides":  "kube-apiserver",
+	"ignore-preflight-errors": "kubeadm",
+	"interactive":             "etcdctl",
+	"kine-image":              "Kamaji",
+	"learner":                 "etcdctl",
+	"patches":                 "kubeadm",
+	"tracing-config-file":     "kube-apiserver",
+	"user":                    "docker",
 }
 
 var (

@@ -34,7 +34,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 	s := &serverSettings{DataFlags: cli.AddDataFlags(cmd)}
 	s.Flags.VisitAll(func(f *pflag.Flag) {
 		if cmd.Flags().Lookup(f.Name) == nil {
-			f.Hidden = f.Name != cli.IdentityFlag
+			f.Hidden = f.Name != cli.IdentityFlag && f.Name != "continuous-backup" && f.Name != "snapshot-dir"
 			cmd.Flags().AddFlag(f)
 		}
 	})
