@@ -52,7 +52,7 @@ func (s *Server) protectionRecord() protection.Record {
 func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
 	if h := s.backend.history; h != nil && h.Active() {
-		n.Archive = &health.Archive{RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: h.Stats().Oldest.UTC()}
+		n.Archive = &health.Archive{RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: h.Stats().Oldest}
 	}
 	if n.Backup != nil {
 		n.Backup.Location, n.Backup.BesideData = s.set.backups.SnapshotLocation()

@@ -64,7 +64,7 @@ type S3 struct {
 	aws            bool
 	region         string
 	lookup         minio.BucketLookupType
-	onServer       func(string)
+	onServer       *func(string) // a pointer keeps S3 comparable, as it was released
 	transport      *http.Transport
 	sse            encrypt.ServerSide
 	cached         *atomic.Pointer[cachedClient]
@@ -184,7 +184,7 @@ func (c *patientConn) Write(p []byte) (int, error) {
 func (s *S3) Secure() bool { return s.secure }
 
 // OnServer passes the Server header of each response of s to fn. Call it before the first request.
-func OnServer(s *S3, fn func(string)) { s.onServer = fn }
+func OnServer(s *S3, fn func(string)) { s.onServer = &fn }
 
 // Transport returns the transport of all requests, which may be adjusted before the first one.
 func (s *S3) Transport() *http.Transport { return s.transport }
