@@ -30,6 +30,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/memory"
@@ -85,6 +86,22 @@ func Directory(dir string) datastore.Place { return datadir.Place(dir) }
 func IsNode(dir string) bool {
 	_, node, err := raftlog.Identify(dir)
 	return err == nil && node
+}
+
+// StartsAsNode reports whether a server with cfg and its data in dir is, or becomes, a cluster node.
+// Opening the data reports settings that cannot work.
+func StartsAsNode(dir string, cfg *datastore.Config) bool {
+	node, _ := cluster.Is(dir, cfg)
+	return node
+}
+
+// Members returns the members that the stopped node in dir last knew, or nil if that cannot be read.
+func Members(dir string) []raftlog.Member {
+	in, err := raftlog.Inspect(dir)
+	if err != nil || dir == "" {
+		return nil
+	}
+	return in.LastPeers
 }
 
 // OfFile returns the data that the SQLite database at path belongs to, or is a copy of.

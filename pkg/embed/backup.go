@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/cluster"
+	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -39,11 +39,9 @@ func (s *settings) resolveBackup() (err error) {
 
 // restoreIfEmpty leaves the decision to a cluster node, which may have to join the others instead.
 func (s *settings) restoreIfEmpty(ctx context.Context) error {
-	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty {
-		if node, _ := cluster.Is(dir, &s.data); node { // Open reports an error
-			s.data.Restore = s.backups.Restore
-			return nil
-		}
+	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty && drivers.StartsAsNode(dir, &s.data) {
+		s.data.Restore = s.backups.Restore
+		return nil
 	}
 	_, err := s.backups.Restore(ctx, s.data, false)
 	return err

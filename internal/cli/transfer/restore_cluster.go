@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -47,9 +46,7 @@ func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 func (r *recovery) checkPeers(ctx context.Context) error {
 	c := r.DataFlags.Config.Server.Cluster
 	members, _ := c.Members() // parseCluster has checked them
-	if in, err := raftlog.Inspect(r.to.Directory()); err == nil && r.to.Directory() != "" {
-		members = append(members, in.LastPeers...)
-	}
+	members = append(members, drivers.Members(r.to.Directory())...)
 	urls := slices.Clone(c.Join)
 	for _, m := range members {
 		urls = append(urls, m.PeerURLs...)

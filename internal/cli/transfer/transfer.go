@@ -13,7 +13,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -28,8 +27,7 @@ func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
 	if from.Kind != cli.KindData || from.Directory() == "" || !drivers.IsNode(from.Directory()) {
 		return
 	}
-	in, err := raftlog.Inspect(from.Directory())
-	if err != nil || in.LastMembers != 1 || layout.Inspect(from.Directory()).Removed {
+	if len(drivers.Members(from.Directory())) != 1 || layout.Inspect(from.Directory()).Removed {
 		cli.Warnf(cmd, "%s belongs to a cluster node, so it may be stale: it lacks any writes that the other members accepted without it; if the cluster still runs, use its address instead", from)
 	}
 }
