@@ -52,7 +52,7 @@ func TestRequestsAtTheLimit(t *testing.T) {
 				return nil
 			})
 			t.Logf("%d of %d taken", taken.Load(), n)
-			if err != nil || taken.Load() == 0 {
+			if err != nil || taken.Load() < 50 {
 				t.Errorf("%d of %d taken: %v", taken.Load(), n, err)
 			}
 		})
