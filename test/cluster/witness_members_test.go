@@ -100,6 +100,8 @@ func TestWitnessFollowsMembers(t *testing.T) {
 	// The last node does not depend on a flag that was left on.
 	remove(b, a.MemberID())
 	c.awaitNoWitness(b)
+	a.Kill() // either node may have a write to the share in flight
+	b.Kill()
 	if err := os.RemoveAll(share); err != nil {
 		t.Fatal(err)
 	}
