@@ -190,6 +190,12 @@ func (k *kubelet) sync() {
 			program = harness.KeelsonBinary(k.t)
 		}
 	}
+	if program != harness.KeelsonBinary(k.t) {
+		// Older kubeadms write flags of etcd 3.5 that keelson accepts, but etcd 3.7 does not.
+		pod.Spec.Containers[0].Command = slices.DeleteFunc(pod.Spec.Containers[0].Command, func(arg string) bool {
+			return strings.HasPrefix(arg, "--experimental-")
+		})
+	}
 	k.etcd = k.run(pod, program)
 	if slices.Contains(pod.Spec.Containers[0].Command, "--initial-cluster-state=existing") {
 		return // it is not ready before it is promoted
