@@ -85,7 +85,11 @@ func (m *machine) systemctl(command, service string) {
 	case "systemctl restart keelson":
 		check(m.t, m.server.Stop())
 		m.serve(service)
-	case "systemctl start --no-block keelson":
+	case "systemctl stop keelson":
+		check(m.t, m.server.Stop())
+	case "systemctl start keelson", "systemctl enable --now keelson":
+		m.serve(service)
+	case "systemctl start --no-block keelson", "systemctl enable --now --no-block keelson":
 		m.launch(service)
 	default:
 		m.t.Fatalf("what is %q?", command)

@@ -47,6 +47,10 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/two-nodes.md":         {"test/docs/twonodes_test.go", "TestTwoNodesPage"},
 	"docs/continuous-backup.md": {"internal/backup/manual_test.go", "TestContinuousBackupPage"},
 
+	"docs/start/edge.md":     {"test/docs/start_test.go", "TestStartEdge"},
+	"docs/start/ha.md":       {"test/docs/start_test.go", "TestStartHA"},
+	"docs/start/postgres.md": {"test/docs/start_test.go", "TestStartPostgres"},
+
 	"docs/kubernetes/helm.md":     {"test/helm/helm_test.go", "TestHelmPage"},
 	"docs/kine.md":                {"test/docs/kine_test.go", "TestKinePage"},
 	"docs/kubernetes/k3s.md":      {"test/docs/kubernetes_test.go", "TestK3sPage"},

@@ -145,15 +145,19 @@ func afterDisaster(t *testing.T, m *docspage.Machine, service string) {
 	restored(t, m, "etcdctl ")
 }
 
-// prepare runs the page's SQL as an administrator who is not a superuser, as on a managed
-// server. The superuser first has the name of the page's role, and is renamed. It then runs
-// more, and returns the rows.
+// asAdministrator connects psql as an administrator who is not a superuser, as on a managed
+// server. The superuser first has the name of the pages' role, and is renamed.
+const asAdministrator = `CREATE ROLE postgres SUPERUSER LOGIN;
+\c postgres postgres
+ALTER ROLE keelson RENAME TO before;
+CREATE ROLE administrator LOGIN CREATEROLE CREATEDB;
+\c postgres administrator
+`
+
+// prepare runs the page's SQL as an administrator. It then runs more, and returns the rows.
 func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres, more ...string) []string {
 	t.Helper()
-	_, err := db.Query("CREATE ROLE postgres SUPERUSER LOGIN")
-	check(t, err)
-	sql := "\\c postgres postgres\nALTER ROLE keelson RENAME TO before;\n" +
-		"CREATE ROLE administrator LOGIN CREATEROLE CREATEDB;\n\\c postgres administrator\n"
+	sql := asAdministrator
 	for _, line := range []string{"CREATE ROLE", "GRANT keelson", "CREATE DATABASE", `\c keelson`, "CREATE SCHEMA"} {
 		sql += page.Take(t, postgresRights, line) + "\n"
 	}

@@ -32,17 +32,9 @@ func TestUnit(t *testing.T) {
 	}
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", address)
-	m.Mkdir("/run/keelson", "/var/lib", "/etc/keelson", "/usr/bin")
+	m.Mkdir("/usr/bin")
 	m.Link("../usr/bin/keelson", harness.KeelsonBinary(t))
-	settings, err := os.ReadFile(filepath.Join(root, "packaging/keelson.yaml"))
-	check(t, err)
-	var here strings.Builder
-	for line := range strings.Lines(string(settings)) {
-		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "unix-socket-group:") { // the group does not exist here
-			here.WriteString(m.Here(line))
-		}
-	}
-	check(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(here.String()), 0o600))
+	installSettings(t, m)
 
 	socket := m.Path("notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -73,4 +65,16 @@ func TestUnit(t *testing.T) {
 	told("READY=1")
 	check(t, server.Stop())
 	told("STOPPING=1")
+}
+
+// installSettings gives a machine the package's settings and directories.
+func installSettings(t *testing.T, m *docspage.Machine) {
+	m.Mkdir("/run/keelson", "/var/lib", "/etc/keelson")
+	var here strings.Builder
+	for line := range strings.Lines(docspage.Read(t, "packaging/keelson.yaml")) {
+		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "unix-socket-group:") { // the group does not exist here
+			here.WriteString(m.Here(line))
+		}
+	}
+	check(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(here.String()), 0o600))
 }

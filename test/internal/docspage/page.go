@@ -159,7 +159,8 @@ func (p *Page) File(t testing.TB, section string) string {
 	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, found := range file.FindAllStringSubmatch(Read(t, p.name), -1) {
+	_, text, _ := strings.Cut(Read(t, p.name), "# "+section+"\n") // an earlier section may have the same lines
+	for _, found := range file.FindAllStringSubmatch(text, -1) {
 		left := slices.Clone(p.left)
 		for _, line := range commands("```\n" + found[1] + "```\n") {
 			at := slices.Index(left, command{section: section, text: line.text})

@@ -1,0 +1,82 @@
+package docs
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+// TestStartEdge follows docs/start/edge.md, and then loses the disk.
+func TestStartEdge(t *testing.T) {
+	t.Parallel()
+	g := newGuide(t, "docs/start/edge.md", 1)
+	m, start := g.machines[0], g.page.File(t, "Start keelson")
+	m.service(start)
+	m.Run(g.page.File(t, "Start Kubernetes"))
+	g.page.Leave(t, "there is no k3s", "Start Kubernetes", "curl")
+	const endpoint = "$(grep ^datastore-endpoint: /etc/rancher/k3s/config.yaml | cut -d' ' -f2)"
+	m.Link("kine", harness.Tool(t, "kine"))
+	m.Run("kine --endpoint=" + endpoint) // k3s parses it with kine, which exits if it names an etcd
+	m.createNamespace(endpoint)
+	g.shows("Check")
+	g.shows("Rehearse a restore")
+
+	m.server.Kill()
+	m.Run("rm -r /var/lib/keelson /var/backups/keelson && mkdir /var/backups/keelson")
+	m.service(start)
+	m.has("/registry/namespaces/default")
+}
+
+// TestStartHA follows docs/start/ha.md.
+func TestStartHA(t *testing.T) {
+	t.Parallel()
+	g := newGuide(t, "docs/start/ha.md", 3)
+	cp1, cp3 := g.machines[0], g.machines[2]
+	cp1.Run(g.page.File(t, "Start keelson"))
+	if mode := cp3.Run("stat -c %a /etc/keelson/token"); mode != "600\n" {
+		t.Errorf("the token file has the mode %s", mode)
+	}
+	start := g.page.File(t, "Start keelson")
+	for _, m := range g.machines {
+		m.service(strings.Replace(start, cp1.address, m.address, 1), "--name="+m.name) // the default is the host name
+	}
+	for _, m := range g.machines {
+		m.Ready(m.server)
+	}
+	g.shows("Check")
+	g.kubeadm()
+	cp3.service(g.page.Take(t, "Stop a node", "systemctl stop"))
+	g.shows("Stop a node")
+	cp1.repeat("etcdctl put meanwhile 1", "etcdserver:")
+	cp3.service(g.page.Take(t, "Stop a node", "systemctl start"), "--name=cp3")
+	cp3.has("/registry/namespaces/default", "meanwhile")
+}
+
+// TestStartPostgres follows docs/start/postgres.md, on a server that requires keelson's password.
+func TestStartPostgres(t *testing.T) {
+	t.Parallel()
+	g, ca := newGuide(t, "docs/start/postgres.md", 2), docspage.NewAuthority(t)
+	cp1, db := g.machines[0], docspage.StartDatabase(t, ca, g.database)
+	const rules = "local all all trust\nhostssl all administrator all trust\nhostssl all keelson all scram-sha-256\n"
+	check(t, os.WriteFile(filepath.Join(db.Dir, "data", "pg_hba.conf"), []byte(rules), 0o600))
+	bin, err := db.Query("SELECT setting FROM pg_config WHERE name = 'BINDIR' AND pg_reload_conf()")
+	check(t, err)
+	cp1.Link("psql", bin[0]+"/psql")
+	_, err = db.Query(asAdministrator)
+	check(t, err)
+
+	link(t, ca.CA, cp1.Path("/etc/keelson/db-ca.crt"))
+	cp1.Run(g.page.File(t, "Create the database"))
+	start := g.page.File(t, "Start keelson")
+	for _, m := range g.machines {
+		m.service(start)
+	}
+	g.shows("Check")
+	g.kubeadm()
+	g.machines[1].has("/registry/namespaces/default")
+	g.shows("Rehearse a restore")
+}
