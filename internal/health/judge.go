@@ -117,7 +117,7 @@ func (r *Report) judgeCluster() {
 	case r.Serving() || voters == 0:
 	case answering+unknown < majority:
 		r.add("no-majority", nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
-			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster.md, or stop all nodes and run keelson restore. `+
+			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster-recovery.md, or stop all nodes and run keelson restore. `+
 				"If you have just restored another node, stop this one and run the command that the restore printed.")
 	default:
 		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
@@ -130,7 +130,7 @@ func (r *Report) judgeFormation() {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return r.split(&n) }); i >= 0 {
 		other := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.History != 0 && n.History != r.Nodes[i].History })
 		r.add("other-history", nil, fmt.Sprintf("%s and %s have different histories, so they belong to separate clusters. Either may have the only copy of the data.", r.Nodes[i].Label(), r.Nodes[other].Label()),
-			`Keep all data directories, and see "Nodes that started empty" in docs/cluster.md.`)
+			`Keep all data directories, and see "Nodes that started empty" in docs/cluster-recovery.md.`)
 	}
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Rival != "" }); i >= 0 {
 		n := &r.Nodes[i]
@@ -236,7 +236,7 @@ func (r *Report) judgeDown(n *Node) {
 	case cause == causeStranger:
 		// No advice to remove it: it may be the only node with the data.
 		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
-			`and see "Nodes that started empty" in docs/cluster.md. Otherwise start it at its own address. If its address has changed, see its log.`)
+			`and see "Nodes that started empty" in docs/cluster-recovery.md. Otherwise start it at its own address. If its address has changed, see its log.`)
 		return
 	case cause == causeSlowHandshake:
 		next = "Check that it is not paused or overloaded, and that the network to it passes large packets (MTU)."
@@ -364,11 +364,11 @@ func (r *Report) judgeSpace() {
 		n := cmp.Or(r.Node(a.Member), &Node{ID: a.Member})
 		who, next := n.Label(), `Follow "What to do" in docs/damage.md.`
 		if r.Datastore == Cluster {
-			next = `Follow "A damaged node" in docs/cluster.md.`
+			next = `Follow "A damaged node" in docs/cluster-recovery.md.`
 			if r.Node(a.Member) == nil { // an alarm outlasts the replacement of its node
 				who += ", which is not a current member"
 			} else if len(r.Nodes) > 1 && (len(r.Nodes)%2 == 0 || r.count(func(n *Node) bool { return n.State != Up }) > 0) {
-				next = `If the nodes' data differs and neither side has a majority, the alarm may name the sound node: first see "Compare the nodes" in docs/cluster.md. ` + next
+				next = `If the nodes' data differs and neither side has a majority, the alarm may name the sound node: first see "Compare the nodes" in docs/cluster-recovery.md. ` + next
 			}
 		}
 		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, who),

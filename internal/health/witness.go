@@ -135,7 +135,7 @@ func (r *Report) adviceForLostWitness() string {
 	case r.count(func(n *Node) bool { return n.Votes() && n.Serving }) == 1:
 		return "Until then, or until the other node is back or removed, do not restart the node that serves: it could not resume."
 	case r.count(func(n *Node) bool { return n.Votes() && n.State == Up }) < 2:
-		return `Or start the other node with its own data. Only if that node and the witness are lost for good, see "When the majority is lost for good" in docs/cluster.md.`
+		return `Or start the other node with its own data. Only if that node and the witness are lost for good, see "When the majority is lost for good" in docs/cluster-recovery.md.`
 	}
 	return "If that storage is lost, restart one node after the other with a new --witness."
 }

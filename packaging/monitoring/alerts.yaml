@@ -82,7 +82,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised for member {{ $labels.server_id }}"
-          runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster.md."
+          runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster-recovery.md."
 
       - alert: KeelsonDamagedValues
         expr: keelson_damaged_values > 0

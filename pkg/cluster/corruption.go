@@ -114,10 +114,10 @@ func (n *Node) Compare(ctx context.Context) error {
 }
 
 // errOtherData: this node's data differs from that of the cluster.
-var errOtherData = errors.New("this node's data differs from that of the other nodes: keep its data directory, and replace the node as \"A damaged node\" in docs/cluster.md describes")
+var errOtherData = errors.New("this node's data differs from that of the other nodes: keep its data directory, and replace the node as \"A damaged node\" in docs/cluster-recovery.md describes")
 
 // errTie is errOtherData without a majority against this node.
-var errTie = errors.New(`this node's data differs from that of the other nodes, but neither side has more nodes, so this node may be the sound one: keep all data directories, and see "Compare the nodes" in docs/cluster.md`)
+var errTie = errors.New(`this node's data differs from that of the other nodes, but neither side has more nodes, so this node may be the sound one: keep all data directories, and see "Compare the nodes" in docs/cluster-recovery.md`)
 
 // compareFirst returns an error if this node's data is damaged, or if at least as many
 // nodes have other data as have the same, this one included. Nodes that do not answer
@@ -160,7 +160,7 @@ func (n *Node) compareFirst(ctx context.Context) error {
 // alarm raises the CORRUPT alarm for node id.
 func (n *Node) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
 	n.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
-		Error("a node's data is damaged, and all nodes refuse writes until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster.md describes, and disarm the alarm")
+		Error("a node's data is damaged, and all nodes refuse writes until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster-recovery.md describes, and disarm the alarm")
 	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
 	return err
 }

@@ -49,7 +49,7 @@ func withRescue(err error) error {
 		return err
 	}
 	return advice.Hint(err, ". Keep this data directory. Replace the node if the others have a majority; "+
-		`if it is the only node, rescue its database. See "A damaged node" in docs/cluster.md`)
+		`if it is the only node, rescue its database. See "A damaged node" in docs/cluster-recovery.md`)
 }
 
 // late returns err, of a call to another node with a time limit. If the limit was the

@@ -53,7 +53,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 			driver.ErrConfig, why, used), durable.Write(used, nil))
 	}
 	if other := found.names(probeOtherHistory); other != "" { // the flag stays usable, for when they are stopped
-		return fmt.Errorf(`%w: refused, because this node and these running nodes have different histories, probably because one side started with empty data directories: %s. If this node has the data to keep, stop those nodes, move their data directories aside, and start this node with the flag again. Otherwise remove the flag now. See "Nodes that started empty" in docs/cluster.md`,
+		return fmt.Errorf(`%w: refused, because this node and these running nodes have different histories, probably because one side started with empty data directories: %s. If this node has the data to keep, stop those nodes, move their data directories aside, and start this node with the flag again. Otherwise remove the flag now. See "Nodes that started empty" in docs/cluster-recovery.md`,
 			driver.ErrConfig, other)
 	}
 	if up := found.names(probeAnswers); up != "" {
@@ -86,7 +86,7 @@ func (n *Node) newerSurvivor(ctx context.Context, found probes) (string, error) 
 	if len(newer) == 0 {
 		return "", nil
 	}
-	return fmt.Sprintf(`running nodes have a newer Raft log than this one, and forcing it could lose acknowledged writes: %s. Remove the flag here, and choose the node as in "When the majority is lost for good" in docs/cluster.md`,
+	return fmt.Sprintf(`running nodes have a newer Raft log than this one, and forcing it could lose acknowledged writes: %s. Remove the flag here, and choose the node as in "When the majority is lost for good" in docs/cluster-recovery.md`,
 		newer.names(probeAnswers)), nil
 }
 
@@ -110,11 +110,11 @@ func (all probes) objection(dir string, self uint64, own []raftlog.Member, confi
 	case running != "" && quorum && !listed:
 		return fmt.Sprintf("this node was removed from the cluster, which is running (running: %s). "+
 			"Remove the flag, and keep this data directory: if another node was forced, it may hold the only copy of acknowledged writes. "+
-			`To find out, see "When the majority is lost for good" in docs/cluster.md. `+
+			`To find out, see "When the majority is lost for good" in docs/cluster-recovery.md. `+
 			"To keep the cluster's data, leave those nodes running, and add this node again with an empty directory", running)
 	case running != "" && quorum:
 		return fmt.Sprintf("the cluster has a majority without forcing (running: %s), and acknowledged writes could be lost: remove the flag. "+
-			`If those nodes started with empty directories, see "Nodes that started empty" in docs/cluster.md`, running)
+			`If those nodes started with empty directories, see "Nodes that started empty" in docs/cluster-recovery.md`, running)
 	case rejecting != "":
 		return fmt.Sprintf("the cluster is running and rejects this node: %s. Leave those nodes running, and remove the flag. "+
 			"If this node was removed, add it again with an empty data directory", rejecting)

@@ -97,7 +97,7 @@ func (f formation) join(members []profile) (plan, error) {
 		}
 	}
 	return plan{}, fmt.Errorf("the cluster of %s has no leader: start its other nodes. "+
-		`If most have lost their data, see "When the majority is lost for good" in docs/cluster.md`, members[0])
+		`If most have lost their data, see "When the majority is lost for good" in docs/cluster-recovery.md`, members[0])
 }
 
 func (f formation) isSelf(m raftlog.Member) bool { return sharePeerURL(m.PeerURLs, f.self.PeerURLs) }

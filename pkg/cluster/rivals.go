@@ -29,7 +29,7 @@ const (
 	// Headers of Raft's streams. A cluster has an origin once it has committed something.
 	headerCluster, headerOrigin = "keelson-cluster", "keelson-origin"
 
-	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
+	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster-recovery.md`
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -57,7 +57,7 @@ func (n *Node) strangerOptions(failed func(error)) []grpc.ServerOption {
 func (n *Node) refuseStranger(ctx context.Context, method string, failed func(error)) error {
 	if !n.alwaysAlone() {
 		if origin := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(origin) == 1 && n.newest().OtherHistory(origin[0]) && n.noteStray() {
-			n.log.Error(`a node of another cluster takes this node for one of its members: the two have different histories. Keep every data directory, and see "Nodes that started empty" in docs/cluster.md`)
+			n.log.Error(`a node of another cluster takes this node for one of its members: the two have different histories. Keep every data directory, and see "Nodes that started empty" in docs/cluster-recovery.md`)
 		}
 		return nil
 	}

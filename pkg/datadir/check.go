@@ -120,7 +120,7 @@ func (c *checker) advice(kind check.Kind) string {
 	case kind == check.KindAlarm, c.node && kind == check.KindColumn:
 		return ""
 	case kind == kindRetired:
-		return `keep this data directory, and follow "Conflicting histories" in docs/cluster.md`
+		return `keep this data directory, and follow "Conflicting histories" in docs/cluster-recovery.md`
 	case c.node:
 		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
 	case kind == check.KindLease, kind == check.KindAuth:
@@ -284,7 +284,7 @@ func (database) Damage(err error) bool { return sqlite.Damage(err) }
 // stored is its cluster ID, which clients and status see in place of the Raft log's.
 func (c *checker) raft(dir string, position eventlog.Position, stored uint64) error {
 	if c.Removed = layout.Inspect(dir).Removed; c.Removed {
-		c.Note("the cluster has removed this node: do not start it again with this data directory. It lacks the cluster's later writes. If --force-new-cluster removed it, it may also have the only copy of earlier ones: keep the directory, and compare its last entry as in %q in docs/cluster.md", "When the majority is lost for good")
+		c.Note("the cluster has removed this node: do not start it again with this data directory. It lacks the cluster's later writes. If --force-new-cluster removed it, it may also have the only copy of earlier ones: keep the directory, and compare its last entry as in %q in docs/cluster-recovery.md", "When the majority is lost for good")
 	}
 	in, err := raftlog.Inspect(dir)
 	if denied(err) {
@@ -308,10 +308,10 @@ func (c *checker) raft(dir string, position eventlog.Position, stored uint64) er
 		c.Note("%s", in.End)
 	}
 	if !in.HasOrigin && in.LastMembers > 1 {
-		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster.md`)
+		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster-recovery.md`)
 	}
 	if in.Incarnation != nil {
-		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. To get a new incarnation, follow "Replace the damaged node" in docs/cluster.md while the others have a majority`, in.Incarnation)
+		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. To get a new incarnation, follow "Replace the damaged node" in docs/cluster-recovery.md while the others have a majority`, in.Incarnation)
 	}
 	if in.Forced {
 		c.Note("%s", forcedNote(in))

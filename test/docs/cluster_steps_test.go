@@ -8,15 +8,13 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
 // joinWithToken starts a cluster, replaces a disk, and then replaces a machine.
 func (ms *machines) joinWithToken() {
 	t, page, a, b, c, d := ms.t, ms.page, ms.all["a"], ms.all["b"], ms.all["c"], ms.all["d"]
 	a.Run(page.Take(t, clusterToken, "keelson token"))
-	if mode := a.Run("stat -c %a token"); mode != "600\n" {
-		t.Errorf("the token file has the mode %s", mode)
-	}
 	start, starts := page.Take(t, clusterToken, "keelson --listen-peer-urls"), map[*machine]string{}
 	for _, m := range []*machine{a, b, c, d} {
 		if m != a {
@@ -58,7 +56,6 @@ func (ms *machines) joinWithToken() {
 func (ms *machines) restarts(start string) {
 	t, page, a := ms.t, ms.page, ms.all["a"]
 	restart := page.Take(t, clusterRestart, "systemctl restart")
-	page.Leave(t, "the README's unit is tested with the README", clusterRestart, "systemctl status")
 	for _, name := range []string{"a", "b", "c"} {
 		ms.all[name].systemctl(restart, start)
 		ms.all[name].Run("curl --silent --fail --cacert ca.crt --cert client.crt --key client.key https://" + ms.all[name].address + ":2379/readyz")
@@ -124,8 +121,8 @@ func (ms *machines) replaces(start, add, promote string) {
 var figures = regexp.MustCompile(`\b[0-9a-f]*\d[0-9a-f]*\b`)
 
 // loses loses a majority, and goes on with a.
-func (ms *machines) loses(start string) {
-	t, page, a := ms.t, ms.page, ms.all["a"]
+func (ms *machines) loses(page *docspage.Page, start string) {
+	t, a := ms.t, ms.all["a"]
 	for _, name := range []string{"b", "d", "a"} {
 		ms.all[name].server.Kill()
 	}

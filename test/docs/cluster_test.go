@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-// The sections of docs/cluster.md.
+// The sections of docs/cluster.md and docs/cluster-recovery.md.
 const (
 	clusterToken    = "Start a cluster"
 	clusterSame     = "Identical settings"
@@ -20,20 +20,16 @@ const (
 	clusterMajority = "When the majority is lost for good"
 	clusterRestart  = "Restart and upgrade"
 	clusterCompare  = "Compare the nodes"
-	clusterLog      = "The Raft log on another disk"
-	clusterDisk     = "What belongs together"
 )
 
-// TestClusterPage runs every command of docs/cluster.md.
+// TestClusterPage runs every command of docs/cluster.md and docs/cluster-recovery.md.
 func TestClusterPage(t *testing.T) {
 	t.Parallel()
-	page := docspage.Open(t, "docs/cluster.md")
+	page, recovery := docspage.Open(t, "docs/cluster.md"), docspage.Open(t, "docs/cluster-recovery.md")
 	start := page.Take(t, clusterStart, "keelson --name=a")
 	apiserver := page.Take(t, clusterStart, "kube-apiserver")
 	exports := []string{page.Take(t, clusterStart, "export ETCDCTL_ENDPOINTS"), page.Take(t, clusterStart, "export ETCDCTL_CACERT")}
 	add := page.Take(t, clusterGrow, "keelson --name=b")
-	page.Leave(t, "TestWALDir of pkg/cmd runs it", clusterLog, "keelson check")
-	page.Leave(t, "TestSaveOfNode of pkg/cmd tests what it refuses", clusterDisk, "keelson snapshot save --data-dir")
 	promote := page.Take(t, clusterGrow, "etcdctl member promote")
 	page.Leave(t, "TestStatefulSet of test/cluster runs it, with DNS and an address for each node", clusterSame, "keelson")
 
@@ -51,15 +47,14 @@ func TestClusterPage(t *testing.T) {
 		a.Run(strings.ReplaceAll(apiserver, "…", "--version")) // checks that kube-apiserver knows its flags
 		a.Run("etcdctl put first 1")
 		a.members("a", "b", "c")
-		a.Run(page.Take(t, clusterMajority, "etcdctl endpoint status"))
-		if hashes := strings.Fields(a.Run(page.Take(t, clusterCompare, "etcdctl endpoint hashkv --cluster"))); len(hashes) < 3 {
+		if hashes := strings.Fields(a.Run(recovery.Take(t, clusterCompare, "etcdctl endpoint hashkv --cluster"))); len(hashes) < 3 {
 			t.Errorf("hashes: %q", hashes)
 		}
-		a.Run(page.Take(t, clusterCompare, "etcdctl alarm disarm"))
+		a.Run(recovery.Take(t, clusterCompare, "etcdctl alarm disarm"))
 		metricsAre(t, a.Run("curl --silent --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/metrics"), true)
 		ms.restarts(start)
 		ms.replaces(start, add, promote)
-		ms.loses(start)
+		ms.loses(recovery, start)
 	})
 	t.Run("grow", func(t *testing.T) {
 		t.Parallel()
@@ -69,13 +64,13 @@ func TestClusterPage(t *testing.T) {
 	})
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, page, "a", "b", "c")
+		ms := newMachines(t, recovery, "a", "b", "c")
 		ms.export(exports)
 		ms.replacesDamaged(start, add, promote)
 	})
 	t.Run("rescue", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, page, "a")
+		ms := newMachines(t, recovery, "a")
 		ms.export([]string{"export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379", exports[1]})
 		ms.rescues(start)
 	})

@@ -27,6 +27,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/backup.md":                      {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/clients.md":                     {"test/docs/clients_test.go", "TestClientsPage"},
 	"docs/cluster.md":                     {"test/docs/cluster_test.go", "TestClusterPage"},
+	"docs/cluster-recovery.md":            {"test/docs/cluster_test.go", "TestClusterPage"},
 	"docs/damage.md":                      {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/image.md":                       {"test/image/page_test.go", "TestImagePage"},
 	"docs/install.md":                     {"test/packages/packages_test.go", "TestPackages"},

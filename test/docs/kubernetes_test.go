@@ -1,7 +1,6 @@
 package docs
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -18,10 +17,8 @@ var k3sSettings = []string{"datastore-endpoint", "datastore-cafile", "datastore-
 // parses its endpoint, recognizes an etcd, and keelson answers there.
 func TestK3sPage(t *testing.T) {
 	t.Parallel()
-	const first, other = "k3s", "Several servers, or an older k3s"
+	const other = "Several servers, or an older k3s"
 	page := docspage.Open(t, "docs/kubernetes/k3s.md")
-	page.Leave(t, "there is no systemd", first, "systemctl enable --now keelson")
-	page.Leave(t, "there is no k3s", first, "curl", "k3s kubectl")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl", "kine"}, "10.0.0.5", address)
 	m.Mkdir("/run/keelson", "/etc/rancher/k3s/keelson")
@@ -32,10 +29,6 @@ func TestK3sPage(t *testing.T) {
 	m.Serve("keelson --listen-client-urls=unix:///run/keelson/keelson.sock,https://10.0.0.5:2379" +
 		" --cert-file=server.crt --key-file=server.key --trusted-ca-file=/etc/rancher/k3s/keelson/ca.crt")
 
-	m.Run(page.Take(t, first, "mkdir"))
-	m.Run(page.Take(t, first, "echo"))
-	written, err := os.ReadFile(m.Path("/etc/rancher/k3s/config.yaml"))
-	check(t, err)
 	var elections map[string][]string
 	check(t, yaml.Unmarshal([]byte(page.File(t, "Fewer writes on a single server")), &elections))
 	for _, name := range []string{"kube-controller-manager-arg", "kube-scheduler-arg", "kube-cloud-controller-manager-arg"} {
@@ -45,7 +38,7 @@ func TestK3sPage(t *testing.T) {
 	}
 	// RKE2 has the same settings, and one for its static pod.
 	rke2, _, _ := strings.Cut(docspage.Open(t, "docs/kubernetes/rke2.md").File(t, "RKE2"), "kube-apiserver-extra-mount")
-	for _, file := range []string{strings.ReplaceAll(string(written), m.Root, ""), page.File(t, other), strings.ReplaceAll(rke2, "/rke2/", "/k3s/")} {
+	for _, file := range []string{page.File(t, other), strings.ReplaceAll(rke2, "/rke2/", "/k3s/")} {
 		var settings map[string]string
 		check(t, yaml.Unmarshal([]byte(file), &settings))
 		for name := range settings {

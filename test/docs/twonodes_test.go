@@ -16,8 +16,7 @@ import (
 func TestTwoNodesPage(t *testing.T) {
 	t.Parallel()
 	page, share, addresses := docspage.Open(t, "docs/two-nodes.md"), harness.TempDir(t), docspage.Addresses(t, 2)
-	page.Leave(t, "the tests of the packages run the service", "", "systemctl edit", "chown", "systemctl enable")
-	token, settings, status := page.Take(t, "", "keelson token"), page.File(t, "Set up keelson"), page.Take(t, "", "keelson status")
+	settings, status := page.File(t, "Set up keelson"), page.Take(t, "", "keelson status")
 	var machines [2]*docspage.Machine
 	var servers [2]*harness.Process
 	launch := func(i int) { servers[i] = machines[i].Launch("keelson --config-file=/etc/keelson/keelson.yaml") }
@@ -30,7 +29,7 @@ func TestTwoNodesPage(t *testing.T) {
 			fmt.Sprintf("name: node%d\ndata-dir: /var/lib/keelson\nlisten-client-urls: unix:///run/keelson.sock\n", i)
 		check(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(strings.Replace(m.Here(own), "SHARE", share, 1)), 0o600))
 		if i == 0 {
-			m.Run(token)
+			m.Run("keelson token > /etc/keelson/token")
 		} else {
 			link(t, machines[0].Path("/etc/keelson/token"), m.Path("/etc/keelson/token"))
 		}
@@ -47,7 +46,6 @@ func TestTwoNodesPage(t *testing.T) {
 	}
 	says(machines[0], "can lose 1 node", share, "All is well")
 	machines[0].Run("etcdctl put key value")
-	remove := page.Take(t, "", "keelson member remove")
 	for i, m := range machines {
 		other := machines[1-i]
 		harness.Eventually(t, "the other node runs alone", func() bool {
@@ -60,7 +58,7 @@ func TestTwoNodesPage(t *testing.T) {
 			return false
 		})
 		if i == 1 {
-			other.Run(strings.Replace(remove, "<name>", "node1", 1) + " --timeout=3m --endpoints=unix:///run/keelson.sock")
+			other.Run("keelson member remove node1 --timeout=3m --endpoints=unix:///run/keelson.sock")
 		}
 		check(t, os.RemoveAll(m.Path("/var/lib/keelson")))
 		launch(i)

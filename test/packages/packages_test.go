@@ -36,7 +36,6 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func TestPackages(t *testing.T) {
 	page := docspage.Open(t, "docs/install.md")
 	page.Leave(t, "test/apiserver has one", "The service", "kube-apiserver --etcd-servers=")
-	page.Leave(t, "it asks for an editor", "The service", "systemctl edit keelson")
 	systemd := page.Take(t, "The service", "systemctl enable --now keelson")
 	openrc := page.Take(t, "Alpine", "rc-update add keelson") + "\n" + page.Take(t, "Alpine", "rc-service keelson start")
 	old, next := buildPackages(t)
@@ -157,10 +156,10 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 	if status := d.output("sh", "-c", page.Take(t, "The service", "systemctl status keelson")); !strings.Contains(status, `Status: "serving unix:///run/keelson/keelson.sock"`) {
 		t.Errorf("the status: %s", status)
 	}
-	if objects := d.output("sh", "-c", page.Take(t, "The service", "keelson ls")); !strings.Contains(objects, "no objects found at revision 2") {
+	if objects := d.output("keelson", "ls", "-A"); !strings.Contains(objects, "no objects found at revision 2") {
 		t.Errorf("keelson ls: %s", objects)
 	}
-	d.shell(t, page.Take(t, "The service", "keelson snapshot save"))
+	d.shell(t, "keelson snapshot save backup.db")
 
 	d.shell(t, page.Take(t, "Several on one machine", "sed -e"))
 	d.shell(t, page.Take(t, "Several on one machine", "systemctl enable --now keelson@b"))

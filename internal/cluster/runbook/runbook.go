@@ -25,8 +25,8 @@ func (h Hint) Errorf(format string, args ...any) error {
 }
 
 const (
-	damagedNode  = `"A damaged node" in docs/cluster.md`
-	startedEmpty = `"Nodes that started empty" in docs/cluster.md`
+	damagedNode  = `"A damaged node" in docs/cluster-recovery.md`
+	startedEmpty = `"Nodes that started empty" in docs/cluster-recovery.md`
 	keepAndRead  = "keep this data directory, and follow " + damagedNode
 	unlessLast   = keepAndRead + ": replace the node if the others have a majority; if no other node has the data, "
 
@@ -43,7 +43,7 @@ const (
 	LostDatabase Hint = ": put the database back. If it is lost, " + unlessLast + "restore a backup"
 	LostRaft     Hint = ": put the directory raft back. If that is lost, " + unlessLast + "rescue its database"
 	LostOnlyRaft Hint = ": put the directory raft back. If that is lost, keep this data directory, " +
-		`and follow "Rescue the only node" in docs/cluster.md`
+		`and follow "Rescue the only node" in docs/cluster-recovery.md`
 	TruncatedWAL    Hint = ". If this node does not catch up, see " + damagedNode
 	DamagedSnapshot Hint = ": see " + damagedNode
 )
@@ -53,7 +53,7 @@ const (
 	OtherCluster Hint = ": keep every data directory, and see " + startedEmpty + ". After a restore, the nodes that you missed have the old data: stop them, and restore them too"
 	OtherOrigin  Hint = ": keep every data directory, and follow " + startedEmpty
 	Conflict     Hint = ". This node may hold the only copy of acknowledged writes, and its data directory must be kept: " +
-		`see "Conflicting histories" in docs/cluster.md`
+		`see "Conflicting histories" in docs/cluster-recovery.md`
 	LostEntries      Hint = Conflict + ". Then " + Rejoin
 	OtherIncarnation Hint = ". Bring the member's data back, or " + Rejoin + ". Only if you meant to restore a backup on every node: " +
 		"one was missed, so stop all nodes, and restore the backup on all of them again (docs/restore.md)"
