@@ -65,7 +65,7 @@ func TestPostgresPage(t *testing.T) {
 	}
 	check(t, c.Stop())
 	m.Run("etcdctl put before 2")
-	m.Run(strings.Replace(page.Take(t, postgresMany, "etcdctl compact --physical"), "--physical", "--physical 2", 1))
+	m.Run(strings.Replace(page.Take(t, "Limits", "etcdctl compact --physical"), "--physical", "--physical 2", 1))
 	if out, err := m.Try("etcdctl get before --rev=1"); err == nil || !strings.Contains(out, "compacted") {
 		t.Errorf("a revision that was compacted: %v, %s", err, out)
 	}
