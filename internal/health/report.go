@@ -8,6 +8,13 @@
 // facts come from etcd's API and its metrics, is judged by the same rules.
 //
 // Invariant: the verdict is OK only if every server has reported in full.
+//
+// # Limits
+//
+//   - An instance counts as down after 10 s without a report. A database limit that fails only large writes is missed
+//     once a small write succeeds, and refused responses are not reported.
+//   - Host names that a certificate already lacked at startup are not noticed, nor is a witness bucket on a node's own
+//     machine if it is behind a proxy or in a container.
 package health
 
 import (

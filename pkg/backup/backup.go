@@ -8,6 +8,16 @@
 // and in a directory no file has its name. (In S3 the object has its name from the end of
 // the upload on. If it does not verify it is removed, and until that succeeds this
 // process does not count it as a backup.)
+//
+// # Limits
+//
+//   - A backup must leave 128 MiB free, or an eighth of a small disk. It may take 10 minutes plus 1 s per MiB.
+//   - Retention spares backups above the store's revision, and all backups during a CORRUPT alarm. A clock that is
+//     ahead looks like a long outage, and expires backups.
+//   - After a start with empty data, new backups are hidden *.unconfirmed files. The loss goes unnoticed if the
+//     server's name or data location has changed, or if the backups cannot be listed before the first compaction.
+//   - In AWS's config files, role_arn is ignored, and a secret must not contain # or ;. A service account's token goes
+//     to Amazon unless AWS_ENDPOINT_URL_STS is set.
 package backup
 
 import (

@@ -1,8 +1,8 @@
 package config
 
 import (
-	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -13,17 +13,22 @@ func TestFlagsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := 0
+	reasons := map[string]string{}
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.*?)` \\| (.*) \\|$").FindAllStringSubmatch(string(page), -1) {
+		for name := range strings.SplitSeq(row[1], "`, `") {
+			reasons[name] = row[2]
+		}
+	}
 	for _, f := range etcdFlags {
 		if f.support == supported {
 			continue
 		}
-		rows++
-		if line := fmt.Sprintf("| `%s` | %s |\n", f.name, f.reason); !strings.Contains(string(page), line) {
-			t.Errorf("docs/flags.md lacks: %s", line)
+		if reasons[f.name] != f.reason {
+			t.Errorf("docs/flags.md lacks: | `%s` | %s |", f.name, f.reason)
 		}
+		delete(reasons, f.name)
 	}
-	if n := strings.Count(string(page), "\n| `"); n != rows {
-		t.Errorf("docs/flags.md has %d flags, etcdFlags %d", n, rows)
+	if len(reasons) > 0 {
+		t.Errorf("docs/flags.md has flags that are supported or unknown: %v", reasons)
 	}
 }

@@ -5,6 +5,11 @@
 // snapshot. A source is read to its end, but only selected versions are kept. Values beyond
 // 64 MiB go to a temporary file, so that memory grows with the number of selected keys and
 // not with their values.
+//
+// # Limits
+//
+//   - etcd's history cannot be read through its gRPC proxy. Before 3.5.13 and 3.4.31, it needs permission for all keys.
+//   - An object that was written with etcdctl shows the time and program that are recorded in it.
 package past
 
 import (

@@ -7,6 +7,17 @@
 //	Cancel, Finish              at the beginning and the end of its shutdown
 //
 // It also calls Tap, Ship and StopShipping for each generation of its log.
+//
+// # Limits
+//
+//   - On a shared database, uploads pause for up to 17 s if the uploading server is killed.
+//   - Leases that are encrypted below a custom --etcd-prefix are not recognized, and cost many more uploads.
+//   - An unmounted volume starts a new backup. A server that has not uploaded before warns, but raises no alert.
+//   - A server that cannot reach the backup when a drill starts counts as dead. After a restart and a write it takes
+//     the backup back from the stopped drill, unless that had it for a day, or has the same host name and data
+//     directory.
+//   - A drill's snapshots are marked within a minute, or 15 minutes in S3.
+//   - A cluster with a witness restores at startup only with --cluster-size.
 package service
 
 import (

@@ -10,8 +10,17 @@
 // Invariant: only index.go scans the history for a plan, and it decodes the versions of a key at most once.
 // A new rule adds a fact to the index, or a row to related.go, but no scan.
 //
-// docs/undelete.md omits these limits: a paused Deployment with gang scheduling gets a second Workload, the API server
-// refuses JSON above 3 MiB, and creating a custom resource with a field "items" may have an unknown outcome.
+// # Limits besides those in docs/undelete.md
+//
+//   - A second run from a backup can repeat a Job or re-add an owner. A namespace lacks an unreadable object that it
+//     owned in another namespace.
+//   - A StatefulSet or DaemonSet that was deleted during a rollout uses the newest template for all pods. A paused
+//     Deployment with gang scheduling gets a second Workload.
+//   - Old UIDs in labels are not updated, a Node loses extended resources that were advertised by hand, and a pod keeps
+//     its last labels for matchLabelKeys and topology. A removed API version is converted only if its fields match.
+//   - The API server refuses JSON above 3 MiB, ports that share a nodePort, and an Ingress with two different classes.
+//     Creating a custom resource with a field "items" may have an unknown outcome.
+//   - With kubectl, a token Secret may need a second run, and a newer default class can keep a claim from its volume.
 package undelete
 
 import (

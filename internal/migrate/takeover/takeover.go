@@ -23,6 +23,16 @@
 //
 // shared.go and file.go say how "pending" is recorded in a database server and on disk. decide.go
 // names the situations that they can find, and advice.go explains those that need the operator.
+//
+// # Limits
+//
+//   - A running kine cannot be detected if its SQLite URL changes locking (nolock=1, vfs=unix-dotfile). After a
+//     takeover as root, only the data gets the owner of state.db. Each takeover overwrites state.db.before-keelson.
+//   - While a dump holds a lock on kine's table, each attempt stalls kine for up to 5 s. A pooler needs more
+//     connections than the replicas that start at once.
+//   - Only leases with keys survive. An export restarts their TTLs, and gives new revisions to all but the first key of
+//     a transaction. A later takeover keeps the users and roles of keelson's old data, unless that was removed.
+//   - With --trusted-ca-file, metrics over TLS need a client certificate, unlike in kine.
 package takeover
 
 import (

@@ -14,6 +14,17 @@
 // Invariant: a command ends with the access that the tenant had before, except Resume on a
 // disabled tenant.
 // Invariant: during a move, at most one server lets the tenant write.
+//
+// # Limits
+//
+//   - A restore or move checks --quota-backend-bytes in advance, but not --max-request-bytes, and can exceed the
+//     tenant's quota. Leases without keys are not copied.
+//   - Raising the revision makes only the tenant's users list again, not root's watchers. With
+//     --auto-compaction-mode=revision, it compacts every tenant's history.
+//   - Until the next compaction, a reused prefix's history counts toward the new quota. With --force, the new tenant
+//     can read it back to the creation of the oldest existing key.
+//   - A user with several tenants' roles gets the largest quota in each prefix. A role made by hand needs create before
+//     it is disabled, or its prefix is unknown.
 package tenant
 
 import (

@@ -36,4 +36,16 @@
 // log if it has one. A batch survives the loss of the primary only if a replica has it.
 // Without a binary log, a commit is visible before it is synced, so a reader makes a commit of
 // its own before it returns the batches of others.
+//
+// # Limits
+//
+//   - Filters go unnoticed on a Galera node without log_bin, and in binlog-do-db=a,keelson, which is a single name. If
+//     writable servers replicate from each other, the primary cannot be found.
+//   - MariaDB's recovery discards acknowledged writes under init_rpl_role=SLAVE, and before 10.6.19, 10.11.9 and 11.4.3
+//     under rpl_semi_sync_slave_enabled. keelson only warns. KILL also ends a semi-synchronous wait there.
+//   - On MySQL, telling a semi-synchronous timeout from a shutdown needs a new connection. A refusal that
+//     connection_control delays by over 5 s is reported as a timeout.
+//   - Large reads need temporary tables. Defragmentation may fail beside a dump, and needs a single writer on Galera. A
+//     member that is cut off from its group collects a blocked session a minute per instance.
+//   - Of kine's URL parameters, only tls, allowCleartextPasswords and allowNativePasswords apply.
 package mysql
