@@ -3,13 +3,16 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/sirupsen/logrus"
@@ -102,3 +105,11 @@ type CompareError struct{ Err error }
 
 func (e *CompareError) Error() string { return e.Err.Error() }
 func (e *CompareError) Unwrap() error { return e.Err }
+
+// Confirm asks a question, and reports whether the answer is yes. No answer means no.
+func Confirm(in io.Reader, out io.Writer, question string) bool {
+	fmt.Fprint(out, question, " [y/N] ")
+	answer, _ := bufio.NewReader(in).ReadString('\n')
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
+}

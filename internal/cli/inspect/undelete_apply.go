@@ -1,14 +1,11 @@
 package inspect
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -85,9 +82,7 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 		if a.yes || a.dryRun || a.options.Terminal == nil || !cli.IsTerminal(cmd.ErrOrStderr()) {
 			return nil
 		}
-		fmt.Fprint(cmd.ErrOrStderr(), "Create them there anyway? [y/N] ")
-		answer, _ := bufio.NewReader(a.options.Terminal).ReadString('\n') // no answer means no
-		if !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
+		if !cli.Confirm(a.options.Terminal, cmd.ErrOrStderr(), "Create them there anyway?") {
 			return errors.New("canceled: nothing was changed")
 		}
 	}

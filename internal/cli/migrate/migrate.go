@@ -2,11 +2,8 @@
 package migrate
 
 import (
-	"bufio"
 	"errors"
-	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -90,7 +87,7 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "Nothing was changed.")
 		return nil
 	}
-	if !o.yes && !confirm(cmd) {
+	if !o.yes && !cli.Confirm(cmd.InOrStdin(), cmd.OutOrStdout(), "Continue?") {
 		return errors.New("nothing was changed: answer y, or add --yes")
 	}
 	ctx, stop := cli.Interruptible(cmd)
@@ -104,13 +101,6 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "Check it with keelson status, or undo the move with keelson migrate --back.")
 	}
 	return nil
-}
-
-func confirm(cmd *cobra.Command) bool {
-	fmt.Fprint(cmd.OutOrStdout(), "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes"
 }
 
 // explain adds the state of the cluster, and what to do next.

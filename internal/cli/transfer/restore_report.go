@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -77,9 +76,8 @@ func (r *recovery) confirm(ctx context.Context) error {
 	if in, ok := r.cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
 		return errors.New("nothing was changed: there is no terminal to ask on, so confirm with --yes")
 	}
-	fmt.Fprint(r.cmd.ErrOrStderr(), "Continue? [y/N] ")
-	answer, _ := objstore.Await(ctx, func() (string, error) { return bufio.NewReader(r.cmd.InOrStdin()).ReadString('\n') })
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+	ask := func() (bool, error) { return cli.Confirm(r.cmd.InOrStdin(), r.cmd.ErrOrStderr(), "Continue?"), nil }
+	if yes, _ := objstore.Await(ctx, ask); !yes {
 		return errors.New("nothing was changed")
 	}
 	return nil
