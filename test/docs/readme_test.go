@@ -12,7 +12,6 @@ func TestReadme(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "README.md")
 	page.Leave(t, "it runs the other tests", "Start", "make test")
-	page.Leave(t, "there is no service here", "Start", "kube-apiserver --etcd-servers=")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"})
 	// README.md starts keelson without flags, but the default port and directory may be
