@@ -31,6 +31,7 @@ func TestE2E(t *testing.T) {
 			{"they need an older etcd", []string{
 				`TestClusterUpgradeAfterPromotingMembers`, `TestDowngrade.*`, `TestMixVersions.*`, `TestReleaseUpgrade.*`, `TestV2DeprecationSnapshot.*`,
 			}},
+			{"it waits forever for empty nodes to found a cluster at a running one's peer URLs, which keelson refuses", []string{`TestInPlaceRecovery`}},
 			{"they are about etcd's proxies", []string{`TestGateway`, `TestGrpc[Pp]roxy.*`}},
 			{"they measure times, or have hardly enough of it on two cores for hundreds of commands", []string{
 				`TestCtlV3AuthCertCNWithWithConcurrentOperation`, `TestCtlV3AuthFromKeyPerm`, `TestWatchDelayFor.*`,

@@ -198,7 +198,8 @@ func build(t *testing.T, to, pkg string) (program, dir string) {
 		return strings.TrimSpace(string(out))
 	}
 	program = filepath.Join(to, "tests")
-	run("test", "-c", "-tags=e2e", "-o", program, pkg)
+	// The tests expect their own version from the server, and may be of an earlier patch release.
+	run("test", "-c", "-tags=e2e", "-ldflags=-X go.etcd.io/etcd/api/v3/version.Version="+strings.TrimPrefix(harness.EtcdVersion, "v"), "-o", program, pkg)
 	return program, run("list", "-f", "{{.Dir}}", pkg)
 }
 
