@@ -26,6 +26,7 @@ contents:
   - {src: completions/keelson.zsh, dst: /usr/share/zsh/site-functions/_keelson, packager: rpm}
   - {src: completions/keelson.zsh, dst: /usr/share/zsh/site-functions/_keelson, packager: apk}
   - {src: LICENSE, dst: /usr/share/doc/keelson/copyright}
+  - {src: docs, dst: /usr/share/doc/keelson/docs, type: tree} # messages cite its pages
   - {src: monitoring/*, dst: /usr/share/doc/keelson/monitoring}
   - {src: systemd/keelson*, dst: /usr/lib/systemd/system, packager: deb}
   - {src: systemd/keelson*, dst: /usr/lib/systemd/system, packager: rpm}
