@@ -56,8 +56,9 @@ func TestK3s(t *testing.T) {
 			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
 			k.shell(migrate, true, "keelson", "already runs on keelson")
 			k.shell(status+" --endpoints="+keelsonURL, true, "keelson", "All is well")
+			k.shell("keelson snapshot status var/backups/log", true, "keelson", "imported data") // the first attempt began the backup
 			k.oldRefuses(old)
-			k.shell(undo+" --yes", true, old, "runs on "+old+" after")
+			k.shell(undo+" --yes | sed '/ s  stop/q'", true, old, "stop k3s") // the reader of the output exits early
 
 			k.systemctl("start keelson")
 			_, err := connect(t, k.here(keelsonURL)).Put(t.Context(), "other", "data")
@@ -84,6 +85,7 @@ func newK3s(t *testing.T, old string) *k3s {
 	t.Cleanup(func() { close(k.answers); systemd.Close() })
 	k.write("/bin/systemctl", "#!/bin/sh\nexec curl -sf --data-urlencode \"args=$*\" "+systemd.URL)
 	k.write("/bin/chown", "#!/bin/sh\n") // the user does not exist
+	k.mkdir("/var/backups/log")
 	k.write("/etc/keelson/keelson.yaml", docspage.Read(t, "packaging/keelson.yaml"))
 	k.write("/etc/systemd/system/keelson.service", docspage.Read(t, "packaging/systemd/keelson.service"))
 	return k
@@ -127,7 +129,8 @@ func (k *k3s) systemctl(args string) bool {
 	case "start keelson", "enable --now keelson":
 		if k.service == nil {
 			k.write("/keelson.yaml", k.here(docspage.Read(k.t, "packaging/keelson.yaml")))
-			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=", "--listen-metrics-urls=http://127.0.0.1:0")
+			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=",
+				"--continuous-backup="+k.path("/var/backups/log"), "--listen-metrics-urls=http://127.0.0.1:0")
 			k.waits(k.service, "unix", k.path(keelsonSocket))
 		}
 	case "stop keelson", "disable --now keelson":

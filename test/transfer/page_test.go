@@ -36,7 +36,7 @@ const (
 var sections = map[string]func(*world){
 	"From k3s": func(w *world) {
 		w.kine(k3sServer).Kill()
-		w.after["keelson verify /var/lib/rancher/k3s /var/lib/keelson"] = func() {
+		w.after["mv /var/lib/rancher/k3s/server/db/state.db* /var/lib/rancher/k3s/"] = func() {
 			// The next subsection is for a k3s with etcd, whose directory the first one refuses.
 			check(w.t, os.Rename(w.path("/k3s-etcd"), w.path("/var/lib/rancher/k3s/server/db/etcd")))
 		}

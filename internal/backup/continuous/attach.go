@@ -163,7 +163,7 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 	revision, _ := s.Store.Revision()
 	o := observation{
 		log: match, sameData: newest.tip.Data == s.name, restored: bump.IsRestore(newest.Newest.Revision, revision),
-		written: revision > 1, shared: s.Shared, gap: s.gap,
+		imported: s.Seed.Imported && s.Seed.Data == s.name, written: revision > 1, shared: s.Shared, gap: s.gap,
 		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}

@@ -14,6 +14,7 @@ type observation struct {
 	log      logMatch
 	sameData bool // the timeline has the name of this data
 	restored bool // the data comes from this backup, and a restore or a repair has raised its revision
+	imported bool // the data has come back from another datastore, with all its writes
 	written  bool // the data has writes
 	shared   bool // other servers have the same log
 	gap      bool // the batches that would be shipped next are compacted
@@ -55,6 +56,8 @@ func decide(o observation) (action, string) {
 		return begin, reasonFirst
 	case continues, o.sameData && o.log == logUnknown && !o.lostBefore:
 		return begin, reasonGap
+	case o.sameData && o.imported:
+		return begin, reasonImported
 	case o.sameData && o.written:
 		return begin, reasonDiverged
 	}

@@ -40,7 +40,8 @@ type Seed struct {
 	Position eventlog.Position `json:"position"`
 	Revision int64             `json:"revision"`
 	Parent   parent            `json:"parent"`
-	Newest   bool              `json:"newest,omitempty"` // the restore asked for the newest state
+	Newest   bool              `json:"newest,omitempty"`   // the restore asked for the newest state
+	Imported bool              `json:"imported,omitempty"` // a migration has brought the data back from another datastore
 }
 
 // SnapshotSeed describes data that was restored under this name from a snapshot at this revision.
@@ -76,7 +77,9 @@ func (o *Options) takeSeed() {
 func (s *Source) Seeding(target datalog.Target, name string, seed *Seed) datalog.Target {
 	from := parent{s.Timeline, s.id, s.position, s.seq, s.state.Revision}
 	newest := s.query.Timeline == 0 && s.query.Revision == 0 && s.query.At.IsZero()
-	return seedingTarget{target, func(head eventlog.Head) { *seed = Seed{name, head.Position, head.Revision, from, newest} }}
+	return seedingTarget{target, func(head eventlog.Head) {
+		*seed = Seed{Data: name, Position: head.Position, Revision: head.Revision, Parent: from, Newest: newest}
+	}}
 }
 
 // missed reports whether previous has writes that reached the backup after the restore of this data.

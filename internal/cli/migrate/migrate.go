@@ -4,6 +4,8 @@ package migrate
 import (
 	"errors"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -92,8 +94,13 @@ func run(cmd *cobra.Command, o options) error {
 	}
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // a dropped ssh session or an interrupted tee must not leave the API down
 	began := time.Now()
-	if err := p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) }); err != nil {
+	err = p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) })
+	if p.Kept != "" {
+		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.", p.Kept)
+	}
+	if err != nil {
 		return explain(p, err)
 	}
 	cli.Printf(cmd, "The cluster runs on %s after %.0f s.", target, time.Since(began).Seconds())
@@ -119,7 +126,11 @@ func explain(p *switchover.Plan, err error) error {
 	case errors.Is(err, switchover.ErrLayout):
 		return advice.Hint(err, " To move the data by hand, follow docs/migration.md#other-setups")
 	case errors.Is(err, switchover.ErrOccupied):
-		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson, and move the directory's contents away.")
+		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson, and move the directory's contents away, along with its backups (see keelson snapshot list).")
+	case errors.Is(err, switchover.ErrEndpoint) && p.OnKeelson:
+		return advice.Hint(err, " Remove that setting, and run this command again.")
+	case errors.Is(err, switchover.ErrEndpoint):
+		return advice.Hint(err, " If keelson already has the cluster's data, there is nothing to do. Otherwise remove that setting, restart k3s, and run this command again.")
 	case errors.Is(err, switchover.ErrQuota):
 		return advice.Hint(err, " Set quota-backend-bytes: %dGiB in %s", 3*p.Bytes>>30+1, configFile)
 	}

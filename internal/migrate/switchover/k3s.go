@@ -25,12 +25,31 @@ var k3sCustom = regexp.MustCompile(`(?m)^(?:[^#\n]*?[\s'"={,])?(` +
 	`(?:--)?(?:datastore-\w+|etcd-servers[\w-]*|disable-etcd)|--(?:data-dir|config|server)|-[cds]|data-dir:|server:|` +
 	`K3S_(?:DATASTORE_\w+|DATA_DIR|CONFIG_FILE|URL))(?:[\s'"=:]|$)`)
 
+// k3sDefault matches such settings with their default values, which installers spell out.
+var k3sDefault = regexp.MustCompile(`[\w-]+['"]?[ =:]+(""|''|['"]?(/var/lib/rancher/k3s/?|` + k3sConfig + `)(['"\s]|$))`)
+
+// k3sOnKeelson matches a setting that names keelson's socket.
+var k3sOnKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
+
 type k3s struct{ *Plan }
 
 func (k k3s) inspect(ctx context.Context) error {
-	unit, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
-	if err != nil || k.systemctl(ctx, "is-active k3s") != nil {
+	if k.systemctl(ctx, "is-active k3s") != nil {
 		return ErrLayout.Errorf("k3s does not run as the systemd service k3s")
+	}
+	// If etcd's log exists, k3s uses etcd, whatever its settings say.
+	k.Old = k.Root + k3sData + "/etcd"
+	if k.Etcd = exists(filepath.Join(k.Old, etcddir.Log)); !k.Etcd {
+		k.Old = k.Root + k3sData + "/state.db"
+	}
+	return k.checkSettings(ctx)
+}
+
+// checkSettings checks that only the drop-in file decides which datastore k3s uses.
+func (k k3s) checkSettings(ctx context.Context) error {
+	unit, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
+	if err != nil {
+		return err
 	}
 	settings := map[string]string{"k3s.service": unit}
 	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*.y*ml", k3sUnit + ".env", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
@@ -43,15 +62,16 @@ func (k k3s) inspect(ctx context.Context) error {
 			settings[file] = string(text)
 		}
 	}
+	if k.OnKeelson {
+		delete(settings, k.Root+k3sDropIn)
+	}
 	for file, text := range settings {
-		if found := k3sCustom.FindStringSubmatch(text); found != nil {
+		if k3sOnKeelson.MatchString(text) {
+			return ErrEndpoint.Errorf("%s points k3s at keelson", file)
+		}
+		if found := k3sCustom.FindStringSubmatch(k3sDefault.ReplaceAllString(text, " $3")); found != nil {
 			return ErrLayout.Errorf("%s sets %q, so k3s may not use its default datastore", file, found[1])
 		}
-	}
-	// If etcd's log exists, k3s uses etcd, whatever its settings say.
-	k.Old = k.Root + k3sData + "/etcd"
-	if k.Etcd = exists(filepath.Join(k.Old, etcddir.Log)); !k.Etcd {
-		k.Old = k.Root + k3sData + "/state.db"
 	}
 	return nil
 }

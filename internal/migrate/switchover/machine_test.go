@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -28,6 +29,7 @@ const (
 	k3sEtcd = "/var/lib/rancher/k3s/server/db/etcd"
 	kubeadm = "/var/lib/etcd"
 	keelson = "/var/lib/keelson"
+	storeID = keelson + "/snapshot-id"
 
 	apiPod = `# The operator's comment.
 spec:
@@ -53,10 +55,11 @@ type machine struct {
 	active   map[string]bool
 	enabled  bool // keelson.service
 	written  string
+	stores   int          // IDs that keelson has generated
 	fault    func() error // called before and after each command and request
 
-	unit, config, version, built string
-	nodes                        int
+	unit, config, version, built, uid string
+	nodes                             int
 }
 
 func newSnapshot(t *testing.T) []byte {
@@ -140,6 +143,9 @@ func (m *machine) serve() string {
 	if m.old == kubeadm {
 		running, oldRunning, switched = m.read(apiManifest) != "", m.read(etcdManifest) != "", strings.Contains(m.read(apiManifest), "keelson.sock")
 	}
+	if _, err := os.Stat(m.Root + m.old); err != nil {
+		oldRunning = false
+	}
 	on := m.old
 	if !running || switched && !m.active["keelson"] || !switched && !oldRunning {
 		return ""
@@ -176,6 +182,10 @@ func (m *machine) exec(_ context.Context, args ...string) (out string, err error
 		m.active[unit] = m.enabled
 	case "start", "stop":
 		m.active[unit] = verb == "start" && (unit != "k3s" || !m.held())
+		if verb == "start" && unit == "keelson" && m.read(storeID) == "" {
+			m.stores++
+			m.write(storeID, fmt.Sprint(m.stores))
+		}
 	case "verify":
 		if m.load(path(2)) != m.load(path(1)) {
 			return "", errors.New("they differ")
@@ -183,6 +193,9 @@ func (m *machine) exec(_ context.Context, args ...string) (out string, err error
 	case "import", "export":
 		if m.active["keelson"] {
 			return "", errors.New("the data directory is in use")
+		}
+		if verb == "import" {
+			testaid.Must(m.t, os.RemoveAll(m.Root+storeID))
 		}
 		if to := path(1); to == keelson || to == sqlite {
 			m.store(to, m.load(path(2)))
@@ -206,7 +219,7 @@ func (m *machine) api(_ context.Context, _, method, _ string, body any) (map[str
 		m.config = body.(map[string]any)["data"].(map[string]any)["ClusterConfiguration"].(string)
 	}
 	return map[string]any{
-		"metadata": map[string]any{"uid": "1"}, "items": make([]any, m.nodes), "gitVersion": m.version, "buildDate": m.built,
+		"metadata": map[string]any{"uid": m.uid}, "items": make([]any, m.nodes), "gitVersion": m.version, "buildDate": m.built,
 		"data": map[string]any{"ClusterConfiguration": m.config},
 	}, m.fault()
 }

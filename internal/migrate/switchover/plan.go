@@ -22,6 +22,7 @@ import (
 const (
 	ErrLayout     advice.Code = "unknown-layout"
 	ErrSeveral    advice.Code = "several-control-planes"
+	ErrEndpoint   advice.Code = "endpoint-set-by-hand"
 	ErrOccupied   advice.Code = "target-has-data"
 	ErrQuota      advice.Code = "quota-too-small"
 	ErrRolledBack advice.Code = "rolled-back"
@@ -34,8 +35,10 @@ const oldestMinor = 31 // of Kubernetes
 type Plan struct {
 	*Machine
 	journal
-	Bytes     int64 // the size of the current data
+	Bytes     int64  // the size of the current data
+	Kept      string // a copy of the data that Run has replaced in keelson, if any
 	toKeelson bool
+	detached  bool // keelson has the data, but k3s's drop-in file is gone
 }
 
 // NewPlan inspects the machine, and changes nothing.
@@ -51,6 +54,7 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	if p.OnKeelson && !p.Unfinished && !p.retired() { // the cluster was reinstalled, or moved back by hand
 		p.journal = journal{}
 	}
+	p.detached = p.OnKeelson && !p.Kubeadm && !exists(m.Root+k3sDropIn)
 	switch p.measure(); {
 	case !toKeelson && p.Old == "":
 		return p, ErrLayout.Errorf("there is no migration to undo on this machine")
@@ -62,6 +66,11 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	if err := p.checkAlone(ctx); errors.Is(err, ErrSeveral) { // the way back also works without the API
 		return p, err
 	}
+	if !p.Kubeadm {
+		if err := (k3s{p}).checkSettings(ctx); err != nil {
+			return p, err
+		}
+	}
 	if old := p.oldFiles()[0] + aside; p.Etcd && !exists(old) {
 		return p, ErrLayout.Errorf("%s is missing", old)
 	}
@@ -69,12 +78,16 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 }
 
 func (p *Plan) checkForward(ctx context.Context) (err error) {
-	p.journal = journal{Abandoned: p.Abandoned, Kubeadm: exists(p.Root + apiManifest)}
+	earlier := p.journal
+	p.journal = journal{Kubeadm: exists(p.Root + apiManifest)}
 	if p.Kubeadm == exists(p.Root+k3sData) {
 		return ErrLayout.Errorf("this machine must have either kubeadm's %s or k3s's %s", apiManifest, k3sData)
 	}
 	if p.UID, err = p.clusterUID(ctx); err != nil {
 		return fmt.Errorf("the cluster must be running: %w", err)
+	}
+	if earlier.UID == p.UID {
+		p.Abandoned, p.StoreID = earlier.Abandoned, earlier.StoreID
 	}
 	if err := cmp.Or(p.checkAlone(ctx), p.distribution().inspect(ctx), p.checkVersion(ctx)); err != nil {
 		return err

@@ -12,14 +12,20 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -34,9 +40,10 @@ type journal struct {
 	EtcdFlags []string // kube-apiserver's original flags
 	EtcdYAML  string   // the original etcd section of kubeadm's configuration
 
-	OnKeelson  bool  // keelson has the current data
-	Unfinished bool  // the API may be stopped
-	Abandoned  int64 // the revision of the copy left in keelson, which a new migration may replace
+	OnKeelson  bool   // keelson has the current data
+	Unfinished bool   // the API may be stopped
+	Abandoned  int64  // the revision of the copy left in keelson, which a new migration may replace
+	StoreID    string // the content of layout.BackupID, once keelson has had this cluster's data
 }
 
 // distribution controls Kubernetes. Its methods are idempotent, and their changes are durable.
@@ -57,7 +64,7 @@ type Step struct {
 
 // Steps returns what Run will do. It is empty if the cluster is already there.
 func (p *Plan) Steps() []Step {
-	if p.OnKeelson == p.toKeelson && !p.Unfinished {
+	if p.OnKeelson == p.toKeelson && !p.Unfinished && !p.detached {
 		return nil
 	}
 	return p.steps(p.toKeelson)
@@ -78,6 +85,8 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 	}
 	if p.OnKeelson != toKeelson {
 		steps = []Step{{"stop " + stop, p.stop}, transfer}
+	} else if p.detached {
+		steps = []Step{{"stop " + stop, p.stop}}
 	}
 	return append(steps, enable, Step{"start the API on " + p.Datastore(toKeelson) + ": " + edit, p.distribution().start})
 }
@@ -133,8 +142,10 @@ func (p *Plan) importData(ctx context.Context) error {
 	if err := p.checkMembers(ctx); err != nil {
 		return err
 	}
+	if err := p.replaceData(ctx); err != nil {
+		return err
+	}
 	if err := p.exec(ctx,
-		[]string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir},
 		[]string{"keelson", "verify", p.Old, p.DataDir},
 		[]string{"chown", "-RH", p.User + ":", p.DataDir},
 	); err != nil {
@@ -144,6 +155,34 @@ func (p *Plan) importData(ctx context.Context) error {
 		return err
 	}
 	return p.record(true, true)
+}
+
+// replaceData imports over an earlier copy of the cluster. It keeps that copy's ID, without which
+// the server could not continue its backups, and its files, since an import discards the history.
+func (p *Plan) replaceData(ctx context.Context) error {
+	p.noteStoreID()
+	if err := p.record(p.OnKeelson, true); err != nil {
+		return err
+	}
+	if revision, _ := p.Revision(ctx); revision > 1 {
+		if path := restore.KeptName(p.DataDir, revision, ""); restore.KeepFiles(path) == nil { // must not prevent a rollback
+			p.Kept = path
+		}
+	}
+	err := p.exec(ctx, []string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir})
+	if err != nil || p.StoreID == "" {
+		return err
+	}
+	seed := continuous.Seed{Data: strings.TrimSpace(p.StoreID), Imported: true}
+	return errors.Join(seed.Save(p.DataDir), write(filepath.Join(p.DataDir, layout.BackupID), p.StoreID))
+}
+
+func (p *Plan) noteStoreID() {
+	if file, err := os.OpenInRoot(p.DataDir, layout.BackupID); err == nil { // the service's user may have put a link there
+		id, _ := io.ReadAll(file)
+		p.StoreID = cmp.Or(string(id), p.StoreID)
+		_ = file.Close()
+	}
 }
 
 func (p *Plan) exportData(ctx context.Context) error {
@@ -169,6 +208,7 @@ func (p *Plan) enableKeelson(ctx context.Context) error {
 func (p *Plan) disableKeelson(ctx context.Context) error {
 	err := p.systemctl(ctx, "disable --now keelson")
 	p.Abandoned, _ = p.Revision(ctx) // a damaged copy must not prevent the rollback
+	p.noteStoreID()
 	return err
 }
 

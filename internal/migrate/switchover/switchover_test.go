@@ -16,6 +16,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
+const ownEndpoint = `datastore-endpoint: "unix:///run/keelson/keelson.sock"`
+
 var layouts = map[string]string{"k3s on SQLite": sqlite, "k3s on etcd": k3sEtcd, "kubeadm": kubeadm}
 
 func (m *machine) plan(toKeelson bool) *switchover.Plan {
@@ -58,6 +60,9 @@ func TestFaults(t *testing.T) {
 				for more := true; more; point++ {
 					more = m.interrupt(true, fault, point)
 					more = m.interrupt(false, fault, point) || more
+				}
+				if m.stores != 1 {
+					t.Errorf("the data has had %d IDs, so it cannot continue its backups", m.stores)
 				}
 				if point < 20 {
 					t.Errorf("only %d points", point)
@@ -143,23 +148,32 @@ func TestRefusals(t *testing.T) {
 		prepare func(*machine)
 		want    error // nil: any error
 	}{
-		"several control planes": {kubeadm, func(m *machine) { m.nodes = 3 }, switchover.ErrSeveral},
-		"both distributions":     {kubeadm, file(sqlite, ""), layout},
-		"external etcd":          {kubeadm, func(m *machine) { m.config = "etcd: {external: {}}" }, layout},
-		"second etcd":            {kubeadm, flag(",https://b:2379"), layout},
-		"etcd for events":        {kubeadm, flag("\n    - --etcd-servers-overrides=/events#https://b"), layout},
-		"invalid manifest":       {kubeadm, file(etcdManifest, "{"), layout},
-		"old Kubernetes":         {kubeadm, func(m *machine) { m.version = "v1.30.2" }, nil},
-		"old k3s":                {sqlite, func(m *machine) { m.built = "2026-05-20T10:00:00Z" }, layout},
-		"stopped":                {sqlite, func(m *machine) { m.active["k3s"] = false }, client.ErrNoAnswer},
-		"endpoint in the unit":   {sqlite, func(m *machine) { m.unit += " --datastore-endpoint=mysql://" }, layout},
-		"directory in the unit":  {sqlite, func(m *machine) { m.unit += " -d /k3s" }, layout},
-		"endpoint in a variable": {sqlite, file("/etc/systemd/system/k3s.service.env", "K3S_DATASTORE_ENDPOINT='x'"), layout},
-		"endpoint in a drop-in":  {sqlite, file(k3sConfig+".d/z.yml", `{"datastore-endpoint": "x"}`), layout},
-		"joined server":          {k3sEtcd, file(k3sConfig, "server: https://a:6443"), layout},
-		"leftover":               {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
-		"keelson has data":       {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},
-		"quota":                  {kubeadm, func(m *machine) { m.Quota = 1000 }, switchover.ErrQuota},
+		"several control planes":      {kubeadm, func(m *machine) { m.nodes = 3 }, switchover.ErrSeveral},
+		"both distributions":          {kubeadm, file(sqlite, ""), layout},
+		"external etcd":               {kubeadm, func(m *machine) { m.config = "etcd: {external: {}}" }, layout},
+		"second etcd":                 {kubeadm, flag(",https://b:2379"), layout},
+		"etcd for events":             {kubeadm, flag("\n    - --etcd-servers-overrides=/events#https://b"), layout},
+		"invalid manifest":            {kubeadm, file(etcdManifest, "{"), layout},
+		"old Kubernetes":              {kubeadm, func(m *machine) { m.version = "v1.30.2" }, nil},
+		"old k3s":                     {sqlite, func(m *machine) { m.built = "2026-05-20T10:00:00Z" }, layout},
+		"stopped":                     {sqlite, func(m *machine) { m.active["k3s"] = false }, client.ErrNoAnswer},
+		"endpoint in the unit":        {sqlite, func(m *machine) { m.unit += " --datastore-endpoint=mysql://" }, layout},
+		"directory in the unit":       {sqlite, func(m *machine) { m.unit += " -d /k3s" }, layout},
+		"endpoint in a variable":      {sqlite, file("/etc/systemd/system/k3s.service.env", "K3S_DATASTORE_ENDPOINT='x'"), layout},
+		"endpoint in a drop-in":       {sqlite, file(k3sConfig+".d/z.yml", `{"datastore-endpoint": "x"}`), layout},
+		"below the default directory": {sqlite, file(k3sConfig, "data-dir: /var/lib/rancher/k3s/2"), layout},
+		"endpoint on the next line":   {sqlite, file(k3sConfig, "datastore-endpoint:\n  mysql://"), layout},
+		"a default and an endpoint":   {sqlite, func(m *machine) { m.unit += " -d /var/lib/rancher/k3s --datastore-endpoint=x" }, layout},
+		"keelson's endpoint":          {sqlite, file(k3sConfig, ownEndpoint), switchover.ErrEndpoint},
+		"another cluster after the way back": {sqlite, func(m *machine) {
+			m.migrate(true)
+			m.migrate(false)
+			m.uid = "other"
+		}, switchover.ErrOccupied},
+		"joined server":    {k3sEtcd, file(k3sConfig, "server: https://a:6443"), layout},
+		"leftover":         {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
+		"keelson has data": {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},
+		"quota":            {kubeadm, func(m *machine) { m.Quota = 1000 }, switchover.ErrQuota},
 		"space": {sqlite, func(m *machine) {
 			m.write(sqlite+"-wal", "")
 			testaid.Must(m.t, os.Truncate(m.Root+sqlite+"-wal", 15<<40))
@@ -192,5 +206,43 @@ func TestReinstalled(t *testing.T) {
 	m.write(sqlite, "new")
 	if _, err := switchover.NewPlan(t.Context(), &m.Machine, false); !errors.Is(err, switchover.ErrLayout) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// Installers such as k3s-ansible spell out k3s's defaults.
+func TestExplicitDefaults(t *testing.T) {
+	m := newMachine(t, sqlite, nil)
+	m.unit += " --data-dir /var/lib/rancher/k3s --config=/etc/rancher/k3s/config.yaml"
+	m.write(k3sConfig, "data-dir: '/var/lib/rancher/k3s/'\r\ndatastore-endpoint: \"\"\r\n")
+	m.migrate(true)
+}
+
+func TestSettingsChangeAfterwards(t *testing.T) {
+	m := newMachine(t, sqlite, nil)
+	m.migrate(true)
+	testaid.Must(t, os.RemoveAll(m.Root+k3sConfig+".d"))
+	m.migrate(true)
+
+	m.write(k3sConfig, ownEndpoint)
+	if _, err := switchover.NewPlan(t.Context(), &m.Machine, false); !errors.Is(err, switchover.ErrEndpoint) {
+		t.Errorf("the way back would leave k3s pointed at keelson: %v", err)
+	}
+	m.write(k3sConfig, "")
+	m.migrate(false)
+}
+
+func TestSecondMigration(t *testing.T) {
+	m := newMachine(t, sqlite, nil)
+	m.migrate(true)
+	m.migrate(false)
+	testaid.Must(t, os.RemoveAll(m.Root+keelson))
+	if m.migrate(true); m.stores != 1 {
+		t.Error("the data has a new ID, so it cannot continue its backups")
+	}
+	m.migrate(false)
+	before, p := m.load(keelson), m.plan(true)
+	testaid.Must(t, p.Run(t.Context(), func(string) {}))
+	if kept, err := os.ReadFile(p.Kept + "/keelson.db"); string(kept) != before {
+		t.Errorf("the replaced data, with its history, is gone: %v", err)
 	}
 }
