@@ -16,7 +16,8 @@ listen-metrics-urls: http://127.0.0.1:2381
 history-retention: 24h
 
 # Take a snapshot every night, and keep the last seven. To survive a dead disk, set snapshot-dir to
-# s3://bucket/prefix, or to a directory under /mnt that the user keelson owns.
+# s3://bucket/prefix, or to a directory under /mnt that the user keelson owns. Under systemd, put
+# AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY into s3.env, beside this file.
 snapshot-schedule: "@daily"
 snapshot-dir: /var/backups/keelson
 # If the data is lost, restore the newest backup at the next start.

@@ -35,6 +35,7 @@ func newGuide(t *testing.T, name string, n int) *guide {
 	for i, address := range addresses[:n] {
 		table = append(table, fmt.Sprint("10.0.0.", i+1), address)
 	}
+	variables := regexp.MustCompile(`EnvironmentFile=-(.*)`).FindStringSubmatch(docspage.Read(t, "packaging/systemd/keelson.service"))[1]
 	backup, hosts := g.page.File(t, "Set up the backup"), harness.TempDir(t)
 	for i, address := range addresses[:n] {
 		m := &machine{t: t, name: fmt.Sprint("cp", i+1), address: fmt.Sprint("10.0.0.", i+1)}
@@ -52,7 +53,7 @@ func newGuide(t *testing.T, name string, n int) *guide {
 
 		// On a real machine, commands find the service's socket, settings and variables by themselves.
 		m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml")
-		m.Export(`set -a; . "$(sed -n s/^EnvironmentFile=//p /etc/systemd/system/keelson.service.d/*.conf)"; set +a`)
+		m.Export("set -a; . " + variables + "; set +a")
 	}
 	return g
 }
