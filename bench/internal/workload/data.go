@@ -88,10 +88,6 @@ const (
 	bulkLoaders = 16
 	bulkPuts    = 100 // per transaction; etcd allows 128
 	bulkWriters = 200
-
-	// Up to this many keys are created one by one, as Kubernetes does. After a few large transactions,
-	// etcd would have all data in its Raft log, which it holds in memory and replays at each start.
-	mostSingly = 100_000
 )
 
 // Load writes the data to an empty server.
@@ -100,21 +96,18 @@ func Load(ctx context.Context, env *Env, data Data) error {
 		return nil
 	}
 	env.Data = data
-	load := loadSingly
+	load, writers := loadSingly, env.Loaders
 	if env.Bulk {
-		env.Loaders = bulkWriters
-		if data.Keys > mostSingly {
-			load = loadBulk
-		}
+		load, writers = loadBulk, bulkWriters
 	}
-	if err := env.connect(env.Loaders); err != nil {
+	if err := env.connect(writers); err != nil {
 		return err
 	}
 	if err := load(ctx, env, data); err != nil {
 		return err
 	}
 	if data.Revisions > 0 {
-		if err := loadRevisions(ctx, env, data, env.Loaders); err != nil {
+		if err := loadRevisions(ctx, env, data, writers); err != nil {
 			return err
 		}
 	}
