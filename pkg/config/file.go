@@ -137,7 +137,7 @@ func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 	previous, twice := f.values[flag]
 	if twice && flag == gatesFlag {
 		text = previous.text + "," + text
-	} else if err == nil && twice {
+	} else if err == nil && twice && text != previous.text { // a setup script may have run twice
 		err = fmt.Errorf("%s is set twice, first in line %d", flag, previous.line)
 	}
 	if err != nil {

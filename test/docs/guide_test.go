@@ -49,7 +49,7 @@ func newGuide(t *testing.T, name string, n int) *guide {
 		m.standIn("hostname", "echo "+m.name)
 		m.standIn("chown", `ls "${@:2}"`) // the user does not exist here
 		m.standIn("systemctl", `echo -n "$*" > systemctl.args`)
-		m.Run(backup)
+		m.Run(backup + backup) // people paste it again to correct a key
 
 		// On a real machine, commands find the service's socket, settings and variables by themselves.
 		m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml")

@@ -11,7 +11,7 @@ import (
 // The hints of the code that reads the format, and of attach. That code itself names no flag or command.
 const (
 	hintOwnLocation   = ": if that was a restore drill, stop it and restart this server; otherwise give each datastore its own --continuous-backup"
-	hintDrill         = ". To make this server its replacement, stop that server, and delete %s in the backup's location"
+	hintDrill         = ". To make this server its replacement, stop that server, and delete %s in the backup's location. For a separate cluster, start again with an empty data directory and another backup location"
 	hintRunning       = ": stop the one that should not run. This server takes over when the other has stopped"
 	hintEncrypt       = ": set --backup-encrypt-to, or set --continuous-backup to an empty location to ship unencrypted"
 	hintRemains       = ". Put the missing objects back, or, to start without data, set --continuous-backup to an empty location"

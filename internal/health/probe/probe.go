@@ -105,7 +105,7 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 		case a.err != nil:
 			r.Problems = append(r.Problems, health.Problem{
 				Code: "endpoint", Text: a.err.Error(),
-				Next: "If that server is stopped, start it. If it is waiting to join a cluster, its log says why. Otherwise correct --endpoints or the TLS flags. An endpoint is a client URL, not a peer URL. A slow link needs a longer --timeout.",
+				Next: "If that server is stopped, start it. If it fails to start or is waiting to join a cluster, its log says why (journalctl -u keelson). Otherwise correct --endpoints or the TLS flags. An endpoint is a client URL, not a peer URL. A slow link needs a longer --timeout.",
 			})
 		case a.report.ClusterID != r.ClusterID:
 			r.Problems = append(r.Problems, health.Problem{
