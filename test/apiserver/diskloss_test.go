@@ -92,10 +92,11 @@ func TestRestoreIfEmpty(t *testing.T) {
 	check(t, c.backend.Stop())
 }
 
-// deploy creates or scales a Deployment, and waits for its pods.
+// deploy creates or scales a Deployment, and waits for its pods. A controller that still caches a lost
+// ReplicaSet makes a second one, and without a kubelet a rolling update to it would never finish.
 func (c *cluster) deploy(t *testing.T, name string, replicas int) {
 	t.Helper()
-	manifest := fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":%q},"spec":{"replicas":%d,
+	manifest := fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":%q},"spec":{"replicas":%d,"strategy":{"type":"Recreate"},
 		"selector":{"matchLabels":{"app":%[1]q}},
 		"template":{"metadata":{"labels":{"app":%[1]q}},"spec":{"containers":[{"name":"app","image":"app"}]}}}}`, name, replicas)
 	harness.Eventually(t, name+" is applied", func() bool {
