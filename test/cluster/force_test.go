@@ -44,7 +44,7 @@ func (x *node) checked(t *testing.T) []string {
 }
 
 // TestForceNewCluster loses three of five nodes for good, two of which had been stopped
-// before. It goes on with the survivor that docs/cluster-recovery.md tells the reader to choose:
+// before. It continues with the survivor that docs/cluster-recovery.md tells the reader to choose:
 // the one with the last acknowledged writes.
 func TestForceNewCluster(t *testing.T) {
 	t.Parallel() // mostly waiting
