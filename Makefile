@@ -24,15 +24,18 @@ FUZZTIME ?= 20000x
 
 # The workloads of make bench.
 BENCH_QUICK ?= put1,put200,create200,update1,update200,get200,list,list-pages,count,watch100,keepalive200
-# The workloads of the published tables: one server, three nodes, and a database server.
-BENCH_SINGLE ?= get200,list-pages,list-stream,create200,update1,update200,watch100,cold-lists
-BENCH_CLUSTER ?= get200,list-stream,create200,update1,update200,watch100
-BENCH_POSTGRES ?= get200,list-pages,list-stream,create200,update1,update200,watch100
+# The workloads of the published tables: one server, its start, three nodes, and a database server.
+BENCH_SINGLE ?= list-pages,create200,update1,update200,watch100
+BENCH_START ?= start@100k
+BENCH_CLUSTER ?= create200,update1
+BENCH_POSTGRES ?= list-pages,update200
+BENCH_KUBERNETES ?= 1.38,1.34
 # The store of make bench-large: 20 GiB of values, and 3 GiB of memory.
 BENCH_LARGE ?= -keys 5242880 -memory 3072
 # A directory on the disk to be measured; PostgreSQL's user must have access to it.
 BENCH_DIR ?= /var/tmp/keelson-bench
-BENCH_FLAGS ?= -dir $(BENCH_DIR) -rounds 3 -duration 1s
+BENCH_ROUNDS ?= -rounds 5 -duration 5s
+BENCH_FLAGS ?= -dir $(BENCH_DIR) $(BENCH_ROUNDS)
 
 # make lint vets all code. Tests mostly wait, so more of them run at once than there are cores.
 GOTEST := go test -vet=off -p 4 -parallel 4
@@ -326,36 +329,50 @@ test-kine: ## test keelson in kine's place, beside a real kine and kube-apiserve
 test-apiserver: ## test a real kube-apiserver and kubectl on keelson
 	$(MAKE) -C test apiserver
 
+EDGE_KUBERNETES_VERSION = 1.34.3
+KEELSON_KUBERNETES_BIN ?= $(KEELSON_CACHE)/kubernetes-server-$(EDGE_KUBERNETES_VERSION)/bin
+
+BENCH_RUN = mkdir -p $(BENCH_DIR) && cd bench && go run -trimpath $(if $(BENCH_LIMIT),-exec 'timeout --foreground -k 20 $(BENCH_LIMIT)')
+# Ends the command of the target bench-NAME. The table NAME also shows failed systems, so it is written in any case.
+BENCH_PUBLISH = -out results-$(@:bench-%=%).json; status=$$?; go run -trimpath . report $(@:bench-%=%) && exit $$status
+
 .PHONY: bench
 bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
-# The report also shows failed systems, so a failure does not stop it.
+# The steps of bench-all, each with the time after which it is stopped.
+BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m reads:6m tasks:7m backup-cost:3m cluster:5m postgres:4m
+
 .PHONY: bench-all
-bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md (13 minutes)
-	-$(MAKE) bench-single
-	-$(MAKE) bench-cluster
-	-$(MAKE) bench-postgres
-	-$(MAKE) bench-memory
-	-$(MAKE) bench-scale
-	$(MAKE) bench-report
+bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (45 minutes)
+	@for step in $(BENCH_STEPS); do \
+		name=bench-$${step%:*}; echo "$$(date +%T) $$name"; \
+		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
+	done; echo "$$(date +%T) failed:$${failed:- none}"; test -z "$$failed"
+
+BENCH_BINARY = KEELSON_BINARY=$(abspath $(or $(KEELSON_BINARY),bin/keelson))
 
 .PHONY: bench-prepare
-bench-prepare: ## build the systems and load the data for bench-all
-	cd bench && go run . prepare -dir $(BENCH_DIR) -systems etcd,keelson -workloads '$(BENCH_SINGLE)'
-	cd bench && go run . prepare -dir $(BENCH_DIR) -systems kine-pg -workloads '$(BENCH_POSTGRES)'
+bench-prepare: $(if $(KEELSON_BINARY),,build) $(KEELSON_KUBERNETES_BIN) ## build the systems and load the data for bench-all; the machine may be busy
+	$(BENCH_RUN) ./kube -versions $(BENCH_KUBERNETES) prepare
+	export $(BENCH_BINARY); $(BENCH_RUN) . prepare -dir $(BENCH_DIR) -systems etcd,kine,keelson -workloads '$(BENCH_SINGLE),$(BENCH_START)'
+	$(BENCH_RUN) . prepare -dir $(BENCH_DIR) -systems kine-pg -workloads '$(BENCH_POSTGRES)'
 
 .PHONY: bench-single
-bench-single: ## compare one server with etcd (3 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems etcd,etcd-slack,keelson -workloads '$(BENCH_SINGLE)' -out results-single.json
+bench-single: ## compare one server with etcd and kine (10 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems etcd,etcd-slack,kine,keelson -workloads '$(BENCH_SINGLE)' $(BENCH_PUBLISH)
+
+.PHONY: bench-start
+bench-start: ## compare the start on a large store with etcd and kine (1 minute)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -duration 1s -systems etcd,kine,kine-novacuum,keelson -workloads '$(BENCH_START)' $(BENCH_PUBLISH)
 
 .PHONY: bench-memory
 bench-memory: ## compare memory under load and after two idle minutes (3 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems 'etcd,keelson,*-cluster,*-pg' -workloads rest -out results-memory.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems 'etcd,keelson,*-cluster,*-pg' -workloads rest -out results-memory.json
 
 .PHONY: bench-scale
 bench-scale: ## find the largest Kubernetes cluster that keelson and etcd serve with a p99 of 100 ms (2 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -duration 3s -systems etcd,etcd-slack,keelson -workloads cluster-scale -out results-scale.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -duration 3s -systems etcd,etcd-slack,keelson -workloads cluster-scale -out results-scale.json
 
 .PHONY: bench-large
 bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 35 GB of disk (25 minutes)
@@ -365,22 +382,20 @@ bench-large: ## measure 20 GiB within 3 GiB of memory; needs root and 35 GB of d
 bench-apiserver: ## compare the CPU time below a real kube-apiserver with etcd's (3 minutes)
 	cd test/apiserver && go test -run '^$$' -bench Backend -benchtime 3x .
 
-.PHONY: bench-kube
-bench-kube: ## compare consistent reads and kubectl commands through real kube-apiservers (8 minutes); bench/README.md
-	cd bench && go run ./kube -readme README.md -versions 1.36,1.37,1.38 reads
-	cd bench && go run ./kube -readme README.md tasks
+.PHONY: bench-kube bench-reads bench-tasks
+bench-kube: bench-reads bench-tasks ## compare consistent reads and kubectl commands through real kube-apiservers (8 minutes)
+bench-reads bench-tasks:
+	$(BENCH_RUN) ./kube $(BENCH_FLAGS) -readme README.md -versions $(BENCH_KUBERNETES) $(@:bench-%=%)
 
 .PHONY: bench-hosted
-bench-hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes); bench/README.md
-	mkdir -p $(BENCH_DIR) && cd bench && go run ./hosted -dir $(BENCH_DIR) -readme README.md
+bench-hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes)
+	$(BENCH_RUN) ./hosted -dir $(BENCH_DIR)
 
-EDGE_KUBERNETES_VERSION = 1.34.3
-KEELSON_KUBERNETES_BIN ?= $(KEELSON_CACHE)/kubernetes-server-$(EDGE_KUBERNETES_VERSION)/bin
 BENCH_EDGE ?= -readme README.md
 
 .PHONY: bench-edge
 bench-edge: $(KEELSON_KUBERNETES_BIN) ## compare disk wear, memory and a stalled disk below idle control planes; needs root and strace (13 minutes)
-	mkdir -p $(BENCH_DIR) && cd bench && go run ./kube -dir $(BENCH_DIR) -programs $(abspath $<) $(BENCH_EDGE) edge
+	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -programs $(abspath $<) $(BENCH_EDGE) edge
 
 $(KEELSON_CACHE)/kubernetes-server-%/bin:
 	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set KEELSON_KUBERNETES_BIN to a directory with Kubernetes' server programs" >&2; exit 1; }
@@ -388,10 +403,14 @@ $(KEELSON_CACHE)/kubernetes-server-%/bin:
 
 LITESTREAM_VERSION = 0.5.10
 KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/litestream
-BENCH_BACKUP = mkdir -p $(BENCH_DIR) && cd bench && go run ./backup -dir $(BENCH_DIR) -minio $(KEELSON_MINIO) -litestream $(KEELSON_LITESTREAM)
+BENCH_BACKUP = $(BENCH_RUN) ./backup -dir $(BENCH_DIR) -minio $(KEELSON_MINIO) -litestream $(KEELSON_LITESTREAM)
+
+.PHONY: bench-backup-cost
+bench-backup-cost: ## measure the throughput with and without the continuous backup (1 minute)
+	$(BENCH_RUN) ./backup $(BENCH_FLAGS) -readme README.md cost
 
 .PHONY: bench-backup
-bench-backup: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## measure the cost, loss and restore of the continuous backup, beside Litestream (5 minutes)
+bench-backup: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## measure the cost, loss and restore of the continuous backup, beside Litestream (6 minutes)
 	$(BENCH_BACKUP) cost loss restore
 
 .PHONY: bench-backup-traffic
@@ -404,27 +423,23 @@ $(KEELSON_CACHE)/litestream-%/bin/litestream:
 
 .PHONY: bench-postgres
 bench-postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' -out results-postgres.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' $(BENCH_PUBLISH)
 
 .PHONY: bench-distant
-bench-distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (3 minutes); bench/README.md
-	mkdir -p $(BENCH_DIR) && cd bench && go run ./distant -dir $(BENCH_DIR) -readme README.md
+bench-distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (4 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md
 
 .PHONY: bench-mysql
 bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json
 
 .PHONY: bench-cluster
 bench-cluster: ## compare three nodes with three nodes of etcd (3 minutes)
-	cd bench && go run . run $(BENCH_FLAGS) -systems '*-cluster*' -workloads '$(BENCH_CLUSTER)' -out results-cluster.json
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-cluster*' -workloads '$(BENCH_CLUSTER)' $(BENCH_PUBLISH)
 
 .PHONY: bench-witness
 bench-witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)
 	cd test && go test -run '^$$' -bench Witness -benchtime 5x -timeout 30m ./cluster
-
-.PHONY: bench-report
-bench-report: ## write the tables and plots of bench-all into bench/README.md
-	cd bench && go run . report $(patsubst %,results-%.json,single cluster postgres memory scale)
 
 .PHONY: clean
 clean: ## remove everything that was built

@@ -29,9 +29,8 @@ const usage = `bench compares keelson with etcd and kine.
   go run . table results.json…   print the tables of results (Markdown)
   go run . plot -dir plots results.json…
                                draw the plots of results (SVG)
-  go run . report results.json…
-                               write tables and plots into README.md, and all
-                               figures into results.md
+  go run . report NAME           write results-NAME.json into the tables NAME of
+                                 README.md and results.md; single also has plots
   go run . grow [flags]          measure a large store: load, start, list, compact,
                                back up, join
   go run . list                  describe the workloads and systems
@@ -228,68 +227,23 @@ func plots(args []string) error {
 	return err
 }
 
-// The overview tables are between these lines of the README.
-const (
-	tablesBegin = "<!-- tables: go run . report -->\n"
-	tablesEnd   = "<!-- end of tables -->\n"
-)
-
-// fullTables is the file next to the README that has all figures.
-const fullTables = "results.md"
-
 func writeReport(args []string) error {
-	flags := flag.NewFlagSet("report", flag.ContinueOnError)
-	readme := flags.String("readme", "README.md", "`file` that gets the overview tables; "+fullTables+" and the plots are written next to it")
-	if err := flags.Parse(args); err != nil {
-		return err
+	if len(args) != 1 {
+		return errors.New("report takes the name of one table")
 	}
-	runs, err := readAll(flags.Args())
+	name := args[0]
+	results, err := report.Read("results-" + name + ".json")
 	if err != nil {
 		return err
 	}
-	old, err := os.ReadFile(*readme)
-	if err != nil {
+	if name == "single" {
+		_, err = results.Plots("plots", "svg")
+	}
+	var full strings.Builder
+	if err := results.Table(&full, 3); err != nil {
 		return err
 	}
-	before, rest, ok := strings.Cut(string(old), tablesBegin)
-	_, after, ended := strings.Cut(rest, tablesEnd)
-	if !ok || !ended {
-		return fmt.Errorf("%s has no lines %q and %q", *readme, tablesBegin, tablesEnd)
-	}
-	plots := filepath.Join(filepath.Dir(*readme), "plots")
-	stale, _ := filepath.Glob(filepath.Join(plots, "*.svg")) // the pattern is valid
-	for _, file := range stale {
-		if err := os.Remove(file); err != nil {
-			return err
-		}
-	}
-	var overview, full strings.Builder
-	full.WriteString("# All figures\n\n`go run . report` writes this file; [README.md](README.md) says how they are measured.\n\n")
-	for _, results := range runs {
-		fmt.Fprintf(&overview, "### %s\n\n", results.Title())
-		results.Overview(&overview)
-		drawn, err := results.Plots(plots, "svg")
-		if err != nil {
-			return err
-		}
-		if len(drawn) > 0 {
-			overview.WriteString("\nPlots:\n\n")
-		}
-		for _, plot := range drawn {
-			fmt.Fprintf(&overview, "- [%s](plots/%s)\n", plot.Title, plot.File)
-		}
-		overview.WriteString("\n")
-		fmt.Fprintf(&full, "## %s\n\n", results.Title())
-		if err := results.Table(&full, 3); err != nil {
-			return err
-		}
-		full.WriteString("\n")
-	}
-	text := strings.TrimRight(full.String(), "\n") + "\n"
-	if err := os.WriteFile(filepath.Join(filepath.Dir(*readme), fullTables), []byte(text), 0o644); err != nil {
-		return err
-	}
-	return os.WriteFile(*readme, []byte(before+tablesBegin+"\n"+overview.String()+tablesEnd+after), 0o644)
+	return errors.Join(err, report.ReplaceTable("README.md", name, results.Overview()), report.ReplaceTable("results.md", name, full.String()))
 }
 
 // readAll reads results files. They are never merged: all rows of a table come from one run.

@@ -20,9 +20,9 @@ import (
 
 // bench has the settings of a run.
 type bench struct {
-	dir, minio, litestream     string
-	rounds, keys, mib, changes int
-	window, edge               time.Duration
+	dir, minio, litestream, readme string
+	rounds, keys, mib, changes     int
+	window, edge                   time.Duration
 
 	setups []setup
 	dirs   int // paths that newDir has returned
@@ -37,9 +37,10 @@ func main() {
 	flag.StringVar(&b.dir, "dir", os.TempDir(), "`directory` on the disk to be measured; its path must be short")
 	flag.StringVar(&b.minio, "minio", "minio", "MinIO's `program`, for loss and traffic")
 	flag.StringVar(&b.litestream, "litestream", "", "Litestream's `program`; without it only keelson is measured")
+	flag.StringVar(&b.readme, "readme", "", "Markdown `file` in which to replace the table of cost")
 	flag.IntVar(&b.rounds, "rounds", 5, "rounds of cost and loss")
 	flag.IntVar(&b.keys, "keys", 20_000, "keys that cost updates; at least 200")
-	flag.DurationVar(&b.window, "duration", 3*time.Second, "length of a round of cost")
+	flag.DurationVar(&b.window, "duration", 5*time.Second, "length of a round of cost")
 	flag.DurationVar(&b.edge, "edge", 15*time.Minute+10*time.Second, "length of traffic; keelson merges objects every 15 minutes")
 	flag.IntVar(&b.mib, "mib", 1024, "size of the data for restore")
 	flag.IntVar(&b.changes, "changes", 155_808, "writes after the full copy for restore; the default is a day of the workload edge")
@@ -100,11 +101,4 @@ func cacheDir() string {
 // heading begins a Markdown table.
 func heading(title string, columns ...string) {
 	fmt.Fprintf(os.Stdout, "\n### %s\n\n| system | %s |\n|---|%s\n", title, strings.Join(columns, " | "), strings.Repeat("---:|", len(columns)))
-}
-
-// spread formats the median and the range of values.
-func spread(format string, values []float64) string {
-	slices.Sort(values)
-	n := len(values)
-	return fmt.Sprintf(format+" ("+format+" to "+format+")", (values[(n-1)/2]+values[n/2])/2, values[0], values[n-1])
 }

@@ -8,11 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/bench/internal/report"
 	"github.com/keelson-io/keelson/bench/internal/workload"
 )
 
@@ -27,16 +29,19 @@ const settle = 1200 * time.Millisecond
 
 // cost compares each server with and without its backup, in alternating rounds.
 func (b *bench) cost(ctx context.Context) error {
-	heading("Cost at 200 writers", "updates/s without", "CPU per update without", "throughput with backup", "CPU with backup")
+	var table strings.Builder
+	table.WriteString(report.Caption("%d alternating rounds of %s", b.rounds, b.window))
+	table.WriteString(report.Header(2, "system", "backup", "updates/s", "relative throughput", "CPU per update, µs"))
 	for _, s := range b.setups {
-		if err := b.costOf(ctx, s); err != nil {
+		if err := b.costOf(ctx, s, &table); err != nil {
 			return err
 		}
 	}
-	return nil
+	fmt.Fprint(os.Stdout, table.String())
+	return report.ReplaceTable(b.readme, "backup", table.String())
 }
 
-func (b *bench) costOf(ctx context.Context, s setup) error {
+func (b *bench) costOf(ctx context.Context, s setup, table *strings.Builder) error {
 	var sides [2]*side
 	for i, to := range []string{"", b.newDir()} {
 		srv, err := s.start(ctx, b.newDir(), to)
@@ -68,17 +73,17 @@ func (b *bench) costOf(ctx context.Context, s setup) error {
 			}
 		}
 		ratios = append(ratios, sides[1].rates[round]/sides[0].rates[round])
-	}
-	var micros [2]float64 // over all rounds, so that full copies and merges count
-	for i, side := range sides {
-		cpu, err := side.cpu()
-		if err = errors.Join(err, side.runner.Check(ctx)); err != nil {
-			return err
+		for _, side := range sides { // after both turns, so that late full copies and merges count
+			cpu, err := side.cpu()
+			if err != nil {
+				return err
+			}
+			side.micros, side.cpuBefore = append(side.micros, float64((cpu-side.cpuBefore).Microseconds())/float64(side.ops)), cpu
 		}
-		micros[i] = float64((cpu - side.cpuBefore).Microseconds()) / float64(side.ops)
 	}
-	fmt.Fprintf(os.Stdout, "| %s | %s | %.0f µs | %s | %.2f× |\n", s.name, spread("%.0f", sides[0].rates), micros[0], spread("%.2f×", ratios), micros[1]/micros[0])
-	return nil
+	table.WriteString(report.Row(s.name, "off", report.Spread(sides[0].rates), "1", report.Spread(sides[0].micros)))
+	table.WriteString(report.Row(s.name, "on", report.Spread(sides[1].rates), report.Spread(ratios), report.Spread(sides[1].micros)))
+	return errors.Join(sides[0].runner.Check(ctx), sides[1].runner.Check(ctx))
 }
 
 // side is one of two servers that are compared.
@@ -86,7 +91,8 @@ type side struct {
 	*server
 	runner    workload.Runner
 	cpuBefore time.Duration
-	ops       int
+	ops       int       // of the last round
+	micros    []float64 // CPU time per operation, by round
 	rates     []float64 // operations per second, by round
 }
 
@@ -95,7 +101,7 @@ func (s *side) round(ctx context.Context, d time.Duration) error {
 		return err
 	}
 	m, err := s.runner.Run(ctx, d)
-	s.ops, s.rates = s.ops+m.Ops, append(s.rates, float64(m.Ops)/m.Elapsed.Seconds())
+	s.ops, s.rates = m.Ops, append(s.rates, float64(m.Ops)/m.Elapsed.Seconds())
 	return errors.Join(err, pause(ctx, settle))
 }
 
@@ -106,7 +112,7 @@ func (b *bench) loss(ctx context.Context) error {
 		return err
 	}
 	defer store.stop()
-	heading("Loss after kill -9 and deletion of the directory, at up to 100 writes/s", "acknowledged writes lost", "age of the oldest of them")
+	heading("Loss after kill -9 and deletion of the directory, at up to 100 writes/s", "acknowledged writes lost", "age of the oldest of them, s")
 	for _, s := range b.setups {
 		var writes, ages []float64
 		for range b.rounds {
@@ -121,7 +127,7 @@ func (b *bench) loss(ctx context.Context) error {
 			}
 			writes, ages = append(writes, float64(lost)), append(ages, age.Seconds())
 		}
-		fmt.Fprintf(os.Stdout, "| %s | %s | %s |\n", s.name, spread("%.0f", writes), spread("%.2f s", ages))
+		fmt.Fprintf(os.Stdout, "| %s | %s | %s |\n", s.name, report.Spread(writes), report.Spread(ages))
 	}
 	return nil
 }

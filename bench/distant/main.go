@@ -1,5 +1,5 @@
-// Command distant measures servers that share a database in another zone. It reports latency
-// for each server, because a starved one has too few writes to show in a pooled percentile.
+// Command distant measures servers that share a database in another zone. It reports the latency
+// of the slowest server, because a starved one has too few writes to show in a pooled percentile.
 package main
 
 import (
@@ -22,17 +22,12 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-const (
-	clients = 30
-
-	header = "| round trip | servers | writes/s (range) | × 3 kines | p99 of each server, ms | idle server: p50 / p99, round trips | failed | CPU per write | memory |\n" +
-		"|---:|---|---:|---:|---:|---:|---:|---:|---:|\n"
-)
+const clients = 30
 
 // settings has the flags.
 type settings struct {
 	distances, database, dir, readme string
-	puts                             bool
+	puts, idle                       bool
 	rounds                           int
 	window                           time.Duration
 }
@@ -42,8 +37,9 @@ func main() {
 	flag.StringVar(&s.distances, "distances", "0.5ms,2ms,10ms", "round-trip `times` to the database, separated by commas")
 	flag.StringVar(&s.database, "database", "pg", "pg for PostgreSQL, or my for MariaDB")
 	flag.BoolVar(&s.puts, "puts", false, "send plain puts instead of kube-apiserver's transactions")
+	flag.BoolVar(&s.idle, "idle", false, "give one of three servers only a write about every 20 ms, to see whether the others starve it")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often each row is measured")
-	flag.DurationVar(&s.window, "duration", 2*time.Second, "how long each measurement takes")
+	flag.DurationVar(&s.window, "duration", 5*time.Second, "how long each measurement takes")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; the database's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
 	flag.Parse()
@@ -84,7 +80,8 @@ func run(s settings) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	table := header
+	table := report.Caption("%d alternating rounds of %s", s.rounds, s.window) +
+		report.Header(2, "round trip", "servers", "writes/s", "p99 of the slowest server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
 	fmt.Fprint(os.Stdout, table)
 	for text := range strings.SplitSeq(s.distances, ",") {
 		distance, err := time.ParseDuration(text)
@@ -97,14 +94,14 @@ func run(s settings) error {
 		}
 		fmt.Fprint(os.Stdout, rows)
 		table += rows
+		if err := report.ReplaceTable(s.readme, "distant-"+s.database, table); err != nil {
+			return err
+		}
 	}
-	if s.readme == "" {
-		return nil
-	}
-	return report.ReplaceTable(s.readme, "go run ./distant -database "+s.database, "distant-"+s.database, table)
+	return nil
 }
 
-// compare measures the layouts in alternation, and returns their rows. The first is the base.
+// compare measures the layouts in alternation, and returns their rows.
 func compare(ctx context.Context, s settings, distance time.Duration, layouts []layout) (string, error) {
 	rows := make([]row, len(layouts))
 	for i, l := range layouts {
@@ -113,8 +110,8 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 			return "", err
 		}
 		defer server.Kill()
-		rows[i] = row{server: server, puts: s.puts, busy: make([][]time.Duration, l.servers)}
-		if _, err := rows[i].write(ctx, time.Second/2, false); err != nil { // opens the connections
+		rows[i] = row{server: server, puts: s.puts, idle: s.idle && l.servers > 1}
+		if _, err := rows[i].write(ctx, time.Second/2); err != nil { // opens the connections
 			return "", err
 		}
 	}
@@ -126,27 +123,24 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 		}
 	}
 	var text strings.Builder
-	for i := range rows {
-		text.WriteString(rows[i].format(distance, &rows[0]))
+	for _, r := range rows {
+		text.WriteString(report.Row(fmt.Sprintf("%g ms", distance.Seconds()*1000), fmt.Sprintf("%d `%s`", r.server.Processes(), r.server.Name),
+			report.Spread(r.rates), report.Spread(r.p99), report.Spread(r.cpu), report.Spread(r.memory), fmt.Sprint(r.failed)))
 	}
 	return text.String(), nil
 }
 
 // row has the measurements of one layout.
 type row struct {
-	server         *systems.Server
-	puts           bool
-	rates          []float64
-	busy           [][]time.Duration // latencies by server, while all are saturated
-	idle           []time.Duration
-	writes, failed int
-	cpu            time.Duration
-	memory         int64
+	server                  *systems.Server
+	puts, idle              bool
+	rates, p99, cpu, memory []float64 // by round
+	failed                  int
 }
 
 // write spreads the clients over the servers. With idle, the first server gets none of them, but
 // an occasional write.
-func (r *row) write(ctx context.Context, d time.Duration, idle bool) ([]workload.Writes, error) {
+func (r *row) write(ctx context.Context, d time.Duration) ([]workload.Writes, error) {
 	results := make([]workload.Writes, r.server.Processes())
 	var servers sync.WaitGroup
 	defer servers.Wait()
@@ -156,9 +150,9 @@ func (r *row) write(ctx context.Context, d time.Duration, idle bool) ([]workload
 			return nil, err
 		}
 		n, pause := clients/len(results), func() time.Duration { return 0 }
-		if idle && i == 0 {
+		if r.idle && i == 0 {
 			n, pause = 1, func() time.Duration { return rand.N(40 * time.Millisecond) }
-		} else if idle {
+		} else if r.idle {
 			n = clients / (len(results) - 1)
 		}
 		servers.Go(func() {
@@ -177,41 +171,19 @@ func (r *row) write(ctx context.Context, d time.Duration, idle bool) ([]workload
 func (r *row) measure(ctx context.Context, d time.Duration) error {
 	before, beforeErr := r.server.Usage()
 	began := time.Now()
-	results, err := r.write(ctx, d, false)
+	results, err := r.write(ctx, d)
 	took := time.Since(began)
 	after, afterErr := r.server.Usage()
 	if err = cmp.Or(err, beforeErr, afterErr); err != nil {
 		return err
 	}
-	writes := 0
-	for i, w := range results {
-		r.busy[i], writes = append(r.busy[i], w.Took...), writes+len(w.Took)-w.Failed
+	var writes float64
+	var p99 time.Duration
+	for _, w := range results {
+		slices.Sort(w.Took)
+		writes, p99 = writes+float64(len(w.Took)-w.Failed), max(p99, report.Percentile(w.Took, 99))
 	}
-	r.rates, r.writes = append(r.rates, float64(writes)/took.Seconds()), r.writes+writes
-	r.cpu, r.memory = r.cpu+after.CPU-before.CPU, after.RSS
-	if len(results) > 1 {
-		if results, err = r.write(ctx, d, true); err == nil {
-			r.idle = append(r.idle, results[0].Took...)
-		}
-	}
-	return err
-}
-
-func (r *row) format(distance time.Duration, base *row) string {
-	var each []string
-	for _, took := range r.busy {
-		each = append(each, report.Number(percentile(took, 99).Seconds()*1000))
-	}
-	idle := ""
-	if len(r.idle) > 0 {
-		idle = fmt.Sprintf("%.1f / %.1f", float64(percentile(r.idle, 50))/float64(distance), float64(percentile(r.idle, 99))/float64(distance))
-	}
-	rate := percentile(r.rates, 50)
-	return fmt.Sprintf("| %g ms | %d `%s` | %s (%s–%s) | %.2f | %s | %s | %d | %s | %s |\n", distance.Seconds()*1000, len(r.busy), r.server.Name,
-		report.Number(rate), report.Number(slices.Min(r.rates)), report.Number(slices.Max(r.rates)), rate/percentile(base.rates, 50),
-		strings.Join(each, ", "), idle, r.failed, report.Time(float64(r.cpu.Microseconds())/float64(r.writes)), report.Bytes(float64(r.memory)))
-}
-
-func percentile[T cmp.Ordered](values []T, p int) T {
-	return slices.Sorted(slices.Values(values))[(len(values)*p+99)/100-1]
+	r.rates, r.p99 = append(r.rates, writes/took.Seconds()), append(r.p99, p99.Seconds()*1000)
+	r.cpu, r.memory = append(r.cpu, float64((after.CPU-before.CPU).Microseconds())/writes), append(r.memory, float64(after.RSS)/(1<<20))
+	return nil
 }

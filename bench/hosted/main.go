@@ -33,9 +33,9 @@ var layouts = []layout{{"keelson-pg", true}, {"keelson-pg", false}, {"kine-pg", 
 
 // settings has the flags.
 type settings struct {
-	tenants, dir, readme string
-	rate                 int
-	window, budget       time.Duration
+	tenants, dir   string
+	rate           int
+	window, budget time.Duration
 }
 
 const header = "| control planes | system | processes | failed writes | p99 watch lag | memory | connections | CPU, % of a core |\n" +
@@ -48,7 +48,6 @@ func main() {
 	flag.DurationVar(&s.window, "duration", 8*time.Second, "how long each row is measured")
 	flag.DurationVar(&s.budget, "budget", 230*time.Second, "limit for all rows together, without the builds")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
-	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
 	flag.Parse()
 	if flag.NArg() > 0 || s.rate < 1 || s.window < time.Second {
 		flag.Usage()
@@ -89,10 +88,9 @@ func run(s settings) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, cancel := context.WithTimeoutCause(ctx, s.budget, errors.New("-budget is used up, so the table was not written"))
+	ctx, cancel := context.WithTimeoutCause(ctx, s.budget, errors.New("-budget is used up"))
 	defer cancel()
-	table := header
-	fmt.Fprint(os.Stdout, table)
+	fmt.Fprint(os.Stdout, header)
 	var failures error
 	for _, n := range sizes {
 		for _, l := range layouts {
@@ -107,13 +105,8 @@ func run(s settings) error {
 			if err != nil {
 				cells, failures = "failed | | | |", errors.Join(failures, fmt.Errorf("%s with %d: %w", l.system, n, err))
 			}
-			line := fmt.Sprintf("| %d | `%s` | %s | %s |\n", n, l.system, processes, cells)
-			fmt.Fprint(os.Stdout, line)
-			table += line
+			fmt.Fprintf(os.Stdout, "| %d | `%s` | %s | %s |\n", n, l.system, processes, cells)
 		}
-	}
-	if s.readme != "" {
-		failures = errors.Join(failures, report.ReplaceTable(s.readme, "go run ./hosted", "hosted", table))
 	}
 	return failures
 }

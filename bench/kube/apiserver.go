@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
@@ -19,6 +20,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,8 +31,8 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// patience limits all measurements with one kube-apiserver.
-const patience = 15 * time.Minute
+// patience limits the start of Kubernetes, and each round.
+const patience = 3 * time.Minute
 
 // apiServer is a running kube-apiserver.
 type apiServer struct {
@@ -39,7 +41,7 @@ type apiServer struct {
 	dir       string
 	url       string
 	token     string
-	namespace string // for the objects of this release
+	namespace string // for the objects of the current round
 	client    *http.Client
 	renewed   atomic.Int64 // a resource version that a lease renewal has returned
 }
@@ -54,33 +56,70 @@ type object struct {
 	Items []object
 }
 
-// withAPIServer runs kube-apiserver on a server, and calls measure while leases are renewed.
-func withAPIServer(ctx context.Context, server *systems.Server, release harness.KubeRelease, measure func(context.Context, *apiServer) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	a := &apiServer{
-		release: release, dir: filepath.Join(server.Dir, release.Name()), token: rand.Text(),
-		namespace: "bench-" + strings.ReplaceAll(release.Name(), ".", "-"),
+// startAPIServer starts a system in a new directory below root, and kube-apiserver on it.
+// The caller must call stop even after an error.
+func startAPIServer(ctx context.Context, system systems.System, release harness.KubeRelease, root string, controllers bool) (a *apiServer, stop func(), err error) {
+	var server *systems.Server
+	var running sync.WaitGroup
+	dir, dirErr := os.MkdirTemp(root, "kube")
+	ctx, cancel := context.WithCancel(ctx)
+	stop = func() {
+		cancel()
+		if running.Wait(); server != nil {
+			server.Kill()
+		}
+		_ = os.RemoveAll(dir)
 	}
+	cache, err := harness.Cache()
+	if err = cmp.Or(dirErr, err, os.Chmod(dir, 0o711)); err != nil { // a database may run as another user
+		return nil, stop, err
+	}
+	program, err := system.Build(cache, dir)
+	if err != nil {
+		return nil, stop, err
+	}
+	if server, err = system.Start(ctx, program, dir, false); err != nil {
+		return nil, stop, err
+	}
+	a = &apiServer{release: release, dir: filepath.Join(dir, "kubernetes"), token: rand.Text()}
 	args, err := a.configure(server)
 	if err != nil {
-		return err
+		return nil, stop, err
 	}
+	serve := func(program string, args ...string) {
+		running.Go(func() {
+			defer cancel() // stops kube-apiserver, so that the measurement fails
+			if err := unlessDone(ctx, a.run(ctx, "", program, args...)); err != nil {
+				progress(system.Name + ": " + err.Error())
+			}
+		})
+	}
+	serve("kube-apiserver", args...)
+	starting, started := context.WithTimeout(ctx, patience)
+	defer started()
+	if err := a.connect(starting); err != nil || !controllers {
+		return a, stop, err
+	}
+	// At the default of 20 requests a second, the rate limit would be all that is measured.
+	serve("kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0", "--leader-elect=false",
+		"--controllers=serviceaccount,deployment,replicaset", "--kube-api-qps=1000", "--kube-api-burst=1000")
+	return a, stop, a.awaitNamespace(starting, "default")
+}
+
+// underLoad creates a namespace, and calls measure while leases are renewed.
+func (a *apiServer) underLoad(ctx context.Context, namespace string, measure func(context.Context) error) error {
+	a.namespace = namespace
 	group, ctx := errgroup.WithContext(ctx)
-	ctx, done := context.WithCancel(ctx)
+	ctx, done := context.WithTimeout(ctx, patience)
 	defer done()
-	group.Go(func() error { return a.serve(ctx, "kube-apiserver", args...) })
 	group.Go(func() error {
-		if err := a.connect(ctx); err != nil {
-			return err
-		}
 		if err := a.create(ctx, "/api/v1/namespaces", a.namespace); err != nil {
 			return err
 		}
 		if err := a.renewLeases(ctx, group); err != nil {
 			return err
 		}
-		if err := measure(ctx, a); err != nil {
+		if err := measure(ctx); err != nil {
 			return err
 		}
 		done()
@@ -162,11 +201,6 @@ func (a *apiServer) run(ctx context.Context, input, program string, args ...stri
 		return fmt.Errorf("%s: %w\n%s", program, err, out[max(0, len(out)-2000):])
 	}
 	return nil
-}
-
-// serve runs a program until ctx ends.
-func (a *apiServer) serve(ctx context.Context, program string, args ...string) error {
-	return unlessDone(ctx, a.run(ctx, "", program, args...))
 }
 
 // unlessDone returns the error of background work, unless the end of ctx has caused it.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -17,21 +18,47 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-const (
-	edgeSystems = "etcd,kine,keelson,keelson-lazy,keelson-backups,keelson-raft"
-	lazySync    = "--lazy-sync=1m" // as docs/kubernetes/k3s.md recommends
-)
+const edgeSystems = "etcd,kine,keelson,keelson-package,keelson-package-lazy,keelson-raft"
 
-// edgeSystem returns one of edgeSystems. Backups go into dir.
+// packageFlags returns the settings of the deb and rpm packages, without their paths and ports.
+func packageFlags(dir string) ([]string, error) {
+	root, err := harness.Root()
+	if err != nil {
+		return nil, err
+	}
+	config, err := os.ReadFile(filepath.Join(root, "packaging", "keelson.yaml"))
+	var flags []string
+	for _, setting := range regexp.MustCompile(`(?m)^([a-z-]+): "?([^"\s]+)`).FindAllStringSubmatch(string(config), -1) {
+		name, value := setting[1], setting[2]
+		switch name {
+		case "data-dir", "listen-client-urls", "unix-socket-group":
+			continue
+		case "listen-metrics-urls":
+			value = "http://127.0.0.1:0"
+		case "snapshot-dir":
+			value = filepath.Join(dir, "snapshots")
+			err = os.MkdirAll(value, 0o700)
+		}
+		flags = append(flags, "--"+name+"="+value)
+	}
+	return flags, err
+}
+
+// edgeSystem returns one of edgeSystems, or keelson-backups. Backups go into dir.
 func edgeSystem(name, dir string) (systems.System, error) {
+	packaged, err := packageFlags(dir)
+	if err != nil {
+		return systems.System{}, err
+	}
 	variant, ok := map[string][]string{ // a system and its additional flags
 		"etcd": {"etcd"}, "kine": {"kine"}, "keelson": {"keelson"},
-		"keelson-lazy":    {"keelson", lazySync},
-		"keelson-backups": {"keelson", "--history-retention=168h", "--continuous-backup=" + filepath.Join(dir, "backup")},
-		"keelson-raft":    {"keelson-cluster"},
+		"keelson-package":      append([]string{"keelson"}, packaged...),
+		"keelson-package-lazy": append([]string{"keelson", "--lazy-sync=1m"}, packaged...),
+		"keelson-backups":      {"keelson", "--history-retention=168h", "--continuous-backup=" + filepath.Join(dir, "backup")},
+		"keelson-raft":         {"keelson-cluster"},
 	}[name]
 	if !ok {
-		return systems.System{}, fmt.Errorf("unknown system %q; edge has %s", name, edgeSystems)
+		return systems.System{}, fmt.Errorf("unknown system %q; edge has %s,keelson-backups", name, edgeSystems)
 	}
 	found, err := systems.Find(variant[:1])
 	if err != nil {
@@ -75,7 +102,7 @@ func runEdge(ctx context.Context, s settings) (err error) {
 		}
 	}
 	window := cmp.Or(s.window, 10*time.Minute)
-	// Costs that occur once must not be scaled to a day: the controllers' first writes, and
+	// Costs that occur once must not be scaled to a day: the controllers' first writes, the first snapshot, and
 	// the first pass through keelson's sparse journal.
 	sleep(ctx, min(window, 90*time.Second))
 	results := make([]edgeResult, len(planes))
@@ -103,10 +130,7 @@ func runEdge(ctx context.Context, s settings) (err error) {
 	}
 	table := edgeTable(release, window, results)
 	fmt.Fprint(os.Stdout, table)
-	if s.readme != "" {
-		err = errors.Join(err, report.ReplaceTable(s.readme, "go run ./kube edge", "edge", table))
-	}
-	return err
+	return errors.Join(err, report.ReplaceTable(s.readme, "edge", table))
 }
 
 // startDatastores builds and starts the named systems. After an error it returns those that run.
@@ -128,7 +152,7 @@ func startDatastores(ctx context.Context, names, root string) (planes []*control
 				return planes, err
 			}
 		}
-		if err := os.Mkdir(dir, 0o700); err != nil {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return planes, err
 		}
 		p := &controlPlane{name: name}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,12 +22,12 @@ const (
 )
 
 // idleRows names the figures of an edgeResult.
-var idleRows = []string{"writes a minute", "MiB a day that reach the device", "flushes a minute", "CPU, ms a minute", "anonymous memory, MiB", "resident memory, MiB"}
+var idleRows = [...]string{"writes a minute", "MiB a day that reach the device", "flushes a minute", "CPU, ms a minute", "anonymous memory, MiB", "resident memory, MiB"}
 
 // edgeResult is a column of the table. A measurement that fails leaves its fields empty.
 type edgeResult struct {
 	name               string
-	figures            []float64
+	figures            [len(idleRows)][]float64
 	controllers, write string // during the stall
 }
 
@@ -49,17 +47,18 @@ func (p *controlPlane) count(ctx context.Context) (counters, error) {
 }
 
 // idle measures a control plane that nobody uses. It compacts in place of kube-apiserver, whose
-// first compaction would come after ten minutes.
+// first compaction would come after ten minutes. Rates have a value for each half of the window,
+// and memory for each second of the second half.
 func (p *controlPlane) idle(ctx context.Context, window time.Duration, r *edgeResult) error {
 	before, err := p.count(ctx)
 	if err != nil {
 		return err
 	}
-	var anonymous, mapped, samples float64
-	seconds := max(int(window.Seconds()), 1)
+	var writes, bytes, flushes, cpu, anonymous, resident []float64
+	began, seconds := before.at, max(int(window.Seconds()), 2)
 	lastCompaction := seconds - seconds/10 // its work falls into the window
 	for second := 1; second <= seconds && ctx.Err() == nil; second++ {
-		sleep(ctx, time.Until(before.at.Add(time.Duration(second)*time.Second)))
+		sleep(ctx, time.Until(began.Add(time.Duration(second)*time.Second)))
 		if (lastCompaction-second)%compactionSeconds == 0 {
 			if _, err := p.revision(ctx, true); err != nil {
 				return fmt.Errorf("compact: %w", err)
@@ -67,20 +66,24 @@ func (p *controlPlane) idle(ctx context.Context, window time.Duration, r *edgeRe
 		}
 		if second > seconds/2 {
 			m := p.server.Memory()
-			anonymous, mapped, samples = anonymous+float64(m.Anonymous)/mib, mapped+float64(m.Mapped)/mib, samples+1
+			anonymous, resident = append(anonymous, float64(m.Anonymous)/mib), append(resident, float64(m.Anonymous+m.Mapped)/mib)
 		}
+		if second != seconds/2 && second != seconds {
+			continue
+		}
+		after, err := p.count(ctx)
+		if err != nil {
+			return err
+		}
+		perMinute := func(n int64) float64 { return float64(n) / after.at.Sub(before.at).Minutes() }
+		writes = append(writes, perMinute(after.revision-before.revision))
+		bytes = append(bytes, perMinute(after.Bytes-before.Bytes)*24*60/mib)
+		flushes = append(flushes, perMinute(after.Flushes-before.Flushes))
+		cpu = append(cpu, perMinute((after.cpu - before.cpu).Milliseconds()))
+		before = after
 	}
-	after, err := p.count(ctx)
-	if err != nil {
-		return err
-	}
-	perMinute := func(n int64) float64 { return float64(n) / after.at.Sub(before.at).Minutes() }
-	r.figures = []float64{
-		perMinute(after.revision - before.revision), perMinute(after.Bytes-before.Bytes) * 24 * 60 / mib,
-		perMinute(after.Flushes - before.Flushes), perMinute((after.cpu - before.cpu).Milliseconds()),
-		anonymous / samples, (anonymous + mapped) / samples,
-	}
-	return nil
+	r.figures = [...][]float64{writes, bytes, flushes, cpu, anonymous, resident}
+	return ctx.Err()
 }
 
 // stall delays the datastore's syncs, and creates a ConfigMap meanwhile.
@@ -112,39 +115,22 @@ func (p *controlPlane) stall(ctx context.Context, r *edgeResult) error {
 	return nil
 }
 
-// edgeTable has a column for each system. keelson's figures have ratios to etcd and kine.
+// edgeTable has a column for each system.
 func edgeTable(release harness.KubeRelease, window time.Duration, results []edgeResult) string {
 	line := func(label string, cell func(edgeResult) string) string {
 		cells := []string{label}
 		for _, r := range results {
 			cells = append(cells, cmp.Or(cell(r), "failed"))
 		}
-		return row(cells)
+		return report.Row(cells...)
 	}
 	var table strings.Builder
-	fmt.Fprintf(&table, "Kubernetes %s, %.3g minutes, %d cores, %s.\n\n", release.Name(), window.Minutes(), runtime.NumCPU(), time.Now().Format(time.DateOnly))
+	table.WriteString(report.Caption("Kubernetes %s, one window of %.3g minutes", release.Name(), window.Minutes()))
 	table.WriteString(line("", func(r edgeResult) string { return "`" + r.name + "`" }) + "|---|" + strings.Repeat("---:|", len(results)) + "\n")
 	for i, label := range idleRows {
-		table.WriteString(line(label, func(r edgeResult) string { return r.cell(i, results) }))
+		table.WriteString(line(label, func(r edgeResult) string { return report.Spread(r.figures[i]) }))
 	}
 	stall := fmt.Sprintf("each fsync takes %.0f s, for %.0f s: the controllers", syncDelay.Seconds(), stallLength.Seconds())
 	return table.String() + line(stall, func(r edgeResult) string { return r.controllers }) +
 		line("an ordinary write during that stall", func(r edgeResult) string { return r.write })
-}
-
-func (r edgeResult) cell(i int, all []edgeResult) string {
-	if r.figures == nil {
-		return ""
-	}
-	figure, bases := report.Number(r.figures[i]), []string{"etcd", "kine"}
-	if i == 0 || slices.Contains(bases, r.name) { // the first row only shows that the load is the same
-		return figure
-	}
-	ratios := []string{"–", "–"}
-	for _, base := range all {
-		if at := slices.Index(bases, base.name); at >= 0 && base.figures != nil {
-			ratios[at] = report.Number(r.figures[i]/base.figures[i]) + "×"
-		}
-	}
-	return figure + " (" + strings.Join(ratios, ", ") + ")"
 }

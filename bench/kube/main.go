@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,8 +22,9 @@ import (
 const usage = `kube measures through a real kube-apiserver.
 
   go run ./kube [flags] reads    the latency of consistent GETs and LISTs
-  go run ./kube [flags] tasks    how long three kubectl commands take
+  go run ./kube [flags] tasks    how long two kubectl commands take
   go run ./kube [flags] edge     disk wear, CPU time and memory below an idle control plane; needs root
+  go run ./kube [flags] prepare  only build the programs for reads and tasks
 
 Flags:
 `
@@ -38,33 +38,27 @@ type settings struct {
 
 // suite is a set of measurements that make one table.
 type suite struct {
-	systems  string   // the default
-	columns  []string // for each release
-	programs []string // besides kube-apiserver
-	// measure returns a cell for each column.
-	measure func(context.Context, *apiServer, settings) ([]string, error)
+	columns     []string
+	controllers bool // it needs kube-controller-manager and kubectl
+	// measure runs one round, and returns a figure for each column.
+	measure func(context.Context, *apiServer, settings) ([]float64, error)
 }
 
 var suites = map[string]suite{
-	"reads": {
-		systems: "etcd,kine,keelson,*-cluster,*-pg,keelson-pg3,*-my",
-		columns: []string{"GET", "LIST"}, measure: measureReads,
-	},
-	"tasks": {
-		systems: "etcd,kine,keelson", programs: []string{"kubectl", "kube-controller-manager"},
-		columns: []string{"apply 200 objects", "delete a namespace of 1,000", "start 100 replicas"}, measure: measureTasks,
-	},
+	"reads":   {columns: []string{"GET p50, ms", "GET p99, ms", "LIST p50, ms", "LIST p99, ms"}, measure: measureReads},
+	"tasks":   {columns: []string{"apply 200 objects, s", "start 100 replicas, s"}, controllers: true, measure: measureTasks},
+	"prepare": {controllers: true},
 }
 
 func main() {
 	var s settings
 	flag.StringVar(&s.systems, "systems", "", "`names`, separated by commas; except for edge, * matches any text (default: those in README.md)")
-	flag.StringVar(&s.versions, "versions", harness.KubeReleases[0].Name(), "`releases` of Kubernetes, oldest first, separated by commas")
+	flag.StringVar(&s.versions, "versions", harness.KubeReleases[0].Name(), "`releases` of Kubernetes, separated by commas")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
 	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge)")
 	flag.StringVar(&s.programs, "programs", "", "for edge, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
-	flag.IntVar(&s.rounds, "rounds", 1, "how often each task is measured; the table has the median")
+	flag.IntVar(&s.rounds, "rounds", 5, "how often reads and tasks are measured on each system")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), usage)
 		flag.PrintDefaults()
@@ -88,53 +82,45 @@ func run(name string, s settings) error {
 	}
 	s.window = cmp.Or(s.window, 5*time.Second)
 	suite := suites[name]
-	if s.systems == "" {
-		s.systems = suite.systems
-	}
-	chosen, err := systems.Find(strings.Split(s.systems, ","))
+	chosen, err := systems.Find(strings.Split(cmp.Or(s.systems, "etcd,kine,keelson"), ","))
 	if err != nil {
 		return err
 	}
 	releases, err := suite.build(s.versions)
-	if err != nil {
+	if err != nil || suite.measure == nil {
 		return err
 	}
-	header := []string{"system"}
-	for _, release := range releases {
-		for _, column := range suite.columns {
-			header = append(header, release.Name()+": "+column)
-		}
+	table := report.Caption("%d alternating rounds of %s", s.rounds, s.window)
+	if name == "tasks" {
+		table = report.Caption("%d alternating repetitions", s.rounds)
 	}
-	table := row(header) + "|---|" + strings.Repeat("---:|", len(header)-1) + "\n"
+	table += report.Header(2, append([]string{"Kubernetes", "system"}, suite.columns...)...)
 	fmt.Fprint(os.Stdout, table)
 	var failures error
-	for _, system := range chosen {
-		cells, err := suite.onSystem(ctx, system, releases, s)
-		if err != nil {
-			failures = errors.Join(failures, fmt.Errorf("%s: %w", system.Name, err))
+	for _, release := range releases {
+		rows, err := suite.compare(ctx, chosen, release, s)
+		if failures = errors.Join(failures, err); ctx.Err() != nil {
+			break
 		}
-		if ctx.Err() != nil {
-			return failures
-		}
-		cells = append([]string{"`" + system.Name + "`"}, cells...)
-		line := row(append(cells, slices.Repeat([]string{"failed"}, len(header)-len(cells))...))
-		fmt.Fprint(os.Stdout, line)
-		table += line
-	}
-	if s.readme != "" {
-		failures = errors.Join(failures, report.ReplaceTable(s.readme, "go run ./kube "+name, name, table))
+		fmt.Fprint(os.Stdout, rows)
+		table += rows
+		failures = errors.Join(failures, report.ReplaceTable(s.readme, name, table))
 	}
 	return failures
 }
 
 // build builds the programs of the releases, so that no build disturbs a measurement.
 func (s suite) build(versions string) (releases []harness.KubeRelease, err error) {
+	programs := []string{"kube-apiserver"}
+	if s.controllers {
+		programs = append(programs, "kubectl", "kube-controller-manager")
+	}
 	for name := range strings.SplitSeq(versions, ",") {
 		release, err := harness.FindKube(name)
 		if err != nil {
 			return nil, err
 		}
-		for _, program := range append([]string{"kube-apiserver"}, s.programs...) {
+		for _, program := range programs {
 			if _, err := release.Build(program); err != nil {
 				return nil, err
 			}
@@ -144,47 +130,43 @@ func (s suite) build(versions string) (releases []harness.KubeRelease, err error
 	return releases, nil
 }
 
-// onSystem starts a system, and measures with one release after the other, as in an upgrade.
-// After an error it returns the cells that it has.
-func (s suite) onSystem(ctx context.Context, system systems.System, releases []harness.KubeRelease, set settings) (cells []string, err error) {
-	dir, err := os.MkdirTemp(set.dir, "kube")
-	if err != nil {
-		return nil, err
+// compare starts Kubernetes on each system, measures them in turn, and returns their rows.
+// A system that fails does not stop the others.
+func (s suite) compare(ctx context.Context, chosen []systems.System, release harness.KubeRelease, set settings) (string, error) {
+	apis, failures := make([]*apiServer, len(chosen)), make([]error, len(chosen))
+	for i, system := range chosen {
+		progress("starting Kubernetes " + release.Name() + " on " + system.Name)
+		var stop func()
+		apis[i], stop, failures[i] = startAPIServer(ctx, system, release, set.dir, s.controllers)
+		defer stop()
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	if err := os.Chmod(dir, 0o711); err != nil { // a database may run as another user
-		return nil, err
-	}
-	cache, err := harness.Cache()
-	if err != nil {
-		return nil, err
-	}
-	program, err := system.Build(cache, dir)
-	if err != nil {
-		return nil, err
-	}
-	server, err := system.Start(ctx, program, dir, false)
-	if err != nil {
-		return nil, err
-	}
-	defer server.Kill()
-	for _, release := range releases {
-		err := withAPIServer(ctx, server, release, func(ctx context.Context, api *apiServer) error {
-			measured, err := s.measure(ctx, api, set)
-			cells = append(cells, measured...)
-			return err
-		})
-		if err != nil {
-			return cells, fmt.Errorf("with Kubernetes %s: %w", release.Name(), err)
+	figures := map[[2]int][]float64{} // by system and column
+	for round := range set.rounds {
+		for i, api := range apis {
+			if failures[i] != nil {
+				continue
+			}
+			failures[i] = api.underLoad(ctx, fmt.Sprint("round-", round), func(ctx context.Context) error {
+				measured, err := s.measure(ctx, api, set)
+				for column, figure := range measured {
+					figures[[2]int{i, column}] = append(figures[[2]int{i, column}], figure)
+				}
+				return err
+			})
 		}
 	}
-	return cells, nil
-}
-
-func row(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
-
-// percentile returns the duration that p percent of all do not exceed.
-func percentile(all []time.Duration, p int) time.Duration {
-	slices.Sort(all)
-	return all[(len(all)*p+99)/100-1]
+	var rows strings.Builder
+	for i, system := range chosen {
+		cells := []string{release.Name(), "`" + system.Name + "`"}
+		for column := range s.columns {
+			if failures[i] != nil {
+				delete(figures, [2]int{i, column})
+			}
+			cells = append(cells, report.Spread(figures[[2]int{i, column}]))
+		}
+		if rows.WriteString(report.Row(cells...)); failures[i] != nil {
+			failures[i] = fmt.Errorf("%s with Kubernetes %s: %w", system.Name, release.Name(), failures[i])
+		}
+	}
+	return rows.String(), errors.Join(failures...)
 }

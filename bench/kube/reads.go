@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/keelson-io/keelson/bench/internal/report"
 )
 
 const (
@@ -17,14 +20,15 @@ const (
 
 // measureReads returns the median and the p99 of GETs and of LISTs. They run at the same
 // time on two resources, since each resource has its own cache.
-func measureReads(ctx context.Context, a *apiServer, s settings) ([]string, error) {
-	cells := make([]string, 2)
+func measureReads(ctx context.Context, a *apiServer, s settings) ([]float64, error) {
+	figures := make([]float64, 4)
 	group, ctx := errgroup.WithContext(ctx)
 	for i, resource := range []string{"configmaps", "secrets"} {
 		group.Go(func() error {
 			took, err := a.read(ctx, "/api/v1/namespaces/"+a.namespace+"/"+resource, i == 1, s.window)
 			if err == nil {
-				cells[i] = fmt.Sprintf("%.1f / %.1f", percentile(took, 50).Seconds()*1000, percentile(took, 99).Seconds()*1000)
+				slices.Sort(took)
+				figures[2*i], figures[2*i+1] = report.Percentile(took, 50).Seconds()*1000, report.Percentile(took, 99).Seconds()*1000
 			}
 			return err
 		})
@@ -32,7 +36,7 @@ func measureReads(ctx context.Context, a *apiServer, s settings) ([]string, erro
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	return cells, nil
+	return figures, nil
 }
 
 // read reads the only object of a collection again and again, and returns the latencies.

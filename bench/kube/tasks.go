@@ -11,48 +11,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// task prepares a new namespace, and returns how long kubectl takes in it.
-type task func(a *apiServer, ctx context.Context, namespace string) (time.Duration, error)
-
-// measureTasks returns the median duration of each task.
-func measureTasks(ctx context.Context, a *apiServer, s settings) (cells []string, err error) {
-	group, ctx := errgroup.WithContext(ctx)
-	ctx, done := context.WithCancel(ctx)
-	defer done()
-	group.Go(func() error {
-		// At the default of 20 requests a second, the rate limit would be all that is measured.
-		return a.serve(ctx, "kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0", "--leader-elect=false",
-			"--controllers=namespace,serviceaccount,deployment,replicaset", "--kube-api-qps=1000", "--kube-api-burst=1000")
-	})
-	group.Go(func() error {
-		for i, task := range []task{(*apiServer).apply, (*apiServer).deleteNamespace, (*apiServer).deploy} {
-			var all []time.Duration
-			for round := range s.rounds {
-				namespace := fmt.Sprintf("%s-%d-%d", a.namespace, i, round)
-				if err := a.createNamespace(ctx, namespace); err != nil {
-					return err
-				}
-				took, err := task(a, ctx, namespace)
-				if err != nil {
-					return err
-				}
-				all = append(all, took)
-			}
-			cells = append(cells, fmt.Sprintf("%.1f s", percentile(all, 50).Seconds()))
-		}
-		done()
-		return nil
-	})
-	err = group.Wait()
-	return cells, err
+// measureTasks returns the seconds that each task takes.
+func measureTasks(ctx context.Context, a *apiServer, _ settings) ([]float64, error) {
+	if err := a.awaitNamespace(ctx, a.namespace); err != nil {
+		return nil, err
+	}
+	applied, err := a.apply(ctx, a.namespace)
+	if err != nil {
+		return nil, err
+	}
+	deployed, err := a.deploy(ctx, a.namespace)
+	return []float64{applied.Seconds(), deployed.Seconds()}, err
 }
 
-// createNamespace returns when the controllers have set the namespace up, and kubectl has
+// awaitNamespace returns when the controllers have set the namespace up, and kubectl has
 // filled its discovery cache.
-func (a *apiServer) createNamespace(ctx context.Context, namespace string) error {
-	if err := a.create(ctx, "/api/v1/namespaces", namespace); err != nil {
-		return err
-	}
+func (a *apiServer) awaitNamespace(ctx context.Context, namespace string) error {
 	return retry(ctx, func() error { return a.run(ctx, "", "kubectl", "-n", namespace, "get", "serviceaccount", "default") })
 }
 
@@ -82,25 +56,6 @@ func (a *apiServer) apply(ctx context.Context, namespace string) (time.Duration,
 		return 0, err
 	}
 	return took, a.expectConfigMaps(ctx, namespace, objects)
-}
-
-func (a *apiServer) deleteNamespace(ctx context.Context, namespace string) (time.Duration, error) {
-	var creates errgroup.Group
-	creates.SetLimit(8)
-	for i := range 1000 {
-		creates.Go(func() error {
-			_, err := a.call(ctx, http.MethodPost, "/api/v1/namespaces/"+namespace+"/configmaps", configMap(i))
-			return err
-		})
-	}
-	if err := creates.Wait(); err != nil {
-		return 0, err
-	}
-	took, err := a.timeKubectl(ctx, namespace, "", "delete namespace "+namespace)
-	if err != nil {
-		return 0, err
-	}
-	return took, a.expectConfigMaps(ctx, namespace, 0)
 }
 
 func (a *apiServer) expectConfigMaps(ctx context.Context, namespace string, want int) error {

@@ -2,118 +2,93 @@ package report
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 )
 
-// These workloads have a table of their own, with a row for each system.
-const (
-	Rest  = "rest"
-	Scale = "cluster-scale"
-)
-
-// column is a column of such a table.
+// column is a column of an overview.
 type column struct {
 	title  string
 	metric Metric
+	unit   float64 // of the column, in the metric's units
 }
 
-var ownTables = map[string][]column{
-	Rest: {
-		{"anonymous, peak", Anonymous}, {"anonymous, at rest", Extra("idle_anonymous_mib")},
-		{"mapped, peak", Mapped}, {"mapped, at rest", Extra("idle_mapped_mib")},
-	},
-	Scale: {
-		{"nodes", Extra("nodes")}, {"requests/s", Throughput}, {"p99", P99},
-		{"cores used by the server", Extra("server_cores")}, {"cores used by the client", Extra("client_cores")},
-	},
-}
+var (
+	loadColumns = []column{
+		{"operations/s", Throughput, 1}, {"p99, ms", P99, 1000}, {"CPU per operation, µs", CPUPerOp, 1},
+		{"anonymous memory, MiB", Anonymous, 1}, {"mapped memory, MiB", Mapped, 1},
+	}
+	startColumns = []column{
+		{"until the first read, ms", Extra("ready_s"), 0.001},
+		{"anonymous memory, MiB", Extra("ready_anonymous_mib"), 1}, {"resident memory, MiB", Extra("ready_rss_mib"), 1},
+	}
+)
 
-// Overview prints the main figures, below a line about the machine and the date.
-func (r *Results) Overview(b *strings.Builder) {
-	fmt.Fprintf(b, "%d cores, %s, %s.", r.Machine.Cores, r.Machine.FS, r.Started.Format(time.DateOnly))
+// Overview returns a table of the main figures, with a row for each workload and system.
+func (r *Results) Overview() string {
+	columns, method := startColumns, fmt.Sprintf("%d alternating starts", r.Rounds)
+	if slices.ContainsFunc(r.Workloads, func(w *Workload) bool { return !strings.HasPrefix(w.Name, "start@") }) {
+		columns, method = loadColumns, fmt.Sprintf("%d alternating rounds of %s", r.Rounds, r.Window)
+	}
+	var b strings.Builder
+	b.WriteString(caption(method, r.Machine.Cores, r.Started))
 	if r.Machine.busy() {
-		b.WriteString(" **The machine was busy with other work**: throughput and p99 mean little.")
+		b.WriteString("**The machine was busy with other work**: throughput and latency mean little.\n\n")
 	}
-	b.WriteString("\n")
-	var rows strings.Builder
-	for _, w := range r.Workloads {
-		if columns := ownTables[w.Name]; columns != nil {
-			r.bySystem(b, w, columns)
-			continue
-		}
-		for _, system := range r.Systems {
-			if base := r.base(system); !grows(w.Name) && strings.HasPrefix(system.Name, measured) && base != system.Name {
-				r.overviewRow(&rows, w, system.Name, base)
-			}
-		}
-	}
-	if rows.Len() == 0 {
-		return
-	}
-	fmt.Fprintf(b, "\nMedians of keelson's ratio to %s", r.bases())
-	if slices.ContainsFunc(r.Systems, func(s System) bool { return s.Name == r.bases()+slackSuffix }) {
-		b.WriteString(", and in parentheses to etcd with keelson's timer slack")
-	}
-	fmt.Fprintf(b, ".\nMemory is the peak of keelson / %s.\n\n", r.bases())
-	fmt.Fprintf(b, "| workload | %s | throughput | p99 | server CPU | anonymous memory | mapped memory |\n|---|---|---:|---:|---:|---:|---:|\n%s", r.bases(), &rows)
-}
-
-// slackSuffix names the variant of a baseline that has keelson's timer slack.
-const slackSuffix = "-slack"
-
-// overviewRow prints nothing if one of the two systems has no figures.
-func (r *Results) overviewRow(b *strings.Builder, w *Workload, system, base string) {
-	ours, theirs := w.Systems[system], w.Systems[base]
-	cpu, ok := theirs.Absolute(CPUPerOp)
-	if !ok || len(ours.Values(CPUPerOp)) == 0 {
-		return
-	}
-	figures := Time(cpu.Median) + " of CPU"
-	if rate, ok := theirs.Absolute(Throughput); ok && w.Rate == 0 {
-		figures = Number(rate.Median) + "/s, " + figures
-	}
-	if r.bases() != base { // there are several baselines
-		figures = base + ": " + figures
-	}
-	fmt.Fprintf(b, "| `%s` %s | %s |", w.Name, w.Doc, figures)
-	for _, m := range []Metric{Throughput, P99, CPUPerOp} {
-		cell := ""
-		if ratio, ok := ours.Ratio(theirs, m); ok {
-			cell = times(ratio.Median)
-		}
-		if ratio, ok := ours.Ratio(w.Systems[base+slackSuffix], m); ok {
-			cell += " (" + times(ratio.Median) + ")"
-		}
-		if m.Key == Throughput.Key && w.Rate > 0 {
-			cell = "fixed"
-		}
-		fmt.Fprintf(b, " %s |", cell)
-	}
-	for _, m := range []Metric{Anonymous, Mapped} {
-		fmt.Fprintf(b, " %.0f / %.0f MiB |", slices.Max(ours.Values(m)), slices.Max(theirs.Values(m)))
-	}
-	b.WriteString("\n")
-}
-
-// bySystem prints a table of one workload.
-func (r *Results) bySystem(b *strings.Builder, w *Workload, columns []column) {
-	fmt.Fprintf(b, "\n`%s`: %s.\n\n| system |", w.Name, w.Doc)
+	titles := []string{"workload", "system"}
 	for _, c := range columns {
-		b.WriteString(" " + c.title + " |")
+		titles = append(titles, c.title)
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---:|", len(columns)) + "\n")
-	for _, system := range r.Systems {
-		s := w.Systems[system.Name]
-		fmt.Fprintf(b, "| `%s` |", system.Name)
-		if why := s.without(); why != "" {
-			fmt.Fprintf(b, " %s |%s\n", why, strings.Repeat(" |", len(columns)-1))
-			continue
+	b.WriteString(Header(2, titles...))
+	for _, w := range r.Workloads {
+		title := "`" + w.Name + "`"
+		for _, system := range r.Systems {
+			b.WriteString(Row(append([]string{title, "`" + system.Name + "`"}, w.Systems[system.Name].cells(columns)...)...))
+			title = ""
 		}
-		for _, c := range columns {
-			b.WriteString(" " + s.cell(nil, c.metric, true) + " |")
-		}
-		b.WriteString("\n")
 	}
+	return b.String()
+}
+
+func (s *Series) cells(columns []column) []string {
+	cells := make([]string, len(columns))
+	if cells[0] = s.without(); cells[0] != "" {
+		return cells
+	}
+	for i, c := range columns {
+		values := s.Values(c.metric)
+		for round := range values {
+			values[round] /= c.unit
+		}
+		cells[i] = Spread(values)
+	}
+	return cells
+}
+
+// Caption returns the paragraph above a table that has just been measured.
+func Caption(format string, args ...any) string {
+	return caption(fmt.Sprintf(format, args...), runtime.NumCPU(), time.Now())
+}
+
+func caption(method string, cores int, at time.Time) string {
+	return fmt.Sprintf("%s, %d cores, %s.\n\n", method, cores, at.Format(time.DateOnly))
+}
+
+// Header begins a Markdown table. After the given number of label columns, all are aligned right.
+func Header(labels int, titles ...string) string {
+	return Row(titles...) + "|" + strings.Repeat("---|", labels) + strings.Repeat("---:|", len(titles)-labels) + "\n"
+}
+
+// Row returns a line of a Markdown table.
+func Row(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+// Spread prints the median of the values, and their range in parentheses.
+func Spread(values []float64) string {
+	stat, ok := newStat(values)
+	if !ok {
+		return "failed"
+	}
+	return fmt.Sprintf("%s (%s–%s)", Number(stat.Median), Number(stat.Min), Number(stat.Max))
 }

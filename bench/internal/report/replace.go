@@ -6,14 +6,16 @@ import (
 	"strings"
 )
 
-// ReplaceTable puts a table between its marks in a file. The first mark has the command that
-// measures it, the second its name.
-func ReplaceTable(file, command, name, table string) error {
+// ReplaceTable puts a table between the marks with its name. Without a file it does nothing.
+func ReplaceTable(file, name, table string) error {
+	if file == "" {
+		return nil
+	}
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	begin, end := "<!-- table: "+command+" -->\n", "<!-- end of "+name+" -->\n"
+	begin, end := "<!-- table: "+name+" -->\n", "<!-- end of "+name+" -->\n"
 	before, rest, _ := strings.Cut(string(text), begin)
 	_, after, found := strings.Cut(rest, end)
 	if !found {

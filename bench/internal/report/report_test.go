@@ -81,15 +81,11 @@ func example() *Results {
 
 func TestTable(t *testing.T) {
 	expectTable(t, example(),
-		"#### Targets",
-		"| put200 | keelson | throughput /s to etcd | ≥ 1.80× | 1.90× (1.90×–1.90×) |  | reached |",
-		"| create1 | keelson | throughput /s to etcd | ≥ 1.30× | 1.20× (1.20×–1.20×) |  | **missed** |",
+		"#### Workloads",
 		"| kine | failed: a / b |",
 		"| kine | not supported |",
-		"- create1, keelson compared with kine: throughput /s 0.80×, CPU/op 1.25×",
 		"1,900<br>**1.90×** (1.90–1.90)",
-		"!- put200", "!1.00×, ", // a failed system is not ahead
-		"!What the client leaves", "!contention", "!client CPU, ",
+		"!9,000", // the figures of a failed system
 	)
 }
 
@@ -122,12 +118,8 @@ func TestTableOfClusters(t *testing.T) {
 		Systems:   []System{{Name: "etcd-cluster"}, {Name: "keelson-cluster", Base: "etcd-cluster"}},
 		Workloads: []*Workload{{Name: "failover", Systems: map[string]*Series{"etcd-cluster": gap(1e6), "keelson-cluster": gap(5e5)}}},
 	}
-	if r.Title() != "Three nodes" {
-		t.Errorf("the title is %q", r.Title())
-	}
 	expectTable(t, r,
 		"ratios to etcd-cluster",
-		"| failover | keelson-cluster | p50 to etcd-cluster | ≤ 1.00× | 0.50× (0.50×–0.50×) |  | reached |",
 		"| keelson-cluster |  | 500 ms<br>**0.50×** (0.50–0.50) |",
 	)
 	if got := Summary(r.Workloads[0], r.Systems); !strings.Contains(got, "keelson-cluster 500 ms") {
@@ -135,84 +127,36 @@ func TestTableOfClusters(t *testing.T) {
 	}
 }
 
-// The results of the server without a store appear next to the targets, but keelson is
-// not listed as behind them.
-func TestTableWithFloor(t *testing.T) {
-	r := example()
-	r.Machine.Cores = 2
-	r.Systems = append(r.Systems, System{Name: "floor", Base: "etcd"})
-	w := r.Workloads[0]
-	w.Clients, w.Rounds = 200, 1
-	w.Systems["floor"] = &Series{Windows: windows(2500)}
-	for _, s := range w.Systems {
-		s.Windows[0].ClientCPU = 1
-	}
-	expectTable(t, r,
-		"| put200 | keelson | throughput /s to etcd | ≥ 1.80× | 1.90× (1.90×–1.90×) | 2.50× | reached |",
-		// The client takes 400 µs per operation, the server 200 µs.
-		"| put200 | floor | 400 µs | 200 µs | 3,333 | 2,500 | 2.50× |",
-		// etcd and its client take 1,500 µs, keelson's client takes 526 µs.
-		"- put200: 1.80× of etcd's throughput requires a server that takes at most 307 µs per operation. keelson takes 263 µs, one without a store 200 µs.",
-		"**put200** put (rounds: 1)",
-		"!than floor", "!of floor's",
-	)
-}
-
 func TestTableSaysWhatWasNotMeasured(t *testing.T) {
 	r := example()
 	r.Workloads[4].Systems["kine"] = &Series{NotMeasured: "with more than 10 keys", Windows: windows(5)}
 	r.Workloads[3].Systems["kine"] = &Series{GaveUp: "gave up after 1m30s", Windows: windows(5)}
-	expectTable(t, r, "| kine | not measured with more than 10 keys |", "| kine | **gave up after 1m30s** |", "!- count")
+	expectTable(t, r, "| kine | not measured with more than 10 keys |", "| kine | **gave up after 1m30s** |")
 }
 
 func TestOverview(t *testing.T) {
-	for _, c := range []struct {
-		results *Results
-		want    string
-	}{
-		{example(), "| workload | etcd | throughput |"},
-		{example(), "| `put200` put | 1,000/s, 500 µs of CPU | 1.90× |"},
-		{slackExample(), "| 1.90× (1.52×) | 1.00× (1.00×) | 0.53× (0.66×) | 30 / 40 MiB | 20 / 60 MiB |"},
-		{single(Rest, map[string]float64{"idle_anonymous_mib": 7, "idle_mapped_mib": 9}), "| `keelson` | 30.0 MiB | 7.00 MiB | 20.0 MiB | 9.00 MiB |"},
-		{single(Scale, map[string]float64{"nodes": 12000}), "| `keelson` | 12,000 | 1,900 | 200 µs |"},
-		{postgresExample(), "| `create200` create | kine-pg3: 500/s, 1.00 ms of CPU | 4.00× |"},
+	load := example()
+	load.Workloads[0].Systems["etcd"].Windows = windows(1000, 500, 2000)
+	start := &Results{Systems: []System{{Name: "etcd"}}, Workloads: []*Workload{{Name: "start@1k", Systems: map[string]*Series{
+		"etcd": {Windows: []Window{{Extra: map[string]float64{"ready_s": 0.2}}, {Extra: map[string]float64{"ready_s": 0.4}}}},
+	}}}}
+	for want, results := range map[string]*Results{
+		"| `put200` | `etcd` | 1,000 (500–2,000) | 0.20 (0.20–0.20) | 500 (250–1,000) |": load,
+		"|  | `kine` | failed: a / b |  |  |  |  |\n":                                    load,
+		"| `start@1k` | `etcd` | 300 (200–400) |":                                        start,
 	} {
-		var b strings.Builder
-		c.results.Overview(&b)
-		if text := b.String(); !strings.Contains(text, c.want) || strings.Contains(text, "`list`") || strings.Contains(text, "@") {
-			t.Errorf("want %q without a list and growth:\n%s", c.want, text)
+		if text := results.Overview(); !strings.Contains(text, want) {
+			t.Errorf("want %q in\n%s", want, text)
 		}
 	}
 }
 
-func slackExample() *Results {
-	r := example()
-	r.Systems = append(r.Systems, System{Name: "etcd-slack", Base: "etcd"})
-	put := r.Workloads[0].Systems
-	put["etcd-slack"] = &Series{Windows: windows(1250)}
-	put["etcd"].Windows[0].Anonymous, put["etcd"].Windows[0].Mapped = 40<<20, 60<<20
-	put["keelson"].Windows[0].Anonymous, put["keelson"].Windows[0].Mapped = 30<<20, 20<<20
-	return r
-}
-
-// single returns results with one workload, in which keelson has these further figures.
-func single(name string, extra map[string]float64) *Results {
-	r := slackExample()
-	r.Workloads = r.Workloads[:1]
-	r.Workloads[0].Name, r.Workloads[0].Systems["keelson"].Windows[0].Extra = name, extra
-	return r
-}
-
-// On PostgreSQL, keelson is compared with kine, and several instances with one.
+// On PostgreSQL, keelson is compared with as many instances of kine.
 func TestTableOnPostgres(t *testing.T) {
-	r := postgresExample()
-	expectTable(t, r,
+	expectTable(t, postgresExample(),
 		"ratios to kine on the same database",
-		"| create200 | keelson-pg | throughput /s to kine-pg | ≥ 5.00× | 9.00× (9.00×–9.00×) | 11.0× | reached |",
-		"| create200 | keelson-pg3 | throughput /s to kine-pg3 | ≥ 5.00× | 4.00× (4.00×–4.00×) | 22.0× | **missed** |",
-		"| create200 | keelson-pg3 | 2,000<br>**0.22×** (0.22–0.22) |",
-		"| list | keelson-pg | throughput /s to kine-pg | | | | kine-pg: **gave up after 1s** |",
-		"!1.80×", "!What the client leaves",
+		"| keelson-pg | 9,000<br>**9.00×** (9.00–9.00) |",
+		"| keelson-pg3 | 2,000<br>**4.00×** (4.00–4.00) |",
 	)
 }
 
@@ -301,17 +245,22 @@ func TestUnits(t *testing.T) {
 
 // The project's README quotes these tables, so an edit of the page must not drop one.
 func TestPublishedTables(t *testing.T) {
-	page, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "README.md")
-	if err := os.WriteFile(file, page, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for name, command := range map[string]string{"reads": "go run ./kube reads", "tasks": "go run ./kube tasks", "hosted": "go run ./hosted"} {
-		if err := ReplaceTable(file, command, name, ""); err != nil {
-			t.Error(err)
+	for name, tables := range map[string]string{
+		"README.md":  "edge single start reads tasks distant-pg postgres cluster backup",
+		"results.md": "single start postgres cluster",
+	} {
+		page, err := os.ReadFile("../../" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(t.TempDir(), name)
+		if err := os.WriteFile(file, page, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for table := range strings.FieldsSeq(tables) {
+			if err := ReplaceTable(file, table, ""); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

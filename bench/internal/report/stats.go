@@ -28,6 +28,10 @@ var (
 	Written    = Metric{Name: "written/op", Key: "written", value: func(w Window) float64 { return float64(w.Written) / float64(w.Ops) }}
 
 	Metrics = []Metric{Throughput, P50, P99, CPUPerOp, ClientCPU, Anonymous, Mapped, Written}
+
+	// RSS is the memory after the window.
+	RSS = Metric{Name: "RSS", Key: "rss_after", value: func(w Window) float64 { return float64(w.RSS) / (1 << 20) }}
+	wal = Metric{Name: "WAL file", Key: "wal", value: func(w Window) float64 { return float64(w.WAL) / (1 << 20) }}
 )
 
 // clientCPU is missing in older results.

@@ -10,12 +10,9 @@ import (
 // Baseline is the system with which others are compared by default.
 const Baseline = "etcd"
 
-// floor is the server that stores nothing.
-const floor = "floor"
-
-// Table prints the results as Markdown, below headings of the given level. It has the
-// targets, a row for each workload and system with its figures and their ratios to the
-// baseline, their growth, and the figures that only some workloads have.
+// Table prints the results as Markdown, below headings of the given level. It has a row for
+// each workload and system with its figures and their ratios to the baseline, their growth,
+// and the figures that only some workloads have.
 func (r *Results) Table(out io.Writer, level int) error {
 	var b strings.Builder
 	section := func(title string, write func(*strings.Builder)) {
@@ -25,15 +22,6 @@ func (r *Results) Table(out io.Writer, level int) error {
 		}
 	}
 	r.head(&b)
-	section("Targets", func(b *strings.Builder) {
-		r.Targets(b)
-		var behind strings.Builder
-		if r.Behind(&behind); behind.Len() > 0 {
-			b.WriteString("\nWhere kine is better than keelson:\n\n" + behind.String())
-		}
-	})
-	section("What the client leaves", r.leaves)
-	section("What contention costs", r.contention)
 	section("Workloads", func(b *strings.Builder) {
 		r.table(b, func(w *Workload) bool { return !grows(w.Name) })
 	})
@@ -109,7 +97,7 @@ func (r *Results) extra(b *strings.Builder, w *Workload, m Metric) {
 	for _, system := range r.Systems {
 		cell := ""
 		if stat, ok := w.Systems[system.Name].Absolute(m); ok && (m.Key != wal.Key || stat.Max > 0) {
-			cell, found = m.Format(stat.Median), true
+			cell, found = fmt.Sprintf("%s (%s–%s)", m.Format(stat.Median), m.Format(stat.Min), m.Format(stat.Max)), true
 		}
 		row += " " + cell + " |"
 	}
@@ -130,12 +118,12 @@ func (r *Results) head(b *strings.Builder) {
 	fmt.Fprintf(b, "%s, %d cores, %s memory, Linux %s, %s (4 KiB and fdatasync: p50 %s, p99 %s), %s.\n",
 		r.Machine.CPU, r.Machine.Cores, Bytes(float64(r.Machine.MemoryMB)*(1<<20)), r.Machine.Kernel, r.Machine.FS,
 		Time(r.Machine.SyncP50), Time(r.Machine.SyncP99), r.Machine.Go)
-	fmt.Fprintf(b, "%s, %d alternating rounds of %s unless stated otherwise; %s. "+
+	fmt.Fprintf(b, "%s, %d alternating rounds of %s unless stated otherwise; %s.\n"+
 		"Medians, and ratios to %s with the smallest and the largest round.\n\n",
 		r.Started.Format("2006-01-02 15:04 UTC"), r.Rounds, r.Window, r.Machine.quiet(), r.bases())
-	fmt.Fprintf(b, "    %s\n\n", r.Command)
+	fmt.Fprintf(b, "    %s\n\n", strings.ReplaceAll(r.Command, " -workloads", " \\\n      -workloads"))
 	if r.Machine.busy() {
-		b.WriteString("**The machine was busy with other work: absolute figures and latencies say little here.** " +
+		b.WriteString("**The machine was busy with other work: absolute figures and latencies say little here.**\n" +
 			"CPU time and bytes per operation are less affected.\n\n")
 	}
 	for _, s := range r.Systems {

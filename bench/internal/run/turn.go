@@ -117,7 +117,7 @@ func (r *Runner) measure(ctx context.Context, spec workload.Spec, s *session, sr
 	if err != nil {
 		return err
 	}
-	readyRSS := before.RSS
+	readyRSS, readyAnonymous := before.RSS, srv.Memory().Anonymous
 	if spec.Restart {
 		before = systems.Usage{} // the start is part of the measurement
 	} else if err := srv.ResetPeak(); err != nil {
@@ -159,6 +159,7 @@ func (r *Runner) measure(ctx context.Context, spec workload.Spec, s *session, sr
 	result.SetLatencies(measured.Latencies)
 	if spec.Restart {
 		result.Extra["ready_s"], result.Extra["ready_rss_mib"] = srv.Ready.Seconds(), float64(readyRSS)/(1<<20)
+		result.Extra["ready_anonymous_mib"] = float64(readyAnonymous) / (1 << 20)
 		if spec.Rate == 0 { // clients wait for the start, too
 			result.Seconds += srv.Ready.Seconds()
 		}

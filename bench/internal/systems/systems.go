@@ -72,9 +72,21 @@ const DataFile = "data.json"
 // default of 2 GiB.
 const quota = 64 << 30
 
-// kine's own default parameters (kine pkg/drivers/sqlite), except for the synchronous
-// mode.
-const kineFullDSN = "?_journal_mode=WAL&_busy_timeout=30000&_synchronous=FULL&_txlock=immediate&_stmt_cache_size=20&cache=shared"
+// kineWith returns kine on SQLite with its own default parameters (kine pkg/drivers/sqlite),
+// except for the synchronous mode, which parameters must set.
+func kineWith(name, doc, parameters string) System {
+	const defaults = "?_journal_mode=WAL&_busy_timeout=30000&_txlock=immediate&_stmt_cache_size=20&cache=shared&"
+	return System{
+		Name: name, program: "kine", Base: "etcd", Most: kineMost, below: "db",
+		Doc: "kine " + KineVersion + " on SQLite, " + doc,
+		args: func(p place) []string {
+			return []string{
+				"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0",
+				"--endpoint", "sqlite://" + filepath.Join(p.data, "db", "state.db") + defaults + parameters,
+			}
+		},
+	}
+}
 
 // kineMost excludes a million keys: kine needs minutes to load them, and rewrites the
 // whole file (VACUUM) at each start, 5 KiB per key.
@@ -101,16 +113,8 @@ var onFiles = []System{
 			return []string{"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0"}
 		},
 	},
-	{
-		Name: "kine-full", program: "kine", Base: "etcd", Most: kineMost, below: "db",
-		Doc: "kine " + KineVersion + " on SQLite, synchronous=FULL",
-		args: func(p place) []string {
-			return []string{
-				"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0",
-				"--endpoint", "sqlite://" + filepath.Join(p.data, "db", "state.db") + kineFullDSN,
-			}
-		},
-	},
+	kineWith("kine-full", "synchronous=FULL", "_synchronous=FULL"),
+	kineWith("kine-novacuum", "without its VACUUM at startup", "_synchronous=NORMAL&_kine_disable_startup_vacuum"),
 	{
 		Name: "keelson", Base: "etcd", Bulk: true, Pprof: true, program: "keelson",
 		Doc:  "keelson on SQLite, defaults (synchronous=FULL)",

@@ -88,6 +88,10 @@ const (
 	bulkLoaders = 16
 	bulkPuts    = 100 // per transaction; etcd allows 128
 	bulkWriters = 200
+
+	// Up to this many keys are created one by one, as Kubernetes does. After a few large transactions,
+	// etcd would have all data in its Raft log, which it holds in memory and replays at each start.
+	mostSingly = 100_000
 )
 
 // Load writes the data to an empty server.
@@ -96,18 +100,21 @@ func Load(ctx context.Context, env *Env, data Data) error {
 		return nil
 	}
 	env.Data = data
-	load, writers := loadSingly, env.Loaders
+	load := loadSingly
 	if env.Bulk {
-		load, writers = loadBulk, bulkWriters
+		env.Loaders = bulkWriters
+		if data.Keys > mostSingly {
+			load = loadBulk
+		}
 	}
-	if err := env.connect(writers); err != nil {
+	if err := env.connect(env.Loaders); err != nil {
 		return err
 	}
 	if err := load(ctx, env, data); err != nil {
 		return err
 	}
 	if data.Revisions > 0 {
-		if err := loadRevisions(ctx, env, data, writers); err != nil {
+		if err := loadRevisions(ctx, env, data, env.Loaders); err != nil {
 			return err
 		}
 	}

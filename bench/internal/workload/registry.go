@@ -99,11 +99,11 @@ var long = []Spec{
 	compaction("compact@100k", 100_000),
 	compaction("compact", 1_000_000),
 	{
-		Name: report.Scale, Doc: "the workload `cluster` with more and more nodes, until p99 exceeds 100 ms", Unit: "request", Clients: 1000,
+		Name: "cluster-scale", Doc: "the workload `cluster` with more and more nodes, until p99 exceeds 100 ms", Unit: "request", Clients: 1000,
 		Data: dataEmpty, Fresh: true, Rounds: 1, Limit: 10 * time.Minute, Beyond: 40 * time.Second, open: openScale,
 	},
 	{
-		Name: report.Rest, Doc: "200 clients create 50,000 keys and update each once, one lists them in pages, then nothing happens", Unit: "write", Clients: 200,
+		Name: "rest", Doc: "200 clients create 50,000 keys and update each once, one lists them in pages, then nothing happens", Unit: "write", Clients: 200,
 		Data: dataEmpty, Fresh: true, Parallel: true, Idle: true, Rounds: 1, Limit: 10 * time.Minute, Beyond: time.Minute, open: openRest,
 	},
 	{
@@ -141,6 +141,9 @@ func growKeys(n int) []Spec {
 		s := &specs[i]
 		s.Name, s.Doc = s.Name+short(n), s.Doc+", "+short(n)+" keys"
 		s.Data, s.Rounds, s.Scale = keys(n), growRounds, growScale
+		if s.Restart {
+			s.Rounds = 0 // a round has only one start
+		}
 	}
 	return specs
 }
