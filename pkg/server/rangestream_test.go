@@ -144,10 +144,10 @@ func TestUnreadStreamsCloseConnection(t *testing.T) {
 	abandon()
 	_, _ = pb.NewKVClient(conn).RangeStream(t.Context(), everything) // the connection may close before its header arrives
 	wantSoon(t, "closed connections", closed, 1)
+	wantSoon(t, "held", budget.held.Load, 0) // the log line precedes the close
 	if err := streams[1].RecvMsg(&pb.RangeStreamResponse{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("an abandoned stream ends with %v", err)
 	}
-	wantSoon(t, "held", budget.held.Load, 0)
 }
 
 func TestSlowStreamIsLogged(t *testing.T) {
