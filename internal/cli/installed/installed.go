@@ -57,7 +57,7 @@ func Find(configFile string) (*Service, error) {
 	}
 	for _, file := range unit["EnvironmentFile"] {
 		pairs, readErr := assignments(strings.TrimLeft(file, "-/"))
-		if file[0] != '-' || !errors.Is(readErr, fs.ErrNotExist) {
+		if !strings.HasPrefix(file, "-") || !errors.Is(readErr, fs.ErrNotExist) {
 			err = errors.Join(err, readErr)
 		}
 		for _, pair := range pairs {
@@ -117,7 +117,7 @@ func readUnit(names []string, instance string) (unit map[string][]string, err er
 
 func assignments(file string) ([][]string, error) {
 	text, err := fs.ReadFile(Root, file)
-	return assignment.FindAllStringSubmatch(strings.ReplaceAll(string(text), "\\\n", " "), -1), err
+	return assignment.FindAllStringSubmatch(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(string(text)), -1), err
 }
 
 func words(line string) (all []string) {
