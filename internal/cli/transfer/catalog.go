@@ -55,7 +55,7 @@ func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catal
 	}
 	c, err := findBackups(ctx, cmd, b.Continuous, b.Dir)
 	if err == nil && b.Continuous != "" && c.log == nil { // a snapshot may be much older
-		err = fmt.Errorf("%s has no continuous backup: check that its volume is mounted", b.Continuous)
+		err = fmt.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
 	}
 	return c, err
 }
@@ -67,7 +67,7 @@ func (c catalog) snapshots() []inventory.Snapshot {
 func (c catalog) empty() bool { return c.log == nil && len(c.files) == 0 }
 
 func (c catalog) errEmpty() error {
-	return fmt.Errorf("found no backup in %s: check that its volume is mounted, or name a snapshot file, a directory or an s3:// URL. "+
+	return fmt.Errorf("found no backup in %s: check the location, and mount it if it is a volume. Or name a snapshot file, a directory or an s3:// URL. "+
 		"Only scheduled snapshots are found automatically, and a new server takes its first after a minute",
 		cmp.Or(strings.Join(c.locations, " or "), "the server's settings"))
 }

@@ -250,6 +250,8 @@ func TestRestoreInstalledService(t *testing.T) {
 		owner, _ = strconv.Atoi(nobody.Uid)
 	}
 	clitest.BelongTo(t, owner, s.dir+"/data")
+	delete(files, "env")
+	shows(t, clitest.ExitFailed, "restore --yes", map[bool]string{true: "correct them", false: "as root"}[os.Geteuid() == 0])
 }
 
 func TestRehearsalRefusesProductionSettings(t *testing.T) {
@@ -287,7 +289,7 @@ func TestEmptyContinuousBackupIsNoReasonForSnapshot(t *testing.T) {
 	s.save(s.dir + "/daily/keelson-00000000000000aa-2-20260102T060000Z.db")
 	s.stop()
 	testaid.Must(t, os.RemoveAll(s.dir+"/data"))
-	shows(t, clitest.ExitFailed, s.restore+"--yes", "check that its volume is mounted")
+	shows(t, clitest.ExitFailed, s.restore+"--yes", "check the location")
 	s.start("--restore-if-empty")
 	s.Says("keelson restore " + s.dir + "/daily")
 	s.Ends()

@@ -51,7 +51,11 @@ func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) 
 		}
 	})
 	if environ, err = s.adoptService(environ); err != nil {
-		return fmt.Errorf("cannot use the settings of the installed service: %w; run this command as root, or name the data with --data-dir or --datastore", err)
+		next := "correct them"
+		if os.Geteuid() != 0 {
+			next = "run this command as root"
+		}
+		return fmt.Errorf("cannot use the settings of the installed service: %w; %s, or name the data with --data-dir or --datastore", err, next)
 	}
 	s.data, err = s.Location(cmd, environ)
 	if s.Config.ConfigFile == "" && !slices.ContainsFunc([]string{"name", "data-dir", "datastore", "continuous-backup", "snapshot-schedule"}, s.Flags.Changed) {
