@@ -115,50 +115,55 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		if format == "" && what.Single() && !listing {
 			format = "one"
 		}
-		out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.Single(), managed: managed, namespaces: flags.AllNamespaces})
-		missing := make(map[string]string)
-		for _, t := range what {
-			if t.Label != "" {
-				missing[t.From] = t.Label
-			}
-		}
-		n, unreadable, example := 0, 0, ""
-		err = all.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
-			for _, t := range what {
-				if t.Matches(v.Key) {
-					delete(missing, t.From)
-				}
-			}
-			e := all.DecodeEntry(v)
-			if !all.Selects(e) {
-				return nil
-			}
-			if n++; e.Err != nil && e.Resource.Name != "" {
-				unreadable, example = unreadable+1, e.FullTitle()+": "+escape(e.Err.Error())
-			}
-			return out.add(e)
-		})
-		if err = errors.Join(err, out.end()); err != nil {
-			return err
-		}
-		if text := all.UnknownFields("printed as stored, with numbers where the names are unknown"); text != "" {
-			cli.Warnf(cmd, "%s", text)
-		}
-		if unreadable > 0 && slices.Contains([]string{"one", "yaml", "json"}, format) {
-			cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
-		}
-		warnUnmatched(cmd, all)
-		newest, _ := all.Revisions()
-		for _, from := range slices.Sorted(maps.Keys(missing)) {
-			err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
-				missing[from], cmp.Or(revision, newest), all.Location))
-		}
-		if n == 0 && err == nil {
-			cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, namespaceHint(cmd, what))
-		}
-		return err
+		return printObjects(ctx, cmd, all, what, revision, format)
 	})
 	return cmd
+}
+
+// printObjects prints the targets at a revision, and reports those that are missing or unreadable.
+func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, what objects.Targets, revision int64, format string) error {
+	out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.Single(), managed: !all.SkipManaged, namespaces: all.AllNamespaces})
+	missing := make(map[string]string)
+	for _, t := range what {
+		if t.Label != "" {
+			missing[t.From] = t.Label
+		}
+	}
+	n, unreadable, example := 0, 0, ""
+	err := all.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
+		for _, t := range what {
+			if t.Matches(v.Key) {
+				delete(missing, t.From)
+			}
+		}
+		e := all.DecodeEntry(v)
+		if !all.Selects(e) {
+			return nil
+		}
+		if n++; e.Err != nil && e.Resource.Name != "" {
+			unreadable, example = unreadable+1, e.FullTitle()+": "+escape(e.Err.Error())
+		}
+		return out.add(e)
+	})
+	if err = errors.Join(err, out.end()); err != nil {
+		return err
+	}
+	if text := all.UnknownFields("printed as stored, with numbers where the names are unknown"); text != "" {
+		cli.Warnf(cmd, "%s", text)
+	}
+	if unreadable > 0 && slices.Contains([]string{"one", "yaml", "json"}, format) {
+		cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
+	}
+	warnUnmatched(cmd, all)
+	newest, _ := all.Revisions()
+	for _, from := range slices.Sorted(maps.Keys(missing)) {
+		err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
+			missing[from], cmp.Or(revision, newest), all.Location))
+	}
+	if n == 0 && err == nil {
+		cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, namespaceHint(cmd, what))
+	}
+	return err
 }
 
 // namespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
