@@ -43,6 +43,7 @@ func newGuide(t *testing.T, name string, n int) *guide {
 		g.machines = append(g.machines, m)
 		installSettings(t, m.Machine)
 		m.Mkdir("/var/tmp", "/var/backups/keelson")
+		m.Run("echo " + strings.Repeat(fmt.Sprint("c", i), 16) + " > /etc/machine-id")
 		check(t, os.Symlink(m.Root, hosts+"/"+m.name))
 		check(t, os.Symlink(m.Root, hosts+"/"+address))
 		m.standIn("scp", `to=${!#}; cp "${@:1:$#-1}" "`+hosts+`/${to/:/}"`)

@@ -10,10 +10,10 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-// TestStartEdge follows docs/start/edge.md, and then loses the disk.
+// TestStartEdge follows docs/start/edge.md, sets up a second site while the first is off, and then loses the disk.
 func TestStartEdge(t *testing.T) {
 	t.Parallel()
-	g := newGuide(t, "docs/start/edge.md", 1)
+	g := newGuide(t, "docs/start/edge.md", 2)
 	m, start := g.machines[0], g.page.File(t, "Start keelson")
 	m.service(start)
 	m.Run(g.page.File(t, "Start Kubernetes"))
@@ -26,6 +26,13 @@ func TestStartEdge(t *testing.T) {
 	g.shows("Rehearse a restore")
 
 	m.server.Kill()
+	second := g.machines[1]
+	second.service(start)
+	second.Ready(second.server)
+	if keys := second.Run("etcdctl get '' --prefix --keys-only"); keys != "" {
+		t.Errorf("the second site has the first one's keys:\n%s", keys)
+	}
+
 	m.Run("rm -r /var/lib/keelson /var/backups/keelson && mkdir /var/backups/keelson")
 	m.service(start)
 	m.has("/registry/namespaces/default")
@@ -70,7 +77,8 @@ func TestStartPostgres(t *testing.T) {
 	check(t, err)
 
 	link(t, ca.CA, cp1.Path("/etc/keelson/db-ca.crt"))
-	cp1.Run(g.page.File(t, "Create the database"))
+	create := g.page.File(t, "Create the database")
+	cp1.Run(create + create) // a second paste must keep the password
 	start := g.page.File(t, "Start keelson")
 	for _, m := range g.machines {
 		m.service(start)
