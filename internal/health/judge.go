@@ -475,7 +475,8 @@ func (r *Report) judgeContinuous() {
 		r.add(code, n, "The continuous backup has vanished from its location, which now has a new one.",
 			"Mount the backup's volume. To accept the loss instead, delete backup-vanished in the location.")
 	case c.Unopened:
-		r.add(code, n, n.Label()+" has not been able to open the continuous backup, so new changes are not backed up. Earlier backups may be intact.", next)
+		r.add(code, n, n.Label()+" has not been able to open the continuous backup, so new changes are not backed up. Earlier backups may be intact.",
+			"After a restore, wait a minute: keelson first checks that the previous server has stopped. "+next)
 	case !c.Restorable:
 		r.add(code, n, "The continuous backup has no full copy, so it cannot be restored yet.", next)
 	case c.LagSeconds > shippingLag.Seconds():
