@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // manualClock is a clock that only the test moves.
@@ -278,6 +280,14 @@ func TestLeaseExpiry(t *testing.T) {
 		t.Fatalf("keepalive: %v, %v", resp, err)
 	}
 	clock.advance(10 * time.Second)
+	testaid.Eventually(t, "the lease is revoked", func() bool {
+		left, exists := m.lessor.Remaining(int64(l.ID))
+		if exists && left.Remaining > 0 {
+			t.Fatalf("the lease has %v left after its TTL", left.Remaining)
+		}
+		clock.advance(time.Second) // the lessor may have set its timer after the clock moved
+		return !exists
+	})
 	got := <-events
 	if len(got.Events) != 1 || got.Events[0].Type != clientv3.EventTypeDelete {
 		t.Fatalf("events %v, want the delete", got.Events)

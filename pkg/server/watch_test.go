@@ -386,8 +386,8 @@ func TestWatchFilters(t *testing.T) {
 // events.
 func TestWatchNotifyProgress(t *testing.T) {
 	f := newWatchFixture(t, watchOptions{ProgressInterval: time.Millisecond}, watch.Options{})
+	start := time.Now() // the interval begins when the stream opens
 	c := f.open()
-	start := time.Now()
 	r := key("a")
 	r.ProgressNotify = true
 	c.create(key("b"))
