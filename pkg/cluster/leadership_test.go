@@ -185,9 +185,9 @@ func TestClusterMetrics(t *testing.T) {
 	if got := peer(after, "received_bytes_total", "From", leader) - peer(before, "received_bytes_total", "From", leader); got < 1e6 || got > 3e6 {
 		t.Errorf("%v bytes received from the leader, want a million and a bit", got)
 	}
-	if got := peer(ofLeader, "sent_bytes_total", "To", follower); got < 1e6 {
-		t.Errorf("%v bytes sent to the follower", got)
-	}
+	testaid.Eventually(t, "a million bytes are sent to the follower", func() bool { // a message is counted after it is sent
+		return peer(nodeMetrics(t, leader), "sent_bytes_total", "To", follower) >= 1e6
+	})
 	peer(after, "sent_failures_total", "To", leader)
 	if active := fmt.Sprintf("etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"}", follower.id, leader.id); after[active] != 1 {
 		t.Errorf("%s is %v", active, after[active])

@@ -148,7 +148,8 @@ func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
 func TestStatusOfFailedWitnessMove(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	all, old, next := newMachines(t, 2), t.TempDir(), filepath.Join(t.TempDir(), "share")
+	old, next := t.TempDir(), filepath.Join(t.TempDir(), "share") // first, so that they outlive the nodes
+	all := newMachines(t, 2)
 	a, b := all[0], all[1]
 	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = old, old
 	a.start().serves()
