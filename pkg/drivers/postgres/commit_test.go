@@ -68,15 +68,26 @@ func (s *replicated) standby(answers bool) {
 	testaid.Eventually(s.t, "the setting is in force", func() bool { return s.query("SHOW synchronous_standby_names") == names })
 	if !answers { // the checkpointer tells the other processes
 		testaid.Eventually(s.t, "commits wait", func() bool {
-			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
 			c, err := pgx.Connect(context.Background(), s.URL("postgres"))
 			if err != nil {
 				s.t.Fatal(err)
 			}
 			defer c.Close(context.Background())
-			_, err = c.Exec(ctx, "SELECT pg_logical_emit_message(true, 'test', '')")
-			return err != nil
+			event := fmt.Sprintf("SELECT coalesce(wait_event, '') FROM pg_stat_activity WHERE pid = %d", c.PgConn().PID())
+			done, waits := make(chan error, 1), false
+			go func() {
+				_, err := c.Exec(ctx, "SELECT pg_logical_emit_message(true, 'test', '')")
+				done <- err
+			}()
+			testaid.Eventually(s.t, "a commit waits or finishes", func() bool {
+				waits = s.query(event) == "SyncRep"
+				return waits || len(done) > 0
+			})
+			cancel()
+			<-done
+			return waits
 		})
 	}
 }
@@ -332,7 +343,8 @@ func TestSynchronousCommit(t *testing.T) {
 	sharedtest.Load(t, log)
 	head := eventlog.Head{}
 	sharedtest.AppendPut(t, log, &head, "a")
-	execSQL(t, "ALTER ROLE later IN DATABASE postgres SET synchronous_commit = off; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'later'")
+	execSQL(t, "ALTER ROLE later IN DATABASE postgres SET synchronous_commit = off") // commits before the log can reconnect
+	execSQL(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'later'")
 	b := sharedtest.Put(head, "b")
 	err = log.Append(context.Background(), &b)
 	for errors.Is(err, eventlog.ErrUnknown) { // the connection was cut

@@ -114,7 +114,8 @@ func TestTooManyConnections(t *testing.T) {
 	}
 	defer log.Close()
 	sharedtest.Load(t, log)
-	execSQL(t, "ALTER ROLE few CONNECTION LIMIT 0; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'few'")
+	execSQL(t, "ALTER ROLE few CONNECTION LIMIT 0") // commits before the log can reconnect
+	execSQL(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'few'")
 	if _, err := log.Head(context.Background()); !errors.Is(err, postgres.ErrUnavailable) || !strings.Contains(err.Error(), "too many connections") {
 		t.Errorf("Head: %v, want ErrUnavailable with the reason", err)
 	}
