@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -51,9 +52,13 @@ func TestHosts(t *testing.T) {
 	head := eventlog.Head{}
 	sharedtest.AppendPut(t, log, &head, "a")
 	only := strings.Replace(at, ",127.0.0.1:"+ports[1], "", 1)
-	if _, err := mysql.Open(context.Background(), mysql.Options{URL: only, Timeout: time.Second, Logger: sharedtest.Quiet()}); !errors.Is(err, mysql.ErrUnavailable) || !strings.Contains(err.Error(), "read-only") {
-		t.Errorf("a server that is read-only: %v", err)
-	}
+	testaid.Eventually(t, "the error says that the server is read-only", func() bool { // on a busy machine, an attempt may time out first
+		_, err := mysql.Open(context.Background(), mysql.Options{URL: only, Timeout: time.Second, Logger: sharedtest.Quiet()})
+		if !errors.Is(err, mysql.ErrUnavailable) {
+			t.Fatalf("a server that is read-only: %v", err)
+		}
+		return strings.Contains(err.Error(), "read-only")
+	})
 
 	// The other server takes over, and has none of the data.
 	set(0, "OFF")

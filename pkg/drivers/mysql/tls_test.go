@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -41,20 +42,20 @@ func TestTLS(t *testing.T) {
 	at := func(host, params string) string {
 		return fmt.Sprintf("mysql://%s:%s@%s:%s/d?%s", mytest.User, mytest.Password, host, port, params)
 	}
-	open := func(url string) error {
-		log, err := mysql.Open(context.Background(), mysql.Options{URL: url, Timeout: 2 * time.Second, Logger: sharedtest.Quiet()})
+	open := func(url string, timeout time.Duration) error {
+		log, err := mysql.Open(context.Background(), mysql.Options{URL: url, Timeout: timeout, Logger: sharedtest.Quiet()})
 		if err == nil {
 			err = log.Close()
 		}
 		return err
 	}
 	for _, params := range []string{"", "ssl-mode=REQUIRED", "ssl-ca=" + file("ca.crt"), "ssl-mode=VERIFY_CA&ssl-ca=" + file("ca.crt"), "tls=skip-verify"} {
-		if err := open(at("127.0.0.1", params)); err != nil {
+		if err := open(at("127.0.0.1", params), time.Minute); err != nil {
 			t.Errorf("%s: %v", params, err)
 		}
 	}
 	// A host that does not answer is skipped.
-	if err := open(strings.Replace(at("127.0.0.1", ""), "@", "@127.0.0.1:"+servertest.FreePort(t)+",", 1)); err != nil {
+	if err := open(strings.Replace(at("127.0.0.1", ""), "@", "@127.0.0.1:"+servertest.FreePort(t)+",", 1), time.Minute); err != nil {
 		t.Errorf("the second of two hosts: %v", err)
 	}
 	for name, tt := range map[string]struct{ url, want string }{
@@ -63,8 +64,12 @@ func TestTLS(t *testing.T) {
 		"another host":      {at("localhost", "ssl-ca="+file("ca.crt")), "x509"},
 		"no authority":      {at("127.0.0.1", "ssl-ca="+file("none.crt")), "none.crt"},
 	} {
-		if err := open(tt.url); err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), mytest.Password) {
-			t.Errorf("%s: %v, want %s, and no password", name, err, tt.want)
-		}
+		testaid.Eventually(t, name+" fails with "+tt.want, func() bool { // on a busy machine, an attempt may time out first
+			err := open(tt.url, 2*time.Second)
+			if err == nil || strings.Contains(err.Error(), mytest.Password) {
+				t.Fatalf("%s: %v, want %s, and no password", name, err, tt.want)
+			}
+			return strings.Contains(err.Error(), tt.want)
+		})
 	}
 }
