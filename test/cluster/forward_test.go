@@ -20,9 +20,9 @@ import (
 func TestPausedLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
+	c.serve("the start", c.nodes...) // so that the nodes are connected
 	old := c.leader()
 	through := c.others(old)[0]
-	c.serve("the start", c.nodes...) // so that the nodes are connected
 	raw := pb.NewKVClient(through.client.ActiveConnection())
 	faults.Signal(t, old.Server, syscall.SIGSTOP)
 	began := time.Now()

@@ -179,6 +179,7 @@ func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
 	drill, _ := start(t, node)
 	<-drill.Ready()
 	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, putSome(t, clientOf(t, drill), "drill")))
+	awaitFile(t, filepath.Join(cfg.Backup.Dir, inventory.AliasMarker("*", "*"))) // another goroutine writes it
 	testaid.Must(t, drill.Close())
 	testaid.Eventually(t, "the drill's snapshots are marked", func() bool {
 		names, _ := objstore.Directory(cfg.Backup.Dir).List(t.Context(), "")

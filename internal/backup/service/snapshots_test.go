@@ -209,12 +209,14 @@ func TestBackupsToS3(t *testing.T) {
 	s, hook := start(t, embed.Config{Backup: b})
 	putSome(t, clientOf(t, s), "a")
 	awaitLog(t, hook, "backup done", 3)
+	// Close may interrupt the next backup before it has removed the oldest one.
+	testaid.Eventually(t, "the bucket has two backups and the marker of the owner", func() bool {
+		list, err := backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
+		testaid.Must(t, err)
+		return len(list.Contents) == 3
+	})
 	if err := s.Close(); err != nil {
 		t.Error(err)
-	}
-	list, err := backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
-	if err != nil || len(list.Contents) != 3 { // with the marker of the owner
-		t.Errorf("%+v, %v", list, err)
 	}
 	if countLog(hook, "correct-horse") > 0 || countLog(hook, "backups, with all data, are sent unencrypted") != 1 {
 		t.Error("not what should be logged")
