@@ -35,7 +35,7 @@ func TestEncryptedSnapshotNameAndArmor(t *testing.T) {
 		files, _ = filepath.Glob(p.dir + "/s/keelson-*.db.age")
 		return len(files) > 0
 	})
-	server.Says(filepath.Base(files[0]))
+	server.AwaitLog(filepath.Base(files[0]))
 	sealed, err := os.ReadFile(files[0])
 	testaid.Must(t, err)
 	var text bytes.Buffer

@@ -181,7 +181,7 @@ func TestContinuousBackupPage(t *testing.T) {
 	// Without the flag, a server that has lost its data stays out, and its advice brings the data back.
 	testaid.Must(t, os.RemoveAll(data))
 	server, _ = p.serve(start[:2:2]...)
-	server.Says("run keelson restore")
+	server.AwaitLog("run keelson restore")
 	kill(server)
 	restore := next()
 	if _, errs, code := clitest.Run(t, nil, append(restore, "--at=10m")...); code != clitest.ExitFailed || !strings.Contains(errs, "outside the restorable window") {

@@ -45,7 +45,7 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 	bump := []string{"--bump-revision=1000000000", "--mark-compacted"}
 	for _, data := range []string{p.restored(b.location), p.restored(b.snapshots, bump...)} {
 		server, _ := p.serve(data, "--continuous-backup="+a.location)
-		server.Says("the backup has other data")
+		server.AwaitLog("the backup has other data")
 		kill(server)
 	}
 	p.expectBackup(a.location, "a")
@@ -54,7 +54,7 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 	p.put(c, a.location, "n") // newer than the snapshots
 	kill(server)
 	server, c = p.serve(p.restored(a.snapshots, bump...), "--continuous-backup="+a.location)
-	server.Says("restored from a snapshot at revision 2, but timeline 1 of the continuous backup reaches revision 3")
+	server.AwaitLog("restored from a snapshot at revision 2, but timeline 1 of the continuous backup reaches revision 3")
 	p.put(c, a.location, "c")
 	kill(server)
 	p.expectBackup(a.location, "ac")
@@ -70,13 +70,13 @@ func TestDrillLeavesBackupAlone(t *testing.T) {
 	p.put(c, location, "a")
 	copied := p.restored(location)
 	drill, _ := p.serve(copied, ship)
-	drill.Says("counts as a restore drill")
+	drill.AwaitLog("counts as a restore drill")
 	p.put(c, location, "b")
 
 	kill(production)
 	kill(drill)
 	drill, c = p.serve(copied, ship)
-	drill.Says("counts as a restore drill")
+	drill.AwaitLog("counts as a restore drill")
 	p.expectBackup(location, "ab")
 
 	markers, err := filepath.Glob(location + "/drill-*")
@@ -87,7 +87,7 @@ func TestDrillLeavesBackupAlone(t *testing.T) {
 	production, c = p.serve(data, ship)
 	_, err = c.Put(t.Context(), "c", "")
 	testaid.Must(t, err)
-	production.Says("NOT backed up")
+	production.AwaitLog("NOT backed up")
 	p.expectBackup(location, "at")
 	kill(drill)
 	p.put(c, location, "d")

@@ -15,7 +15,7 @@ func TestStatusOfLoneNodeWithWitness(t *testing.T) {
 	w, share := clitest.NewServer(t), filepath.Join(t.TempDir(), "share")
 	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, w.Endpoint).Put(t.Context(), "k", "v"))) // an empty node would wait for the witness
 	w.Restart(t, "--listen-peer-urls=unix://"+w.Dir+"/peer", "--witness="+share)
-	w.Says("cannot use --witness")
+	w.AwaitLog("cannot use --witness")
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "cannot use its --witness", "does not exist", "Give it access to "+share)
 	testaid.Must(t, os.WriteFile(share, nil, 0o600))
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "cannot use its --witness", "not a directory")

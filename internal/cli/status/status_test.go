@@ -154,7 +154,7 @@ func TestStatusOfContinuousBackup(t *testing.T) {
 	first := clitest.NewServer(t)
 	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, first.Endpoint).Put(t.Context(), "k", "v")))
 	first.Restart(t, "--continuous-backup="+dir+"/one")
-	first.Says("has a new full copy") // other data may take over a backup without keys
+	first.AwaitLog("has a new full copy") // other data may take over a backup without keys
 	clitest.Settles(t, clitest.ExitOK, first.Status, "Continuous backup: 0 s behind", clitest.AllWell)
 	second := clitest.NewServer(t)
 	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, second.Endpoint).Put(t.Context(), "other", "data")))

@@ -46,6 +46,15 @@ func (p *Process) Says(text string) string {
 	}
 }
 
+// AwaitLog is like Says, but also finds the lines that Says has skipped. A background job may
+// log before or after Ready.
+func (p *Process) AwaitLog(text string) {
+	p.t.Helper()
+	if !p.Logged(text) {
+		p.Says(text)
+	}
+}
+
 // Signal sends s to the process.
 func (p *Process) Signal(s syscall.Signal) {
 	p.t.Helper()
