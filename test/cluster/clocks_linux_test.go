@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -28,7 +27,7 @@ func TestClocks(t *testing.T) {
 		path := filepath.Join(dir, fmt.Sprint("n", i))
 		later := i * 3 * 365 * 24 * 60 * 60
 		script := fmt.Sprintf("#!/bin/sh\nexec unshare --time --monotonic %d --boottime %d '%s' \"$@\"\n", later, later, harness.KeelsonBinary(t))
-		if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
+		if err := harness.WriteProgram(path, []byte(script), 0o700); err != nil {
 			t.Error(err)
 		}
 		return path

@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -128,9 +127,7 @@ func (x *route) start(t *testing.T, keelson string) string {
 // wrap returns a program that runs program with more variables.
 func wrap(t *testing.T, variables, program string) string {
 	script := filepath.Join(harness.TempDir(t), "keelson")
-	syscall.ForkLock.RLock() // a child that inherits the open file would make it "busy"
-	defer syscall.ForkLock.RUnlock()
-	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec env %s '%s' \"$@\"\n", variables, program), 0o700); err != nil {
+	if err := harness.WriteProgram(script, fmt.Appendf(nil, "#!/bin/sh\nexec env %s '%s' \"$@\"\n", variables, program), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return script

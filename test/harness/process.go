@@ -39,6 +39,14 @@ func StartProcess(t testing.TB, dir, name, path string, args ...string) *Process
 	return p
 }
 
+// WriteProgram is os.WriteFile for an executable. It blocks forks meanwhile: a child that inherits
+// the open file would make the program fail with "text file busy".
+func WriteProgram(path string, data []byte, mode os.FileMode) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	return os.WriteFile(path, data, mode)
+}
+
 func startCommand(cmd *exec.Cmd, logFile string) (*Process, error) {
 	out, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

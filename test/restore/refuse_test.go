@@ -189,7 +189,7 @@ func TestNoPermission(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(to, data, 0o755); err != nil { //nolint:gosec // to be run by another user
+		if err := harness.WriteProgram(to, data, 0o755); err != nil { // to be run by another user
 			t.Fatal(err)
 		}
 	}

@@ -59,7 +59,7 @@ func New(t testing.TB, program string) *Disk {
 	}
 	socket := filepath.Join(dir, "socket")
 	script := fmt.Sprintf("#!/bin/sh\n%s='%s:%s' exec '%s' \"$@\"\n", environment, socket, program, self)
-	if err := os.WriteFile(d.Program, []byte(script), 0o700); err != nil {
+	if err := harness.WriteProgram(d.Program, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if d.listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"}); err != nil {
