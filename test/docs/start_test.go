@@ -36,6 +36,9 @@ func TestStartEdge(t *testing.T) {
 	m.Run("rm -r /var/lib/keelson /var/backups/keelson && mkdir /var/backups/keelson")
 	m.service(start)
 	m.has("/registry/namespaces/default")
+	if out := m.Run(g.page.Take(t, "Rehearse a restore", "keelson ls")); !strings.Contains(out, "namespace/default") {
+		t.Errorf("after the loss of the disk:\n%s", out)
+	}
 }
 
 // TestStartHA follows docs/start/ha.md.
