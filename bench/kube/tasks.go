@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -71,24 +73,10 @@ func (a *apiServer) deploy(ctx context.Context, namespace string) (took time.Dur
 	ctx, done := context.WithCancel(ctx)
 	defer done()
 	pods := "/api/v1/namespaces/" + namespace + "/pods"
-	events, err := a.open(ctx, http.MethodGet, pods+"?watch=true&resourceVersion=0", "")
-	if err != nil {
-		return 0, err
-	}
 	group.Go(func() error {
-		defer events.Close()
-		for decoder := json.NewDecoder(events); ; {
-			var event struct {
-				Type   string
-				Object object
-			}
-			if err := decoder.Decode(&event); err != nil {
-				return unlessDone(ctx, err)
-			}
-			if event.Type == "ADDED" {
-				group.Go(func() error { return unlessDone(ctx, a.startPod(ctx, pods, event.Object.Metadata.Name)) })
-			}
-		}
+		return unlessDone(ctx, a.watchAdded(ctx, pods, func(name string) {
+			group.Go(func() error { return unlessDone(ctx, a.startPod(ctx, pods, name)) })
+		}))
 	})
 	group.Go(func() (err error) {
 		defer done()
@@ -97,6 +85,30 @@ func (a *apiServer) deploy(ctx context.Context, namespace string) (took time.Dur
 	})
 	err = group.Wait()
 	return took, err
+}
+
+// watchAdded reports each new object of a collection. It resumes the watch, since kube-apiserver
+// closes one that falls behind.
+func (a *apiServer) watchAdded(ctx context.Context, collection string, added func(name string)) error {
+	for version := int64(0); ; {
+		events, err := a.open(ctx, http.MethodGet, fmt.Sprint(collection, "?watch=true&resourceVersion=", version), "")
+		if err != nil {
+			return err
+		}
+		for decoder := json.NewDecoder(events); err == nil; {
+			var event struct {
+				Type   string
+				Object object
+			}
+			if err = decoder.Decode(&event); event.Type == "ADDED" {
+				added(event.Object.Metadata.Name)
+			}
+			version = max(event.Object.Metadata.ResourceVersion, version)
+		}
+		if _ = events.Close(); !errors.Is(err, io.EOF) {
+			return err
+		}
+	}
 }
 
 // startPod sends the requests of a scheduler, and of a kubelet whose containers start at once.
