@@ -344,7 +344,7 @@ bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m reads:6m tasks:7m backup-cost:3m cluster:5m postgres:4m
 
 .PHONY: bench-all
-bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (45 minutes)
+bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (40 minutes)
 	@for step in $(BENCH_STEPS); do \
 		name=bench-$${step%:*}; echo "$$(date +%T) $$name"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
