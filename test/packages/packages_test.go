@@ -161,8 +161,7 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 	}
 	d.shell(t, "keelson snapshot save backup.db")
 
-	d.shell(t, page.Take(t, "Several on one machine", "sed -e"))
-	d.shell(t, page.Take(t, "Several on one machine", "systemctl enable --now keelson@b"))
+	d.shell(t, page.File(t, "Several on one machine"))
 	b := d.client(t, "/run/keelson-b/keelson.sock")
 	put(t, b, "greeting", "from b")
 	wantValue(t, c, "greeting", "hello")
