@@ -86,8 +86,7 @@ func (s *replicated) standby(answers bool) {
 				return waits || len(done) > 0
 			})
 			cancel()
-			<-done
-			return waits
+			return <-done != nil && waits
 		})
 	}
 }
