@@ -341,7 +341,7 @@ bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of bench-all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m reads:6m tasks:7m backup-cost:3m cluster:5m postgres:4m
+BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
 
 .PHONY: bench-all
 bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (40 minutes)
@@ -406,8 +406,8 @@ KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/lite
 BENCH_BACKUP = $(BENCH_RUN) ./backup -dir $(BENCH_DIR) -minio $(KEELSON_MINIO) -litestream $(KEELSON_LITESTREAM)
 
 .PHONY: bench-backup-cost
-bench-backup-cost: ## measure the throughput with and without the continuous backup (1 minute)
-	$(BENCH_RUN) ./backup $(BENCH_FLAGS) -readme README.md cost
+bench-backup-cost: ## measure the throughput with and without the continuous backup (3 minutes)
+	$(BENCH_RUN) ./backup $(BENCH_FLAGS) -rounds 15 -readme README.md cost
 
 .PHONY: bench-backup
 bench-backup: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## measure the cost, loss and restore of the continuous backup, beside Litestream (6 minutes)
