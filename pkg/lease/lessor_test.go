@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -252,7 +253,7 @@ func TestRevokeRate(t *testing.T) {
 		if len(gone) != n {
 			t.Fatalf("%d of %d leases revoked", len(gone), n)
 		}
-		slices.SortFunc(gone, func(a, b revocation) int { return int(a.at - b.at) })
+		slices.SortFunc(gone, func(a, b revocation) int { return cmp.Compare(a.at, b.at) })
 		for i := range gone {
 			if i+1000 < n && gone[i+1000].at-gone[i].at < time.Second {
 				t.Fatalf("more than 1000 revokes in the second after %v", gone[i].at)

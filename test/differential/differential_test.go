@@ -11,6 +11,7 @@ package differential
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -484,8 +485,23 @@ func answer(resp proto.Message, err error) string {
 		slices.SortFunc(r.Keys, slices.Compare)
 		r.TTL = min(r.TTL, 1)
 	case *pb.LeaseLeasesResponse:
-		// Leases that expire at the same moment have no order.
-		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return int(a.ID - b.ID) })
+		// The order is that of expiry, which depends on timing. The contract suite checks it.
+		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
 	return text(resp)
+}
+
+// The servers may list leases in different orders, since their clocks and restarts differ.
+func TestAnswerIgnoresLeaseOrder(t *testing.T) {
+	list := func(first, second int64) string {
+		return answer(&pb.LeaseLeasesResponse{Leases: []*pb.LeaseStatus{{ID: first}, {ID: second}}}, nil)
+	}
+	ids := []int64{-1 << 63, -1, 0, 1, 1<<63 - 1}
+	for i, a := range ids {
+		for _, b := range ids[:i] {
+			if list(a, b) != list(b, a) {
+				t.Errorf("%s differs from %s", list(a, b), list(b, a))
+			}
+		}
+	}
 }

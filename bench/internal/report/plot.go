@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"image/color"
 	"math"
@@ -199,7 +200,7 @@ func (r *Results) plotGrowth(path, title, prefix, xLabel string, m Metric) (bool
 		if len(line) == 0 {
 			continue
 		}
-		slices.SortFunc(line, func(a, b plotter.XY) int { return int(a.X - b.X) })
+		slices.SortFunc(line, func(a, b plotter.XY) int { return cmp.Compare(a.X, b.X) })
 		l, dots, err := plotter.NewLinePoints(line)
 		if err != nil {
 			return false, err

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -121,7 +122,7 @@ func upTo(log []Event, revision int64) []Event {
 // From returns the events from a revision on.
 func From(log []Event, revision int64) []Event {
 	at, _ := slices.BinarySearchFunc(log, revision, func(e Event, revision int64) int {
-		return int(e.Revision - revision)
+		return cmp.Compare(e.Revision, revision)
 	})
 	return log[at:]
 }
