@@ -211,17 +211,24 @@ func TestDiskFull(t *testing.T) {
 	}
 	w.untilFull()
 	w.free()
-	srv.Kill()
-	if err := fillDisk(other + "2"); !errors.Is(err, syscall.ENOSPC) { // using the space that the server has just freed
-		t.Fatal(err)
-	}
-	srv.Restart()
-	w.verify()
-	if len(w.alarms()) != 1 {
-		t.Error("the disk is full, and there is no alarm after a restart")
+	// A start returns the space that the killed server had not returned yet, which may clear the
+	// alarm. The next start finds nothing to return.
+	for restarts := 1; ; restarts++ {
+		srv.Kill()
+		if err := fillDisk(other); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatal(err)
+		}
+		srv.Restart()
+		w.verify()
+		if len(w.alarms()) == 1 {
+			break
+		}
+		if restarts == 3 {
+			t.Fatal("the disk is full, and there is no alarm after a restart")
+		}
 	}
 	started := srv.PID()
-	if err := errors.Join(os.Remove(other), os.Remove(other+"2")); err != nil {
+	if err := os.Remove(other); err != nil {
 		t.Fatal(err)
 	}
 	w.untilTaken()
@@ -296,9 +303,9 @@ func TestDiskFullInPlace(t *testing.T) {
 	}
 }
 
-// fillDisk writes a file until the disk has no space left.
+// fillDisk appends to a file until the disk has no space left.
 func fillDisk(path string) error {
-	f, err := os.Create(path)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
