@@ -90,7 +90,8 @@ func lead(ctx context.Context, log driver.Log) error {
 	return nil
 }
 
-// death is a moment at which an instance dies, and what its locks would prevent.
+// death is a moment at which an instance dies, and what its locks would prevent. victim and
+// blocked are retried if they fail.
 type death struct {
 	name            string
 	postgres, mysql string // the last statement; empty if it holds no lock on that database
@@ -119,7 +120,7 @@ func deaths() []death {
 		{"turn with an unread tail", "FOR NO KEY UPDATE", "SET fence = fence WHERE", func(ctx context.Context, p *pair, log driver.Log, url string) error {
 			b := sharedtest.Put(p.head, "large")
 			b.Records[0].Value = make([]byte, 3<<20)
-			if err := p.survivor.Append(ctx, &b); err != nil {
+			if err := p.survivor.Append(ctx, &b); err != nil && !errors.Is(err, eventlog.ErrStale) { // stale: an earlier attempt stored it
 				return err
 			}
 			return turn(ctx, p, log, url)
@@ -175,8 +176,14 @@ func (c death) run(t *testing.T, d database) {
 	var acting sync.WaitGroup
 	defer acting.Wait()
 	defer die()
+	var failure error // the last one before the deadline
 	acting.Go(func() {
-		for living.Err() == nil && !r.dead.Load() && c.victim(living, p, victim, r.url) != nil {
+		for !r.dead.Load() {
+			err := c.victim(living, p, victim, r.url)
+			if err == nil || living.Err() != nil {
+				return
+			}
+			failure = err
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
@@ -184,7 +191,8 @@ func (c death) run(t *testing.T, d database) {
 	case <-r.cut:
 		die()
 	case <-living.Done():
-		t.Fatalf("the instance did not send %q", words)
+		acting.Wait()
+		t.Fatalf("the instance did not send %q: %v", words, failure)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 55*time.Second) // the history's lock gives up after a minute
 	defer cancel()
