@@ -341,10 +341,10 @@ bench: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of bench-all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
+BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
 
 .PHONY: bench-all
-bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (40 minutes)
+bench-all: bench-prepare ## measure the published tables, and write them into bench/README.md; needs root (45 minutes)
 	@for step in $(BENCH_STEPS); do \
 		name=bench-$${step%:*}; echo "$$(date +%T) $$name"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
@@ -428,6 +428,10 @@ bench-postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
 .PHONY: bench-distant
 bench-distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (4 minutes)
 	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md
+
+.PHONY: bench-idle
+bench-idle: ## the same with one idle server beside two busy ones (3 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -idle
 
 .PHONY: bench-mysql
 bench-mysql: ## compare keelson with kine on MariaDB (5 minutes)

@@ -80,21 +80,25 @@ func run(s settings) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	layouts, timed, name := []layout{{found[0], kine, 3}, {found[1], keelson, 1}, {found[1], keelson, 3}}, "slowest", "distant-"
+	if s.idle {
+		layouts, timed, name = slices.Delete(layouts, 1, 2), "idle", "idle-"
+	}
 	table := report.Caption("%d alternating rounds of %s", s.rounds, s.window) +
-		report.Header(2, "round trip", "servers", "writes/s", "p99 of the slowest server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
+		report.Header(2, "round trip", "servers", "writes/s", "p99 of the "+timed+" server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
 	fmt.Fprint(os.Stdout, table)
 	for text := range strings.SplitSeq(s.distances, ",") {
 		distance, err := time.ParseDuration(text)
 		if err != nil || distance <= 0 {
 			return fmt.Errorf("-distances: %q is not a positive duration", text)
 		}
-		rows, err := compare(ctx, s, distance, []layout{{found[0], kine, 3}, {found[1], keelson, 1}, {found[1], keelson, 3}})
+		rows, err := compare(ctx, s, distance, layouts)
 		if err != nil {
 			return err
 		}
 		fmt.Fprint(os.Stdout, rows)
 		table += rows
-		if err := report.ReplaceTable(s.readme, "distant-"+s.database, table); err != nil {
+		if err := report.ReplaceTable(s.readme, name+s.database, table); err != nil {
 			return err
 		}
 	}
@@ -110,7 +114,7 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 			return "", err
 		}
 		defer server.Kill()
-		rows[i] = row{server: server, puts: s.puts, idle: s.idle && l.servers > 1}
+		rows[i] = row{server: server, puts: s.puts, idle: s.idle}
 		if _, err := rows[i].write(ctx, time.Second/2); err != nil { // opens the connections
 			return "", err
 		}
@@ -179,9 +183,12 @@ func (r *row) measure(ctx context.Context, d time.Duration) error {
 	}
 	var writes float64
 	var p99 time.Duration
-	for _, w := range results {
-		slices.Sort(w.Took)
-		writes, p99 = writes+float64(len(w.Took)-w.Failed), max(p99, report.Percentile(w.Took, 99))
+	for i, w := range results {
+		writes += float64(len(w.Took) - w.Failed)
+		if !r.idle || i == 0 {
+			slices.Sort(w.Took)
+			p99 = max(p99, report.Percentile(w.Took, 99))
+		}
 	}
 	r.rates, r.p99 = append(r.rates, writes/took.Seconds()), append(r.p99, p99.Seconds()*1000)
 	r.cpu, r.memory = append(r.cpu, float64((after.CPU-before.CPU).Microseconds())/writes), append(r.memory, float64(after.RSS)/(1<<20))
