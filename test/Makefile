@@ -25,7 +25,7 @@ help: ## list the targets
 all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer kine docs monitoring image packages hostile apiserver postgres managed cluster restore snapshot ## run everything below
 
 .PHONY: tools
-tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 10 minutes the first time)
+tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 20 minutes the first time)
 	cd harness && go run ./cmd/tools
 
 .PHONY: harness
