@@ -37,8 +37,13 @@ BENCH_DIR ?= /var/tmp/keelson-bench
 BENCH_ROUNDS ?= -rounds 5 -duration 5s
 BENCH_FLAGS ?= -dir $(BENCH_DIR) $(BENCH_ROUNDS)
 
+# Tests, linters and tools are compiled as make build compiles, so they share its packages.
+AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
+
 # make lint vets all code. Tests mostly wait, so more of them run at once than there are cores.
-GOTEST := go test -vet=off -p 4 -parallel 4
+TEST_FLAGS := -vet=off -count=1 -parallel 4
+GOTEST := $(AS_BUILT) go test $(TEST_FLAGS) -p 4
+GOTEST_RACE := go test $(TEST_FLAGS) -trimpath -race $(RACE_FLAGS) -timeout 20m
 
 .DEFAULT_GOAL := help
 
@@ -108,7 +113,7 @@ DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestIm
 
 .PHONY: test-databases
 test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, with the race detector
-	PATH="$$PATH:/usr/sbin" KEELSON_NEED_DATABASES=1 go test -race $(RACE_FLAGS) -parallel 4 -timeout 20m $(DATABASE_TESTS)
+	PATH="$$PATH:/usr/sbin" KEELSON_NEED_DATABASES=1 $(GOTEST_RACE) $(DATABASE_TESTS)
 
 # Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
 # MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
@@ -154,7 +159,7 @@ $(KEELSON_CACHE)/kubernetes-node-%/bin:
 
 .PHONY: race
 race: ## run the other packages with the race detector, including their slow scenarios
-	KEELSON_SLOW=1 $(GOTEST) -p 2 -short -race $(RACE_FLAGS) -timeout 20m $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
+	KEELSON_SLOW=1 $(GOTEST_RACE) -p 2 -short $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
 # test/embedding compiles all of kine, so the job kine of .ci/run lints it.
 LINT_MODULES ?= . bench image pkg/object/generate test test/api test/apiserver test/harness
@@ -163,16 +168,16 @@ LINT_MODULES ?= . bench image pkg/object/generate test test/api test/apiserver t
 lint: $(GOLANGCI) ## check formatting and run the linters
 	go mod tidy -diff
 	@status=0; for module in $(LINT_MODULES); do \
-		echo "lint $$module"; (cd $$module && GOGC=200 $(GOLANGCI) run ./...) || status=1; \
+		echo "lint $$module"; (cd $$module && $(AS_BUILT) GOGC=200 $(GOLANGCI) run ./...) || status=1; \
 	done; exit $$status
 
 $(GOLANGCI):
 	mkdir -p $(KEELSON_CACHE)/bin
-	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod GOGC=300 go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	cd / && GOBIN=$(KEELSON_CACHE)/bin $(AS_BUILT) GOGC=300 go install -ldflags '-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv $(KEELSON_CACHE)/bin/golangci-lint $@
 
 $(NFPM):
-	cd / && GOBIN=$(dir $@) GOFLAGS=-mod=mod go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
+	cd / && GOBIN=$(dir $@) $(AS_BUILT) GOGC=300 go install -ldflags '-s -w' github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 $(CYCLONEDX):
 	cd / && GOBIN=$(dir $@) GOFLAGS=-mod=mod go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$(CYCLONEDX_VERSION)
@@ -199,11 +204,11 @@ fuzz-short: ## run each fuzz target for FUZZTIME
 
 .PHONY: test-api
 test-api: ## check that the Go API of the last release still holds
-	cd test/api && $(GOTEST) -count=1 .
+	cd test/api && $(GOTEST) .
 
 .PHONY: test-object
 test-object: ## test the output of keelson for all kinds of Kubernetes objects against kubectl's own code
-	cd pkg/object/generate && $(GOTEST) -count=1 .
+	cd pkg/object/generate && $(GOTEST) .
 
 .PHONY: kubernetes-table
 kubernetes-table: ## generate the table of Kubernetes' kinds again, for the version in pkg/object/generate/go.mod

@@ -12,8 +12,11 @@ export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 # often the crash test kills the server; the default is 10.
 SEQUENCES ?= 300
 
+# The tests are compiled as keelson is, so they share its packages.
+AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
+
 # The tests mostly wait: for restarts, elections, timeouts and the ends of leases.
-GOTEST := go test -vet=off -count=1 -parallel 4
+GOTEST := $(AS_BUILT) go test -vet=off -count=1 -parallel 4
 
 .DEFAULT_GOAL := help
 
@@ -26,11 +29,11 @@ all: harness contract gateway etcdctl upstream storage differential crash sqlite
 
 .PHONY: tools
 tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 20 minutes the first time)
-	cd harness && go run ./cmd/tools
+	cd harness && $(AS_BUILT) go run ./cmd/tools
 
 .PHONY: harness
 harness: ## test the harness
-	cd harness && go test .
+	cd harness && $(GOTEST) .
 
 .PHONY: contract
 contract: ## test each statement of the etcd contract on etcd and on keelson (2 minutes)
@@ -71,7 +74,7 @@ transfer: ## test moving data between kine, etcd and keelson (1 minute)
 .PHONY: kine
 kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver, and keelson migrate in k3s's layout (4 minutes)
 	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines|TestK3s' ./transfer
-	cd embedding && $(GOTEST) .
+	cd embedding && go test -count=1 . # kine needs cgo
 
 .PHONY: docs
 docs: ## run the commands of README.md and of docs/, and check the flags that they name (1 minute)

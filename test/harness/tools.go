@@ -136,7 +136,7 @@ func buildKeelson() (string, error) {
 	}
 	if os.Getenv("KEELSON_RACE") != "" {
 		path := filepath.Join(bin, "keelson-race")
-		return path, goBuild(root, path, nil, "-race", ".")
+		return path, goBuild(root, path, []string{"CGO_ENABLED=1"}, "-race", ".")
 	}
 	path := filepath.Join(bin, "keelson")
 	return path, goBuild(root, path, []string{"CGO_ENABLED=0"}, "-trimpath", ".") // as a release is built
