@@ -249,6 +249,24 @@ func TestDeadInstance(t *testing.T) {
 	})
 }
 
+// TestLoadReconnects: a start survives the loss of the connection that opens its snapshot.
+func TestLoadReconnects(t *testing.T) {
+	t.Parallel()
+	eachDatabase(t, func(t *testing.T, d database) {
+		p, r := newPair(t, d), newRelay(t, d.url(d.name))
+		log, err := d.open(r.url, sharedtest.Quiet())
+		must(t, err)
+		defer log.Close()
+		r.breakAt.Store(new("REPEATABLE READ"))
+		if head, records := sharedtest.Load(t, log); head.Position != p.head.Position || len(records) != 1 {
+			t.Errorf("loaded %d records up to position %d, want 1 up to %d", len(records), head.Position, p.head.Position)
+		}
+		if r.breakAt.Load() != nil {
+			t.Error("no connection was broken")
+		}
+	})
+}
+
 // TestSlowClient: a live client may pause for longer than a dead one is given. The cases are
 // retried, because a busy machine may delay the heartbeats too.
 func TestSlowClient(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 const (
 	loadRows = 10_000 // per page
 
-	// pageTimeout limits a page of Load or Scan. It is generous, since a database that has
-	// just started reads from disk.
+	// pageTimeout limits the start and each page of Load or Scan. It is generous, since a
+	// database that has just started reads from disk.
 	pageTimeout = time.Minute
 
 	noName = "the table name (keelson_name on MySQL) is empty, as after an interrupted restore"
@@ -41,21 +41,8 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		return eventlog.Head{}, err
 	}
 	var ld loader
-	q, end, err := l.openSnapshot(ctx)
-	if err == nil {
-		if err = l.load(ctx, q, &ld, fn); err == nil {
-			err = q.QueryRow(ctx, l.SQL.Name).Scan(&l.loadedName)
-			if errors.Is(err, sql.ErrNoRows) {
-				err = fmt.Errorf("%w: %s", eventlog.ErrCorrupt, noName)
-			}
-		}
-		if err != nil {
-			err = cmp.Or(l.hiddenRows(ctx, q), err)
-		}
-		end()
-	}
-	if err != nil {
-		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, l.Errors.Wrap(err))
+	if err := l.loadSnapshot(ctx, &ld, fn); err != nil {
+		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, err)
 	}
 	if ld.head.Guard&Retired != 0 {
 		l.bestEffort(ctx, l.SQL.Leave, l.Instance) // else an export would take this instance for a running one
@@ -76,6 +63,31 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.presence.confirm()
 	l.Spawn(func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) })
 	return ld.Result(), nil
+}
+
+// loadSnapshot reads the records and the name from one snapshot. That needs a connection of its
+// own, whose login a gateway may refuse for a while.
+func (l *Log) loadSnapshot(ctx context.Context, ld *loader, fn func(*eventlog.Record) error) error {
+	var q Querier
+	var end func()
+	err := l.Retry(ctx, pageTimeout, func(ctx context.Context) (err error) {
+		q, end, err = l.openSnapshot(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer end()
+	if err = l.load(ctx, q, ld, fn); err == nil {
+		err = q.QueryRow(ctx, l.SQL.Name).Scan(&l.loadedName)
+		if errors.Is(err, sql.ErrNoRows) {
+			err = fmt.Errorf("%w: %s", eventlog.ErrCorrupt, noName)
+		}
+	}
+	if err != nil {
+		return l.Errors.Wrap(cmp.Or(l.hiddenRows(ctx, q), err))
+	}
+	return nil
 }
 
 // warnOfKine is for an empty log: a user who has kept kine's URL expects kine's data.

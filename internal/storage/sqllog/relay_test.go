@@ -20,6 +20,8 @@ type relay struct {
 
 	dead atomic.Bool
 
+	breakAt atomic.Pointer[string] // the next connection that sends these words is closed
+
 	delay    atomic.Int64 // nanoseconds added to each message from the client
 	messages atomic.Int64 // from the client; for small ones, that is the number of round trips
 }
@@ -91,6 +93,9 @@ func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
 		r.messages.Add(1)
 		time.Sleep(time.Duration(r.delay.Load()))
 		data := buffer[:n]
+		if words := r.breakAt.Load(); words != nil && bytes.Contains(data, []byte(*words)) && r.breakAt.CompareAndSwap(words, nil) {
+			return
+		}
 		if words := r.words.Load(); words != nil && bytes.Contains(data, []byte(*words)) && !r.dead.Swap(true) {
 			last.Store(true)
 			if statement, ok := bytes.CutSuffix(data, syncMessage); ok {
