@@ -89,9 +89,17 @@ func (m *machine) service(commands string, flags ...string) {
 // test/node runs kubeadm init with them.
 func (g *guide) kubeadm() {
 	m := g.machines[0]
+	release, err := harness.Kube()
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	edit := ""
+	if release.Minor() < 35 {
+		edit = "/httpEndpoints:/d" // as the page says
+	}
 	// Without a version, kubeadm would ask the internet for the newest.
-	m.standIn("kubeadm", fmt.Sprintf(`echo "kubernetesVersion: $(%[1]q version -o short)" >> kubeadm.yaml &&
-		%[1]q "$@" --help >/dev/null && %[1]q config validate "$2"`, harness.Tool(g.t, "kubeadm")))
+	m.standIn("kubeadm", fmt.Sprintf(`{ sed '%[2]s' kubeadm.yaml && echo "kubernetesVersion: $(%[1]q version -o short)"; } > checked.yaml &&
+		test "$2" = --config=kubeadm.yaml && %[1]q "$@" --help >/dev/null && %[1]q config validate --config=checked.yaml`, harness.Tool(g.t, "kubeadm"), edit))
 	m.Run(g.page.File(g.t, "Start Kubernetes"))
 	m.Run(`curl --silent --fail $(grep httpEndpoints: kubeadm.yaml | cut -d'"' -f2)/version`)
 	m.createNamespace(`$(grep endpoints: kubeadm.yaml | cut -d'"' -f2)`)
