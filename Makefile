@@ -111,9 +111,15 @@ test-exhaustive: ## run the fault tests and simulations of SQLite and Raft in fu
 # The packages whose tests start PostgreSQL or MariaDB.
 DATABASE_TESTS = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/\/(pg|my)test[] ]/ { print $$1 }')
 
+NEED_DATABASES := PATH="$$PATH:/usr/sbin" KEELSON_NEED_DATABASES=1
+
 .PHONY: test-databases
-test-databases: ## run the packages whose tests start PostgreSQL or MariaDB, with the race detector
-	PATH="$$PATH:/usr/sbin" KEELSON_NEED_DATABASES=1 $(GOTEST_RACE) $(DATABASE_TESTS)
+test-databases: ## run the packages whose tests start PostgreSQL or MariaDB
+	$(NEED_DATABASES) $(GOTEST) -p 2 -timeout 20m $(DATABASE_TESTS)
+
+.PHONY: race-databases
+race-databases: ## the same with the race detector
+	$(NEED_DATABASES) $(GOTEST_RACE) $(DATABASE_TESTS)
 
 # Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
 # MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
@@ -158,7 +164,7 @@ $(KEELSON_CACHE)/kubernetes-node-%/bin:
 	micromamba create -y -q -p $(@D) -c conda-forge 'kubernetes-server=$*' 'kubernetes-client=$*'
 
 .PHONY: race
-race: ## run the other packages with the race detector, including their slow scenarios
+race: ## run the packages that need no database server with the race detector, including their slow scenarios
 	KEELSON_SLOW=1 $(GOTEST_RACE) -p 2 -short $(filter-out $(DATABASE_TESTS),$(shell go list ./...))
 
 # test/embedding compiles all of kine, so the job kine of .ci/run lints it.

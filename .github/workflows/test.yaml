@@ -7,7 +7,7 @@ jobs:
   test:
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["unit", "lint", "race", "databases", "suites", "clusters"]'
+      jobs: '["unit", "lint", "race", "databases", "suites", "clusters", "long"]'
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
