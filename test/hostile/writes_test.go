@@ -323,16 +323,25 @@ func TestWaiters(t *testing.T) {
 		conn := s.conn(t)
 		got := make(chan string, n)
 		ended := make(chan error, n)
-		for range n {
-			go func() { ended <- lockOnce(ctx, conn, got) }()
-		}
 		kv := pb.NewKVClient(conn)
 		claims := func() int64 {
 			resp, err := kv.Range(patient(t), &pb.RangeRequest{Key: []byte("busy/"), RangeEnd: []byte("busy0"), CountOnly: true})
 			must(t, err)
 			return resp.Count
 		}
-		for claims() < int64(n)+1 {
+		// The waiters arrive in groups. On a busy machine, the last claims of one burst would time out.
+		for started := 0; started < n; {
+			for range min(100, n-started) {
+				go func() { ended <- lockOnce(ctx, conn, got) }()
+				started++
+			}
+			for claims() < int64(started)+1 {
+				select {
+				case err := <-ended:
+					t.Fatalf("a waiter has ended while the lock is held: %v", err)
+				default:
+				}
+			}
 		}
 		must(t, holder.Unlock(ctx))
 		for range 10 { // the lock passes from one to the next
