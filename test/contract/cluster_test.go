@@ -170,6 +170,8 @@ func leadership(nodes []*env) {
 	must(leader, err)
 	leader, _ = leaderFirst(nodes)
 	equal(leader, "leader after that", leader.status().Leader, next)
+	leader.put("k", "2")
+	leader.get("k") // etcd reports the term of the last entry that it has applied
 	if now := leader.status(); now.RaftTerm <= was.RaftTerm {
 		leader.Errorf("term %d after %d", now.RaftTerm, was.RaftTerm)
 	}
