@@ -37,7 +37,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	p := &site{T: t, dir: clitest.ShortDir(t)}
+	p := &site{T: t, dir: testaid.ShortDir(t)}
 	var err error
 	p.identity, err = age.GenerateX25519Identity()
 	testaid.Must(t, err)
@@ -67,7 +67,7 @@ func newSiteWithS3(t *testing.T) *site {
 }
 
 func (p *site) serve(args ...string) (*clitest.Process, *clientv3.Client) {
-	socket := "unix://" + clitest.ShortDir(p.T) + "/k.sock"
+	socket := "unix://" + testaid.ShortDir(p.T) + "/k.sock"
 	server := clitest.StartProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls="+socket, "--continuous-backup-interval=20ms")...)
 	server.Says(clitest.Ready)
 	return server, clitest.Connect(p.T, socket)
@@ -114,7 +114,7 @@ func (p *site) says(args string, texts ...string) {
 
 // restored returns the flag for a new data directory with the data of from.
 func (p *site) restored(from string, flags ...string) string {
-	data := "--data-dir=" + clitest.ShortDir(p.T)
+	data := "--data-dir=" + testaid.ShortDir(p.T)
 	clitest.MustRun(p.T, append([]string{"snapshot", "restore", from, data}, flags...)...)
 	return data
 }
@@ -210,7 +210,7 @@ func (s *shippedStore) TwoDays() {
 }
 
 func newShippedStore(t *testing.T, location string) *shippedStore {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	key, err := age.GenerateX25519Identity()
 	testaid.Must(t, err)
 	testaid.Must(t, os.WriteFile(dir+"/key", []byte(key.String()), 0o600))

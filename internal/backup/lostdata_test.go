@@ -34,7 +34,7 @@ func TestLostDataBesideBackups(t *testing.T) {
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
-		loseAndRestore(t, nil, nil, "--snapshot-dir=the backups", "--name=a", "--initial-cluster=a=unix://"+clitest.ShortDir(t)+"/peer")
+		loseAndRestore(t, nil, nil, "--snapshot-dir=the backups", "--name=a", "--initial-cluster=a=unix://"+testaid.ShortDir(t)+"/peer")
 	})
 	t.Run("S3", func(t *testing.T) {
 		t.Parallel()
@@ -58,7 +58,7 @@ func TestLostDataBesideBackups(t *testing.T) {
 }
 
 func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
-	dir, began := clitest.ShortDir(t), time.Now()
+	dir, began := testaid.ShortDir(t), time.Now()
 	endpoint := "unix://" + dir + "/k.sock"
 	serve := func() (*clitest.Process, *clitest.Store) {
 		p := clitest.StartProcess(t, dir, env, append(args, "--data-dir=data", "--listen-client-urls="+endpoint, "--snapshot-schedule=@every 1s", "--snapshot-retention=1")...)

@@ -42,7 +42,7 @@ const (
 
 func newBackupPage(t *testing.T) *backupPage {
 	t.Helper()
-	p := &backupPage{T: t, backups: clitest.ShortDir(t), storage: s3mem.New()}
+	p := &backupPage{T: t, backups: testaid.ShortDir(t), storage: s3mem.New()}
 	p.data, _ = clitest.NewData(t)
 	testaid.Must(t, p.storage.CreateBucket(pageBucket))
 	s3 := httptest.NewTLSServer(gofakes3.New(p.storage, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
@@ -59,7 +59,7 @@ func newBackupPage(t *testing.T) *backupPage {
 // page, and the server listens on a socket.
 func (p *backupPage) serve(args []string) {
 	p.Helper()
-	dir := clitest.ShortDir(p.T)
+	dir := testaid.ShortDir(p.T)
 	server := clitest.StartProcess(p.T, dir, p.env, append(slices.Clone(args), "--snapshot-schedule=@every 1s", "--listen-client-urls=unix://"+dir+"/k.sock")...)
 	server.Says(clitest.Ready)
 	server.Says("backup done")

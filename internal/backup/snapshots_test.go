@@ -20,7 +20,7 @@ import (
 func TestKilledInABackup(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
 	args := []string{"--data-dir=" + dir, "--listen-client-urls=unix://" + dir + "/k.sock", "--snapshot-schedule=@every 1s", "--snapshot-retention=2"}
 	p := clitest.StartProcess(t, dir, nil, args...)
@@ -95,7 +95,7 @@ func whole(t *testing.T, place string) int {
 func TestSaveOfNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "snapshot.db")
 	run := func(keys ...string) {
 		p := clitest.StartProcess(t, dir, nil, "--name=a", "--data-dir="+data, "--listen-client-urls=unix://"+dir+"/c",

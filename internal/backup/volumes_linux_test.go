@@ -20,7 +20,7 @@ func unmount(t *testing.T, dir string) (mount func()) {
 
 // logs runs a server until it has logged text.
 func (p *site) logs(text string, args ...string) {
-	server := clitest.StartProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls=unix://"+clitest.ShortDir(p.T)+"/k.sock", "--continuous-backup-interval=20ms")...)
+	server := clitest.StartProcess(p.T, p.dir, p.env, append(args, "--listen-client-urls=unix://"+testaid.ShortDir(p.T)+"/k.sock", "--continuous-backup-interval=20ms")...)
 	server.Says(text)
 	kill(server)
 }
@@ -28,7 +28,7 @@ func (p *site) logs(text string, args ...string) {
 func TestStatusOfUnmountedBackupVolume(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t) + "/backup"
+	dir := testaid.ShortDir(t) + "/backup"
 	flags := []string{"--continuous-backup=" + dir, "--continuous-backup-interval=10ms"}
 	w := clitest.NewServer(t, flags...)
 	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
@@ -57,7 +57,7 @@ func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
 	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(volume) })
 	location, dir := t.TempDir(), p.dir+"/mnt/data"
-	testaid.Must(t, errors.Join(os.Symlink(volume, p.dir+"/mnt"), os.Symlink(clitest.ShortDir(t), dir))) // /dev/shm may be too small for the data
+	testaid.Must(t, errors.Join(os.Symlink(volume, p.dir+"/mnt"), os.Symlink(testaid.ShortDir(t), dir))) // /dev/shm may be too small for the data
 	flags := []string{"--data-dir=" + dir, "--continuous-backup=" + location, "--restore-if-empty"}
 	server, c := p.serve(flags...)
 	p.put(c, location, "a")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -45,8 +46,8 @@ func TestSecondServer(t *testing.T) {
 	} {
 		cmd := &cobra.Command{}
 		access := AddAccessFlags(cmd, true)
-		must(t, cmd.ParseFlags(c.args))
-		must(t, access.Complete(cmd.Flags(), environ))
+		testaid.Must(t, cmd.ParseFlags(c.args))
+		testaid.Must(t, access.Complete(cmd.Flags(), environ))
 		access.TwoServers = c.both
 		first, second := access.ClientConfig(false), access.ClientConfig(true)
 		if first.User != "first" || first.Password != "secret" || first.DialTimeout != 70*time.Millisecond || !first.InsecureSkipTLSVerify {
@@ -77,12 +78,5 @@ func TestProgressLines(t *testing.T) {
 		if got := printable.Bytes(n); got != want {
 			t.Errorf("Bytes(%d) = %q, want %q", n, got, want)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestUserWithColon(t *testing.T) {
@@ -17,8 +19,8 @@ func TestUserWithColon(t *testing.T) {
 		var s ServerFlags
 		f := pflag.NewFlagSet("", pflag.ContinueOnError)
 		s.Add(f)
-		must(t, f.Parse(c.args))
-		if must(t, s.Complete(f, c.environ)); s.User != c.want[0] || s.Password != c.want[1] {
+		testaid.Must(t, f.Parse(c.args))
+		if testaid.Must(t, s.Complete(f, c.environ)); s.User != c.want[0] || s.Password != c.want[1] {
 			t.Errorf("%+v: user %q, password %q", c, s.User, s.Password)
 		}
 	}

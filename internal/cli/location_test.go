@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -17,15 +18,15 @@ import (
 func TestParsePlace(t *testing.T) {
 	k3s := t.TempDir()
 	state := filepath.Join(k3s, "server", "db", "state.db")
-	must(t, os.MkdirAll(filepath.Dir(state), 0o700))
+	testaid.Must(t, os.MkdirAll(filepath.Dir(state), 0o700))
 	conn, err := sql.Open("sqlite", state)
-	must(t, err)
+	testaid.Must(t, err)
 	_, err = conn.Exec("CREATE TABLE kine (id INTEGER PRIMARY KEY)")
-	must(t, errors.Join(err, conn.Close()))
+	testaid.Must(t, errors.Join(err, conn.Close()))
 	etcd := t.TempDir()
-	must(t, os.MkdirAll(filepath.Join(etcd, "member", "snap"), 0o700))
+	testaid.Must(t, os.MkdirAll(filepath.Join(etcd, "member", "snap"), 0o700))
 	db := filepath.Join(etcd, "member", "snap", "db")
-	must(t, os.WriteFile(db, nil, 0o600))
+	testaid.Must(t, os.WriteFile(db, nil, 0o600))
 	for text, want := range map[string]Location{
 		k3s:                        {Kind: KindKine, Address: state},
 		state:                      {Kind: KindKine, Address: state},
@@ -50,7 +51,7 @@ func TestParsePlace(t *testing.T) {
 
 	// With both, k3s uses its embedded etcd, so state.db is stale.
 	embedded := filepath.Join(k3s, "server", "db", "etcd")
-	must(t, os.Rename(etcd, embedded))
+	testaid.Must(t, os.Rename(etcd, embedded))
 	if got, err := ParseLocation(k3s); err == nil || !strings.Contains(err.Error(), "name "+embedded+" or "+state) {
 		t.Errorf("with etcd's data beside state.db: %v, %v", got, err)
 	}

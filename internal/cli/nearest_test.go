@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -48,10 +49,10 @@ func TestNearestServer(t *testing.T) {
 	defer func(path string) { packagedSettings = path }(packagedSettings)
 	packagedSettings = socket + ".yaml"
 	is("nothing", closed.URL, closed.URL)
-	must(t, os.WriteFile(packagedSettings, nil, 0o600))
+	testaid.Must(t, os.WriteFile(packagedSettings, nil, 0o600))
 	is("a stopped service", closed.URL, packaged)
 	is("only etcd", etcd, etcd)
-	must(t, os.WriteFile(socket, nil, 0o600))
+	testaid.Must(t, os.WriteFile(socket, nil, 0o600))
 	is("only the service", packaged+".absent", packaged)
 	is("beside etcd", etcd, packaged)
 	is("beside an older keelson", older, older)
@@ -63,7 +64,7 @@ func TestNearestServer(t *testing.T) {
 func TestPackagedServer(t *testing.T) {
 	t.Parallel()
 	settings, err := os.ReadFile("../../packaging/keelson.yaml")
-	must(t, err)
+	testaid.Must(t, err)
 	if !strings.Contains(string(settings), "\nlisten-client-urls: "+PackagedServer+"\n") {
 		t.Errorf("%s is not in packaging/keelson.yaml", PackagedServer)
 	}

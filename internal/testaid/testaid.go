@@ -3,10 +3,13 @@
 package testaid
 
 import (
+	"bytes"
+	"context"
 	"flag"
 	"io"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -85,4 +88,45 @@ func Slow(t testing.TB) {
 	if testing.Short() && os.Getenv("KEELSON_SLOW") == "" {
 		t.Skip("a slow scenario: run without -short, or with KEELSON_SLOW=1")
 	}
+}
+
+// ShortDir returns a temporary directory whose path is short enough for a unix socket.
+func ShortDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "kc")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// Context returns a context that expires only if something hangs. Unlike t.Context, it also
+// works during cleanup.
+func Context(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// FileOfSize returns the path of a new temporary file.
+func FileOfSize(t *testing.T, size int) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "f")
+	if err := os.WriteFile(path, bytes.Repeat([]byte("keelson\n"), size/8), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// CountingReader counts the calls of ReadAt.
+type CountingReader struct {
+	io.ReaderAt
+	Reads int
+}
+
+// ReadAt implements io.ReaderAt.
+func (r *CountingReader) ReadAt(b []byte, at int64) (int, error) {
+	r.Reads++
+	return r.ReaderAt.ReadAt(b, at)
 }

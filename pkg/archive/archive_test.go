@@ -229,7 +229,7 @@ func TestDamage(t *testing.T) {
 	a.Damaged(ctx, damage)
 	begins(t, a, 20, 10)
 	// It is still there, and a reader without a server moves it away, as the error says.
-	must(t, os.Rename(paths[0], filepath.Join(dir, "damaged")))
+	testaid.Must(t, os.Rename(paths[0], filepath.Join(dir, "damaged")))
 	expect(t, blobs, 20, 10, seqs(11, 20))
 }
 

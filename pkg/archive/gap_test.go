@@ -15,6 +15,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -53,15 +54,8 @@ func begins(t *testing.T, a *Archive, compacted, want int64) {
 func stored(t *testing.T, blobs Blobs) contents {
 	t.Helper()
 	c, err := read(t.Context(), blobs)
-	must(t, err)
+	testaid.Must(t, err)
 	return c
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // TestWithoutRetention: a history continues without the flag, and ends when its recorded
@@ -74,7 +68,7 @@ func TestWithoutRetention(t *testing.T) {
 				a, _ := start(t, blobs, options(), 0)
 				compact(t, a, 10)
 				if name == "older release" {
-					must(t, remove(t.Context(), blobs, nil, stored(t, blobs).notes))
+					testaid.Must(t, remove(t.Context(), blobs, nil, stored(t, blobs).notes))
 				}
 				for _, revision := range []int64{20, 30} { // restarts do not extend it
 					time.Sleep(lasts/2 - time.Minute)
@@ -197,15 +191,15 @@ func TestDirectoryFails(t *testing.T) {
 	blobs, path := InDirectory(dir), filepath.Join(dir, directoryName)
 	a, hook := start(t, blobs, options(), 0)
 	compact(t, a, 10)
-	must(t, os.Rename(path, path+".away"))
-	must(t, os.WriteFile(path, nil, 0o600))
+	testaid.Must(t, os.Rename(path, path+".away"))
+	testaid.Must(t, os.WriteFile(path, nil, 0o600))
 	compact(t, a, 20)
 	warned(t, hook, "wait in memory")
 	if v, err := a.View(t.Context(), 20); err == nil {
 		t.Errorf("an unreadable history gives the view %+v", v)
 	}
-	must(t, os.Remove(path))
-	must(t, os.Rename(path+".away", path))
+	testaid.Must(t, os.Remove(path))
+	testaid.Must(t, os.Rename(path+".away", path))
 	begins(t, a, 20, 0)
 	a.tidy(t.Context())
 	start(t, blobs, options(), 20)
@@ -236,7 +230,7 @@ func TestMissingSegment(t *testing.T) {
 			compact(t, a, 20)
 			a.Keep(t.Context(), &records{}, seqs(20, 20), 30)()
 			compact(t, a, 30)
-			must(t, blobs.Delete(t.Context(), stored(t, blobs).segments[missing].name()))
+			testaid.Must(t, blobs.Delete(t.Context(), stored(t, blobs).segments[missing].name()))
 			if oldest, _ := show(t, blobs, 30); oldest != want {
 				t.Errorf("without segment %d the history begins at %d", missing, oldest)
 			}

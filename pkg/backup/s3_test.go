@@ -1,70 +1,31 @@
 package backup
 
 import (
-	"bytes"
-	"io"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
-
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 const (
-	accessKey = "AKIAEXAMPLE"
-	secretKey = "correct-horse-battery-staple"
-	bucket    = "backups"
+	accessKey = s3test.AccessKey
+	secretKey = s3test.SecretKey
+	bucket    = s3test.Bucket
 )
 
-// storage is an S3 server that can fail.
-type storage struct {
-	*httptest.Server
-	backend *s3mem.Backend
-	// fault, if set, handles requests before the server. It returns true if it has
-	// answered.
-	fault atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
-}
+type storage struct{ *s3test.Storage }
 
 func newStorage(t *testing.T) *storage {
 	t.Helper()
 	t.Setenv("AWS_ACCESS_KEY_ID", accessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)
-	s := &storage{backend: s3mem.New()}
-	if err := s.backend.CreateBucket(bucket); err != nil {
-		t.Fatal(err)
-	}
-	inner := gofakes3.New(s.backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if fault := s.fault.Load(); fault == nil || !(*fault)(w, r) {
-			inner.ServeHTTP(w, r)
-		}
-	})
-	s.Server = httptest.NewServer(handler)
-	t.Cleanup(func() {
-		s.CloseClientConnections()
-		s.Close()
-	})
-	return s
-}
-
-func refuse(w http.ResponseWriter, code string) {
-	w.Header().Set("Content-Type", "application/xml")
-	w.WriteHeader(http.StatusForbidden)
-	_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>no</Message></Error>")
-}
-
-func (s *storage) setFault(fault func(http.ResponseWriter, *http.Request) bool) {
-	s.fault.Store(&fault)
+	return &storage{s3test.Start(t, false)}
 }
 
 func (s *storage) place(t *testing.T) *S3 {
@@ -72,28 +33,6 @@ func (s *storage) place(t *testing.T) *S3 {
 	place, err := NewS3(S3Options{URL: S3Scheme + bucket + "/some/prefix", Endpoint: s.URL, PathStyle: true})
 	testaid.Must(t, err)
 	return place
-}
-
-func (s *storage) objects(t *testing.T) []string {
-	t.Helper()
-	list, err := s.backend.ListBucket(bucket, nil, gofakes3.ListBucketPage{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var keys []string
-	for _, c := range list.Contents {
-		keys = append(keys, c.Key)
-	}
-	return keys
-}
-
-func file(t *testing.T, size int) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "f")
-	if err := os.WriteFile(path, bytes.Repeat([]byte("keelson\n"), size/8), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 // TestS3 keeps two backups, and does not touch other objects.
@@ -104,7 +43,7 @@ func TestS3(t *testing.T) {
 	f.opt.Place = place
 	others := []string{name(otherID, 1, time.Unix(0, 0)), "x/" + name(ourID, 1, time.Unix(0, 0)), "keelson-" + ourID + "-"}
 	for _, other := range others {
-		if err := place.Keep(t.Context(), file(t, 8), other); err != nil {
+		if err := place.Keep(t.Context(), testaid.FileOfSize(t, 8), other); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -112,11 +51,11 @@ func TestS3(t *testing.T) {
 	for range 3 {
 		b.due(t.Context(), time.Now(), time.Now().Add(time.Hour))
 	}
-	objects := slices.DeleteFunc(s.objects(t), func(key string) bool {
+	objects := slices.DeleteFunc(s.Objects(t), func(key string) bool {
 		return slices.Contains(others, strings.TrimPrefix(key, "some/prefix/"))
 	})
-	if len(objects) != 2 || !strings.Contains(objects[0], "-11-") || !strings.Contains(objects[1], "-12-") || len(s.objects(t)) != 5 {
-		t.Errorf("%q of %q", objects, s.objects(t))
+	if len(objects) != 2 || !strings.Contains(objects[0], "-11-") || !strings.Contains(objects[1], "-12-") || len(s.Objects(t)) != 5 {
+		t.Errorf("%q of %q", objects, s.Objects(t))
 	}
 	if len(f.files(t)) != 0 {
 		t.Errorf("left: %q", f.files(t))
@@ -137,9 +76,9 @@ func TestS3(t *testing.T) {
 // stay.
 func TestS3DeletesRefused(t *testing.T) {
 	s := newStorage(t)
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodDelete {
-			refuse(w, "AccessDenied")
+			s3test.Refuse(w, "AccessDenied")
 		}
 		return r.Method == http.MethodDelete
 	})
@@ -152,8 +91,8 @@ func TestS3DeletesRefused(t *testing.T) {
 	}
 	b.due(t.Context(), time.Now(), time.Now().Add(time.Hour))
 	b.due(t.Context(), time.Now(), time.Now().Add(time.Hour))
-	if len(s.objects(t)) != 3 || f.metric(t, "successes_total") != 2 || f.metric(t, "removal_failures_total") != 1 || f.logged("their permissions") != 2 {
-		t.Errorf("%q", s.objects(t))
+	if len(s.Objects(t)) != 3 || f.metric(t, "successes_total") != 2 || f.metric(t, "removal_failures_total") != 1 || f.logged("their permissions") != 2 {
+		t.Errorf("%q", s.Objects(t))
 	}
 }
 
@@ -166,18 +105,18 @@ func TestS3Unverified(t *testing.T) {
 	place := s.place(t)
 	f.opt.Place = place
 	good := name(ourID, 1, time.Now().Add(-time.Hour))
-	if err := place.Keep(t.Context(), file(t, 8), good); err != nil {
+	if err := place.Keep(t.Context(), testaid.FileOfSize(t, 8), good); err != nil {
 		t.Fatal(err)
 	}
 	var puts atomic.Int64
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPut {
 			puts.Add(1)
 			return false
 		}
 		bad := puts.Load() <= 2 && strings.Contains(r.URL.Path, inventory.Prefix) // other objects are not affected
 		if bad {
-			refuse(w, "AccessDenied")
+			s3test.Refuse(w, "AccessDenied")
 		}
 		return bad
 	})
@@ -186,11 +125,11 @@ func TestS3Unverified(t *testing.T) {
 	if f.metric(t, "failures_total") != 2 || f.metric(t, "successes_total") != 1 || f.metric(t, "removal_failures_total") != 2 {
 		t.Errorf("%v failures, %v backups", f.metric(t, "failures_total"), f.metric(t, "successes_total"))
 	}
-	if objects := s.objects(t); len(objects) != 4 || !slices.Contains(objects, "some/prefix/"+good) {
+	if objects := s.Objects(t); len(objects) != 4 || !slices.Contains(objects, "some/prefix/"+good) {
 		t.Errorf("%q", objects)
 	}
 	b.due(t.Context(), time.Now(), time.Now().Add(time.Hour))
-	if objects := s.objects(t); len(objects) != 2 || !strings.Contains(objects[0], "-12-") || !strings.Contains(objects[1], "-13-") {
+	if objects := s.Objects(t); len(objects) != 2 || !strings.Contains(objects[0], "-12-") || !strings.Contains(objects[1], "-13-") {
 		t.Errorf("then %q", objects)
 	}
 }

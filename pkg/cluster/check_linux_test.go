@@ -23,7 +23,7 @@ func TestCheckCountsMembersThatJoined(t *testing.T) {
 	for _, m := range all {
 		m.halt()
 		r, err := datadir.Place(m.cfg.DataDir).Check(t.Context(), nil)
-		must(t, err)
+		testaid.Must(t, err)
 		if notes := fmt.Sprint(r.Notes); !strings.Contains(notes, ", 2 members, ") {
 			t.Errorf("%s: %s", m.ip, notes)
 		}
@@ -36,7 +36,7 @@ func TestCheckNamesALostDatabase(t *testing.T) {
 	m.cfg.Cluster.ClusterSize = 1
 	m.join(m).start().serves().halt()
 	path := filepath.Join(m.cfg.DataDir, sqlite.FileName)
-	must(t, os.Remove(path))
+	testaid.Must(t, os.Remove(path))
 	_, err := datadir.Place(m.cfg.DataDir).Check(t.Context(), nil)
 	if err == nil || !strings.HasPrefix(err.Error(), path+" is missing, ") {
 		t.Errorf("Check: %v", err)

@@ -19,41 +19,18 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
-
-// awaitLog waits until so many lines with the text are logged.
-func awaitLog(t *testing.T, hook *test.Hook, text string, n int) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if countLog(hook, text) >= n {
-			return
-		}
-	}
-	for _, e := range hook.AllEntries() {
-		line, _ := e.String()
-		t.Log(line)
-	}
-	t.Fatalf("%q is not logged %d times", text, n)
-}
-
-func countLog(hook *test.Hook, text string) (n int) {
-	for _, e := range hook.AllEntries() {
-		if line, err := e.String(); err == nil && strings.Contains(line, text) {
-			n++
-		}
-	}
-	return n
-}
 
 // TestClusterFindsDifference: a node whose database has got something else than
 // the others have is found, and nobody serves until that is settled.
 func TestClusterFindsDifference(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
 	_, follower := leaderAmong(t, nodes)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -119,7 +96,7 @@ func withUsers(ctx context.Context, t *testing.T, n clusterNode) func(clusterNod
 // counted.
 func TestClusterUncompared(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	var hooks []*test.Hook
 	for i := 1; i <= 3; i++ {
@@ -134,7 +111,7 @@ func TestClusterUncompared(t *testing.T) {
 	}
 	hook := hooks[slices.Index(nodes, leader)]
 	hook.Reset()
-	awaitLog(t, hook, "the node's data could not be compared", 1)
+	testaid.AwaitLog(t, hook, "the node's data could not be compared", 1)
 	if n := nodeMetrics(t, leader)["keelson_uncompared_nodes_total"]; n == 0 {
 		t.Error("it is not counted")
 	}
@@ -161,7 +138,7 @@ func awaitCorrupt(ctx context.Context, t *testing.T, n, other clusterNode) {
 // TestLearnerDiffers: so is a learner, which answers no client.
 func TestLearnerDiffers(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
@@ -238,12 +215,12 @@ func changeBehind(t *testing.T, dir string) {
 func TestCorruptAdvice(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ctx := shortDir(t), timeout(t)
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "k")
 	sameHash(ctx, t, nodes)
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	changeBehind(t, configs[2].DataDir)
 	for i := range configs {
 		configs[i].Cluster.CorruptCheckTime = 50 * time.Millisecond
@@ -254,7 +231,7 @@ func TestCorruptAdvice(t *testing.T) {
 	awaitCorrupt(ctx, t, nodes[0], damaged)
 
 	id := damaged.id
-	closeNodes(t, damaged)
+	nodetest.CloseNodes(t, damaged)
 	_, err := client.MemberRemove(ctx, id)
 	testaid.Must(t, err)
 	testaid.Must(t, os.Rename(configs[2].DataDir, configs[2].DataDir+".damaged"))
@@ -279,7 +256,7 @@ func TestCorruptAdvice(t *testing.T) {
 // whether the leader asks it or it leads itself; then it leads no more.
 func TestClusterFindsDamage(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	nodes := startNodes(t, dir)
@@ -358,7 +335,7 @@ func ranAlone(t *testing.T, dir string) embed.Config {
 	cfg.Cluster = embed.ClusterConfig{}
 	alone := startNode(t, cfg)
 	alone.write(t, "k")
-	closeNodes(t, alone)
+	nodetest.CloseNodes(t, alone)
 	return nodeConfig(dir, 1, embed.ClusterStateNew, 1)
 }
 
@@ -366,7 +343,7 @@ func ranAlone(t *testing.T, dir string) embed.Config {
 // value is gone.
 func TestDamagedOnlyNode(t *testing.T) {
 	t.Parallel()
-	cfg, ctx := ranAlone(t, shortDir(t)), timeout(t)
+	cfg, ctx := ranAlone(t, testaid.ShortDir(t)), testaid.Context(t)
 	damageValue(t, cfg.DataDir, "k")
 	cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond
 	node := startNode(t, cfg)
@@ -374,7 +351,7 @@ func TestDamagedOnlyNode(t *testing.T) {
 	if _, err := node.client.Put(ctx, "other", "v"); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("Put with damaged data: %v", err)
 	}
-	closeNodes(t, node)
+	nodetest.CloseNodes(t, node)
 
 	cfg.Cluster.CorruptCheckTime = 0
 	node = readyNodes(t, cfg)[0]
@@ -387,7 +364,7 @@ func TestDamagedOnlyNode(t *testing.T) {
 // again at once. The advised overwrite and compaction let the learner catch up.
 func TestDamagedLeaderPauses(t *testing.T) {
 	t.Parallel()
-	dir, ctx := shortDir(t), timeout(t)
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	cfg := ranAlone(t, dir)
 	damageValue(t, cfg.DataDir, "k")
 	s, hook := start(t, cfg)
@@ -396,12 +373,12 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	addLearner(t, leader, dir, 2)
 	began := time.Now()
 	learner, _ := start(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
-	awaitLog(t, hook, "the snapshot for the node is damaged", 1)
+	testaid.AwaitLog(t, hook, "the snapshot for the node is damaged", 1)
 	testaid.Eventually(t, "the leader counts its damaged value", func() bool { return s.store(t).DamagedValues() == 1 })
 	for range 50 { // many heartbeats, each of which could start a transfer
 		leader.write(t, "other")
 	}
-	if sent := countLog(hook, `msg="sending a snapshot"`); sent > 1+int(time.Since(began)/(10*time.Second)) {
+	if sent := testaid.CountLog(hook, `msg="sending a snapshot"`); sent > 1+int(time.Since(began)/(10*time.Second)) {
 		t.Errorf("%d snapshots were sent in %v", sent, time.Since(began))
 	}
 
@@ -409,7 +386,7 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	testaid.Must(t, err)
 	_, err = leader.client.Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
 	testaid.Must(t, err)
-	closeNodes(t, leader)
+	nodetest.CloseNodes(t, leader)
 	readyNodes(t, cfg)
 	awaitReady(t, learner)
 }
@@ -417,7 +394,7 @@ func TestDamagedLeaderPauses(t *testing.T) {
 // TestDamagedLeaderHandsOver: a new node gets its data from the undamaged voter.
 func TestDamagedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
-	dir, ctx := shortDir(t), timeout(t)
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	cfg := ranAlone(t, dir)
 	first := readyNodes(t, cfg)[0]
 	id := addLearner(t, first, dir, 2)
@@ -426,7 +403,7 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 		_, err := first.client.MemberPromote(ctx, id)
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotLearner)
 	})
-	closeNodes(t, first)
+	nodetest.CloseNodes(t, first)
 	damageValue(t, cfg.DataDir, "k")
 	first = readyNodes(t, cfg)[0]
 	addLearner(t, first, dir, 3)
@@ -445,13 +422,13 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 func TestInitialCorruptCheck(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
 	_, follower := leaderAmong(t, nodes)
-	if _, err := follower.client.Put(timeout(t), "k", "1"); err != nil {
+	if _, err := follower.client.Put(testaid.Context(t), "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	sameHash(timeout(t), t, nodes)
+	sameHash(testaid.Context(t), t, nodes)
 	for _, n := range nodes {
 		if err := n.Close(); err != nil {
 			t.Fatalf("Close: %v", err)
@@ -513,10 +490,10 @@ func TestCheckRaftLog(t *testing.T) {
 	t.Parallel()
 	var configs []embed.Config
 	for range 2 {
-		cfg := nodeConfig(shortDir(t), 1, embed.ClusterStateNew, 1)
+		cfg := nodeConfig(testaid.ShortDir(t), 1, embed.ClusterStateNew, 1)
 		n := readyNodes(t, cfg)[0]
 		n.write(t, "k")
-		closeNodes(t, n)
+		nodetest.CloseNodes(t, n)
 		configs = append(configs, cfg)
 	}
 	own, other := configs[0].DataDir, configs[1].DataDir
@@ -538,7 +515,7 @@ func TestCheckRaftLog(t *testing.T) {
 		t.Errorf("with a truncated Raft log check finds %q", found)
 	}
 	s, hook := start(t, configs[0])
-	awaitLine(t, hook, "has been truncated")
+	testaid.AwaitLine(t, hook, "has been truncated")
 	awaitReady(t, s)
 	testaid.Must(t, s.Close())
 	if found := problems(t, own); found != "" {
@@ -550,11 +527,11 @@ func TestCheckRaftLog(t *testing.T) {
 func TestNotReadyWithOtherData(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "k")
-	sameHash(timeout(t), t, nodes)
-	closeNodes(t, nodes...)
+	sameHash(testaid.Context(t), t, nodes)
+	nodetest.CloseNodes(t, nodes...)
 	changeBehind(t, configs[2].DataDir)
 	for i := range configs {
 		configs[i].Cluster.InitialCorruptCheck = true
@@ -568,7 +545,7 @@ func TestNotReadyWithOtherData(t *testing.T) {
 	select {
 	case <-s.Done():
 	case <-s.Ready():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the node keeps running")
 	}
 	select {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -19,9 +18,9 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -118,39 +117,11 @@ func sameHash(ctx context.Context, t *testing.T, nodes []clusterNode) {
 	}
 }
 
-// awaitNames waits until all of so many nodes have made themselves known.
-func awaitNames(ctx context.Context, t *testing.T, n clusterNode, size int) {
-	t.Helper()
-	for known := 0; known != size; {
-		list, err := n.client.MemberList(ctx)
-		if err != nil || len(list.Members) != size {
-			t.Fatalf("MemberList: %v, %v, want %d members", list, err, size)
-		}
-		known = 0
-		for _, m := range list.Members {
-			if m.Name != "" && len(m.ClientURLs) > 0 {
-				known++
-			}
-		}
-	}
-}
-
 func addLearner(t *testing.T, through clusterNode, dir string, i int) (id uint64) {
 	t.Helper()
-	added, err := through.client.MemberAddAsLearner(timeout(t), []string{fmt.Sprintf("unix://%s/p%d", dir, i)})
+	added, err := through.client.MemberAddAsLearner(testaid.Context(t), []string{fmt.Sprintf("unix://%s/p%d", dir, i)})
 	testaid.Must(t, err)
 	return added.Member.ID
-}
-
-// shortDir is t.TempDir with a path short enough for a unix socket in it.
-func shortDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "ke")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
 }
 
 // start starts a server on cfg, in a directory of its own unless cfg has one,
@@ -158,7 +129,7 @@ func shortDir(t *testing.T) string {
 func start(t *testing.T, cfg embed.Config) (*testServer, *test.Hook) {
 	t.Helper()
 	if cfg.DataDir == "" {
-		cfg.DataDir = shortDir(t)
+		cfg.DataDir = testaid.ShortDir(t)
 	}
 	if cfg.ListenClientURLs == nil {
 		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}
@@ -177,27 +148,9 @@ func start(t *testing.T, cfg embed.Config) (*testServer, *test.Hook) {
 	return s, hook
 }
 
-func connect(t *testing.T, cfg clientv3.Config) *clientv3.Client {
-	t.Helper()
-	cfg.Logger = zap.NewNop()
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
 func clientOf(t *testing.T, s *testServer) *clientv3.Client {
 	t.Helper()
-	return connect(t, clientv3.Config{Endpoints: s.Endpoints()})
-}
-
-func timeout(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
+	return etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()})
 }
 
 // readyNodes starts nodes with these configurations, and waits until all are ready.
@@ -217,17 +170,8 @@ func awaitReady(t *testing.T, s *testServer) {
 	t.Helper()
 	select {
 	case <-s.Ready():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatalf("%s waits for %s", s.cfg.Name, s.WaitsFor())
-	}
-}
-
-func closeNodes(t *testing.T, nodes ...clusterNode) {
-	t.Helper()
-	for _, n := range nodes {
-		if err := n.Close(); err != nil && !errors.Is(err, raftlog.ErrInterrupted) {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -262,11 +206,11 @@ func refusedStart(t *testing.T, cfg embed.Config, want string) string {
 // hasAll checks the number of members, and that the keys exist.
 func (n clusterNode) hasAll(t *testing.T, members int, keys ...string) {
 	t.Helper()
-	if list, err := n.client.MemberList(timeout(t)); err != nil || len(list.Members) != members {
+	if list, err := n.client.MemberList(testaid.Context(t)); err != nil || len(list.Members) != members {
 		t.Fatalf("the members are %v, %v, want %d", list, err, members)
 	}
 	for _, key := range keys {
-		if got, err := n.client.Get(timeout(t), key); err != nil || len(got.Kvs) != 1 {
+		if got, err := n.client.Get(testaid.Context(t), key); err != nil || len(got.Kvs) != 1 {
 			t.Fatalf("%s: %v, %v", key, got, err)
 		}
 	}
@@ -274,27 +218,13 @@ func (n clusterNode) hasAll(t *testing.T, members int, keys ...string) {
 
 func (n clusterNode) write(t *testing.T, key string) {
 	t.Helper()
-	for ctx := timeout(t); ; {
+	for ctx := testaid.Context(t); ; {
 		if _, err := n.client.Put(ctx, key, "v"); err == nil {
 			return
 		} else if ctx.Err() != nil { // else the leader has just changed
 			t.Fatal(err)
 		}
 	}
-}
-
-// awaitLine returns the first line of a log that has text.
-func awaitLine(t *testing.T, hook *test.Hook, text string) string {
-	t.Helper()
-	for ctx := timeout(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
-			if strings.Contains(e.Message, text) {
-				return e.Message
-			}
-		}
-	}
-	t.Fatalf("the log does not say %q", text)
-	return ""
 }
 
 // notes returns the notes of keelson check on dir.
@@ -364,19 +294,4 @@ func withPeerTLS(t *testing.T, cfg embed.Config, ca *certtest.Authority, dir str
 		CertFile: filepath.Join(dir, cfg.Name+".crt"), KeyFile: filepath.Join(dir, cfg.Name+".key"), TrustedCAFile: filepath.Join(dir, "peer-ca.crt"),
 	}
 	return cfg
-}
-
-// enableUsers adds root, with the password pw, and these users, and enables them.
-func enableUsers(t *testing.T, c *clientv3.Client, users ...string) {
-	t.Helper()
-	var errs []error
-	for _, user := range append(users, "root") {
-		_, err := c.UserAdd(timeout(t), user, "pw")
-		errs = append(errs, err)
-	}
-	_, granted := c.UserGrantRole(timeout(t), "root", "root")
-	_, enabled := c.AuthEnable(timeout(t))
-	if err := errors.Join(append(errs, granted, enabled)...); err != nil {
-		t.Fatal(err)
-	}
 }

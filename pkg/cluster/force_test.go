@@ -24,6 +24,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -33,20 +35,20 @@ import (
 // that retries while all are down must not succeed either.
 func TestForceRefused(t *testing.T) {
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[0])
+	nodetest.CloseNodes(t, nodes[0])
 	nodes[1].write(t, "acknowledged")
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	refusedStart(t, forced(configs[0]), "has a majority without forcing (running: n2 at")
-	closeNodes(t, nodes[1])
+	nodetest.CloseNodes(t, nodes[1])
 	nodes = readyNodes(t, forced(configs[0]), configs[1], configs[2])
 	nodes[0].hasAll(t, 3, "acknowledged")
 
 	// A start without the flag, as advised, makes it usable again.
-	closeNodes(t, nodes[0])
+	nodetest.CloseNodes(t, nodes[0])
 	nodes[0] = readyNodes(t, configs[0])[0]
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
 }
 
@@ -54,11 +56,11 @@ func TestForceRefused(t *testing.T) {
 func TestForceLeftOn(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "first")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	survivor := readyNodes(t, forced(configs[0]))[0]
 	survivor.hasAll(t, 1, "first")
 
@@ -68,27 +70,27 @@ func TestForceLeftOn(t *testing.T) {
 		t.Errorf("an old node ends with %v", back.Err())
 	}
 
-	if _, err := survivor.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p4"}); err != nil {
+	if _, err := survivor.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p4"}); err != nil {
 		t.Fatal(err)
 	}
 	joining := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 4)
 	refusedStart(t, forced(joining), "for a new node, remove the flag")
 	joined := readyNodes(t, joining)[0]
 	joined.write(t, "second")
-	closeNodes(t, joined, survivor)
+	nodetest.CloseNodes(t, joined, survivor)
 
 	s, hook := start(t, forced(configs[0]))
 	joined = readyNodes(t, joining)[0]
 	joined.hasAll(t, 2, "first", "second")
-	closeNodes(t, joined, clusterNode{testServer: s})
+	nodetest.CloseNodes(t, joined, clusterNode{testServer: s})
 
-	advice := regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(awaitLine(t, hook, "--force-new-cluster is ignored"))
+	advice := regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(testaid.AwaitLine(t, hook, "--force-new-cluster is ignored"))
 	if err := os.Remove(advice[1]); err != nil {
 		t.Fatal(err)
 	}
 	survivor = readyNodes(t, forced(configs[0]))[0]
 	survivor.hasAll(t, 1, "first", "second")
-	closeNodes(t, survivor)
+	nodetest.CloseNodes(t, survivor)
 	readyNodes(t, forced(configs[2]))[0].hasAll(t, 1) // its data is still usable
 }
 
@@ -96,9 +98,9 @@ func TestForceLeftOn(t *testing.T) {
 func TestForceBesideStartingNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
-	closeNodes(t, readyNodes(t, configs...)...)
+	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
 	starting, err := net.Listen("unix", filepath.Join(dir, "p2"))
 	if err != nil {
 		t.Fatal(err)
@@ -121,9 +123,9 @@ func TestForceBesideStartingNode(t *testing.T) {
 func TestForceBesideEarlierNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
-	closeNodes(t, readyNodes(t, configs...)...)
+	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
 	earlier, err := net.Listen("unix", filepath.Join(dir, "p2"))
 	if err != nil {
 		t.Fatal(err)
@@ -150,13 +152,13 @@ func TestForceBesideEarlierNode(t *testing.T) {
 func TestForceWithBadCertificate(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
 	for i := range configs {
 		configs[i] = withPeerTLS(t, configs[i], ca, dir)
 	}
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	nodes[0].write(t, "acknowledged")
 	ca.IssueAs(t, dir, "n3", func(c *x509.Certificate) {
 		c.DNSNames, c.NotBefore, c.NotAfter = []string{"localhost"}, time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
@@ -172,24 +174,24 @@ func TestForceWithBadCertificate(t *testing.T) {
 func TestForceRejectedNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2), ca, dir)
 	second := withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2), ca, dir)
 	first.BcryptCost, second.BcryptCost = 4, 4
 	nodes := readyNodes(t, first, second)
-	enableUsers(t, nodes[0].client)
-	closeNodes(t, nodes...)
+	etcdtest.EnableUsers(t, nodes[0].client)
+	nodetest.CloseNodes(t, nodes...)
 	alone := readyNodes(t, forced(first))[0]
 	// All unix sockets have one host name, so this stands for a host that left the cluster.
 	ca.IssueAs(t, dir, "n2", func(c *x509.Certificate) { c.DNSNames = []string{"gone"} })
 	refusedStart(t, forced(second), "the cluster is running and rejects this node")
-	closeNodes(t, alone)
+	nodetest.CloseNodes(t, alone)
 	retried, hook := start(t, forced(second))
-	awaitLine(t, hook, "--force-new-cluster is ignored")
-	closeNodes(t, clusterNode{testServer: retried})
+	testaid.AwaitLine(t, hook, "--force-new-cluster is ignored")
+	nodetest.CloseNodes(t, clusterNode{testServer: retried})
 
-	root := connect(t, clientv3.Config{Endpoints: readyNodes(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
-	if _, err := root.MemberAdd(timeout(t), []string{"unixs://" + dir + "/p2"}); err != nil {
+	root := etcdtest.Connect(t, clientv3.Config{Endpoints: readyNodes(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
+	if _, err := root.MemberAdd(testaid.Context(t), []string{"unixs://" + dir + "/p2"}); err != nil {
 		t.Fatal(err)
 	}
 	second = withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir)
@@ -202,16 +204,16 @@ func TestForceRejectedNode(t *testing.T) {
 func TestForcedTooEarly(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	nodes[0].write(t, "acked")
-	closeNodes(t, nodes[:2]...)
+	nodetest.CloseNodes(t, nodes[:2]...)
 	lagging, err := raftlog.Inspect(configs[2].DataDir)
 	testaid.Must(t, err)
 	for range 2 { // forcing again keeps the numbers
-		closeNodes(t, readyNodes(t, forced(configs[2]))...)
+		nodetest.CloseNodes(t, readyNodes(t, forced(configs[2]))...)
 		testaid.Must(t, os.Remove(filepath.Join(configs[2].DataDir, "raft", "force-new-cluster.used")))
 		want := fmt.Sprintf("forced at entry %d of term %d", lagging.Last, lagging.LastTerm)
 		if got := notes(t, configs[2].DataDir); !strings.Contains(got, want) {
@@ -225,20 +227,20 @@ func TestForcedTooEarly(t *testing.T) {
 	}
 	survivor := readyNodes(t, forced(configs[0]))[0]
 	survivor.write(t, "new")
-	closeNodes(t, survivor)
+	nodetest.CloseNodes(t, survivor)
 
 	old := startNode(t, configs[1]) // it cannot reach the forced node
-	if got, err := old.client.Get(timeout(t), "new", clientv3.WithSerializable()); err != nil || got.Count != 0 {
+	if got, err := old.client.Get(testaid.Context(t), "new", clientv3.WithSerializable()); err != nil || got.Count != 0 {
 		t.Fatalf("the old node answers %v, %v", got, err)
 	}
-	closeNodes(t, old)
+	nodetest.CloseNodes(t, old)
 	testaid.Must(t, os.Rename(configs[1].DataDir, dir+"/old"))
 	survivor = readyNodes(t, configs[0])[0]
-	_, err = survivor.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p2"})
+	_, err = survivor.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"})
 	testaid.Must(t, err)
 	joined := readyNodes(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))[0]
 	joined.hasAll(t, 2, "acked", "new")
-	closeNodes(t, joined, survivor)
+	nodetest.CloseNodes(t, joined, survivor)
 }
 
 // TestRemovedByForce: a node with the only copy of a write meets the forced node, and is removed.
@@ -246,16 +248,16 @@ func TestForcedTooEarly(t *testing.T) {
 func TestRemovedByForce(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	nodes[0].write(t, "acked")
-	closeNodes(t, nodes[:2]...)
+	nodetest.CloseNodes(t, nodes[:2]...)
 	survivor := readyNodes(t, forced(configs[2]))[0]
 	lost := startNode(t, configs[0])
 	testaid.Eventually(t, "the lost node is removed", func() bool { return layout.Inspect(configs[0].DataDir).Removed })
 	_ = lost.Close() // reports the removal
-	closeNodes(t, survivor)
+	nodetest.CloseNodes(t, survivor)
 
 	if got := notes(t, configs[0].DataDir); !strings.Contains(got, "may also have the only copy") {
 		t.Errorf("check notes %q", got)
@@ -269,7 +271,7 @@ func TestRemovedByForce(t *testing.T) {
 	}
 	rescued := readyNodes(t, forced(configs[0]))[0]
 	rescued.hasAll(t, 1, "acked")
-	closeNodes(t, rescued)
+	nodetest.CloseNodes(t, rescued)
 }
 
 // TestForceStopsUnknownLearner: a learner sends no messages, and this one joined while the
@@ -277,24 +279,24 @@ func TestRemovedByForce(t *testing.T) {
 func TestForceStopsUnknownLearner(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[0])
+	nodetest.CloseNodes(t, nodes[0])
 	nodes[1].write(t, "lost")
 	testaid.Eventually(t, "the learner to be added", func() bool {
-		_, err := nodes[1].client.MemberAddAsLearner(timeout(t), []string{"unix://" + dir + "/p4"})
+		_, err := nodes[1].client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p4"})
 		return err == nil || errors.Is(err, rpctypes.ErrPeerURLExist)
 	})
 	learner := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4)
-	closeNodes(t, readyNodes(t, learner)[0], nodes[1], nodes[2])
+	nodetest.CloseNodes(t, readyNodes(t, learner)[0], nodes[1], nodes[2])
 
 	survivor := readyNodes(t, forced(configs[0]))[0]
 	survivor.write(t, "acknowledged")
 	old, _ := start(t, learner)
 	select {
 	case <-old.Done():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the learner keeps running")
 	}
 	if err := old.Wait(); !errors.Is(err, raftlog.ErrRemoved) {

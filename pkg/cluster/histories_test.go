@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -28,10 +29,10 @@ import (
 func TestRefoundedCluster(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[2].write(t, "old")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	if err := errors.Join(os.RemoveAll(configs[0].DataDir), os.RemoveAll(configs[1].DataDir)); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +42,7 @@ func TestRefoundedCluster(t *testing.T) {
 	}
 
 	survivor := startRefused(t, configs[2])
-	closeNodes(t, empty...)
+	nodetest.CloseNodes(t, empty...)
 	for _, cfg := range configs[:2] {
 		if err := startRefused(t, cfg).Close(); err != nil {
 			t.Log(err) // it had no leader
@@ -52,7 +53,7 @@ func TestRefoundedCluster(t *testing.T) {
 		t.Error("the survivor has joined the other cluster")
 	default:
 	}
-	closeNodes(t, clusterNode{testServer: survivor})
+	nodetest.CloseNodes(t, clusterNode{testServer: survivor})
 
 	configs[2].Cluster.ForceNewCluster = true
 	logger, hook := test.NewNullLogger()
@@ -63,8 +64,8 @@ func TestRefoundedCluster(t *testing.T) {
 	}
 	defer forced.Close()
 	awaitReady(t, forced)
-	awaitLine(t, hook, "restart kube-apiserver")
-	got, err := clientOf(t, forced).Get(timeout(t), "", clientv3.WithPrefix())
+	testaid.AwaitLine(t, hook, "restart kube-apiserver")
+	got, err := clientOf(t, forced).Get(testaid.Context(t), "", clientv3.WithPrefix())
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Key) != "old" {
 		t.Errorf("the survivor has %v, %v", got, err)
 	}
@@ -80,7 +81,7 @@ func startRefused(t *testing.T, cfg embed.Config) *testServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	for ctx := timeout(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+	for ctx := testaid.Context(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		for _, e := range hook.AllEntries() {
 			if err, ok := e.Data[logrus.ErrorKey].(error); ok && strings.Contains(err.Error(), "Nodes that started empty") {
 				return s
@@ -94,31 +95,31 @@ func startRefused(t *testing.T, cfg embed.Config) *testServer {
 // TestReplacedNodeRestarts: a replaced node starts with the settings that its predecessor had.
 func TestReplacedNodeRestarts(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
-	status, err := nodes[2].client.Status(timeout(t), configs[2].ListenClientURLs[0])
+	status, err := nodes[2].client.Status(testaid.Context(t), configs[2].ListenClientURLs[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	nodes[0].write(t, "k")
-	if _, err := nodes[0].client.MemberRemove(timeout(t), status.Header.MemberId); err != nil {
+	if _, err := nodes[0].client.MemberRemove(testaid.Context(t), status.Header.MemberId); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nodes[0].client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p3"}); err != nil {
+	if _, err := nodes[0].client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.RemoveAll(configs[2].DataDir); err != nil {
 		t.Fatal(err)
 	}
-	closeNodes(t, readyNodes(t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3))...)
+	nodetest.CloseNodes(t, readyNodes(t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3))...)
 
 	again := readyNodes(t, configs[2])[0]
-	if got, err := again.client.Get(timeout(t), "k"); err != nil || got.Count != 1 {
+	if got, err := again.client.Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
-	closeNodes(t, again, nodes[0], nodes[1])
+	nodetest.CloseNodes(t, again, nodes[0], nodes[1])
 }
 
 // awaitProblem asks the servers for their status until it has a problem with the code.
@@ -128,7 +129,7 @@ func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Rep
 	for _, s := range servers {
 		p.Config.Endpoints = append(p.Config.Endpoints, clientOf(t, s).Endpoints()[0])
 	}
-	ctx, tick := timeout(t), time.Tick(100*time.Millisecond)
+	ctx, tick := testaid.Context(t), time.Tick(100*time.Millisecond)
 	for {
 		r, _ := p.Report(t.Context()) // the report includes the error
 		if slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == code }) {
@@ -146,10 +147,10 @@ func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Rep
 func TestStatusOfOtherHistory(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "real")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	for _, cfg := range configs[1:] {
 		if err := os.RemoveAll(cfg.DataDir); err != nil {
 			t.Fatal(err)
@@ -166,9 +167,9 @@ func TestStatusOfOtherHistory(t *testing.T) {
 func TestStatusOfForcedBesideOld(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
-	closeNodes(t, readyNodes(t, configs...)...)
+	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
 	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
 	moved.DataDir = configs[0].DataDir
 	alone := readyNodes(t, forced(moved))[0].testServer
@@ -181,7 +182,7 @@ func TestStatusOfForcedBesideOld(t *testing.T) {
 // logged once, and not as if it were reached in between.
 func TestStranger(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2)
 	_, hook := start(t, cfg)
 	stranger := nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2)
@@ -214,15 +215,15 @@ func TestStranger(t *testing.T) {
 func TestWipedFirstNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	first, second := nodeConfig(dir, 1, embed.ClusterStateNew, 1), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
 	nodes := readyNodes(t, first)
-	if _, err := nodes[0].client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p2"}); err != nil {
+	if _, err := nodes[0].client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
 		t.Fatal(err)
 	}
 	nodes = append(nodes, readyNodes(t, second)...)
 	nodes[1].write(t, "k")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	if err := os.Rename(first.DataDir, dir+"/unmounted"); err != nil {
 		t.Fatal(err)
 	}
@@ -244,13 +245,13 @@ func TestWipedFirstNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := pb.NewKVClient(conn).Put(timeout(t), &pb.PutRequest{Key: []byte("lost")}); status.Code(err) != codes.Unavailable {
+	if _, err := pb.NewKVClient(conn).Put(testaid.Context(t), &pb.PutRequest{Key: []byte("lost")}); status.Code(err) != codes.Unavailable {
 		t.Errorf("a write on the peer port: %v", err)
 	}
 	other := startNode(t, second)
 	select {
 	case <-empty.Done():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the empty node keeps running")
 	}
 	if err := empty.Close(); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "check --data-dir") {
@@ -263,9 +264,9 @@ func TestWipedFirstNode(t *testing.T) {
 	back := readyNodes(t, guarded)[0]
 	awaitReady(t, other.testServer)
 	for _, n := range []clusterNode{back, other} {
-		if got, err := n.client.Get(timeout(t), "k"); err != nil || got.Count != 1 {
+		if got, err := n.client.Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
 			t.Errorf("%v, %v", got, err)
 		}
 	}
-	closeNodes(t, back, other)
+	nodetest.CloseNodes(t, back, other)
 }

@@ -55,7 +55,7 @@ func newMachines(t *testing.T, count int) (all []*machine) {
 	network, token := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)), jointoken.New()
 	for i := range count {
 		dir, err := os.MkdirTemp("", "join") // short enough for a socket
-		must(t, err)
+		testaid.Must(t, err)
 		m := &machine{t: t, ip: fmt.Sprint(network, i+1), token: token}
 		m.cfg = embed.Config{DataDir: filepath.Join(dir, "data"), ListenClientURLs: []string{"unix://" + dir + "/client"}, BcryptCost: 4}
 		m.cfg.Cluster = embed.ClusterConfig{ListenPeerURLs: []string{m.url()}, TokenFile: filepath.Join(dir, "token"), HeartbeatInterval: 20 * time.Millisecond}
@@ -68,26 +68,19 @@ func newMachines(t *testing.T, count int) (all []*machine) {
 			if m.log != nil && t.Failed() {
 				t.Logf("%s:\n%s", m.ip, m.said())
 			}
-			must(t, os.RemoveAll(dir))
+			testaid.Must(t, os.RemoveAll(dir))
 		})
 		all = append(all, m)
 	}
 	return all
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (m *machine) url() string { return "https://" + net.JoinHostPort(m.ip, peerPort) }
 
 func (m *machine) setTokens(tokens ...string) {
 	file := m.cfg.Cluster.TokenFile
-	must(m.t, os.WriteFile(file+".new", []byte(strings.Join(tokens, "\r\n")), 0o600))
-	must(m.t, os.Rename(file+".new", file))
+	testaid.Must(m.t, os.WriteFile(file+".new", []byte(strings.Join(tokens, "\r\n")), 0o600))
+	testaid.Must(m.t, os.Rename(file+".new", file))
 }
 
 func (m *machine) join(others ...*machine) *machine {
@@ -141,7 +134,7 @@ func (m *machine) halt() {
 
 func (m *machine) wipe() *machine {
 	m.halt()
-	must(m.t, os.RemoveAll(m.cfg.DataDir))
+	testaid.Must(m.t, os.RemoveAll(m.cfg.DataDir))
 	return m
 }
 
@@ -320,7 +313,7 @@ func TestJoinKeepsOwnData(t *testing.T) {
 	oneCluster("a", a)
 
 	b.halt()
-	must(t, os.Rename(b.cfg.DataDir, b.cfg.DataDir+".aside")) // the second
+	testaid.Must(t, os.Rename(b.cfg.DataDir, b.cfg.DataDir+".aside")) // the second
 	oneCluster("a", a, b.join(a).start())
 }
 
@@ -443,7 +436,7 @@ func TestClusterSize(t *testing.T) {
 		if closed(c.ready) || tries == 5 {
 			break
 		}
-		must(t, os.Remove(filepath.Join(c.cfg.DataDir, layout.ForceUsed)))
+		testaid.Must(t, os.Remove(filepath.Join(c.cfg.DataDir, layout.ForceUsed)))
 	}
 	c.serves()
 	resolves(all...)
@@ -510,7 +503,7 @@ func TestTokenKeepsClientsOut(t *testing.T) {
 	a := newMachines(t, 1)[0].start().serves()
 	of := func(token string) []tls.Certificate {
 		cert, _, err := jointoken.Certificates([]string{token})
-		must(t, err)
+		testaid.Must(t, err)
 		return []tls.Certificate{cert}
 	}
 	for name, certs := range map[string][]tls.Certificate{
@@ -521,7 +514,7 @@ func TestTokenKeepsClientsOut(t *testing.T) {
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certs[0], nil },
 		}}
 		conn, err := dialer.DialContext(t.Context(), "tcp", net.JoinHostPort(a.ip, peerPort))
-		must(t, err)
+		testaid.Must(t, err)
 		_, err = conn.Read(make([]byte, 1)) // HTTP/2's settings, or the refusal
 		_ = conn.Close()
 		if (err == nil) != (name == "node") {
@@ -553,7 +546,7 @@ func TestWitnessIsTestedRegularly(t *testing.T) {
 	testaid.Slow(t)
 	cluster.SetWitnessInterval(t, 50*time.Millisecond)
 	share := filepath.Join(t.TempDir(), "share")
-	must(t, os.Mkdir(share, 0o700))
+	testaid.Must(t, os.Mkdir(share, 0o700))
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
 	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = share, share
@@ -570,7 +563,7 @@ func TestWitnessIsTestedRegularly(t *testing.T) {
 	if b.serves().put("k"); strings.Contains(a.said(), "log: closed") {
 		t.Error("a healthy join has logged a warning")
 	}
-	must(t, os.Rename(share, share+".away"))
+	testaid.Must(t, os.Rename(share, share+".away"))
 	logs("cannot use the witness")
-	must(t, os.Rename(share+".away", share))
+	testaid.Must(t, os.Rename(share+".away", share))
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -25,7 +26,7 @@ func TestHandOver(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
 	const election = 10 * time.Second
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	hooks := make(map[*testServer]*test.Hook)
 	for i := 1; i <= 3; i++ {
@@ -36,7 +37,7 @@ func TestHandOver(t *testing.T) {
 	}
 	leader, follower := leaderAmong(t, nodes)
 	for _, n := range nodes { // one that has a change of the members to apply does not take the leadership
-		awaitNames(t.Context(), t, n, len(nodes))
+		etcdtest.AwaitNames(t.Context(), t, n.client, len(nodes))
 	}
 	term := raftOf(leader.testServer).Status().Term
 
@@ -88,7 +89,7 @@ func TestHandOver(t *testing.T) {
 func TestLeaderIsMissed(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	nodes := startNodes(t, shortDir(t))
+	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, left := leaderAmong(t, nodes)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -162,7 +163,7 @@ func lastLed(n clusterNode, closed <-chan struct{}) (last time.Time) {
 // how far it is.
 func TestClusterMetrics(t *testing.T) {
 	t.Parallel()
-	nodes := startNodes(t, shortDir(t))
+	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, follower := leaderAmong(t, nodes)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -220,12 +221,12 @@ func TestClusterMetrics(t *testing.T) {
 // although that member leads.
 func TestFollowerMissedItsLeader(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	nodes := startNodes(t, dir)
 	leaderAmong(t, nodes)
-	awaitNames(ctx, t, nodes[0], 3)
+	etcdtest.AwaitNames(ctx, t, nodes[0].client, 3)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
@@ -235,7 +236,7 @@ func TestFollowerMissedItsLeader(t *testing.T) {
 		t.Fatalf("MemberAdd: %v", err)
 	}
 	nodes[2] = startNode(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4))
-	awaitNames(ctx, t, leader, 4)
+	etcdtest.AwaitNames(ctx, t, leader.client, 4)
 	for !raftOf(nodes[2].testServer).Status().Leads {
 		leader, _ = leaderAmong(t, nodes)
 		_, promoted := leader.client.MemberPromote(ctx, added.Member.ID) // refused until it has caught up
@@ -250,5 +251,5 @@ func TestFollowerMissedItsLeader(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatalf("the node does not catch up: %+v", raftOf(back.testServer).Status())
 	}
-	awaitNames(ctx, t, back, 4)
+	etcdtest.AwaitNames(ctx, t, back.client, 4)
 }

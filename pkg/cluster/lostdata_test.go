@@ -12,39 +12,26 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// putSome puts keys and returns the revision after that.
-func putSome(t *testing.T, c *clientv3.Client, keys ...string) int64 {
-	t.Helper()
-	var revision int64
-	for _, key := range keys {
-		resp, err := c.Put(timeout(t), key, strings.Repeat(key, 100))
-		if err != nil {
-			t.Fatal(err)
-		}
-		revision = resp.Header.Revision
-	}
-	return revision
-}
-
 // TestClusterRefusesEmptyMember: a node whose data is gone must not take part
 // as the one that it was.
 func TestClusterRefusesEmptyMember(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
 	leaderAmong(t, nodes)
-	awaitNames(t.Context(), t, nodes[0], 3)
+	etcdtest.AwaitNames(t.Context(), t, nodes[0].client, 3)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
@@ -67,18 +54,18 @@ func TestClusterRefusesEmptyMember(t *testing.T) {
 func TestCheckNotesLostIncarnation(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
 	awaitMet(t, configs...)
 	id := nodes[2].id
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	file := filepath.Join(configs[2].DataDir, "raft", fmt.Sprintf("incarnation-%x", id))
 	testaid.Must(t, os.Remove(file))
 	if got := notes(t, configs[2].DataDir); !strings.Contains(got, file+" is missing") {
 		t.Errorf("check notes %q", got)
 	}
-	closeNodes(t, replaceThird(t, dir, nodes[0], id))
+	nodetest.CloseNodes(t, replaceThird(t, dir, nodes[0], id))
 	if got := notes(t, configs[2].DataDir); strings.Contains(got, "incarnation") {
 		t.Errorf("after the replacement check notes %q", got)
 	}
@@ -126,7 +113,7 @@ func stopsOnMeeting(t *testing.T, lost, witness embed.Config) clusterNode {
 	case <-s.Done():
 	case <-s.Ready():
 		t.Fatal("the node that has lost its data is ready")
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the node that has lost its data keeps running")
 	}
 	if err := s.Close(); err == nil || !strings.Contains(err.Error(), "has been up before") {
@@ -145,7 +132,7 @@ func TestLostStateDoesNotVote(t *testing.T) {
 	for _, kind := range []string{"emptied", "upgraded and emptied", "restored again"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			dir := shortDir(t)
+			dir := testaid.ShortDir(t)
 			configs := configsOf(dir)
 			reset := func(cfg embed.Config) {
 				testaid.Must(t, os.RemoveAll(cfg.DataDir))
@@ -158,7 +145,7 @@ func TestLostStateDoesNotVote(t *testing.T) {
 			}
 			nodes := readyNodes(t, configs...)
 			if files := awaitMet(t, configs...); kind == "upgraded and emptied" { // older versions write no incarnations
-				closeNodes(t, nodes...)
+				nodetest.CloseNodes(t, nodes...)
 				for _, file := range files {
 					testaid.Must(t, os.Remove(file))
 				}
@@ -166,15 +153,15 @@ func TestLostStateDoesNotVote(t *testing.T) {
 				awaitMet(t, configs...)
 			}
 			id := nodes[2].id
-			closeNodes(t, nodes[1])
+			nodetest.CloseNodes(t, nodes[1])
 			nodes[0].write(t, "acked")
-			closeNodes(t, nodes[0], nodes[2])
+			nodetest.CloseNodes(t, nodes[0], nodes[2])
 			reset(configs[2])
 
 			lagging := stopsOnMeeting(t, configs[2], configs[1])
 			first := readyNodes(t, configs[0])[0]
 			awaitReady(t, lagging.testServer)
-			got, err := replaceThird(t, dir, first, id).client.Get(timeout(t), "acked")
+			got, err := replaceThird(t, dir, first, id).client.Get(testaid.Context(t), "acked")
 			if err != nil || got.Count != 1 {
 				t.Errorf("the acknowledged write: %v, %v", got, err)
 			}
@@ -187,19 +174,19 @@ func TestLostStateDoesNotVote(t *testing.T) {
 func TestEmptiedDuringFirstStart(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var configs []embed.Config
 	for i := range 3 {
 		configs = append(configs, nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3, 4, 5))
 	}
-	closeNodes(t, startNode(t, configs[0]))
+	nodetest.CloseNodes(t, startNode(t, configs[0]))
 	testaid.Must(t, os.RemoveAll(configs[0].DataDir))
 	nodes := []clusterNode{startNode(t, configs[0]), startNode(t, configs[1])}
 	awaitMet(t, configs[:2]...)
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 
 	testaid.Must(t, os.RemoveAll(configs[0].DataDir))
-	closeNodes(t, stopsOnMeeting(t, configs[0], configs[1]))
+	nodetest.CloseNodes(t, stopsOnMeeting(t, configs[0], configs[1]))
 	for _, cfg := range configs {
 		testaid.Must(t, os.RemoveAll(cfg.DataDir))
 	}
@@ -209,11 +196,11 @@ func TestEmptiedDuringFirstStart(t *testing.T) {
 // TestLostIncarnationFile: a node that has lost nothing else stays a member.
 func TestLostIncarnationFile(t *testing.T) {
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	awaitMet(t, configs...)
 	file := filepath.Join(configs[0].DataDir, "raft", fmt.Sprintf("incarnation-%x", nodes[0].id))
-	closeNodes(t, nodes[0])
+	nodetest.CloseNodes(t, nodes[0])
 	testaid.Must(t, os.Remove(file))
 	s, hook := start(t, configs[0])
 	awaitReady(t, s)
@@ -241,7 +228,7 @@ func endsWith(t *testing.T, cfg embed.Config, want string) error {
 	if err == nil {
 		select {
 		case <-s.Done():
-		case <-timeout(t).Done():
+		case <-testaid.Context(t).Done():
 		}
 		err = s.Close()
 	}
@@ -256,10 +243,10 @@ func replaceThird(t *testing.T, dir string, through clusterNode, id uint64) clus
 	t.Helper()
 	cfg := nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3)
 	through.write(t, "there is a leader")
-	_, err := through.client.MemberRemove(timeout(t), id)
+	_, err := through.client.MemberRemove(testaid.Context(t), id)
 	testaid.Must(t, err)
 	testaid.Must(t, os.Rename(cfg.DataDir, cfg.DataDir+".damaged"))
-	_, err = through.client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p3"})
+	_, err = through.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"})
 	testaid.Must(t, err)
 	return readyNodes(t, cfg)[0]
 }
@@ -268,12 +255,12 @@ func replaceThird(t *testing.T, dir string, through clusterNode, id uint64) clus
 // again with the log put back, or after it is replaced.
 func TestLostRaftDirectory(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
 	nodes[2].write(t, "k")
 	id := nodes[2].id
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	raft := filepath.Join(configs[2].DataDir, "raft")
 	testaid.Must(t, os.Rename(raft, dir+"/raft"))
 
@@ -289,19 +276,19 @@ func TestLostRaftDirectory(t *testing.T) {
 	testaid.Must(t, os.Rename(dir+"/raft", raft))
 	back := readyNodes(t, configs[2])[0]
 	back.hasAll(t, 3, "k")
-	closeNodes(t, back)
+	nodetest.CloseNodes(t, back)
 	testaid.Must(t, os.RemoveAll(raft))
 	replaced := replaceThird(t, dir, nodes[0], id)
 	replaced.hasAll(t, 3, "k")
 
 	// Without its database the directory is free again.
-	closeNodes(t, replaced)
+	nodetest.CloseNodes(t, replaced)
 	files, _ := filepath.Glob(filepath.Join(single.DataDir, "keelson.db*"))
 	for _, file := range append(files, raft) {
 		testaid.Must(t, os.RemoveAll(file))
 	}
 	for range 2 {
-		closeNodes(t, startNode(t, single))
+		nodetest.CloseNodes(t, startNode(t, single))
 	}
 }
 
@@ -310,24 +297,24 @@ func TestLostRaftDirectory(t *testing.T) {
 func TestEmptyFounder(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
 	for _, n := range nodes { // each has applied that node 3 was up
 		n.write(t, "k")
 	}
 	id := nodes[2].id
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	testaid.Must(t, os.RemoveAll(configs[2].DataDir))
 	refusedStart(t, configs[2], "remove the member and add it again")
 
 	single, _ := start(t, embed.Config{DataDir: configs[2].DataDir, ListenClientURLs: []string{"unix://" + dir + "/single.sock"}})
-	putSome(t, clientOf(t, single), "restored")
+	etcdtest.PutSome(t, clientOf(t, single), "restored")
 	testaid.Must(t, single.Close())
 	refusedStart(t, configs[2], "has a separate store")
 	testaid.Must(t, os.RemoveAll(configs[2].DataDir))
 
-	closeNodes(t, nodes[:2]...)
+	nodetest.CloseNodes(t, nodes[:2]...)
 	cfg := onlyListening(configs[2], dir, 3)
 	logger, _ := test.NewNullLogger()
 	cfg.Logger = logrus.NewEntry(logger)
@@ -339,7 +326,7 @@ func TestEmptyFounder(t *testing.T) {
 	nodes = readyNodes(t, configs[:2]...)
 	select {
 	case <-empty.Done():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the empty node keeps running")
 	}
 	if err := empty.Close(); !errors.Is(err, embed.ErrConfig) {
@@ -350,14 +337,14 @@ func TestEmptyFounder(t *testing.T) {
 	// Kept on purpose, the new cluster is established: the others no longer stop it.
 	testaid.Must(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(refusal)[1]))
 	s, hook := start(t, cfg)
-	awaitLine(t, hook, "keeps serving it")
+	testaid.AwaitLine(t, hook, "keeps serving it")
 	testaid.Eventually(t, "the status shows the rival", func() bool {
 		report, err := (&probe.Prober{Config: remote.Config{Endpoints: s.Endpoints()}, Timeout: 30 * time.Second}).Report(t.Context())
 		return err == nil && strings.Contains(report.Text(), "counts it as a member")
 	})
 	kept := clusterNode{s, clientOf(t, s)}
 	kept.hasAll(t, 1, "astray")
-	closeNodes(t, kept)
+	nodetest.CloseNodes(t, kept)
 
 	replaceThird(t, dir, nodes[0], id).hasAll(t, 3, "k")
 }

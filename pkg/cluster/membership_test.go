@@ -17,6 +17,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -26,7 +28,7 @@ import (
 // data, and others join it.
 func TestClusterGrows(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	alone := nodeConfig(dir, 1, "")
@@ -78,7 +80,7 @@ func TestClusterGrows(t *testing.T) {
 		}
 	}
 	sameHash(ctx, t, nodes)
-	awaitNames(ctx, t, nodes[2], 3) // else nobody can be removed
+	etcdtest.AwaitNames(ctx, t, nodes[2].client, 3) // else nobody can be removed
 	removed := nodes[2]
 	if _, err := first.client.MemberRemove(ctx, removed.id); err != nil {
 		t.Fatalf("MemberRemove: %v", err)
@@ -110,7 +112,7 @@ func joinAndDie(t *testing.T, dir string, first clusterNode, id uint64) {
 // were given, and such as cannot be reached are refused.
 func TestPeerURLs(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	for change, want := range map[string]string{
 		"n1=http://127.0.0.1:1,n2=https://127.0.0.1:2":   "for all peer URLs, or for none",
 		"n1=http://127.0.0.1:1,n2=http://127.0.0.1":      "is not name=URL",
@@ -171,7 +173,7 @@ func TestPeerURLs(t *testing.T) {
 // through itself; the other one continues alone.
 func TestClusterRemovesLeader(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 2; i++ {
 		nodes = append(nodes, startNode(t, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2)))
@@ -205,7 +207,7 @@ func TestClusterRemovesLeader(t *testing.T) {
 func TestSteadyNodes(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 3; i++ {
 		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
@@ -268,13 +270,13 @@ func awaitReason(t *testing.T, hook *test.Hook, text string) {
 // started after it, and is told what is missing.
 func TestJoinWaits(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
 	first := readyNodes(t, cfg)[0]
 	addLearner(t, first, dir, 2) // beforehand: a node that is no member soon gives up
-	closeNodes(t, first)
+	nodetest.CloseNodes(t, first)
 	hook, started := join(ctx, t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
 	awaitReason(t, hook, "no node in --initial-cluster has answered")
 	startNode(t, cfg)
@@ -288,7 +290,7 @@ func TestJoinWaits(t *testing.T) {
 func TestJoinWithoutQuorum(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -305,7 +307,7 @@ func TestJoinWithoutQuorum(t *testing.T) {
 func TestJoinRefused(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))
 	began := time.Now()
 	_, err := launch(t.Context(), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
@@ -321,7 +323,7 @@ func TestJoinRefused(t *testing.T) {
 // removed, both join with an empty data directory.
 func TestJoinAdvice(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	s, hook := start(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))
 	first, second := clusterNode{s, clientOf(t, s)}, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
 	awaitReady(t, s)
@@ -329,17 +331,17 @@ func TestJoinAdvice(t *testing.T) {
 
 	// The stray does not stop the first node, young as that is.
 	stray := startNode(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2))
-	awaitLine(t, hook, "keeps serving it")
-	closeNodes(t, stray)
+	testaid.AwaitLine(t, hook, "keeps serving it")
+	nodetest.CloseNodes(t, stray)
 	for range 2 {
-		added, err := first.client.MemberAddAsLearner(timeout(t), []string{"unix://" + dir + "/p2"})
+		added, err := first.client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"})
 		testaid.Must(t, err)
 		testaid.Must(t, os.RemoveAll(second.DataDir))
 		joined := readyNodes(t, second)[0]
-		if got, err := clientOf(t, joined.testServer).Get(timeout(t), "k", clientv3.WithSerializable()); err != nil || got.Count != 1 {
+		if got, err := clientOf(t, joined.testServer).Get(testaid.Context(t), "k", clientv3.WithSerializable()); err != nil || got.Count != 1 {
 			t.Fatalf("%v, %v", got, err)
 		}
-		_, err = first.client.MemberRemove(timeout(t), added.Member.ID)
+		_, err = first.client.MemberRemove(testaid.Context(t), added.Member.ID)
 		testaid.Must(t, err)
 		if err := joined.Wait(); !errors.Is(err, raftlog.ErrRemoved) {
 			t.Fatalf("the removed node ends with %v", err)
@@ -351,7 +353,7 @@ func TestJoinAdvice(t *testing.T) {
 // etcd: others can be added to it.
 func TestClusterOfOne(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	peer := "unix://" + dir + "/p1"
 	for name, c := range map[string]embed.ClusterConfig{
 		"listens":    {ListenPeerURLs: []string{peer}},
@@ -359,25 +361,25 @@ func TestClusterOfOne(t *testing.T) {
 	} {
 		cfg := embed.Config{Name: "n1", DataDir: dir + "/" + name, ListenClientURLs: []string{"unix://" + dir + "/c1"}, Cluster: c}
 		first := startNode(t, cfg)
-		if _, err := first.client.Put(timeout(t), "k", "v"); err != nil {
+		if _, err := first.client.Put(testaid.Context(t), "k", "v"); err != nil {
 			t.Fatalf("%s: Put: %v", name, err)
 		}
-		members, err := first.client.MemberList(timeout(t))
+		members, err := first.client.MemberList(testaid.Context(t))
 		if err != nil || len(members.Members) != 1 || !slices.Equal(members.Members[0].PeerURLs, []string{peer}) {
 			t.Errorf("%s: members %v, %v", name, members, err)
 		}
-		if _, err := first.client.MemberAddAsLearner(timeout(t), []string{"unix://" + dir + "/p2"}); err != nil {
+		if _, err := first.client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
 			t.Fatalf("%s: MemberAdd: %v", name, err)
 		}
 		second := startNode(t, withPeers(nodeConfig(dir+"/"+name, 2, embed.ClusterStateExisting, 1, 2), dir))
-		awaitNames(timeout(t), t, first, 2)
+		etcdtest.AwaitNames(testaid.Context(t), t, first.client, 2)
 		for _, n := range []clusterNode{second, first} {
 			if err := n.Close(); err != nil {
 				t.Errorf("%s: Close: %v", name, err)
 			}
 		}
 		again := startNode(t, cfg)
-		if got, err := again.client.Get(timeout(t), "k"); err != nil || len(got.Kvs) != 1 {
+		if got, err := again.client.Get(testaid.Context(t), "k"); err != nil || len(got.Kvs) != 1 {
 			t.Errorf("%s: after a restart: %v, %v", name, got, err)
 		}
 		if err := again.Close(); err != nil {
@@ -410,7 +412,7 @@ func TestWithoutCluster(t *testing.T) {
 		"--peer-cert-allowed-hostname": {PeerTLS: embed.TLS{AllowedHostnames: []string{"x"}}},
 		"":                             {InitialClusterState: embed.ClusterStateNew, InitialClusterToken: "mine"},
 	} {
-		dir := shortDir(t)
+		dir := testaid.ShortDir(t)
 		s, hook := start(t, embed.Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Cluster: c})
 		said := ""
 		for _, e := range hook.AllEntries() {

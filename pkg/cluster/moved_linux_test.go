@@ -32,7 +32,7 @@ func TestCopiedAndMovedNode(t *testing.T) {
 	})
 
 	c.halt()
-	must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(c.cfg.DataDir)))
+	testaid.Must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(c.cfg.DataDir)))
 	c.start().serves()
 	testaid.Eventually(t, "the copy stops", func() bool { // on a busy machine the original may answer too late
 		other.join(a).start()
@@ -42,8 +42,8 @@ func TestCopiedAndMovedNode(t *testing.T) {
 	other.refuses("is a copy of the data directory")
 
 	c.halt()
-	must(t, os.RemoveAll(other.cfg.DataDir))
-	must(t, os.Rename(c.cfg.DataDir, other.cfg.DataDir))
+	testaid.Must(t, os.RemoveAll(other.cfg.DataDir))
+	testaid.Must(t, os.Rename(c.cfg.DataDir, other.cfg.DataDir))
 	other.start()
 	advice := fmt.Sprintf("etcdctl member update %x --peer-urls=%s", id, other.url())
 	testaid.Eventually(t, "the moved node advises "+advice, func() bool { return strings.Contains(other.said(), advice) })
@@ -66,7 +66,7 @@ func TestCopiedAndMovedFirstNode(t *testing.T) {
 	oneCluster("key", a, b.join(a).start())
 
 	a.halt()
-	must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(a.cfg.DataDir)))
+	testaid.Must(t, os.CopyFS(other.cfg.DataDir, os.DirFS(a.cfg.DataDir)))
 	other.start()
 	testaid.Eventually(t, "the moved node advises an update", func() bool { return strings.Contains(other.said(), "--peer-urls="+other.url()) })
 	other.halt()
@@ -87,7 +87,7 @@ func TestCopyInPlaceOfOtherNode(t *testing.T) {
 	a, b := newPair(t)
 	b.halt()
 	a.halt()
-	must(t, os.CopyFS(b.wipe().cfg.DataDir, os.DirFS(a.cfg.DataDir)))
+	testaid.Must(t, os.CopyFS(b.wipe().cfg.DataDir, os.DirFS(a.cfg.DataDir)))
 	b.start()
 	testaid.Eventually(t, "the copy starts or stops", func() bool { return closed(b.ended) || b.running.Load() != nil })
 	if !closed(b.ended) {

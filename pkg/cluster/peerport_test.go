@@ -25,6 +25,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -34,7 +36,7 @@ import (
 // nobody else in.
 func TestClusterTLS(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ca, other := certtest.New(t), certtest.New(t)
 	ca.Write(t, filepath.Join(dir, "ca.crt"))
 	peer := ca.Issue(t, dir, "localhost")
@@ -77,7 +79,7 @@ func TestClusterTLS(t *testing.T) {
 // tell the version and nothing else.
 func TestPeerLimits(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 3; i++ {
 		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
@@ -119,7 +121,7 @@ func TestPeerLimits(t *testing.T) {
 func TestPeerPortDuringReset(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
 	for i := range configs {
 		configs[i] = withPeerTLS(t, configs[i], ca, dir)
@@ -137,7 +139,7 @@ func TestPeerPortDuringReset(t *testing.T) {
 		"/etcdserverpb.KV/Range", "/etcdserverpb.Maintenance/Snapshot", "/etcdserverpb.Auth/UserAdd",
 		"/keelson.raft.v1.Peers/Messages", "/keelson.raft.v1.Peers/Snapshot",
 	} {
-		if err := callPeer(timeout(t), conn, method); !strings.Contains(fmt.Sprint(err), "cannot act as a node") {
+		if err := callPeer(testaid.Context(t), conn, method); !strings.Contains(fmt.Sprint(err), "cannot act as a node") {
 			t.Errorf("a tenant calls %s: %v", method, err)
 		}
 	}
@@ -158,7 +160,7 @@ func callPeer(ctx context.Context, conn *grpc.ClientConn, method string) error {
 // CA, and the nodes work on, even those whose common names are users.
 func TestClientOnPeerPort(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
 	for i := range configs {
 		configs[i] = withPeerTLS(t, configs[i], ca, dir)
@@ -183,7 +185,7 @@ func TestClientOnPeerPort(t *testing.T) {
 		defer conn.Close()
 		clients[name] = conn
 	}
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	early, err := pb.NewWatchClient(clients["no-address"]).Watch(ctx)
 	if err == nil {
 		err = early.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
@@ -194,7 +196,7 @@ func TestClientOnPeerPort(t *testing.T) {
 	if err != nil {
 		t.Fatalf("without users: %v", err)
 	}
-	enableUsers(t, nodes[0].client, "tenant", "n1", "n2", "n3")
+	etcdtest.EnableUsers(t, nodes[0].client, "tenant", "n1", "n2", "n3")
 	for err == nil {
 		_, err = early.Recv()
 	}
@@ -216,11 +218,11 @@ func TestClientOnPeerPort(t *testing.T) {
 		}
 	}
 
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	for _, n := range readyNodes(t, configs...) {
-		n.client = connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"})
+		n.client = etcdtest.Connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"})
 		n.write(t, "k")
-		defer closeNodes(t, n)
+		defer nodetest.CloseNodes(t, n)
 	}
 }
 
@@ -229,7 +231,7 @@ func TestClientOnPeerPort(t *testing.T) {
 func TestRemovedNodeAtGate(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	var configs []embed.Config
 	for i := 1; i <= 2; i++ {
 		cfg := withPeerTLS(t, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2), ca, dir)
@@ -237,19 +239,19 @@ func TestRemovedNodeAtGate(t *testing.T) {
 		configs = append(configs, cfg)
 	}
 	nodes := readyNodes(t, configs...)
-	enableUsers(t, nodes[0].client, "n2")
-	closeNodes(t, nodes...)
+	etcdtest.EnableUsers(t, nodes[0].client, "n2")
+	nodetest.CloseNodes(t, nodes...)
 	alone := readyNodes(t, forced(configs[0]))[0]
 	if back, _ := start(t, configs[1]); !errors.Is(back.Wait(), raftlog.ErrRemoved) {
 		t.Errorf("a removed node ends with %v", back.Err())
 	}
-	closeNodes(t, alone)
+	nodetest.CloseNodes(t, alone)
 
 	configs[0].Cluster.PeerTLS.AllowedCNs = []string{"n1", "proxied"}
 	readyNodes(t, configs[0])
 	for name, admitted := range map[string]bool{"proxied": true, "tenant": false} {
 		config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{ca.Issue(t, dir, name)}}
-		if _, _, err := raftlog.AskCluster(timeout(t), "unix:"+dir+"/p1", credentials.NewTLS(config), false); (err == nil) != admitted {
+		if _, _, err := raftlog.AskCluster(testaid.Context(t), "unix:"+dir+"/p1", credentials.NewTLS(config), false); (err == nil) != admitted {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -259,19 +261,19 @@ func TestRemovedNodeAtGate(t *testing.T) {
 // another name, and none does once the member is removed.
 func TestCertificateOfMember(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1), ca, dir)
 	first.BcryptCost = 4
 	node := readyNodes(t, first)[0]
-	enableUsers(t, node.client)
-	root := connect(t, clientv3.Config{Endpoints: node.Endpoints(), Username: "root", Password: "pw"})
-	added, err := root.MemberAddAsLearner(timeout(t), []string{"unixs://" + dir + "/p2"})
+	etcdtest.EnableUsers(t, node.client)
+	root := etcdtest.Connect(t, clientv3.Config{Endpoints: node.Endpoints(), Username: "root", Password: "pw"})
+	added, err := root.MemberAddAsLearner(testaid.Context(t), []string{"unixs://" + dir + "/p2"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir))
 
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	await := func(conn *grpc.ClientConn, admitted bool) {
 		t.Helper()
 		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
@@ -315,16 +317,16 @@ func TestCertificateOfMember(t *testing.T) {
 func TestUnknownLeaderAtGate(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
 	for i := range configs {
 		configs[i] = withPeerTLS(t, configs[i], ca, dir)
 		configs[i].BcryptCost = 4
 	}
 	nodes := readyNodes(t, configs...)
-	enableUsers(t, nodes[2].client)
-	closeNodes(t, nodes[2])
-	ctx := timeout(t)
+	etcdtest.EnableUsers(t, nodes[2].client)
+	nodetest.CloseNodes(t, nodes[2])
+	ctx := testaid.Context(t)
 	retry := func(call func() error) {
 		t.Helper()
 		testaid.Eventually(t, "the call succeeds", func() bool {
@@ -337,7 +339,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 	}
 	var roots []*clientv3.Client
 	for _, n := range nodes[:2] {
-		roots = append(roots, connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"}))
+		roots = append(roots, etcdtest.Connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"}))
 	}
 	var added *clientv3.MemberAddResponse
 	retry(func() (err error) {
@@ -361,7 +363,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 func TestClusterChangesToTLS(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	nodes := startNodes(t, dir)
@@ -369,7 +371,7 @@ func TestClusterChangesToTLS(t *testing.T) {
 	if _, err := leader.client.Put(ctx, "k", "before"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	awaitNames(ctx, t, leader, len(nodes))
+	etcdtest.AwaitNames(ctx, t, leader.client, len(nodes))
 	for _, n := range nodes {
 		if err := n.Close(); err != nil {
 			t.Fatalf("Close: %v", err)

@@ -17,7 +17,7 @@ func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
 	keelson := func(args ...string) {
 		c := cmd.New()
 		c.SetArgs(args)
-		must(t, c.ExecuteContext(t.Context()))
+		testaid.Must(t, c.ExecuteContext(t.Context()))
 	}
 	all[0].startAlone().put("saved")
 	keelson("snapshot", "save", "--endpoints="+all[0].cfg.ListenClientURLs[0], file)

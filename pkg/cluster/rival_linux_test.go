@@ -43,7 +43,7 @@ func TestWipedFirstNodeWithWitness(t *testing.T) {
 	a, b := all[0], all[1]
 	a.cfg.Cluster.Witness, b.cfg.Cluster.Witness = share, share
 	a.start().waits("does not exist")
-	must(t, os.Mkdir(share, 0o700))
+	testaid.Must(t, os.Mkdir(share, 0o700))
 	a.serves().put("k")
 	b.join(a).start().serves()
 	for {
@@ -94,7 +94,7 @@ func TestWipedFirstNodeGivesWay(t *testing.T) {
 			a.refuses("takes this node for")
 			b.halt()
 			a.start().refuses("To keep this node's cluster")
-			must(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(a.err.Error())[1]))
+			testaid.Must(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(a.err.Error())[1]))
 			oneCluster("astray", a.start())
 		})
 	}
@@ -158,7 +158,7 @@ func TestStatusOfFailedWitnessMove(t *testing.T) {
 	a.start().serves().shows("can lose 1 node", "only when both nodes", "!has not taken effect")
 	b.cfg.Cluster.Witness = next
 	b.start().serves().shows("has not taken effect.*does not exist")
-	must(t, os.Mkdir(next, 0o700))
+	testaid.Must(t, os.Mkdir(next, 0o700))
 	b.shows("Witness: +"+regexp.QuoteMeta(next), "can lose 1 node", "!has not taken effect", "!only when both nodes")
 }
 
@@ -249,14 +249,14 @@ func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
 	a, b := all[0], all[1]
 	b.start().serves().put("k")
 	b.halt()
-	must(t, os.Rename(b.cfg.DataDir, b.cfg.DataDir+".away"))
+	testaid.Must(t, os.Rename(b.cfg.DataDir, b.cfg.DataDir+".away"))
 	for m, prefix := range map[*machine]string{a: "a", b: "b"} {
 		m.cfg.Cluster.Witness, m.cfg.Cluster.ClusterSize = "s3://bucket/"+prefix, 2
 		m.join(all...).start()
 	}
 	testaid.Eventually(t, "the witness is asked", func() bool { return closed(asked) })
 	b.wipe()
-	must(t, os.Rename(b.cfg.DataDir+".away", b.cfg.DataDir))
+	testaid.Must(t, os.Rename(b.cfg.DataDir+".away", b.cfg.DataDir))
 	b.start().serves()
 	close(answer)
 	testaid.Eventually(t, "a node joins or founds", func() bool { return a.running.Load() != nil || closed(a.ended) })

@@ -20,7 +20,7 @@ import (
 // answered; watches and leases are everybody's.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	nodes := startNodes(t, shortDir(t))
+	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, follower := leaderAmong(t, nodes)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -92,7 +92,7 @@ func TestCluster(t *testing.T) {
 // records itself.
 func TestPhysicalCompaction(t *testing.T) {
 	t.Parallel()
-	_, follower := leaderAmong(t, startNodes(t, shortDir(t)))
+	_, follower := leaderAmong(t, startNodes(t, testaid.ShortDir(t)))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var last int64
@@ -132,7 +132,7 @@ func TestPhysicalCompaction(t *testing.T) {
 func TestClusterWithoutLeader(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
 	leader, follower := leaderAmong(t, nodes)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -171,7 +171,7 @@ func TestClusterWithoutLeader(t *testing.T) {
 // the leader has done.
 func TestClusterFailedNode(t *testing.T) {
 	t.Parallel()
-	three := startNodes(t, shortDir(t))
+	three := startNodes(t, testaid.ShortDir(t))
 	_, follower := leaderAmong(t, three)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -189,7 +189,7 @@ func TestClusterFailedNode(t *testing.T) {
 func TestClusterStopsWithoutMajority(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	nodes := startNodes(t, shortDir(t))
+	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, _ := leaderAmong(t, nodes)
 	var stops errgroup.Group
 	for _, n := range nodes {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -28,14 +29,14 @@ const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
 func TestForceLostEndOfLog(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
-	closeNodes(t, readyNodes(t, configs...)...)
+	configs := configsOf(testaid.ShortDir(t))
+	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
 	file := configs[0].DataDir + firstWAL
 	older, err := os.ReadFile(file)
 	testaid.Must(t, err)
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "acknowledged")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	testaid.Must(t, os.WriteFile(file, older, 0o600))
 
 	cfg := forced(configs[0])
@@ -57,10 +58,10 @@ func TestForceLostEndOfLog(t *testing.T) {
 // TestForceTruncatedLog: forcing replaces the log, so it is the last chance to report a truncation.
 func TestForceTruncatedLog(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(shortDir(t), 1, embed.ClusterStateNew, 1)
+	cfg := nodeConfig(testaid.ShortDir(t), 1, embed.ClusterStateNew, 1)
 	n := readyNodes(t, cfg)[0]
 	n.write(t, "k")
-	closeNodes(t, n)
+	nodetest.CloseNodes(t, n)
 	data, err := os.ReadFile(cfg.DataDir + firstWAL)
 	testaid.Must(t, err)
 	testaid.Must(t, os.Truncate(cfg.DataDir+firstWAL, int64(len(bytes.TrimRight(data, "\x00"))+7)/8*8))
@@ -78,10 +79,10 @@ func TestForceTruncatedLog(t *testing.T) {
 func TestForceAtAddressOfLostNode(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "k")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	moved := forced(configs[1])
 	moved.DataDir = configs[0].DataDir
 	readyNodes(t, moved)[0].hasAll(t, 1, "k")
@@ -91,18 +92,18 @@ func TestForceAtAddressOfLostNode(t *testing.T) {
 func TestForceStaleSurvivor(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var configs []embed.Config
 	for i := 1; i <= 5; i++ {
 		configs = append(configs, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3, 4, 5))
 	}
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[1])
+	nodetest.CloseNodes(t, nodes[1])
 	nodes[0].write(t, "acknowledged")
 	nodes[0].hasAll(t, 5, "acknowledged")
-	closeNodes(t, nodes[2:]...)
+	nodetest.CloseNodes(t, nodes[2:]...)
 	refusedStart(t, forced(configs[1]), "could lose acknowledged writes: n1 at")
-	closeNodes(t, nodes[0])
+	nodetest.CloseNodes(t, nodes[0])
 	startNode(t, configs[1]) // an older log is no reason to refuse
 	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
 }
@@ -112,22 +113,22 @@ func TestForceStaleSurvivor(t *testing.T) {
 func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	nodes := readyNodes(t, configs...)
-	closeNodes(t, nodes[2])
+	nodetest.CloseNodes(t, nodes[2])
 	nodes[0].write(t, "acknowledged")
 	nodes[0].hasAll(t, 3, "acknowledged")
-	closeNodes(t, nodes[:2]...)
+	nodetest.CloseNodes(t, nodes[:2]...)
 	damaged := configs[0].DataDir
 	wal, err := os.ReadFile(damaged + firstWAL)
 	testaid.Must(t, err)
 	testaid.Must(t, os.WriteFile(damaged+firstWAL, bytes.ReplaceAll(wal, []byte("acknowledged"), []byte("has been hit")), 0o600))
 
 	stale := readyNodes(t, forced(configs[2]))[0]
-	got, err := stale.client.Get(timeout(t), "acknowledged")
+	got, err := stale.client.Get(testaid.Context(t), "acknowledged")
 	testaid.Must(t, err)
-	closeNodes(t, stale)
+	nodetest.CloseNodes(t, stale)
 	report, err := datadir.Place(damaged).Check(t.Context(), nil)
 	testaid.Must(t, err)
 	if report.Clean() || report.Revision <= got.Header.Revision {
@@ -151,13 +152,13 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 func TestForceKeepsRevisions(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
 	nodes[2].write(t, "k")
-	deleted, err := nodes[2].client.Delete(timeout(t), "k")
+	deleted, err := nodes[2].client.Delete(testaid.Context(t), "k")
 	testaid.Must(t, err)
-	closeNodes(t, nodes...)
-	got, err := readyNodes(t, forced(configs[2]))[0].client.Get(timeout(t), "k", clientv3.WithRev(deleted.Header.Revision-1))
+	nodetest.CloseNodes(t, nodes...)
+	got, err := readyNodes(t, forced(configs[2]))[0].client.Get(testaid.Context(t), "k", clientv3.WithRev(deleted.Header.Revision-1))
 	if err != nil || got.Count != 1 || got.Header.Revision != deleted.Header.Revision {
 		t.Errorf("the version before the deletion at revision %d: %v, %v", deleted.Header.Revision, got, err)
 	}
@@ -168,11 +169,11 @@ func TestForceKeepsRevisions(t *testing.T) {
 func TestForceBesideOtherHistory(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	configs := configsOf(shortDir(t))
+	configs := configsOf(testaid.ShortDir(t))
 	backupID := func(nodes []clusterNode) (id string) {
 		t.Helper()
 		for i, n := range nodes {
-			got, err := n.owner.Now().Log.Name(timeout(t))
+			got, err := n.owner.Now().Log.Name(testaid.Context(t))
 			if err != nil || i > 0 && got != id {
 				t.Fatalf("the backup ID of %s is %s, %v; another node has %s", n.cfg.Name, got, err, id)
 			}
@@ -183,7 +184,7 @@ func TestForceBesideOtherHistory(t *testing.T) {
 	nodes := readyNodes(t, configs...)
 	nodes[0].write(t, "real")
 	before := backupID(nodes)
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	for _, cfg := range configs[1:] {
 		if err := os.RemoveAll(cfg.DataDir); err != nil {
 			t.Fatal(err)
@@ -194,7 +195,7 @@ func TestForceBesideOtherHistory(t *testing.T) {
 		t.Error("the empty cluster has the backup ID of the lost one")
 	}
 	refusedStart(t, forced(configs[0]), "different histories")
-	closeNodes(t, nodes...)
+	nodetest.CloseNodes(t, nodes...)
 	nodes = readyNodes(t, forced(configs[0]))
 	nodes[0].hasAll(t, 1, "real")
 	if backupID(nodes) != before {
@@ -205,23 +206,23 @@ func TestForceBesideOtherHistory(t *testing.T) {
 func TestForceAtNewAddress(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	old := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
-	closeNodes(t, readyNodes(t, old)...)
+	nodetest.CloseNodes(t, readyNodes(t, old)...)
 	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
 	moved.DataDir = old.DataDir
 	s, hook := start(t, forced(moved))
 	awaitReady(t, s)
-	advice := regexp.MustCompile(`etcdctl member update (\w+) --peer-urls=(\S+)$`).FindStringSubmatch(awaitLine(t, hook, "etcdctl member update"))
+	advice := regexp.MustCompile(`etcdctl member update (\w+) --peer-urls=(\S+)$`).FindStringSubmatch(testaid.AwaitLine(t, hook, "etcdctl member update"))
 	id, err := strconv.ParseUint(advice[1], 16, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	client := clientOf(t, s)
-	if _, err := client.MemberUpdate(timeout(t), id, advice[2:]); err != nil {
+	if _, err := client.MemberUpdate(testaid.Context(t), id, advice[2:]); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.MemberAdd(timeout(t), []string{"unix://" + dir + "/p6"}); err != nil {
+	if _, err := client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p6"}); err != nil {
 		t.Fatal(err)
 	}
 	readyNodes(t, nodeConfig(dir, 6, embed.ClusterStateExisting, 5, 6))[0].hasAll(t, 2)

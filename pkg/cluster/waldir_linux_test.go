@@ -22,17 +22,17 @@ func TestJoinBesideOldWAL(t *testing.T) {
 	before := oneCluster("a", a, b, c.join(a, b).start())
 
 	c.halt()
-	must(t, os.Rename(c.cfg.DataDir, c.cfg.DataDir+".unmounted"))
+	testaid.Must(t, os.Rename(c.cfg.DataDir, c.cfg.DataDir+".unmounted"))
 	c.start()
 	testaid.Eventually(t, "the node stops", func() bool { return closed(c.ended) })
 	refusal := c.err
-	must(t, os.RemoveAll(c.cfg.DataDir))
-	must(t, os.Rename(c.cfg.DataDir+".unmounted", c.cfg.DataDir)) // the first advice
+	testaid.Must(t, os.RemoveAll(c.cfg.DataDir))
+	testaid.Must(t, os.Rename(c.cfg.DataDir+".unmounted", c.cfg.DataDir)) // the first advice
 	if after := oneCluster("a", a, b, c.start()); !maps.Equal(before, after) || !errors.Is(refusal, embed.ErrConfig) {
 		t.Fatalf("after %v, the members are %v, want %v", refusal, after, before)
 	}
 
 	c.wipe().start().refuses("is not the Raft log of this data directory")
-	must(t, os.Rename(c.cfg.Cluster.WALDir, c.cfg.Cluster.WALDir+".aside")) // the second
+	testaid.Must(t, os.Rename(c.cfg.Cluster.WALDir, c.cfg.Cluster.WALDir+".aside")) // the second
 	oneCluster("a", a, b, c.start())
 }

@@ -12,6 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
@@ -20,7 +22,7 @@ import (
 // nodes without a common CA.
 func TestAutoTLS(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 2; i++ {
 		cfg := nodeConfig(dir, i, ClusterStateNew, 1, 2)
@@ -32,13 +34,13 @@ func TestAutoTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		nodes = append(nodes, clusterNode{s, connect(t, clientv3.Config{Endpoints: s.Endpoints(), TLS: trusting, DialTimeout: time.Minute})})
+		nodes = append(nodes, clusterNode{s, etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints(), TLS: trusting, DialTimeout: time.Minute})})
 	}
 	leader, follower := leaderAmong(t, nodes)
-	if _, err := follower.client.Put(timeout(t), "k", "v"); err != nil {
+	if _, err := follower.client.Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Errorf("Put: %v", err)
 	}
-	if got, err := leader.client.Get(timeout(t), "k"); err != nil || len(got.Kvs) != 1 {
+	if got, err := leader.client.Get(testaid.Context(t), "k"); err != nil || len(got.Kvs) != 1 {
 		t.Errorf("Get: %v, %v", got, err)
 	}
 }
@@ -47,13 +49,13 @@ func TestAutoTLS(t *testing.T) {
 // would have to ask for their certificates is refused then.
 func TestPeersWithoutCA(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	certtest.New(t).Issue(t, dir, "localhost")
 	cfg := nodeConfig(dir, 1, ClusterStateNew, 1)
 	cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
 	cfg.Cluster.PeerTLS = TLS{CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key")}
 	n := startNode(t, cfg)
-	if _, err := n.client.Put(timeout(t), "k", "v"); err != nil {
+	if _, err := n.client.Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Errorf("Put: %v", err)
 	}
 	if !n.set.peersUnverified() {
@@ -118,7 +120,7 @@ func ask(t *testing.T, method, url string, headers map[string]string) (int, http
 // with TLS it would not get that far.
 func TestHostWhitelist(t *testing.T) {
 	t.Parallel()
-	cfg := Config{DataDir: shortDir(t), ListenClientURLs: []string{"http://127.0.0.1:0", "https://127.0.0.1:0"}, HostWhitelist: []string{"good.example", "127.0.0.1"}}
+	cfg := Config{DataDir: testaid.ShortDir(t), ListenClientURLs: []string{"http://127.0.0.1:0", "https://127.0.0.1:0"}, HostWhitelist: []string{"good.example", "127.0.0.1"}}
 	cfg.TLS.Auto = true
 	s, _ := start(t, cfg)
 	plain, secure := s.Endpoints()[0], s.Endpoints()[1]
@@ -138,7 +140,7 @@ func TestHostWhitelist(t *testing.T) {
 // TestCORS: the web pages of these origins may use the JSON API, and no others.
 func TestCORS(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t, Config{DataDir: shortDir(t), ListenClientURLs: []string{"http://127.0.0.1:0"}, CORS: []string{"*", "https://ui.example"}})
+	s, _ := start(t, Config{DataDir: testaid.ShortDir(t), ListenClientURLs: []string{"http://127.0.0.1:0"}, CORS: []string{"*", "https://ui.example"}})
 	url := s.Endpoint() + "/v3/kv/range"
 	from := func(origin string) map[string]string {
 		return map[string]string{"Origin": origin, "Sec-Fetch-Site": "cross-site", "Access-Control-Request-Method": http.MethodPost}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -16,7 +17,7 @@ import (
 // renewed ones after a renewal.
 func TestCertificateExpiry(t *testing.T) {
 	t.Parallel()
-	dir, ca, peerCA := shortDir(t), certtest.New(t), certtest.New(t)
+	dir, ca, peerCA := testaid.ShortDir(t), certtest.New(t), certtest.New(t)
 	path := func(name string) string { return filepath.Join(dir, name) }
 	ca.Write(t, path("ca.crt"))
 	peerCA.Write(t, path("peer-ca.crt"))

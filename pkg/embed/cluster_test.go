@@ -1,9 +1,7 @@
 package embed
 
 import (
-	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,9 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -93,23 +93,6 @@ func leaderAmong(t *testing.T, nodes []clusterNode) (leader, follower clusterNod
 	return
 }
 
-// awaitNames waits until all of so many nodes have made themselves known.
-func awaitNames(ctx context.Context, t *testing.T, n clusterNode, size int) {
-	t.Helper()
-	for known := 0; known != size; {
-		list, err := n.client.MemberList(ctx)
-		if err != nil || len(list.Members) != size {
-			t.Fatalf("MemberList: %v, %v, want %d members", list, err, size)
-		}
-		known = 0
-		for _, m := range list.Members {
-			if m.Name != "" && len(m.ClientURLs) > 0 {
-				known++
-			}
-		}
-	}
-}
-
 // readyNodes starts nodes with these configurations, and waits until all are ready.
 func readyNodes(t *testing.T, configs ...Config) []clusterNode {
 	t.Helper()
@@ -127,17 +110,8 @@ func awaitReady(t *testing.T, s *Server) {
 	t.Helper()
 	select {
 	case <-s.Ready():
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatalf("%s waits for %s", s.set.Name, s.WaitsFor())
-	}
-}
-
-func closeNodes(t *testing.T, nodes ...clusterNode) {
-	t.Helper()
-	for _, n := range nodes {
-		if err := n.Close(); err != nil && !errors.Is(err, raftlog.ErrInterrupted) {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -154,25 +128,11 @@ func forced(cfg Config) Config {
 	return cfg
 }
 
-// awaitLine returns the first line of a log that has text.
-func awaitLine(t *testing.T, hook *test.Hook, text string) string {
-	t.Helper()
-	for ctx := timeout(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
-			if strings.Contains(e.Message, text) {
-				return e.Message
-			}
-		}
-	}
-	t.Fatalf("the log does not say %q", text)
-	return ""
-}
-
 // TestReadyIsPublished: as soon as any signal says that a node is ready, the member list has
 // its client URLs, also after a restart with other ones.
 func TestReadyIsPublished(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
 	signals := []func(*Server) bool{
 		func(s *Server) bool { return answersOK(s, "/readyz") },
@@ -186,7 +146,7 @@ func TestReadyIsPublished(t *testing.T) {
 			nodes = append(nodes, startNode(t, cfg))
 		}
 		for i, n := range slices.Backward(nodes) {
-			for ctx := timeout(t); !signals[(i+2*round+1)%3](n.Server); time.Sleep(time.Millisecond) {
+			for ctx := testaid.Context(t); !signals[(i+2*round+1)%3](n.Server); time.Sleep(time.Millisecond) {
 				if ctx.Err() != nil {
 					t.Fatalf("%s is not ready", n.set.Name)
 				}
@@ -197,7 +157,7 @@ func TestReadyIsPublished(t *testing.T) {
 				}
 			}
 		}
-		closeNodes(t, nodes...)
+		nodetest.CloseNodes(t, nodes...)
 	}
 }
 
@@ -210,14 +170,14 @@ func answersOK(s *Server, path string) bool {
 // TestLeftoverForceKeepsHistory: only a flag that is obeyed lets the history restart.
 func TestLeftoverForceKeepsHistory(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
-	closeNodes(t, readyNodes(t, cfg)...)
+	cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
+	nodetest.CloseNodes(t, readyNodes(t, cfg)...)
 	n := readyNodes(t, forced(cfg))[0]
-	closeNodes(t, n)
+	nodetest.CloseNodes(t, n)
 	if n.backend.aboutToForce() {
 		t.Error("a leftover flag counts as obeyed")
 	}
-	noError(t, os.Remove(filepath.Join(cfg.DataDir, "raft", "force-new-cluster.used")))
+	testaid.Must(t, os.Remove(filepath.Join(cfg.DataDir, "raft", "force-new-cluster.used")))
 	if !n.backend.aboutToForce() {
 		t.Error("a new flag counts as ignored")
 	}
@@ -235,21 +195,6 @@ func withPeerTLS(t *testing.T, cfg Config, ca *certtest.Authority, dir string) C
 	return cfg
 }
 
-// enableUsers adds root, with the password pw, and these users, and enables them.
-func enableUsers(t *testing.T, c *clientv3.Client, users ...string) {
-	t.Helper()
-	var errs []error
-	for _, user := range append(users, "root") {
-		_, err := c.UserAdd(timeout(t), user, "pw")
-		errs = append(errs, err)
-	}
-	_, granted := c.UserGrantRole(timeout(t), "root", "root")
-	_, enabled := c.AuthEnable(timeout(t))
-	if err := errors.Join(append(errs, granted, enabled)...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestPeerWarnings: each setting that lets clients get around their rights is warned of when
 // users are enabled later, and the advised ones are not.
 func TestPeerWarnings(t *testing.T) {
@@ -257,7 +202,7 @@ func TestPeerWarnings(t *testing.T) {
 	for name, want := range map[string]string{"http": "whoever reaches", "one CA": "also signs clients", "two CAs": "", "named nodes": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir, ca := shortDir(t), certtest.New(t)
+			dir, ca := testaid.ShortDir(t), certtest.New(t)
 			cfg := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1), ca, dir)
 			switch name {
 			case "http":
@@ -279,8 +224,8 @@ func TestPeerWarnings(t *testing.T) {
 				}
 				return
 			}
-			enableUsers(t, connect(t, clientv3.Config{Endpoints: []string{s.Endpoint()}}))
-			awaitLine(t, hook, want)
+			etcdtest.EnableUsers(t, etcdtest.Connect(t, clientv3.Config{Endpoints: []string{s.Endpoint()}}))
+			testaid.AwaitLine(t, hook, want)
 		})
 	}
 }

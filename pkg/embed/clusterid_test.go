@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
@@ -29,10 +30,10 @@ func withToken(cfg Config, token string) Config {
 // expectID checks the cluster ID in the answers to a write and to a local request.
 func expectID(t *testing.T, n clusterNode, when string, want uint64) {
 	t.Helper()
-	put, err := n.client.Put(timeout(t), "k", "v")
-	noError(t, err)
-	status, err := n.client.Status(timeout(t), n.Endpoint())
-	noError(t, err)
+	put, err := n.client.Put(testaid.Context(t), "k", "v")
+	testaid.Must(t, err)
+	status, err := n.client.Status(testaid.Context(t), n.Endpoint())
+	testaid.Must(t, err)
 	if put.Header.ClusterId != want || status.Header.ClusterId != want {
 		t.Errorf("%s: cluster IDs %x and %x, want %x", when, put.Header.ClusterId, status.Header.ClusterId, want)
 	}
@@ -43,7 +44,7 @@ func expectIDAtStart(t *testing.T, cfg Config, when string, want uint64) {
 	t.Helper()
 	n := startNode(t, cfg)
 	expectID(t, n, when, want)
-	noError(t, n.Close())
+	testaid.Must(t, n.Close())
 }
 
 // restoreWithToken replaces the data of s with that of the directory from.
@@ -53,11 +54,11 @@ func restoreWithToken(t *testing.T, s *sqlStore, from, token string) {
 		"sqlite": datadir.Place(s.cfg.DataDir), "pgx": postgres.Place(s.cfg.Datastore), "mysql": mysql.Place(s.cfg.Datastore),
 	}[s.driver]
 	target, err := place.Target(&datastore.Config{Cluster: ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
-	noError(t, err)
+	testaid.Must(t, err)
 	source, err := datadir.Place(from).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
-	noError(t, err)
+	testaid.Must(t, err)
 	defer source.Close()
-	noError(t, errorOf(snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), source, nil)))
+	testaid.Must(t, errorOf(snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), source, nil)))
 }
 
 func TestClusterID(t *testing.T) {
@@ -70,7 +71,7 @@ func TestClusterID(t *testing.T) {
 		s.exec(t, s.released...)
 		expectIDAtStart(t, withToken(s.cfg, "pod-1"), "data of an earlier release", idReleased)
 
-		source := shortDir(t) // a source locks its directory
+		source := testaid.ShortDir(t) // a source locks its directory
 		expectIDAtStart(t, Config{DataDir: source}, "without a token", idOfDefault)
 		restoreWithToken(t, s, source, "")
 		if !shared {
@@ -86,7 +87,7 @@ func TestClusterID(t *testing.T) {
 		for now := before; now.Log == before.Log || now.Phase != datastore.Serving; now = running.backend.Now() {
 			select {
 			case <-now.Next:
-			case <-timeout(t).Done():
+			case <-testaid.Context(t).Done():
 				t.Fatal("the running instance does not notice the restore")
 			}
 		}
@@ -101,7 +102,7 @@ func TestClusterIDOfGrownCluster(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
 	for _, want := range []uint64{idOfPod1, idReleased} {
-		dir := shortDir(t)
+		dir := testaid.ShortDir(t)
 		cfg := nodeConfig(dir, 1, ClusterStateNew, 1)
 		s := sqliteStore(t)
 		cfg.DataDir = s.cfg.DataDir
@@ -111,12 +112,12 @@ func TestClusterIDOfGrownCluster(t *testing.T) {
 		}
 		first := startNode(t, cfg)
 		expectID(t, first, "as the first node", want)
-		noError(t, errorOf(first.client.MemberAdd(timeout(t), []string{"unix://" + filepath.Join(dir, "p2")})))
+		testaid.Must(t, errorOf(first.client.MemberAdd(testaid.Context(t), []string{"unix://" + filepath.Join(dir, "p2")})))
 		second := startNode(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2))
-		awaitNames(timeout(t), t, first, 2)
+		etcdtest.AwaitNames(testaid.Context(t), t, first.client, 2)
 		expectID(t, second, "on the node that joined", want)
-		noError(t, second.Close())
-		noError(t, first.Close())
+		testaid.Must(t, second.Close())
+		testaid.Must(t, first.Close())
 	}
 }
 
@@ -124,9 +125,9 @@ func TestClusterIDOfGrownCluster(t *testing.T) {
 // before without receiving data.
 func TestClusterIDOfNewCluster(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	alone, _ := start(t, Config{DataDir: filepath.Join(dir, "n1")})
-	noError(t, alone.Close())
+	testaid.Must(t, alone.Close())
 	nodes := startNodes(t, dir)
 	want, _ := nodes[0].backend.node.IDs()
 	for _, n := range nodes {

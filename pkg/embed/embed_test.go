@@ -18,30 +18,20 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
-
-// shortDir is t.TempDir with a path short enough for a unix socket in it.
-func shortDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "ke")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
 
 // start starts a server on cfg, in a directory of its own unless cfg has one,
 // and on a unix socket there unless cfg says where.
 func start(t *testing.T, cfg Config) (*Server, *test.Hook) {
 	t.Helper()
 	if cfg.DataDir == "" {
-		cfg.DataDir = shortDir(t)
+		cfg.DataDir = testaid.ShortDir(t)
 	}
 	if cfg.ListenClientURLs == nil {
 		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}
@@ -60,27 +50,9 @@ func start(t *testing.T, cfg Config) (*Server, *test.Hook) {
 	return s, hook
 }
 
-func connect(t *testing.T, cfg clientv3.Config) *clientv3.Client {
-	t.Helper()
-	cfg.Logger = zap.NewNop()
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
 func clientOf(t *testing.T, s *Server) *clientv3.Client {
 	t.Helper()
-	return connect(t, clientv3.Config{Endpoints: s.Endpoints()})
-}
-
-func timeout(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
+	return etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()})
 }
 
 // fetch gets a path over the network or the unix socket of endpoint.
@@ -108,7 +80,7 @@ func fetch(t *testing.T, endpoint, path string) (int, string) {
 
 func TestServesOnEveryURL(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	s, hook := start(t, Config{
 		DataDir:           dir,
 		ListenClientURLs:  []string{"unix://" + dir + "/k.sock", "http://127.0.0.1:0", "http://0.0.0.0:0"},
@@ -120,9 +92,9 @@ func TestServesOnEveryURL(t *testing.T) {
 		t.Fatalf("endpoints %v", s.Endpoints())
 	}
 	for i, endpoint := range s.Endpoints() {
-		c := connect(t, clientv3.Config{Endpoints: []string{endpoint}})
+		c := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{endpoint}})
 		key := fmt.Sprintf("key%d", i)
-		if _, err := c.Put(timeout(t), key, "v"); err != nil {
+		if _, err := c.Put(testaid.Context(t), key, "v"); err != nil {
 			t.Fatalf("%s: %v", endpoint, err)
 		}
 		for _, path := range []string{"/health", "/version", "/metrics", "/debug/pprof/cmdline"} {
@@ -131,10 +103,10 @@ func TestServesOnEveryURL(t *testing.T) {
 			}
 		}
 	}
-	if resp, err := clientOf(t, s).Get(timeout(t), "key", clientv3.WithPrefix()); err != nil || resp.Count != 3 {
+	if resp, err := clientOf(t, s).Get(testaid.Context(t), "key", clientv3.WithPrefix()); err != nil || resp.Count != 3 {
 		t.Errorf("%v, %v", resp, err)
 	}
-	members, err := clientOf(t, s).MemberList(timeout(t))
+	members, err := clientOf(t, s).MemberList(testaid.Context(t))
 	if err != nil || len(members.Members) != 1 || members.Members[0].Name != "default" || !slices.Equal(members.Members[0].ClientURLs, s.advertise) || len(s.advertise) != 1 {
 		t.Errorf("%v, %v", members, err)
 	}
@@ -142,7 +114,7 @@ func TestServesOnEveryURL(t *testing.T) {
 	if status, body := fetch(t, "unix://"+dir+"/m.sock", "/metrics"); status != http.StatusOK || body == "" {
 		t.Errorf("metrics: %d", status)
 	}
-	turnedAway := connect(t, clientv3.Config{Endpoints: []string{"unix://" + dir + "/m.sock"}})
+	turnedAway := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{"unix://" + dir + "/m.sock"}})
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
 	if _, err := turnedAway.Get(ctx, "key"); err == nil {
@@ -177,9 +149,9 @@ func TestServesOnEveryURL(t *testing.T) {
 
 func TestDataOutlivesTheServer(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	s, _ := start(t, Config{DataDir: dir})
-	put, err := clientOf(t, s).Put(timeout(t), "k", "v")
+	put, err := clientOf(t, s).Put(testaid.Context(t), "k", "v")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +159,7 @@ func TestDataOutlivesTheServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, _ = start(t, Config{DataDir: dir})
-	get, err := clientOf(t, s).Get(timeout(t), "k")
+	get, err := clientOf(t, s).Get(testaid.Context(t), "k")
 	if err != nil || get.Count != 1 || string(get.Kvs[0].Value) != "v" {
 		t.Fatalf("%v, %v", get, err)
 	}
@@ -205,15 +177,15 @@ func TestSecondStart(t *testing.T) {
 	if !errors.Is(err, sqlite.ErrLocked) || !strings.Contains(err.Error(), fmt.Sprintf("pid %d", os.Getpid())) {
 		t.Errorf("got %v, want it to name the process that has the data", err)
 	}
-	if _, err := clientOf(t, s).Put(timeout(t), "k", "v"); err != nil {
+	if _, err := clientOf(t, s).Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Errorf("the first server after the second start: %v", err)
 	}
 
-	_, err = Start(context.Background(), Config{DataDir: shortDir(t), ListenClientURLs: s.set.ListenClientURLs, Logger: s.log})
+	_, err = Start(context.Background(), Config{DataDir: testaid.ShortDir(t), ListenClientURLs: s.set.ListenClientURLs, Logger: s.log})
 	if !errors.Is(err, listen.ErrInUse) {
 		t.Errorf("a used socket: %v", err)
 	}
-	if _, err := clientOf(t, s).Put(timeout(t), "k", "v"); err != nil {
+	if _, err := clientOf(t, s).Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Errorf("the first server after the third start: %v", err)
 	}
 }
@@ -223,7 +195,7 @@ func TestCloseDoesNotWaitForStreams(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t, Config{DrainTimeout: time.Hour})
 	c := clientOf(t, s)
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	watch := c.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify())
 	<-watch
 	grant, err := c.Grant(ctx, 60)
@@ -249,7 +221,7 @@ func TestCloseDoesNotWaitForStreams(t *testing.T) {
 
 func TestEndOfContextStops(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	logger, _ := test.NewNullLogger()
 	s, err := Start(ctx, Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Logger: logrus.NewEntry(logger)})
@@ -268,7 +240,7 @@ func TestEndOfContextStops(t *testing.T) {
 
 func TestFailureStops(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	logger, _ := test.NewNullLogger()
 	s, err := Start(context.Background(), Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Logger: logrus.NewEntry(logger)})
 	if err != nil {
@@ -286,7 +258,7 @@ func TestTheWorkersWork(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t, Config{AutoCompactionRetention: "1s"})
 	c := clientOf(t, s)
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	grant, err := c.Grant(ctx, 4) // outlives the put on a busy machine
 	if err != nil {
 		t.Fatal(err)
@@ -323,7 +295,7 @@ func TestTheWorkersWork(t *testing.T) {
 
 func TestConfigErrorStartsNothing(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	_, err := Start(context.Background(), Config{DataDir: dir, ListenClientURLs: []string{"https://127.0.0.1:0"}, TLS: TLS{CertFile: dir + "/none", KeyFile: dir + "/none"}})
 	if !errors.Is(err, ErrConfig) {
 		t.Errorf("got %v", err)
@@ -364,10 +336,10 @@ func TestDrainTimeout(t *testing.T) {
 // restart, and what has been done about it.
 func TestLogOfAlarmsAndCompaction(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	s, hook := start(t, Config{DataDir: dir, QuotaBackendBytes: 64 << 10})
 	c := clientOf(t, s)
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	var err error
 	for err == nil {
 		_, err = c.Put(ctx, "k", strings.Repeat("v", 4<<10))

@@ -20,7 +20,7 @@ const deletedValue = "TOPSECRET"
 // filesWithDeleted returns the files below dir that contain deletedValue.
 func filesWithDeleted(t *testing.T, dir string) (names []string) {
 	t.Helper()
-	noError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	testaid.Must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
 			return err
 		}
@@ -38,26 +38,26 @@ func filesWithDeleted(t *testing.T, dir string) (names []string) {
 func eraseSecrets(t *testing.T, n clusterNode) {
 	t.Helper()
 	for i := range 40 {
-		noError(t, errorOf(n.client.Put(timeout(t), fmt.Sprint("secret/", i), strings.Repeat(deletedValue, 1+i*i*i/4))))
-		noError(t, errorOf(n.client.Put(timeout(t), fmt.Sprint("config/", i), strings.Repeat("c", 500))))
+		testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), fmt.Sprint("secret/", i), strings.Repeat(deletedValue, 1+i*i*i/4))))
+		testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), fmt.Sprint("config/", i), strings.Repeat("c", 500))))
 	}
-	noError(t, errorOf(n.client.Delete(timeout(t), "secret/", clientv3.WithPrefix())))
-	noError(t, errorOf(n.client.Put(timeout(t), "config/1", deletedValue)))
-	last, err := n.client.Put(timeout(t), "config/1", "overwritten")
-	noError(t, err)
-	noError(t, errorOf(n.client.Compact(timeout(t), last.Header.Revision)))
-	noError(t, errorOf(n.client.Defragment(timeout(t), n.Endpoint())))
+	testaid.Must(t, errorOf(n.client.Delete(testaid.Context(t), "secret/", clientv3.WithPrefix())))
+	testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), "config/1", deletedValue)))
+	last, err := n.client.Put(testaid.Context(t), "config/1", "overwritten")
+	testaid.Must(t, err)
+	testaid.Must(t, errorOf(n.client.Compact(testaid.Context(t), last.Header.Revision)))
+	testaid.Must(t, errorOf(n.client.Defragment(testaid.Context(t), n.Endpoint())))
 }
 
 func TestDeletedValuesLeaveDirectory(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	n := startNode(t, Config{DataDir: dir})
 	eraseSecrets(t, n)
 	if found := filesWithDeleted(t, dir); found != nil {
 		t.Errorf("while the server runs, deleted values are in %v", found)
 	}
-	noError(t, n.Close())
+	testaid.Must(t, n.Close())
 	if found := filesWithDeleted(t, dir); found != nil {
 		t.Errorf("after it has stopped, deleted values are in %v", found)
 	}
@@ -69,18 +69,18 @@ func TestDeletedValuesLeaveNode(t *testing.T) {
 	testaid.Slow(t)
 	wal.SegmentSizeBytes = realSegment
 	t.Cleanup(func() { wal.SegmentSizeBytes = smallSegment })
-	cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+	cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
 	n := startNode(t, cfg)
 	eraseSecrets(t, n)
 	if found := filesWithDeleted(t, cfg.DataDir); len(found) != 1 || filepath.Dir(found[0]) != "raft/wal" {
 		t.Errorf("deleted values are in %v, want only the Raft log", found)
 	}
 	for range 48 {
-		noError(t, errorOf(n.client.Put(timeout(t), "filler", strings.Repeat("x", 1<<20))))
+		testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), "filler", strings.Repeat("x", 1<<20))))
 	}
-	noError(t, errorOf(n.client.Defragment(timeout(t), n.Endpoint())))
-	noError(t, errorOf(n.client.Delete(timeout(t), "filler")))
-	noError(t, n.Close())
+	testaid.Must(t, errorOf(n.client.Defragment(testaid.Context(t), n.Endpoint())))
+	testaid.Must(t, errorOf(n.client.Delete(testaid.Context(t), "filler")))
+	testaid.Must(t, n.Close())
 	if found := filesWithDeleted(t, cfg.DataDir); found != nil {
 		t.Errorf("after 48 MiB of writes, deleted values are in %v", found)
 	}

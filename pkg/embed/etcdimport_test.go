@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -21,12 +22,12 @@ import (
 // etcdsData makes the database of an etcd in dir, where k is value.
 func etcdsData(t *testing.T, dir, value string) {
 	t.Helper()
-	s, _ := start(t, Config{DataDir: filepath.Join(shortDir(t), "d")})
+	s, _ := start(t, Config{DataDir: filepath.Join(testaid.ShortDir(t), "d")})
 	client := clientOf(t, s)
-	if _, err := client.Put(timeout(t), "k", value); err != nil {
+	if _, err := client.Put(testaid.Context(t), "k", value); err != nil {
 		t.Fatal(err)
 	}
-	stream, err := client.Snapshot(timeout(t))
+	stream, err := client.Snapshot(testaid.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +56,9 @@ func served(t *testing.T, cfg Config, value string) string {
 		}
 	}()
 	client := clientOf(t, s)
-	got, err := client.Get(timeout(t), "k")
+	got, err := client.Get(testaid.Context(t), "k")
 	if err == nil && value != "" {
-		_, err = client.Put(timeout(t), "k", value)
+		_, err = client.Put(testaid.Context(t), "k", value)
 	}
 	if err != nil || len(got.Kvs) == 0 {
 		t.Fatalf("%v, %v", got, err)
@@ -70,7 +71,7 @@ func served(t *testing.T, cfg Config, value string) string {
 func TestImportEtcd(t *testing.T) {
 	t.Parallel()
 	for name, peers := range map[string][]string{"alone": nil, "node": {"p"}} {
-		dir := shortDir(t)
+		dir := testaid.ShortDir(t)
 		data := filepath.Join(dir, "data")
 		keep := Config{Name: "n", DataDir: data, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}}
 		for _, p := range peers {
@@ -122,7 +123,7 @@ func TestImportEtcd(t *testing.T) {
 // serve it beside the other two.
 func TestImportOneOfSeveral(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	data := filepath.Join(dir, "data")
 	etcdsData(t, data, "1")
 	file := filepath.Join(data, etcddir.Database)
@@ -153,7 +154,7 @@ func TestImportOneOfSeveral(t *testing.T) {
 // database has what that log has.
 func TestImportEtcdWithWALDir(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	cfg := Config{Name: "n", DataDir: filepath.Join(dir, "data"), ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, ImportEtcd: true}
 	cfg.Cluster.ListenPeerURLs, cfg.Cluster.WALDir = []string{"unix://" + dir + "/p"}, filepath.Join(dir, "log")
 	etcdsData(t, cfg.DataDir, "etcd's")

@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -42,7 +44,7 @@ func (e *exposed) must(_ any, err error) {
 
 func startExposed(t *testing.T, cfg Config) (e *exposed, logged func(field string) []any) {
 	t.Helper()
-	e = &exposed{t: t, dir: shortDir(t), ca: certtest.New(t)}
+	e = &exposed{t: t, dir: testaid.ShortDir(t), ca: certtest.New(t)}
 	path := func(name string) string { return filepath.Join(e.dir, name) }
 	e.ca.Write(t, path("ca.crt"))
 	e.ca.Issue(t, e.dir, "server")
@@ -51,8 +53,8 @@ func startExposed(t *testing.T, cfg Config) (e *exposed, logged func(field strin
 	cfg.ListenMetricsURLs = []string{"unix://" + path("metrics")}
 	cfg.TLS = TLS{CertFile: path("server.crt"), KeyFile: path("server.key"), TrustedCAFile: path("ca.crt"), ClientCertAuth: true}
 	s, logs := start(t, cfg)
-	e.Server, e.admin = s, connect(t, clientv3.Config{Endpoints: s.Endpoints()[:1]})
-	ctx := timeout(t)
+	e.Server, e.admin = s, etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()[:1]})
+	ctx := testaid.Context(t)
 	for _, name := range []string{"root", "tenant"} {
 		e.must(e.admin.UserAdd(ctx, name, "x"))
 		e.must(e.admin.RoleAdd(ctx, name))
@@ -103,7 +105,7 @@ func (e *exposed) open(c httpCall) *http.Response {
 	if c.certificate != "" {
 		scheme, transport.TLSClientConfig = "https", e.tlsAs(c.certificate)
 	}
-	req, err := http.NewRequestWithContext(timeout(e.t), method, scheme+"://server"+c.path, strings.NewReader(c.body))
+	req, err := http.NewRequestWithContext(testaid.Context(e.t), method, scheme+"://server"+c.path, strings.NewReader(c.body))
 	e.must(nil, err)
 	if c.header != nil {
 		req.Header = c.header
@@ -125,9 +127,9 @@ func (e *exposed) call(c httpCall) string {
 func TestUserMetricsAreForRoot(t *testing.T) {
 	t.Parallel()
 	e, _ := startExposed(t, Config{QuotaUserBytes: 8 << 20})
-	e.must(e.admin.AuthEnable(timeout(t)))
+	e.must(e.admin.AuthEnable(testaid.Context(t)))
 	token := func(user string) http.Header {
-		resp, err := e.admin.Authenticate(timeout(t), user, "x")
+		resp, err := e.admin.Authenticate(testaid.Context(t), user, "x")
 		e.must(nil, err)
 		return http.Header{"Authorization": {"Bearer " + resp.Token}}
 	}
@@ -163,7 +165,7 @@ func TestUserMetricsAreForRoot(t *testing.T) {
 func TestMetricsWithoutPasswords(t *testing.T) {
 	t.Parallel()
 	e, _ := startExposed(t, Config{QuotaUserBytes: 8 << 20, AuthToken: "none"})
-	e.must(e.admin.AuthEnable(timeout(t)))
+	e.must(e.admin.AuthEnable(testaid.Context(t)))
 	r := http.Request{Header: http.Header{}}
 	r.SetBasicAuth("root", "x")
 	for certificate, want := range map[string]bool{"tenant": false, "root": true} {
@@ -195,7 +197,7 @@ func TestCommandLineIsMasked(t *testing.T) {
 func TestAddressCannotBeForged(t *testing.T) {
 	t.Parallel()
 	e, logged := startExposed(t, Config{})
-	e.must(e.admin.AuthEnable(timeout(t)))
+	e.must(e.admin.AuthEnable(testaid.Context(t)))
 	for i := range 2 {
 		forged := fmt.Sprintf("192.0.2.%d", i)
 		for _, c := range []httpCall{
@@ -208,7 +210,7 @@ func TestAddressCannotBeForged(t *testing.T) {
 		}
 		conn, err := grpc.NewClient("passthrough:///keelson", grpc.WithContextDialer(e.dialer("plain", forged+":2")), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		e.must(nil, err)
-		_, err = pb.NewAuthClient(conn).Authenticate(metadata.AppendToOutgoingContext(timeout(t), "x-forwarded-for", forged), &pb.AuthenticateRequest{Name: "root", Password: "wrong"})
+		_, err = pb.NewAuthClient(conn).Authenticate(metadata.AppendToOutgoingContext(testaid.Context(t), "x-forwarded-for", forged), &pb.AuthenticateRequest{Name: "root", Password: "wrong"})
 		if err == nil {
 			t.Error("a wrong password is accepted")
 		}
@@ -224,7 +226,7 @@ func TestAddressCannotBeForged(t *testing.T) {
 func TestCertificateWatchSurvivesEnable(t *testing.T) {
 	t.Parallel()
 	e, _ := startExposed(t, Config{})
-	ctx := timeout(t)
+	ctx := testaid.Context(t)
 	conn, err := grpc.NewClient("passthrough:///server", grpc.WithContextDialer(e.dialer("server", "")), grpc.WithTransportCredentials(credentials.NewTLS(e.tlsAs("tenant"))))
 	e.must(nil, err)
 	defer func() { _ = conn.Close() }()
@@ -260,11 +262,11 @@ func TestGatewayStreamsAreNotShared(t *testing.T) {
 	}
 	lock := httpCall{socket: "plain", path: "/v3/lock/lock", body: `{"name":"bA=="}`}
 	e.call(lock)
-	waiting, err := e.dialer("plain", "")(timeout(t), "")
+	waiting, err := e.dialer("plain", "")(testaid.Context(t), "")
 	e.must(nil, err)
 	defer func() { _ = waiting.Close() }()
 	e.must(fmt.Fprintf(waiting, "POST %s HTTP/1.1\r\nHost: server\r\nContent-Length: %d\r\n\r\n%s", lock.path, len(lock.body), lock.body))
-	for ctx := timeout(t); ; {
+	for ctx := testaid.Context(t); ; {
 		claims, err := e.admin.Get(ctx, "l/", clientv3.WithPrefix())
 		if e.must(nil, err); claims.Count == 2 {
 			break
@@ -290,7 +292,7 @@ func TestMetricsConnectionsAreNotHeld(t *testing.T) {
 func TestLoginDryRun(t *testing.T) {
 	t.Parallel()
 	e, _ := startExposed(t, Config{})
-	e.must(e.admin.UserAdd(timeout(t), "empty", ""))
+	e.must(e.admin.UserAdd(testaid.Context(t), "empty", ""))
 	dry := http.Header{"Grpc-Metadata-Keelson-Dry-Run": {"1"}}
 	for _, tt := range []struct {
 		user, password string

@@ -14,6 +14,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
@@ -52,7 +54,7 @@ const putJSON = `{"key":"YQ==","value":"Yg=="}`
 // JSON is served on every client URL, with its TLS, and not on metrics URLs.
 func TestGatewayURLs(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	ca.Write(t, filepath.Join(dir, "ca.crt"))
 	ca.Issue(t, dir, "server")
 	s, _ := start(t, Config{
@@ -75,7 +77,7 @@ func TestGatewayURLs(t *testing.T) {
 			t.Errorf("%s: %d over HTTP/%d: %s", endpoint, status, proto, got)
 		}
 	}
-	if resp, err := connect(t, clientv3.Config{Endpoints: s.Endpoints()[:1]}).Get(timeout(t), "a"); err != nil || resp.Kvs[0].Version != 4 {
+	if resp, err := etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()[:1]}).Get(testaid.Context(t), "a"); err != nil || resp.Kvs[0].Version != 4 {
 		t.Errorf("after four puts: %v, %v", resp, err)
 	}
 	if status, _, _ := postJSON(t, s.listeners[4].url.String(), nil, "/v3/kv/put", putJSON); status != http.StatusNotFound {

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestFailingJobs follows the runbook of KeelsonBackgroundJobFails: the log names the missing
@@ -21,7 +22,7 @@ func TestFailingJobs(t *testing.T) {
 	t.Parallel()
 	s := postgresStore(t)
 	server, _ := start(t, s.cfg)
-	noError(t, server.Close())
+	testaid.Must(t, server.Close())
 	s.exec(t, s.modest...)
 	s.exec(t, "REVOKE UPDATE ON keelson.lessor FROM modest", "REVOKE DELETE ON keelson.log FROM modest")
 	server, hook := start(t, Config{Datastore: s.modestURL})
@@ -41,11 +42,11 @@ func TestFailingJobs(t *testing.T) {
 		}
 	}
 	lease, err := c.Grant(ctx, 1)
-	noError(t, err)
-	noError(t, errorOf(c.Put(ctx, "lock", "")))
+	testaid.Must(t, err)
+	testaid.Must(t, errorOf(c.Put(ctx, "lock", "")))
 	put, err := c.Put(ctx, "lock", "", clientv3.WithLease(lease.ID))
-	noError(t, err)
-	noError(t, errorOf(c.Compact(ctx, put.Header.Revision)))
+	testaid.Must(t, err)
+	testaid.Must(t, errorOf(c.Compact(ctx, put.Header.Revision)))
 	for _, job := range []string{"lease_claim", "compaction"} {
 		await("/health", http.StatusServiceUnavailable, job)
 		await("/metrics", http.StatusOK, `keelson_background_failing{task="`+job+`"} 1`)
@@ -72,7 +73,7 @@ func TestFailedWriteInReport(t *testing.T) {
 	t.Parallel()
 	s := postgresStore(t)
 	server, _ := start(t, s.cfg)
-	noError(t, server.Close())
+	testaid.Must(t, server.Close())
 	s.exec(t, s.modest...)
 	server, _ = start(t, Config{Datastore: s.modestURL})
 	server.backend.jobs.SetGrace(time.Hour)
@@ -83,7 +84,7 @@ func TestFailedWriteInReport(t *testing.T) {
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 			_, _ = c.Put(ctx, "k", "")
 			r, err := health.Ask(ctx, c.ActiveConnection(), false)
-			noError(t, err)
+			testaid.Must(t, err)
 			r.Judge()
 			if want == slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == "write" && strings.Contains(p.Text, "permission denied") }) {
 				return

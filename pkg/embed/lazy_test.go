@@ -18,6 +18,8 @@ import (
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -27,35 +29,35 @@ import (
 func TestLazySyncPowerCut(t *testing.T) {
 	t.Parallel()
 	cfg := Config{
-		DataDir: shortDir(t), ListenClientURLs: []string{"unix://" + shortDir(t) + "/k.sock"}, LazySync: time.Hour, HistoryRetention: time.Hour,
+		DataDir: testaid.ShortDir(t), ListenClientURLs: []string{"unix://" + testaid.ShortDir(t) + "/k.sock"}, LazySync: time.Hour, HistoryRetention: time.Hour,
 		Backup: BackupConfig{Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond, ContinuousLazyInterval: 20 * time.Millisecond},
 	}
 	s, _ := start(t, cfg)
 	c := clientOf(t, s)
-	putSome(t, c, "a")
-	awaitShipped(t, cfg.Backup.Continuous, putSome(t, c, "a"))
-	_, err := c.Compact(timeout(t), 3, clientv3.WithCompactPhysical())
-	noError(t, err)
-	awaitShipped(t, cfg.Backup.Continuous, putSome(t, c, "/registry/events/shipped"))
+	etcdtest.PutSome(t, c, "a")
+	nodetest.AwaitShipped(t, cfg.Backup.Continuous, etcdtest.PutSome(t, c, "a"))
+	_, err := c.Compact(testaid.Context(t), 3, clientv3.WithCompactPhysical())
+	testaid.Must(t, err)
+	nodetest.AwaitShipped(t, cfg.Backup.Continuous, etcdtest.PutSome(t, c, "/registry/events/shipped"))
 	s.backend.set.backups.StopShipping()
-	seen := putSome(t, c, "/registry/events/lost")
+	seen := etcdtest.PutSome(t, c, "/registry/events/lost")
 
-	cut := shortDir(t)
-	noError(t, os.CopyFS(cut, os.DirFS(cfg.DataDir)))
-	noError(t, os.Remove(filepath.Join(cut, sqlitefile.LazyName)))
-	noError(t, s.Close())
-	noError(t, errors.Join(os.RemoveAll(cfg.DataDir), os.CopyFS(cfg.DataDir, os.DirFS(cut))))
+	cut := testaid.ShortDir(t)
+	testaid.Must(t, os.CopyFS(cut, os.DirFS(cfg.DataDir)))
+	testaid.Must(t, os.Remove(filepath.Join(cut, sqlitefile.LazyName)))
+	testaid.Must(t, s.Close())
+	testaid.Must(t, errors.Join(os.RemoveAll(cfg.DataDir), os.CopyFS(cfg.DataDir, os.DirFS(cut))))
 
 	cfg.LazySync = 0
 	s, _ = start(t, cfg)
 	c = clientOf(t, s)
 	expectKeys(t, c, bump.Lazy, "/registry/events/shipped", "a")
-	if resp := <-c.Watch(timeout(t), "a", clientv3.WithRev(seen+1)); !errors.Is(resp.Err(), rpctypes.ErrCompacted) {
+	if resp := <-c.Watch(testaid.Context(t), "a", clientv3.WithRev(seen+1)); !errors.Is(resp.Err(), rpctypes.ErrCompacted) {
 		t.Errorf("a watch from before the power cut: %v", resp.Err())
 	}
 	data, versions := s.backend.newest().store, map[int64]bool{}
-	noError(t, data.Deleted(timeout(t), bump.Lazy))
-	noError(t, data.Versions(timeout(t), []store.Keys{{Key: []byte("a")}}, func(store.Past) error { return nil }, func(records []eventlog.Record) error {
+	testaid.Must(t, data.Deleted(testaid.Context(t), bump.Lazy))
+	testaid.Must(t, data.Versions(testaid.Context(t), []store.Keys{{Key: []byte("a")}}, func(store.Past) error { return nil }, func(records []eventlog.Record) error {
 		for _, r := range records {
 			versions[r.Revision.Main] = true
 		}
@@ -64,9 +66,9 @@ func TestLazySyncPowerCut(t *testing.T) {
 	if !versions[2] {
 		t.Errorf("the history has lost revision 2: %v", versions)
 	}
-	revision := putSome(t, c, "b")
-	awaitShipped(t, cfg.Backup.Continuous, revision)
-	noError(t, s.Close())
+	revision := etcdtest.PutSome(t, c, "b")
+	nodetest.AwaitShipped(t, cfg.Backup.Continuous, revision)
+	testaid.Must(t, s.Close())
 	s, _ = start(t, Config{Backup: BackupConfig{Continuous: cfg.Backup.Continuous, RestoreIfEmpty: true}})
 	expectKeys(t, clientOf(t, s), revision, "/registry/events/shipped", "a", "b")
 }
@@ -78,9 +80,9 @@ func TestLazySyncRefused(t *testing.T) {
 		"is a cluster node": {LazySync: time.Second, Cluster: ClusterConfig{ListenPeerURLs: []string{"http://127.0.0.1:0"}}},
 		"on SQLite":         {LazySync: time.Second, Datastore: "postgres:///keelson?host=" + t.TempDir()},
 	} {
-		cfg.DataDir, cfg.Logger = shortDir(t), testaid.NoLog()
+		cfg.DataDir, cfg.Logger = testaid.ShortDir(t), testaid.NoLog()
 		cfg.ListenClientURLs = []string{"unix://" + cfg.DataDir + "/k.sock"}
-		s, err := Start(timeout(t), cfg)
+		s, err := Start(testaid.Context(t), cfg)
 		if err == nil {
 			err = s.Close()
 		}
@@ -93,14 +95,14 @@ func TestLazySyncRefused(t *testing.T) {
 // A write that waits for its sync is reported like a slow commit. Here a lock stalls the database.
 func TestLazySyncReportsStall(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	s, logged := start(t, Config{DataDir: dir, LazySync: time.Hour, WarningUnaryRequestDuration: 300 * time.Millisecond})
 	db, err := sql.Open("sqlite", filepath.Join(dir, sqlitefile.DatabaseName)+"?_txlock=immediate&_pragma=busy_timeout(60000)")
-	noError(t, err)
+	testaid.Must(t, err)
 	defer db.Close()
 	tx, err := db.Begin()
-	noError(t, err)
-	defer func() { noError(t, tx.Rollback()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, tx.Rollback()) }()
 	c := clientOf(t, s)
 	testaid.Eventually(t, "the log names the disk", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestReusedLeaseID: a grant drops the renewal or expiry of an earlier lease with its ID.
@@ -23,18 +25,18 @@ func TestReusedLeaseID(t *testing.T) {
 				return errorOf(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: ttl}))
 			}
 			db, err := sql.Open(s.driver, s.dsn)
-			noError(t, err)
+			testaid.Must(t, err)
 			defer db.Close()
 
-			noError(t, grant(1, 3600))
+			testaid.Must(t, grant(1, 3600))
 			s.exec(t, "INSERT INTO "+table+" VALUES (2, '2200-01-01', FALSE), (3, '2000-01-01', TRUE)")
 			if err := grant(1, 3600); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
 				t.Fatalf("a second grant: %v", err)
 			}
-			noError(t, grant(2, 3600))
-			noError(t, grant(3, 3600))
+			testaid.Must(t, grant(2, 3600))
+			testaid.Must(t, grant(3, 3600))
 			var stale int
-			noError(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM "+table).Scan(&stale))
+			testaid.Must(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM "+table).Scan(&stale))
 			if stale > 0 {
 				t.Errorf("%d new leases have the notes of earlier ones", stale)
 			}

@@ -14,6 +14,8 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -58,7 +60,7 @@ func metricsOf(t *testing.T, s *Server) string {
 func TestDashboardMetrics(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t, Config{ExtensiveMetrics: true})
-	c := connect(t, clientv3.Config{Endpoints: s.Endpoints()})
+	c := etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()})
 	for _, key := range []string{"a", "b", "a"} {
 		if _, err := c.Put(t.Context(), key, ""); err != nil {
 			t.Fatal(err)
@@ -122,10 +124,10 @@ func TestSameMetrics(t *testing.T) {
 			return s
 		}, sqliteOnly, mysqlOnly},
 		{"a cluster of one", func(t *testing.T) *Server {
-			return startNode(t, nodeConfig(shortDir(t), 1, ClusterStateNew, 1)).Server
+			return startNode(t, nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)).Server
 		}, "", clusterOnly},
 		{"a cluster of three", func(t *testing.T) *Server {
-			return startNodes(t, shortDir(t))[0].Server
+			return startNodes(t, testaid.ShortDir(t))[0].Server
 		}, "", clusterOnly + "|" + othersOnly},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
@@ -157,7 +159,7 @@ func TestSameMetrics(t *testing.T) {
 // A server that is stopped before its goroutines get to serve has not failed.
 func TestStoppedBeforeServing(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	logger, _ := test.NewNullLogger()
 	set, err := Config{
 		DataDir: dir, ListenClientURLs: []string{"unix://" + filepath.Join(dir, "k.sock")}, Logger: logrus.NewEntry(logger),
@@ -188,10 +190,10 @@ func TestSlowWritesAreExplained(t *testing.T) {
 	t.Parallel()
 	for want, config := range map[string]func(*testing.T) Config{
 		"the disk is slow":                func(*testing.T) Config { return Config{} },
-		"the disks of the nodes are slow": func(t *testing.T) Config { return nodeConfig(shortDir(t), 1, ClusterStateNew, 1) },
+		"the disks of the nodes are slow": func(t *testing.T) Config { return nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1) },
 		"the database is slow":            func(t *testing.T) Config { return Config{Datastore: pgtest.ForTest(t).URL("postgres")} },
 		"a failover has waited for the witness": func(t *testing.T) Config {
-			cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+			cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
 			cfg.Cluster.Witness = t.TempDir()
 			return cfg
 		},
@@ -201,7 +203,7 @@ func TestSlowWritesAreExplained(t *testing.T) {
 			cfg := config(t)
 			cfg.WarningUnaryRequestDuration = 1
 			s, hook := start(t, cfg)
-			c := connect(t, clientv3.Config{Endpoints: s.Endpoints()})
+			c := etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()})
 			for range 3 {
 				if _, err := c.Put(t.Context(), "a", ""); err != nil {
 					t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -19,7 +21,7 @@ import (
 // connections have ended.
 func TestConnectionsOfOneUser(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	path := func(name string) string { return filepath.Join(dir, name) }
 	ca.Write(t, path("ca.crt"))
 	ca.Issue(t, dir, "server")
@@ -30,8 +32,8 @@ func TestConnectionsOfOneUser(t *testing.T) {
 		MemoryBytes:       48 << 20,
 		TLS:               TLS{CertFile: path("server.crt"), KeyFile: path("server.key"), TrustedCAFile: path("ca.crt"), ClientCertAuth: true},
 	})
-	ctx := timeout(t)
-	admin := connect(t, clientv3.Config{Endpoints: s.Endpoints()[1:]})
+	ctx := testaid.Context(t)
+	admin := etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()[1:]})
 	for _, send := range []func() error{
 		func() error {
 			_, err := admin.UserAddWithOptions(ctx, "root", "", &clientv3.UserAddOptions{NoPassword: true})

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -16,7 +17,7 @@ import (
 // in it, and clients reach that by the endpoint as it is told.
 func TestAnyDirectoryName(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	if err := os.Symlink(t.TempDir(), filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +33,7 @@ func TestAnyDirectoryName(t *testing.T) {
 		}
 		for _, cluster := range []string{"", "n=unix://" + dir + "/p"} {
 			server, _ := start(t, Config{Name: "n", DataDir: data, ListenClientURLs: s.ListenClientURLs[:1], Cluster: ClusterConfig{InitialCluster: cluster}})
-			if _, err := clientOf(t, server).Put(timeout(t), "k", "v"); err != nil {
+			if _, err := clientOf(t, server).Put(testaid.Context(t), "k", "v"); err != nil {
 				t.Errorf("%q, cluster %q: %v", name, cluster, err)
 			}
 			if strings.ContainsAny(server.Endpoint(), " ,?#&;*'\"\\\n") {
@@ -49,14 +50,14 @@ func TestAnyDirectoryName(t *testing.T) {
 // which is said, and the rest works.
 func TestLongDirectoryName(t *testing.T) {
 	t.Parallel()
-	data := filepath.Join(shortDir(t), strings.Repeat("x", 200))
+	data := filepath.Join(testaid.ShortDir(t), strings.Repeat("x", 200))
 	s, err := Config{DataDir: data}.resolve()
 	if err != nil || !s.noSocket || len(s.client) != 1 || s.client[0].Network() != "tcp" {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	s.ListenClientURLs = []string{"http://127.0.0.1:0"}
 	server, hook := start(t, s.Config)
-	if _, err := clientOf(t, server).Put(timeout(t), "k", "v"); err != nil {
+	if _, err := clientOf(t, server).Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Error(err)
 	}
 	server.set.noSocket = true // as with the default URLs, whose port may be taken here
@@ -125,13 +126,13 @@ func TestFileAsDirectory(t *testing.T) {
 func TestNewDataIsSaid(t *testing.T) {
 	t.Parallel()
 	for _, peer := range []string{"", "n=unix://%s/p"} {
-		dir, cluster := shortDir(t), ""
+		dir, cluster := testaid.ShortDir(t), ""
 		if peer != "" {
 			cluster = fmt.Sprintf(peer, dir)
 		}
 		for i, want := range []int{1, 0} {
 			s, hook := start(t, Config{Name: "n", DataDir: dir, Cluster: ClusterConfig{InitialCluster: cluster}})
-			if _, err := clientOf(t, s).Put(timeout(t), "k", "v"); err != nil {
+			if _, err := clientOf(t, s).Put(testaid.Context(t), "k", "v"); err != nil {
 				t.Fatal(err)
 			}
 			said := 0

@@ -9,6 +9,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 )
 
 // TestUserQuota has a user who writes until it gets what a kube-apiserver understands.
@@ -16,7 +19,7 @@ import (
 func TestUserQuota(t *testing.T) {
 	t.Parallel()
 	limited := func(cfg Config) Config {
-		cfg.ListenMetricsURLs = []string{"unix://" + filepath.Join(shortDir(t), "metrics")}
+		cfg.ListenMetricsURLs = []string{"unix://" + filepath.Join(testaid.ShortDir(t), "metrics")}
 		cfg.QuotaUserBytes, cfg.MaxRequestBytes, cfg.BcryptCost = 1<<20, 256<<10, 4
 		return cfg
 	}
@@ -26,7 +29,7 @@ func TestUserQuota(t *testing.T) {
 			return s
 		},
 		"through a follower": func(t *testing.T) *Server {
-			dir := shortDir(t)
+			dir := testaid.ShortDir(t)
 			nodes := []clusterNode{startNode(t, limited(nodeConfig(dir, 1, ClusterStateNew, 1, 2))), startNode(t, limited(nodeConfig(dir, 2, ClusterStateNew, 1, 2)))}
 			_, follower := leaderAmong(t, nodes)
 			return follower.Server
@@ -35,7 +38,7 @@ func TestUserQuota(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := start(t)
-			c, ctx := clientOf(t, s), timeout(t)
+			c, ctx := clientOf(t, s), testaid.Context(t)
 			must := func(_ any, err error) {
 				t.Helper()
 				if err != nil {
@@ -53,7 +56,7 @@ func TestUserQuota(t *testing.T) {
 			}
 			must(c.AuthEnable(ctx))
 			as := func(name string) *clientv3.Client {
-				return connect(t, clientv3.Config{Endpoints: s.Endpoints(), Username: name, Password: "x"})
+				return etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints(), Username: name, Password: "x"})
 			}
 			one, two := as("one"), as("two")
 			var err error
@@ -90,15 +93,15 @@ func TestUserQuota(t *testing.T) {
 
 func TestStartAboveQuota(t *testing.T) {
 	t.Parallel()
-	cfg := Config{DataDir: shortDir(t), QuotaBackendBytes: 1}
+	cfg := Config{DataDir: testaid.ShortDir(t), QuotaBackendBytes: 1}
 	s, hook := start(t, cfg)
-	if _, err := clientOf(t, s).Put(timeout(t), "a", ""); err == nil || !hasLine(hook, "exceeds the quota") {
+	if _, err := clientOf(t, s).Put(testaid.Context(t), "a", ""); err == nil || !testaid.HasLine(hook, "exceeds the quota") {
 		t.Errorf("want a warning and a refused write: %v", err)
 	}
-	noError(t, s.Close())
+	testaid.Must(t, s.Close())
 	cfg.QuotaBackendBytes = 1 << 30 // as advised
 	s, _ = start(t, cfg)
 	c := clientOf(t, s)
-	noError(t, errorOf(c.AlarmDisarm(timeout(t), &clientv3.AlarmMember{})))
-	putSome(t, c, "a")
+	testaid.Must(t, errorOf(c.AlarmDisarm(testaid.Context(t), &clientv3.AlarmMember{})))
+	etcdtest.PutSome(t, c, "a")
 }

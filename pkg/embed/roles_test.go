@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/memory"
@@ -22,7 +23,7 @@ func TestDriverOfAnotherModule(t *testing.T) {
 	start(t, Config{Datastore: "foreign"})
 	select {
 	case <-notes.asked:
-	case <-timeout(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("the lessor has not read the driver's lease notes")
 	}
 }

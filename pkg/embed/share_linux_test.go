@@ -8,6 +8,10 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 )
 
 // TestHungShare mounts a FUSE file system that nobody serves, which hangs like NFS without its server.
@@ -27,16 +31,16 @@ func TestHungShare(t *testing.T) {
 	}
 	share := t.TempDir()
 	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
-	noError(t, err)
-	noError(t, unix.Mount("hung", share, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device)))
+	testaid.Must(t, err)
+	testaid.Must(t, unix.Mount("hung", share, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device)))
 	unmount := sync.OnceFunc(func() {
-		noError(t, unix.Close(device))
-		noError(t, unix.Unmount(share, unix.MNT_DETACH))
+		testaid.Must(t, unix.Close(device))
+		testaid.Must(t, unix.Unmount(share, unix.MNT_DETACH))
 	})
 	defer unmount()
 	s, _ := start(t, Config{Backup: BackupConfig{Schedule: "@daily", Dir: share + "/snapshots", Continuous: share + "/log"}})
-	revision := putSome(t, clientOf(t, s), "a")
-	noError(t, errorOf(s.reporter.Report(timeout(t), false, "")))
+	revision := etcdtest.PutSome(t, clientOf(t, s), "a")
+	testaid.Must(t, errorOf(s.reporter.Report(testaid.Context(t), false, "")))
 	unmount()
-	awaitShipped(t, share+"/log", revision)
+	nodetest.AwaitShipped(t, share+"/log", revision)
 }

@@ -21,7 +21,7 @@ func TestLeasesDuringOutage(t *testing.T) {
 		return log != nil
 	})
 	defer log.Close()
-	noError(t, db.Kill())
+	testaid.Must(t, db.Kill())
 	_, renewErr := sharedLeases{Notes: log}.RenewLease(t.Context(), 1, time.Minute)
 	_, _, leftErr := sharedLeases{Notes: log}.LeaseLeft(t.Context(), 1)
 	if !errors.Is(renewErr, store.ErrUnavailable) || !errors.Is(leftErr, store.ErrUnavailable) {

@@ -13,6 +13,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -30,7 +31,7 @@ type sqlStore struct {
 }
 
 func sqliteStore(t *testing.T) *sqlStore {
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	return &sqlStore{
 		cfg: Config{DataDir: dir}, driver: "sqlite", dsn: "file:" + filepath.Join(dir, sqlite.FileName) + "?_pragma=busy_timeout(30000)",
 		selectLive: "SELECT CAST(key AS BLOB), revision, value FROM live",
@@ -87,17 +88,10 @@ func onEachSQLStore(t *testing.T, fn func(*testing.T, *sqlStore)) {
 	}
 }
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (s *sqlStore) exec(t *testing.T, statements ...string) {
 	t.Helper()
 	db, err := sql.Open(s.driver, s.dsn)
-	noError(t, err)
+	testaid.Must(t, err)
 	defer db.Close()
 	for _, statement := range statements {
 		if _, err := db.ExecContext(t.Context(), statement); err != nil {
@@ -110,19 +104,19 @@ func (s *sqlStore) exec(t *testing.T, statements ...string) {
 func (s *sqlStore) live(t *testing.T) map[string]string {
 	t.Helper()
 	db, err := sql.Open(s.driver, s.dsn)
-	noError(t, err)
+	testaid.Must(t, err)
 	defer db.Close()
 	rows, err := db.QueryContext(t.Context(), s.selectLive)
-	noError(t, err)
+	testaid.Must(t, err)
 	defer rows.Close()
 	found := map[string]string{}
 	for rows.Next() {
 		var key, value []byte
 		var revision int64
-		noError(t, rows.Scan(&key, &revision, &value))
+		testaid.Must(t, rows.Scan(&key, &revision, &value))
 		found[string(key)] += fmt.Sprintf("%d=%s", revision, value)
 	}
-	noError(t, rows.Err())
+	testaid.Must(t, rows.Err())
 	return found
 }
 
@@ -135,7 +129,7 @@ func writeLookalikes(t *testing.T, c *clientv3.Client) map[string]string {
 	put := func(key string) {
 		value := []string{"", "v", "\x00\xff"}[random.IntN(3)]
 		resp, err := c.Put(ctx, key, value)
-		noError(t, err)
+		testaid.Must(t, err)
 		model[key] = fmt.Sprintf("%d=%s", resp.Header.Revision, value)
 	}
 	for i := range 60 {
@@ -143,18 +137,18 @@ func writeLookalikes(t *testing.T, c *clientv3.Client) map[string]string {
 		put(key)
 		if i%3 == 0 {
 			resp, err := c.Delete(ctx, key)
-			noError(t, err)
+			testaid.Must(t, err)
 			delete(model, key)
 			if i == 30 {
 				_, err = c.Compact(ctx, resp.Header.Revision, clientv3.WithCompactPhysical())
-				noError(t, err)
+				testaid.Must(t, err)
 			}
 		}
 	}
 	for _, key := range []string{"app", "web", "\xff\xfe", long + "1", long + "2"} {
 		put(key)
 	}
-	noError(t, cmp.Or(
+	testaid.Must(t, cmp.Or(
 		errorOf(c.RoleAdd(ctx, "app")), errorOf(c.RoleDelete(ctx, "app")),
 		errorOf(c.UserAdd(ctx, "web", "password")), errorOf(c.UserDelete(ctx, "web")),
 		errorOf(c.Grant(ctx, 600)),
@@ -182,7 +176,7 @@ func TestLiveView(t *testing.T) {
 		s.cfg.BcryptCost = 4
 		server, _ := start(t, s.cfg)
 		model := writeLookalikes(t, clientOf(t, server))
-		noError(t, server.Close())
+		testaid.Must(t, server.Close())
 		expect := func(when string) {
 			t.Helper()
 			if got := s.live(t); !maps.Equal(got, model) {
@@ -191,7 +185,7 @@ func TestLiveView(t *testing.T) {
 		}
 		restart := func(cfg Config) string {
 			server, hook := start(t, cfg)
-			noError(t, server.Close())
+			testaid.Must(t, server.Close())
 			return advisedSQL(hook)
 		}
 		expect("in new data")
@@ -228,7 +222,7 @@ func TestLiveViewHidesOldValues(t *testing.T) {
 	s := postgresStore(t)
 	server, _ := start(t, s.cfg)
 	c, ctx := clientOf(t, server), t.Context()
-	noError(t, cmp.Or(
+	testaid.Must(t, cmp.Or(
 		errorOf(c.Put(ctx, "deleted", "secret")), errorOf(c.Delete(ctx, "deleted")),
 		errorOf(c.Put(ctx, "number", "secret")), errorOf(c.Put(ctx, "number", "7")),
 		server.Close(),
@@ -241,7 +235,7 @@ func TestLiveViewHidesOldValues(t *testing.T) {
 
 	s.exec(t, "ALTER VIEW keelson.live RESET (security_barrier)")
 	server, _ = start(t, s.cfg)
-	noError(t, server.Close())
+	testaid.Must(t, server.Close())
 	if got := s.live(t); !maps.Equal(got, want) {
 		t.Errorf("after an upgrade the view has %q", got)
 	}

@@ -8,50 +8,43 @@ import (
 	"encoding/pem"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
-
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 func TestPeerAutoTLSWithCA(t *testing.T) {
 	t.Parallel()
-	ca, _, err := listen.SelfSigned(filepath.Join(shortDir(t), "ca"), nil, 1)
-	noError(t, err)
+	ca, _, err := listen.SelfSigned(filepath.Join(testaid.ShortDir(t), "ca"), nil, 1)
+	testaid.Must(t, err)
 	for _, file := range []string{"", ca} {
-		cfg := nodeConfig(shortDir(t), 1, ClusterStateNew, 1)
+		cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
 		cfg.Cluster.InitialCluster = strings.Replace(cfg.Cluster.InitialCluster, "unix:", "unixs:", 1)
 		cfg.Cluster.PeerTLS.Auto, cfg.Cluster.PeerTLS.TrustedCAFile = true, file
 		s, hook := start(t, cfg)
 		awaitReady(t, s)
-		if warned := hasLine(hook, "--peer-auto-tls makes a self-signed"); warned != (file != "") {
+		if warned := testaid.HasLine(hook, "--peer-auto-tls makes a self-signed"); warned != (file != "") {
 			t.Errorf("with the CA file %q: warning: %t", file, warned)
 		}
 	}
 }
 
-func hasLine(hook *test.Hook, text string) bool {
-	return slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool { return strings.Contains(e.Message, text) })
-}
-
 func TestJWTKeyOnWrongCurve(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
-	noError(t, err)
+	testaid.Must(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	noError(t, err)
+	testaid.Must(t, err)
 	public, err := x509.MarshalPKIXPublicKey(key.Public())
-	noError(t, err)
+	testaid.Must(t, err)
 	for option, der := range map[string][]byte{"priv-key": private, "pub-key": public} {
-		file := filepath.Join(shortDir(t), "key")
-		noError(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "KEY", Bytes: der}), 0o600))
+		file := filepath.Join(testaid.ShortDir(t), "key")
+		testaid.Must(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "KEY", Bytes: der}), 0o600))
 		for method, warns := range map[string]bool{"ES256": true, "ES384": false} {
 			_, hook := start(t, Config{AuthToken: "jwt,sign-method=" + method + "," + option + "=" + file})
-			if hasLine(hook, "does not suit its sign-method") != warns {
+			if testaid.HasLine(hook, "does not suit its sign-method") != warns {
 				t.Errorf("%s with a P-384 %s: want a warning: %t", method, option, warns)
 			}
 		}

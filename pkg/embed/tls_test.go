@@ -15,6 +15,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -24,7 +26,7 @@ import (
 // certificate: clients verify it against the file name.
 func TestMutualTLS(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	path := func(name string) string { return filepath.Join(dir, name) }
 	ca.Write(t, path("ca.crt"))
 	ca.Issue(t, dir, "server")
@@ -42,8 +44,8 @@ func TestMutualTLS(t *testing.T) {
 		ServerName: "server", MinVersion: tls.VersionTLS12,
 	}
 	for _, endpoint := range s.Endpoints() {
-		c := connect(t, clientv3.Config{Endpoints: []string{endpoint}, TLS: trusted.Clone()})
-		if _, err := c.Put(timeout(t), "k", endpoint); err != nil {
+		c := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{endpoint}, TLS: trusted.Clone()})
+		if _, err := c.Put(testaid.Context(t), "k", endpoint); err != nil {
 			t.Fatalf("%s: %v", endpoint, err)
 		}
 	}
@@ -74,8 +76,8 @@ func TestMutualTLS(t *testing.T) {
 		RootCAs: other.Pool(), Certificates: []tls.Certificate{other.Issue(t, dir, "apiserver")},
 		ServerName: "server", MinVersion: tls.VersionTLS12,
 	}
-	c := connect(t, clientv3.Config{Endpoints: s.Endpoints(), TLS: fresh})
-	if resp, err := c.Get(timeout(t), "k"); err != nil || resp.Count != 1 {
+	c := etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints(), TLS: fresh})
+	if resp, err := c.Get(testaid.Context(t), "k"); err != nil || resp.Count != 1 {
 		t.Errorf("after the certificates were replaced: %v, %v", resp, err)
 	}
 	if _, _, err := getTLS(&http.Transport{TLSClientConfig: trusted.Clone()}, s.Endpoint()+"/health"); err == nil {
@@ -86,7 +88,7 @@ func TestMutualTLS(t *testing.T) {
 // TestOneAddressWithAndWithoutTLS: an https and an http URL may have one address.
 func TestOneAddressWithAndWithoutTLS(t *testing.T) {
 	t.Parallel()
-	dir, ca := shortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	ca.Issue(t, dir, "server")
 	socket := filepath.Join(dir, "server") // clients verify the certificate against the file name
 	cfg := Config{
@@ -100,8 +102,8 @@ func TestOneAddressWithAndWithoutTLS(t *testing.T) {
 	}
 	trusted := &tls.Config{RootCAs: ca.Pool(), ServerName: "server", MinVersion: tls.VersionTLS12}
 	for i, endpoint := range s.Endpoints() {
-		c := connect(t, clientv3.Config{Endpoints: []string{endpoint}, TLS: []*tls.Config{nil, trusted}[i]})
-		if _, err := c.Put(timeout(t), "k", endpoint); err != nil {
+		c := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{endpoint}, TLS: []*tls.Config{nil, trusted}[i]})
+		if _, err := c.Put(testaid.Context(t), "k", endpoint); err != nil {
 			t.Errorf("%s: %v", endpoint, err)
 		}
 	}

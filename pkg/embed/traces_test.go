@@ -144,7 +144,7 @@ func TestTraces(t *testing.T) {
 			t.Parallel()
 			collector := newCollector(t)
 			s, _ := start(t, Config{Tracing: tracedConfig(collector, rate)})
-			client, ctx := clientOf(t, s), timeout(t)
+			client, ctx := clientOf(t, s), testaid.Context(t)
 			for key, ctx := range map[string]context.Context{
 				"recorded": in(ctx, callersTrace, callersSpan, true),
 				"not":      in(ctx, "1"+callersTrace[1:], callersSpan, false),
@@ -210,7 +210,7 @@ func TestTraces(t *testing.T) {
 func TestTracesThroughLeader(t *testing.T) {
 	t.Parallel()
 	collector := newCollector(t)
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 3; i++ {
 		cfg := nodeConfig(dir, i, ClusterStateNew, 1, 2, 3)
@@ -220,14 +220,14 @@ func TestTracesThroughLeader(t *testing.T) {
 		nodes = append(nodes, startNode(t, cfg))
 	}
 	leader, follower := leaderAmong(t, nodes)
-	ctx := in(timeout(t), callersTrace, callersSpan, true)
+	ctx := in(testaid.Context(t), callersTrace, callersSpan, true)
 	if _, err := follower.client.Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := follower.client.Grant(ctx, 60); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := follower.client.Put(timeout(t), "not traced", "v"); err != nil {
+	if _, err := follower.client.Put(testaid.Context(t), "not traced", "v"); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range nodes {
@@ -272,7 +272,7 @@ func TestTracesWithTLS(t *testing.T) {
 	put := func(t *testing.T, c *collector) *test.Hook {
 		t.Helper()
 		s, hook := start(t, Config{Tracing: tracedConfig(c, maxSamplingRate)})
-		if _, err := clientOf(t, s).Put(timeout(t), "k", "v"); err != nil {
+		if _, err := clientOf(t, s).Put(testaid.Context(t), "k", "v"); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Close(); err != nil {
@@ -291,7 +291,7 @@ func TestTracesWithTLS(t *testing.T) {
 	t.Run("no file", func(t *testing.T) {
 		t.Setenv("OTEL_EXPORTER_OTLP_CERTIFICATE", filepath.Join(dir, "missing.crt"))
 		c := newCollector(t)
-		if hook := put(t, c); len(c.spans()) > 0 || countLog(hook, "traces cannot be exported") != 1 {
+		if hook := put(t, c); len(c.spans()) > 0 || testaid.CountLog(hook, "traces cannot be exported") != 1 {
 			t.Errorf("%d spans came in clear text", len(c.spans()))
 		}
 	})
@@ -322,19 +322,19 @@ func TestTracesWithoutCollector(t *testing.T) {
 				_ = l.Close()
 			}
 			s, hook := start(t, Config{Tracing: TracingConfig{Enable: true, Address: l.Addr().String(), SamplingRate: maxSamplingRate}})
-			client, ctx := clientOf(t, s), timeout(t)
+			client, ctx := clientOf(t, s), testaid.Context(t)
 			for range 3 {
 				if _, err := client.Put(ctx, "k", "v"); err != nil {
 					t.Fatal(err)
 				}
 				if !c.silent {
-					awaitLog(t, hook, "connection refused", 1)
+					testaid.AwaitLog(t, hook, "connection refused", 1)
 				}
 			}
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if n := countLog(hook, "traces cannot be exported"); n != 1 {
+			if n := testaid.CountLog(hook, "traces cannot be exported"); n != 1 {
 				t.Errorf("%d lines say that there are no traces", n)
 			}
 		})

@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 const (
@@ -88,13 +90,6 @@ func withCaller(ctx context.Context, caller []byte) (context.Context, error) {
 		return nil, errors.New("a damaged caller")
 	}
 	return context.WithValue(ctx, testCallerKey{}, caller), nil
-}
-
-// short returns a context that ends only if something hangs.
-func short(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 // wantError checks that err has the code and the message of want.
@@ -173,7 +168,7 @@ func serveOn(t *testing.T, g *grpc.Server) *grpc.ClientConn {
 		}
 	})
 	conn.Connect()
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
 		if !conn.WaitForStateChange(ctx, state) {
 			t.Fatal("no connection")
@@ -187,7 +182,7 @@ func (l *scriptedLeader) next(t *testing.T) *scriptedStream {
 	select {
 	case s := <-l.streams:
 		return s
-	case <-short(t).Done():
+	case <-testaid.Context(t).Done():
 		t.Fatal("no stream was opened")
 		return nil
 	}

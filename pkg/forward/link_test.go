@@ -33,7 +33,7 @@ func TestForwardTogether(t *testing.T) {
 	for i := range n {
 		calls.Go(func() {
 			resp := new(pb.PutResponse)
-			err := l.call(short(t), Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
+			err := l.call(testaid.Context(t), Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
 			if err != nil || resp.Header.Revision != int64(1000+i) {
 				t.Errorf("call %d: %v, %v", i, resp, err)
 			}
@@ -79,14 +79,14 @@ func TestForwardStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	put := f.put(short(t), "a")
+	put := f.put(testaid.Context(t), "a")
 	s := leader.next(t)
 	s.send(answerFrame(t, s.message()[0].id, statusFrame, st.Proto()))
 	got := status.Convert((<-put).err)
 	if !proto.Equal(got.Proto(), st.Proto()) {
 		t.Errorf("the client got %v, the leader said %v", got.Proto(), st.Proto())
 	}
-	put = f.put(short(t), "a")
+	put = f.put(testaid.Context(t), "a")
 	s.respond(s.message()[0].id, answerOf(7))
 	r := <-put
 	if !proto.Equal(r.resp, answerOf(7)) || r.err != nil {
@@ -109,12 +109,12 @@ func TestForwardCut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			leader := startLeader(t, 9)
 			f := startFollower(t, leader, time.Minute)
-			put := f.put(short(t), "a")
+			put := f.put(testaid.Context(t), "a")
 			s := leader.next(t)
 			s.message()
 			cut(s)
 			wantError(t, (<-put).err, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
-			put = f.put(short(t), "b")
+			put = f.put(testaid.Context(t), "b")
 			s = leader.next(t)
 			again := s.message()
 			if len(again) != 1 || string(again[0].body) != "\n\x01b" {
@@ -132,7 +132,7 @@ func TestForwardCut(t *testing.T) {
 func TestForwardConnectionCut(t *testing.T) {
 	leader := startLeader(t, 9)
 	f := startFollower(t, leader, time.Minute)
-	put := f.put(short(t), "a")
+	put := f.put(testaid.Context(t), "a")
 	leader.next(t).message()
 	_ = leader.conn.Close()
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
@@ -152,7 +152,7 @@ func TestForwardRefused(t *testing.T) {
 		},
 	}})
 	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, g)}, 300*time.Millisecond)
-	wantError(t, (<-f.put(short(t), "a")).err, rpctypes.ErrGRPCNoLeader)
+	wantError(t, (<-f.put(testaid.Context(t), "a")).err, rpctypes.ErrGRPCNoLeader)
 	if answered.Load() {
 		t.Error("the request was answered")
 	}
@@ -177,7 +177,7 @@ func TestForwardRefusedLog(t *testing.T) {
 		return warnings, again
 	}
 	for outage := 1; outage <= 2; outage++ {
-		put := f.put(short(t), "a")
+		put := f.put(testaid.Context(t), "a")
 		before := leader.refusals.Load()
 		testaid.Eventually(t, "the leader refuses four more", func() bool { return leader.refusals.Load() >= before+4 })
 		if warnings, _ := logged(); warnings != outage {
@@ -221,7 +221,7 @@ func TestForwardDeadline(t *testing.T) {
 		t.Errorf("the leader gets %+v after the end of %+v", gone, all)
 	}
 	s.respond(all[0].id, answerOf(7)) // too late, which does no harm
-	put = f.put(short(t), "b")
+	put = f.put(testaid.Context(t), "b")
 	s.respond(s.message()[0].id, answerOf(8))
 	if r := <-put; r.err != nil || r.resp.Header.Revision != 8 {
 		t.Error(r)
@@ -243,7 +243,7 @@ func TestForwardCanceledBefore(t *testing.T) {
 		t.Error(err)
 	}
 	go func() {
-		done <- l.call(short(t), DeleteRange, &pb.DeleteRangeRequest{Key: []byte("b")}, new(pb.DeleteRangeResponse))
+		done <- l.call(testaid.Context(t), DeleteRange, &pb.DeleteRangeRequest{Key: []byte("b")}, new(pb.DeleteRangeResponse))
 	}()
 	testaid.Eventually(t, "a request waits", func() bool { return l.waiting() == 1 })
 	ctx, cancel = context.WithCancel(t.Context())
@@ -267,7 +267,7 @@ func TestForwardCanceledBefore(t *testing.T) {
 func TestForwardTimeout(t *testing.T) {
 	leader := startLeader(t, 9)
 	f := startFollower(t, leader, time.Second) // long enough to send the request
-	put := f.put(short(t), "a")
+	put := f.put(testaid.Context(t), "a")
 	s := leader.next(t)
 	s.message()
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
@@ -287,7 +287,7 @@ func TestForwardUnshown(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	put := f.put(short(t), "a")
+	put := f.put(testaid.Context(t), "a")
 	s := leader.next(t)
 	s.respond(s.message()[0].id, answerOf(7))
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeout)
@@ -300,7 +300,7 @@ func TestForwardUnshown(t *testing.T) {
 		t.Error("the node did not wait for the revision")
 	}
 	// Later requests may be answered while this node still shows nothing.
-	put = f.put(short(t), "b")
+	put = f.put(testaid.Context(t), "b")
 	s.respond(s.message()[0].id, answerOf(8))
 	wantError(t, (<-put).err, rpctypes.ErrGRPCTimeout)
 	f.links.mu.Lock()
@@ -320,7 +320,7 @@ func TestForwardUnshown(t *testing.T) {
 func TestForwardNextLeader(t *testing.T) {
 	old, next := startLeader(t, 8), startLeader(t, 9)
 	f := startFollower(t, old, time.Minute)
-	answered, lost := f.put(short(t), "a"), f.put(short(t), "a")
+	answered, lost := f.put(testaid.Context(t), "a"), f.put(testaid.Context(t), "a")
 	s := old.next(t)
 	requests := s.message()
 	for len(requests) < 2 {
@@ -328,14 +328,14 @@ func TestForwardNextLeader(t *testing.T) {
 	}
 	alone := make(chan error, 1)
 	go func() {
-		alone <- f.send(short(t), &Request{
+		alone <- f.send(testaid.Context(t), &Request{
 			Method: pb.Lease_LeaseRevoke_FullMethodName, Message: &pb.LeaseRevokeRequest{ID: 1}, Response: new(pb.LeaseRevokeResponse),
 		})
 	}()
 	<-old.others
 	begun := time.Now()
 	f.follow(next.id, next.conn)
-	put := f.put(short(t), "b")
+	put := f.put(testaid.Context(t), "b")
 	other := next.next(t)
 	other.respond(other.message()[0].id, answerOf(8))
 	if r := <-put; r.err != nil {

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/lease"
 )
 
@@ -58,7 +59,7 @@ func TestRenewals(t *testing.T) {
 	defer r.End()
 	renew := func(id, want int64, wantErr error) {
 		t.Helper()
-		if ttl, err := r.Renew(short(t), id); ttl != want || !errors.Is(err, wantErr) {
+		if ttl, err := r.Renew(testaid.Context(t), id); ttl != want || !errors.Is(err, wantErr) {
 			t.Errorf("lease %d: %d, %v, want %d, %v", id, ttl, err, want, wantErr)
 		}
 	}

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // gate holds back the answers to puts until the test lets them go.
@@ -153,7 +155,7 @@ func TestForwardCaller(t *testing.T) {
 	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, g)}, time.Minute)
 	var puts []<-chan result
 	for i := range 20 {
-		ctx, caller := short(t), ""
+		ctx, caller := testaid.Context(t), ""
 		if i%3 > 0 { // the others have no caller
 			caller = strings.Repeat("c", i)
 			ctx = context.WithValue(ctx, testCallerKey{}, []byte(caller))
@@ -165,7 +167,7 @@ func TestForwardCaller(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	ctx := context.WithValue(short(t), testCallerKey{}, []byte("damaged"))
+	ctx := context.WithValue(testaid.Context(t), testCallerKey{}, []byte("damaged"))
 	wantError(t, (<-f.put(ctx, "")).err, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
 }
 
@@ -191,7 +193,7 @@ func TestForwardTrace(t *testing.T) {
 	tracer := sdktrace.NewTracerProvider().Tracer("")
 	var puts []<-chan result
 	for i := range 20 {
-		ctx, id := short(t), ""
+		ctx, id := testaid.Context(t), ""
 		if i%3 > 0 { // the others are not traced
 			var span trace.Span
 			ctx, span = tracer.Start(ctx, "put")
@@ -246,7 +248,7 @@ func TestForwardCallerAlone(t *testing.T) {
 	g := grpc.NewServer()
 	pb.RegisterLeaseServer(g, leader)
 	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, g)}, time.Minute)
-	ctx := context.WithValue(short(t), testCallerKey{}, []byte("\x00ann"))
+	ctx := context.WithValue(testaid.Context(t), testCallerKey{}, []byte("\x00ann"))
 	err := f.send(ctx, &Request{
 		Method: pb.Lease_LeaseRevoke_FullMethodName, Message: &pb.LeaseRevokeRequest{ID: 1}, Response: new(pb.LeaseRevokeResponse),
 	})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -38,26 +38,18 @@ func withHistory(dir, name string) embed.Config {
 	return cfg
 }
 
-func shortDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "kp")
-	check(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
-
 func begin(t *testing.T, cfg embed.Config) *embed.Server {
 	t.Helper()
 	s, err := embed.Start(t.Context(), cfg)
-	check(t, err)
-	t.Cleanup(func() { check(t, s.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, s.Close()) })
 	return s
 }
 
 func dial(t *testing.T, s *embed.Server) *clientv3.Client {
 	t.Helper()
 	c, err := remote.Dial(t.Context(), remote.Config{Endpoints: s.Endpoints()})
-	check(t, err)
+	testaid.Must(t, err)
 	return c
 }
 
@@ -66,18 +58,18 @@ func dial(t *testing.T, s *embed.Server) *clientv3.Client {
 func shop(t *testing.T, c *clientv3.Client) int64 {
 	t.Helper()
 	ctx := t.Context()
-	must := func(_ any, err error) { t.Helper(); check(t, err) }
+	must := func(_ any, err error) { t.Helper(); testaid.Must(t, err) }
 	for i := range 3 {
 		must(c.Put(ctx, "shop/web", fmt.Sprint("web", i)))
 		must(c.Put(ctx, "shop/db", fmt.Sprint("db", i)))
 		must(c.Put(ctx, "other", fmt.Sprint(i)))
 	}
 	gone, err := c.Delete(ctx, "shop/", clientv3.WithPrefix())
-	check(t, err)
+	testaid.Must(t, err)
 	must(c.Compact(ctx, gone.Header.Revision-3, clientv3.WithCompactPhysical()))
 	must(c.Put(ctx, "shop/db", "new"))
 	last, err := c.Put(ctx, "other", "last")
-	check(t, err)
+	testaid.Must(t, err)
 	must(c.Compact(ctx, last.Header.Revision, clientv3.WithCompactPhysical()))
 	must(c.Put(ctx, "other", "after"))
 	_, err = c.Get(ctx, "shop/web", clientv3.WithRev(gone.Header.Revision-1))
@@ -91,14 +83,14 @@ func shop(t *testing.T, c *clientv3.Client) int64 {
 func verify(t *testing.T, r Reader, deleted int64) {
 	t.Helper()
 	ctx := t.Context()
-	defer func() { check(t, r.Close()) }()
+	defer func() { testaid.Must(t, r.Close()) }()
 	if _, compacted := r.Revisions(); compacted != 0 {
 		t.Errorf("the history begins at revision %d", compacted)
 	}
 	var all []string
 	sel := In(Prefix("shop/"))
 	sel.Before = true
-	check(t, r.Versions(ctx, sel, func(v *Version) error {
+	testaid.Must(t, r.Versions(ctx, sel, func(v *Version) error {
 		if time.Since(v.Time) > time.Hour || v.Time.After(time.Now()) {
 			t.Errorf("%s at %d has the time %v", v.Key, v.Revision, v.Time)
 		}
@@ -115,7 +107,7 @@ func verify(t *testing.T, r Reader, deleted int64) {
 	}
 	for revision, want := range map[int64]string{deleted - 1: "db2 web2", deleted - 4: "db1 web1", deleted: "", 0: "new"} {
 		var live []string
-		check(t, r.Live(ctx, In(Prefix("shop/")), revision, func(v *Version) error {
+		testaid.Must(t, r.Live(ctx, In(Prefix("shop/")), revision, func(v *Version) error {
 			live = append(live, string(v.Value))
 			return nil
 		}))
@@ -137,50 +129,50 @@ func verify(t *testing.T, r Reader, deleted int64) {
 // of a server that has turned it off.
 func TestHistory(t *testing.T) {
 	t.Parallel()
-	cfg := withHistory(shortDir(t), "s")
+	cfg := withHistory(testaid.ShortDir(t), "s")
 	s := begin(t, cfg)
 	c := dial(t, s)
 	deleted := shop(t, c)
-	check(t, c.Close())
+	testaid.Must(t, c.Close())
 	live, err := OfServer(t.Context(), dial(t, s))
-	check(t, err)
+	testaid.Must(t, err)
 	verify(t, live, deleted)
-	check(t, s.Close())
+	testaid.Must(t, s.Close())
 
 	offline := func() Reader {
 		place := drivers.Directory(cfg.DataDir)
 		src, err := place.Source(t.Context(), snapshot.Aside{}, cfg.Logger)
-		check(t, err)
+		testaid.Must(t, err)
 		r, err := WithArchive(t.Context(), OfSource(src, snapshot.Aside{}, nil), place.History(), snapshot.Aside{})
-		check(t, err)
+		testaid.Must(t, err)
 		return r
 	}
 	verify(t, offline(), deleted)
 
 	s = begin(t, cfg)
 	live, err = OfServer(t.Context(), dial(t, s))
-	check(t, err)
+	testaid.Must(t, err)
 	verify(t, live, deleted)
-	check(t, s.Close())
+	testaid.Must(t, s.Close())
 
 	cfg.HistoryRetention, cfg.DiscardHistory = 0, true
 	s = begin(t, cfg)
 	for names := []string{""}; len(names) > 0; time.Sleep(time.Millisecond) {
 		names, err = filepath.Glob(filepath.Join(cfg.DataDir, "history", "*"))
-		check(t, err)
+		testaid.Must(t, err)
 	}
-	check(t, s.Close())
+	testaid.Must(t, s.Close())
 	r := offline()
 	if newest, compacted := r.Revisions(); compacted != newest-1 {
 		t.Errorf("with the history turned off, it begins at %d of %d", compacted, newest)
 	}
-	check(t, r.Close())
+	testaid.Must(t, r.Close())
 }
 
 // TestHistoryOfNodes: each node has a history of its own.
 func TestHistoryOfNodes(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := testaid.ShortDir(t)
 	var initial []string
 	for i := range 3 {
 		initial = append(initial, fmt.Sprintf("n%d=unix://%s/p%d", i, dir, i))
@@ -193,10 +185,10 @@ func TestHistoryOfNodes(t *testing.T) {
 	}
 	c := dial(t, nodes[0])
 	deleted := shop(t, c)
-	check(t, c.Close())
+	testaid.Must(t, c.Close())
 	for _, n := range nodes {
 		r, err := OfServer(t.Context(), dial(t, n))
-		check(t, err)
+		testaid.Must(t, err)
 		verify(t, r, deleted)
 	}
 }
@@ -210,7 +202,7 @@ func TestHistoryInDatabase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := shortDir(t)
+			dir := testaid.ShortDir(t)
 			cfg := withHistory(dir, "a")
 			cfg.Datastore = url(t)
 			other := withHistory(dir, "b")
@@ -218,23 +210,23 @@ func TestHistoryInDatabase(t *testing.T) {
 			servers := []*embed.Server{begin(t, cfg), begin(t, other)}
 			c := dial(t, servers[0])
 			deleted := shop(t, c)
-			check(t, c.Close())
+			testaid.Must(t, c.Close())
 			for _, s := range servers {
 				r, err := OfServer(t.Context(), dial(t, s))
-				check(t, err)
+				testaid.Must(t, err)
 				verify(t, r, deleted)
 			}
 			place, err := drivers.Place(cfg.Datastore, "")
-			check(t, err)
+			testaid.Must(t, err)
 			src, err := place.Source(t.Context(), snapshot.Aside{}, cfg.Logger)
-			check(t, err)
+			testaid.Must(t, err)
 			r, err := WithArchive(t.Context(), OfSource(src, snapshot.Aside{}, nil), place.History(), snapshot.Aside{})
-			check(t, err)
+			testaid.Must(t, err)
 			verify(t, r, deleted)
 			view, err := archive.NewView(t.Context(), place.History(), 0)
-			check(t, err)
+			testaid.Must(t, err)
 			seen := make(map[int64]bool)
-			check(t, view.Records(t.Context(), func(r *eventlog.Record) error {
+			testaid.Must(t, view.Records(t.Context(), func(r *eventlog.Record) error {
 				if seen[r.Seq] {
 					t.Errorf("record %d is kept twice", r.Seq)
 				}
@@ -248,30 +240,30 @@ func TestHistoryInDatabase(t *testing.T) {
 // TestHistoryIsProtected: who may not read a key does not see what it was.
 func TestHistoryIsProtected(t *testing.T) {
 	t.Parallel()
-	s := begin(t, withHistory(shortDir(t), "s"))
+	s := begin(t, withHistory(testaid.ShortDir(t), "s"))
 	c := dial(t, s)
 	shop(t, c)
 	ctx := t.Context()
 	for _, name := range []string{"root", "reader"} {
 		_, err := c.UserAdd(ctx, name, "x")
-		check(t, err)
+		testaid.Must(t, err)
 		if name != "root" {
 			_, err = c.RoleAdd(ctx, name)
-			check(t, err)
+			testaid.Must(t, err)
 		}
 		_, err = c.UserGrantRole(ctx, name, name)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	_, err := c.RoleGrantPermission(ctx, "reader", "other", "", clientv3.PermissionType(clientv3.PermRead))
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = c.AuthEnable(ctx)
-	check(t, err)
-	check(t, c.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, c.Close())
 	versions := func(user string, r Range) (n int, err error) {
 		client, err := clientv3.New(clientv3.Config{Endpoints: s.Endpoints(), Username: user, Password: "x"})
-		check(t, err)
+		testaid.Must(t, err)
 		reader := &server{client: client}
-		defer func() { check(t, reader.Close()) }()
+		defer func() { testaid.Must(t, reader.Close()) }()
 		from, end := new(remote.Reader).Bounds(r.From, r.End)
 		err = reader.callVersions(ctx, []*historypb.Range{{Key: []byte(from), RangeEnd: []byte(end)}}, func(resp *historypb.VersionsResponse) error {
 			n += len(resp.Versions)
@@ -294,17 +286,17 @@ func TestHistoryIsProtected(t *testing.T) {
 
 // TestCompactedAtFirstRevision: keelson kine creates its store in this state.
 func TestCompactedAtFirstRevision(t *testing.T) {
-	cfg := withHistory(shortDir(t), "a")
+	cfg := withHistory(testaid.ShortDir(t), "a")
 	cfg.HistoryRetention = 0
 	c := dial(t, begin(t, cfg))
 	_, err := c.Compact(t.Context(), 1)
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "a", "1")
 	r, err := OfServer(t.Context(), c)
-	check(t, err)
-	defer func() { check(t, r.Close()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, r.Close()) }()
 	n := 0
-	check(t, r.Versions(t.Context(), In(Key("a")), func(*Version) error { n++; return nil }))
+	testaid.Must(t, r.Versions(t.Context(), In(Key("a")), func(*Version) error { n++; return nil }))
 	if _, compacted := r.Revisions(); n != 1 || compacted != 0 {
 		t.Errorf("got %d versions since revision %d, want 1 since 0", n, compacted)
 	}

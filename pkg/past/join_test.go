@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -105,8 +106,8 @@ func join(t *testing.T, parts ...Part) (Reader, string) {
 		left = append(left, p.Name)
 		return nil
 	})
-	check(t, err)
-	t.Cleanup(func() { check(t, r.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, r.Close()) })
 	return r, strings.Join(left, " ")
 }
 
@@ -114,7 +115,7 @@ func join(t *testing.T, parts ...Part) (Reader, string) {
 func seen(t *testing.T, r Reader) string {
 	t.Helper()
 	var lines []string
-	check(t, r.Versions(t.Context(), Selection{Ranges: []Range{Prefix("")}, Before: true}, func(v *Version) error {
+	testaid.Must(t, r.Versions(t.Context(), Selection{Ranges: []Range{Prefix("")}, Before: true}, func(v *Version) error {
 		line := fmt.Sprintf("%d %s=%s", v.Revision, v.Key, v.Value)
 		if v.Deleted {
 			line = fmt.Sprintf("%d %s deleted", v.Revision, v.Key)
@@ -184,7 +185,7 @@ func TestJoin(t *testing.T) {
 16 comes=4, 12-18h`)
 	for revision, want := range map[int64]string{6: "again=1 comes=1 goes=2 stays=1", 13: "again=2 comes=3 new=1 stays=1", 16: "again=2 comes=4 new=2 stays=1"} {
 		var got []string
-		check(t, r.Live(t.Context(), In(Prefix("")), revision, func(v *Version) error {
+		testaid.Must(t, r.Live(t.Context(), In(Prefix("")), revision, func(v *Version) error {
 			got = append(got, fmt.Sprintf("%s=%s", v.Key, v.Value))
 			return nil
 		}))
@@ -205,7 +206,7 @@ func TestJoinTimes(t *testing.T) {
 	server := backup{history: h, revision: 3}.part("a server", 0)
 	stopped.Taken, stopped.Exact, server.Taken = time.Time{}, false, time.Time{}
 	r, _ := join(t, stopped, server)
-	check(t, r.Versions(t.Context(), In(Prefix("")), func(v *Version) error {
+	testaid.Must(t, r.Versions(t.Context(), In(Prefix("")), func(v *Version) error {
 		if !v.After.IsZero() || v.Until.IsZero() {
 			t.Errorf("revision %d: after %v, until %v", v.Revision, v.After, v.Until)
 		}
@@ -288,7 +289,7 @@ func TestJoinWithoutLeases(t *testing.T) {
 		if got := seen(t, r); !strings.Contains(got, "4 a=1, ") || !strings.Contains(got, "8 a=2 was 1, ") {
 			t.Errorf("oldest revision %d:\n%s", oldest, got)
 		}
-		check(t, r.Live(t.Context(), In(Prefix("")), 0, func(v *Version) error {
+		testaid.Must(t, r.Live(t.Context(), In(Prefix("")), 0, func(v *Version) error {
 			if string(v.Key) == "/registry/leases/gone" {
 				t.Errorf("oldest revision %d: what is gone is there", oldest)
 			}
@@ -312,9 +313,9 @@ func TestJoinReadsNoMore(t *testing.T) {
 	never.ID = ""
 	var left error
 	r, err := Join(t.Context(), []Part{whole, never}, snapshot.Aside{}, func(_ *Part, why error) error { left = why; return nil })
-	check(t, err)
+	testaid.Must(t, err)
 	same(t, seen(t, r), "2 a=1, ?-2h\n3 a=2 was 1, ?-2h")
-	check(t, r.Close())
+	testaid.Must(t, r.Close())
 	if left == nil {
 		t.Error("nobody was told of a part that cannot be read")
 	}
@@ -355,10 +356,10 @@ func TestJoinRandom(t *testing.T) {
 		}
 		known := make(map[string]bool) // what any backup has
 		for _, b := range backups {
-			check(t, b.Records(t.Context(), func(r *eventlog.Record) error { known[fmt.Sprint(r.Revision.Main, string(r.Key))] = true; return nil }))
+			testaid.Must(t, b.Records(t.Context(), func(r *eventlog.Record) error { known[fmt.Sprint(r.Revision.Main, string(r.Key))] = true; return nil }))
 			want := h.live(b.revision)
 			got := make(map[string]eventlog.Record)
-			check(t, r.Live(t.Context(), In(Prefix("")), b.revision, func(v *Version) error {
+			testaid.Must(t, r.Live(t.Context(), In(Prefix("")), b.revision, func(v *Version) error {
 				got[string(v.Key)] = eventlog.Record{Kind: eventlog.KindPut, Key: v.Key, Value: v.Value, Revision: eventlog.Revision{Main: v.Revision}, CreateRevision: v.Created}
 				return nil
 			}))
@@ -368,7 +369,7 @@ func TestJoinRandom(t *testing.T) {
 		}
 		last := int64(0)
 		_, compacted := r.Revisions()
-		check(t, r.Versions(t.Context(), In(Prefix("")), func(v *Version) error {
+		testaid.Must(t, r.Versions(t.Context(), In(Prefix("")), func(v *Version) error {
 			if v.Revision > compacted && v.Revision < last {
 				t.Fatalf("seed %d: revision %d after %d", seed, v.Revision, last)
 			}

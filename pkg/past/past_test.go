@@ -13,24 +13,18 @@ import (
 	"github.com/sirupsen/logrus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // startServer starts a keelson and returns how to connect to it.
 func startServer(t *testing.T) func() *clientv3.Client {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "kp") // short enough for a unix socket
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	config := embed.DefaultConfig()
 	logger := logrus.New()
@@ -38,11 +32,11 @@ func startServer(t *testing.T) func() *clientv3.Client {
 	config.DataDir, config.Logger = dir+"/data", logrus.NewEntry(logger)
 	config.ListenClientURLs = []string{"unix://" + dir + "/k.sock"}
 	server, err := embed.Start(t.Context(), config)
-	check(t, err)
-	t.Cleanup(func() { check(t, server.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, server.Close()) })
 	return func() *clientv3.Client {
 		client, err := remote.Dial(t.Context(), remote.Config{Endpoints: server.Endpoints()})
-		check(t, err)
+		testaid.Must(t, err)
 		return client
 	}
 }
@@ -51,23 +45,23 @@ func startServer(t *testing.T) func() *clientv3.Client {
 func readers(t *testing.T, connect func() *clientv3.Client) map[string]Reader {
 	t.Helper()
 	live, err := OfServer(t.Context(), connect())
-	check(t, err)
+	testaid.Must(t, err)
 	client := connect()
 	src, err := remote.OpenSnapshot(t.Context(), client, snapshot.Aside{}, func(file *os.File) (*etcdfile.Reader, error) {
 		return etcdfile.OpenFile(t.Context(), file, etcdfile.OpenOptions{})
 	}, nil)
-	check(t, err)
-	check(t, client.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, client.Close())
 	again, err := OfServer(t.Context(), connect())
-	check(t, err)
+	testaid.Must(t, err)
 	copied, err := Copy(t.Context(), again, snapshot.Aside{})
-	check(t, err)
+	testaid.Must(t, err)
 	other := &server{client: connect()} // as of a server without a History service
-	check(t, other.open(t.Context(), remote.ReadOptions{}))
+	testaid.Must(t, other.open(t.Context(), remote.ReadOptions{}))
 	all := map[string]Reader{"server": live, "other server": other, "snapshot": OfSource(src, snapshot.Aside{}, nil), "copy": copied}
 	t.Cleanup(func() {
 		for _, r := range all {
-			check(t, r.Close())
+			testaid.Must(t, r.Close())
 		}
 	})
 	return all
@@ -76,7 +70,7 @@ func readers(t *testing.T, connect func() *clientv3.Client) map[string]Reader {
 func put(t *testing.T, c *clientv3.Client, key, value string) int64 {
 	t.Helper()
 	resp, err := c.Put(t.Context(), key, value)
-	check(t, err)
+	testaid.Must(t, err)
 	return resp.Header.Revision
 }
 
@@ -86,7 +80,7 @@ type finder func(context.Context, func(*Version) error) error
 func found(t *testing.T, find finder) string {
 	t.Helper()
 	var lines []string
-	check(t, find(t.Context(), func(v *Version) error {
+	testaid.Must(t, find(t.Context(), func(v *Version) error {
 		line := fmt.Sprintf("%d %s=%s created %d before %s", v.Revision, v.Key, v.Value, v.Created, v.Before)
 		if v.Deleted {
 			line = fmt.Sprintf("%d %s deleted before %s", v.Revision, v.Key, v.Before)
@@ -117,12 +111,12 @@ func TestReaders(t *testing.T) {
 		}
 	}
 	_, err := c.Delete(t.Context(), "/a/y") // 6
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = c.Compact(t.Context(), 6)
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "/a/x", "7")                                       // 7
 	_, err = c.Delete(t.Context(), "/a/", clientv3.WithPrefix()) // 8
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "/a/z", "9")   // 9
 	put(t, c, "/a/\xff", "") // 10
 	put(t, c, "/b/x", "11")  // 11
@@ -202,7 +196,7 @@ func TestShelf(t *testing.T) {
 	var found []valueRef
 	for _, value := range all {
 		k, err := s.put([]byte(value))
-		check(t, err)
+		testaid.Must(t, err)
 		found = append(found, k)
 	}
 	if s.budget != 0 || s.size != 7 {
@@ -217,7 +211,7 @@ func TestShelf(t *testing.T) {
 	if s.budget != 10 {
 		t.Errorf("in the end %d bytes have room", s.budget)
 	}
-	check(t, s.close(nil))
+	testaid.Must(t, s.close(nil))
 }
 
 func TestPrefix(t *testing.T) {
@@ -236,14 +230,14 @@ func TestDeleted(t *testing.T) {
 		put(t, c, key, "1")
 	}
 	_, err := c.Delete(t.Context(), "lost") // 7
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = c.Compact(t.Context(), 7)
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "b", "2")
 	put(t, c, "b", "not this one")
 	for _, key := range []string{"a", "b", "c", "there"} {
 		_, err := c.Delete(t.Context(), key)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	put(t, c, "there", "again")
 	for name, r := range readers(t, connect) {

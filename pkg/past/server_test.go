@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -56,27 +57,27 @@ func TestOldEtcd(t *testing.T) {
 				return &earlyProgress{ClientStream: stream}, err
 			}),
 		}})
-		check(t, err)
+		testaid.Must(t, err)
 		r := &server{client: client}
-		check(t, r.open(t.Context(), remote.ReadOptions{}))
+		testaid.Must(t, r.open(t.Context(), remote.ReadOptions{}))
 		got := found(t, versions(In(Prefix("/a/")))(r))
 		if _, compacted := r.Revisions(); compacted != wantCompacted || got != want {
 			t.Errorf("%s: compacted at %d, want %d; versions:\n%s\nwant:\n%s", version, compacted, wantCompacted, got, want)
 		}
-		check(t, r.Close())
+		testaid.Must(t, r.Close())
 	}
 	expect("3.4.23", 0, "")
 	put(t, c, "/a/x", "1") // 2
 	put(t, c, "/a/x", "2")
 	_, err := c.Delete(t.Context(), "/a/x")
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "/b/x", "3") // 5
 	const deleted = "\n4 /a/x deleted before 2"
 	expect("3.4.23", 0, "2 /a/x=1 created 2 before \n3 /a/x=2 created 2 before 1"+deleted)
 	_, err = c.Compact(t.Context(), 3)
-	check(t, err)
+	testaid.Must(t, err)
 	expect("3.5.12", 3, "3 /a/x=2 created 2 before "+deleted)
 	_, err = c.Compact(t.Context(), 5)
-	check(t, err)
+	testaid.Must(t, err)
 	expect("3.5.0", 5, "")
 }

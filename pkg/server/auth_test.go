@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
@@ -27,7 +28,7 @@ import (
 // authentication on. It returns contexts with a token for each user.
 func (m *member) withUsers(t testing.TB) (root, user context.Context) {
 	t.Helper()
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for i, call := range []func() error{
 		func() error {
 			_, err := m.auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "root", Password: "r"})
@@ -65,11 +66,11 @@ func (m *member) withUsers(t testing.TB) (root, user context.Context) {
 
 func (m *member) login(t testing.TB, user, password string) context.Context {
 	t.Helper()
-	resp, err := m.auth.Authenticate(short(t), &pb.AuthenticateRequest{Name: user, Password: password})
+	resp, err := m.auth.Authenticate(testaid.Context(t), &pb.AuthenticateRequest{Name: user, Password: password})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return metadata.AppendToOutgoingContext(short(t), "token", resp.Token)
+	return metadata.AppendToOutgoingContext(testaid.Context(t), "token", resp.Token)
 }
 
 // refusals has for each method the answer to a caller without a token, and to a user
@@ -199,7 +200,7 @@ func TestEveryMethodChecksRights(t *testing.T) {
 			t.Fatal(err)
 		}
 		desc := method.(protoreflect.MethodDescriptor)
-		for i, ctx := range []context.Context{short(t), user} {
+		for i, ctx := range []context.Context{testaid.Context(t), user} {
 			err := m.call(ctx, name, desc, requestOf(t, desc))
 			if code := status.Code(err); want[i] != codes.OK && code != want[i] || want[i] == codes.OK && aboutRights(err) {
 				t.Errorf("%s as caller %d: %v, want %v", name, i, err, want[i])
@@ -287,11 +288,11 @@ func TestNamedCallerIsTheNodesOnly(t *testing.T) {
 	m.withUsers(t)
 	revision := m.store.Auth().Revision()
 	for _, as := range []context.Context{
-		auth.Internal(short(t)),
-		auth.WithRequest(short(t), &auth.Request{Caller: auth.Caller{Known: true, User: "root", Revision: revision}}),
+		auth.Internal(testaid.Context(t)),
+		auth.WithRequest(testaid.Context(t), &auth.Request{Caller: auth.Caller{Known: true, User: "root", Revision: revision}}),
 	} {
 		for _, forwarded := range []bool{true, false} {
-			ctx := metadata.AppendToOutgoingContext(short(t), "keelson-caller-bin", string(encodeCaller(as)))
+			ctx := metadata.AppendToOutgoingContext(testaid.Context(t), "keelson-caller-bin", string(encodeCaller(as)))
 			if forwarded {
 				ctx = metadata.AppendToOutgoingContext(ctx, "keelson-forwarded", "")
 			}
@@ -311,7 +312,7 @@ func TestInvalidLogged(t *testing.T) {
 	logger, logs := logtest.NewNullLogger()
 	m := startMember(t, memberOptions{config: func(c *Config) { c.Logger = logrus.NewEntry(logger) }})
 	m.withUsers(t)
-	token := metadata.AppendToOutgoingContext(short(t), "token", "abcdefghijklmnop.1")
+	token := metadata.AppendToOutgoingContext(testaid.Context(t), "token", "abcdefghijklmnop.1")
 	for _, tt := range []struct {
 		line     string
 		compared int // number of requests that get a log line each
@@ -322,7 +323,7 @@ func TestInvalidLogged(t *testing.T) {
 			return err
 		}},
 		{"invalid authentication was requested", 10, func() error {
-			_, err := m.auth.Authenticate(short(t), &pb.AuthenticateRequest{Name: "u", Password: "wrong"})
+			_, err := m.auth.Authenticate(testaid.Context(t), &pb.AuthenticateRequest{Name: "u", Password: "wrong"})
 			return err
 		}},
 	} {

@@ -81,9 +81,9 @@ func (l loss) prepare(t *testing.T, current, behind *member, role string) (calle
 	}
 	if l.anonymous {
 		must(current.auth.AuthDisable(root, &pb.AuthDisableRequest{}))
-		caller = short(t)
+		caller = testaid.Context(t)
 	}
-	must(nil, behind.store.Fence(short(t)))
+	must(nil, behind.store.Fence(testaid.Context(t)))
 	return caller, func() context.Context {
 		must(l.change(root, current.auth))
 		return current.login(t, "root", "r")
@@ -180,7 +180,7 @@ func TestDefragmentLosesLeader(t *testing.T) {
 		config: func(c *Config) { c.Leader = l.leader },
 		wrap:   func(s Store) Store { return cutOff{s, l} },
 	})
-	succeeds(t)(m.maintenance.Defragment(short(t), &pb.DefragmentRequest{}))
+	succeeds(t)(m.maintenance.Defragment(testaid.Context(t), &pb.DefragmentRequest{}))
 	if !l.gone.Load() {
 		t.Error("the node did not try to catch up")
 	}
@@ -412,7 +412,7 @@ func withLongHistory(t *testing.T) *member {
 	m.fixWindow(t)
 	value := make([]byte, 200<<10)
 	for i := range 60 {
-		succeeds(t)(m.store.Put(short(t), &pb.PutRequest{Key: []byte{'a', byte(i)}, Value: value}))
+		succeeds(t)(m.store.Put(testaid.Context(t), &pb.PutRequest{Key: []byte{'a', byte(i)}, Value: value}))
 	}
 	return m
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -89,7 +90,7 @@ func TestResponsesWait(t *testing.T) {
 		}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx := short(t)
+			ctx := testaid.Context(t)
 			stalled, end := context.WithCancel(ctx)
 			stall(stalled, t, m, r.method, r.r)
 			if held := budget.held.Load(); held < listBytes {
@@ -125,7 +126,7 @@ func TestResponsesInTurn(t *testing.T) {
 	m, budget := startLarge(t, listBytes/2)
 	errs := make(chan error)
 	for range 4 {
-		go func() { errs <- listAll(short(t), m) }()
+		go func() { errs <- listAll(testaid.Context(t), m) }()
 	}
 	for range 4 {
 		if err := <-errs; err != nil {
@@ -140,11 +141,11 @@ func TestResponsesInTurn(t *testing.T) {
 func TestHoldLimit(t *testing.T) {
 	m, budget := startLarge(t, listBytes)
 	budget.ttl = 50 * time.Millisecond
-	stall(short(t), t, m, pb.KV_Range_FullMethodName, everything)
-	if err := listAll(short(t), m); err != nil {
+	stall(testaid.Context(t), t, m, pb.KV_Range_FullMethodName, everything)
+	if err := listAll(testaid.Context(t), m); err != nil {
 		t.Error(err)
 	}
-	stall(short(t), t, m, pb.KV_Range_FullMethodName, everything)
+	stall(testaid.Context(t), t, m, pb.KV_Range_FullMethodName, everything)
 	_ = m.conn.Close()
 	wantSoon(t, "held", budget.held.Load, 0)
 }
@@ -152,7 +153,7 @@ func TestHoldLimit(t *testing.T) {
 // TestStreamHoldsChunks: a stream needs memory only for the chunks in flight.
 func TestStreamHoldsChunks(t *testing.T) {
 	m, budget := startLarge(t, listBytes)
-	ctx, cancel := context.WithCancel(short(t))
+	ctx, cancel := context.WithCancel(testaid.Context(t))
 	stall(ctx, t, m, pb.KV_RangeStream_FullMethodName, everything)
 	wantSoon(t, "held", func() int64 { return min(budget.held.Load(), 1) }, 1)
 	if held := budget.held.Load(); held > pageBytes {
@@ -220,14 +221,14 @@ func TestLargeGetCounts(t *testing.T) {
 	}
 	large := make(chan error, 1)
 	go func() {
-		resp, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k00")})
+		resp, err := m.kv.Range(testaid.Context(t), &pb.RangeRequest{Key: []byte("k00")})
 		if err == nil && (len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != 1<<20) {
 			err = errors.New("the value is missing")
 		}
 		large <- err
 	}()
 	wantSoon(t, "waiting", budget.waiting.Load, 1)
-	if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("small")}); err != nil {
+	if _, err := m.kv.Range(testaid.Context(t), &pb.RangeRequest{Key: []byte("small")}); err != nil {
 		t.Error(err)
 	}
 	budget.pages.Free("", budget.pages.Size())

@@ -35,7 +35,7 @@ type claimants struct {
 func newClaimants(t *testing.T, opt memberOptions) *claimants {
 	t.Helper()
 	m := startMember(t, opt)
-	c := &claimants{member: m, ctx: short(t), lock: v3lockpb.NewLockClient(m.conn), election: v3electionpb.NewElectionClient(m.conn)}
+	c := &claimants{member: m, ctx: testaid.Context(t), lock: v3lockpb.NewLockClient(m.conn), election: v3electionpb.NewElectionClient(m.conn)}
 	for id := range int64(3) {
 		if _, err := m.lease.LeaseGrant(c.ctx, &pb.LeaseGrantRequest{ID: id + 1, TTL: 60}); err != nil {
 			t.Fatal(err)
@@ -396,7 +396,7 @@ func TestCampaignerGoes(t *testing.T) {
 // lock. A counter without other protection shows that they exclude each other.
 func TestMutexAndLockService(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	const workers, turns = 4, 5
 	counter := 0 // protected by the tested lock
 	var wg sync.WaitGroup
@@ -442,7 +442,7 @@ func TestMutexAndLockService(t *testing.T) {
 // TestSTM: with software transactional memory, no concurrent increment is lost.
 func TestSTM(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	const workers, turns = 4, 10
 	var wg sync.WaitGroup
 	for i := range workers {
@@ -472,7 +472,7 @@ func TestSTM(t *testing.T) {
 func TestSessionExpires(t *testing.T) {
 	clock := new(manualClock)
 	m := startMember(t, memberOptions{clock: clock})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	lost, err := concurrency.NewSession(m.client, concurrency.WithTTL(60), concurrency.WithContext(ctx))
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // received counts the compressed and the uncompressed messages that a client gets.
@@ -49,7 +51,7 @@ func packing(t *testing.T, m *member, got *received) *grpc.ClientConn {
 // take memory that the budget does not count.
 func TestCompressed(t *testing.T) {
 	for _, m := range startPair(t, nil) {
-		ctx := short(t)
+		ctx := testaid.Context(t)
 		var got received
 		conn := packing(t, m.member, &got)
 		kv := pb.NewKVClient(conn)

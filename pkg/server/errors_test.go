@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -167,7 +168,7 @@ func TestErrorsOfTheStore(t *testing.T) {
 	m := startMember(t, memberOptions{wrap: func(s Store) Store {
 		return failingStore{s, func() error { return err }}
 	}})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for _, tc := range []struct{ err, want error }{
 		{store.ErrCompacted, rpctypes.ErrGRPCCompacted},
 		{store.ErrFutureRev, rpctypes.ErrGRPCFutureRev},
@@ -205,7 +206,7 @@ func TestTimeouts(t *testing.T) {
 	for name, call := range m.calls() {
 		t.Run(name, func(t *testing.T) {
 			if !unbounded[name] {
-				wantError(t, call(short(t)), rpctypes.ErrGRPCTimeout)
+				wantError(t, call(testaid.Context(t)), rpctypes.ErrGRPCTimeout)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 			defer cancel()
@@ -262,7 +263,7 @@ func TestLongListIsNoTimeout(t *testing.T) {
 		config: func(c *Config) { c.RequestTimeout = 20 * time.Millisecond },
 		wrap:   func(s Store) Store { return longRange{s, 50 * time.Millisecond} },
 	})
-	if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k")}); err != nil {
+	if _, err := m.kv.Range(testaid.Context(t), &pb.RangeRequest{Key: []byte("k")}); err != nil {
 		t.Error(err)
 	}
 }
@@ -307,7 +308,7 @@ func TestStatusesAreEtcds(t *testing.T) {
 // stopped".
 func TestWriteFaults(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for i, fault := range []memlog.Fault{memlog.FailUnpersisted, memlog.FailPersisted} {
 		m.log.InjectFault(fault)
 		resp, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k")})

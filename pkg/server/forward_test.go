@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -176,7 +177,7 @@ func (l pairLessor) TimeToLive(ctx context.Context, id int64) (lease.Lease, bool
 // moved the revision or not.
 func TestForwardShows(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	through := p[1]
 	for id := int64(1); id < 50; id++ {
 		if _, err := through.lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 100}); err != nil {
@@ -203,7 +204,7 @@ func TestForwardShows(t *testing.T) {
 // leader.
 func TestLockAfterLeader(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	locks := func(m *pairMember) v3lockpb.LockClient { return v3lockpb.NewLockClient(m.conn) }
 	first, err := locks(p[1]).Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l")})
 	if err != nil {
@@ -249,7 +250,7 @@ func TestLockAfterLeader(t *testing.T) {
 // TestClaimTwice: a claim is repeated if its answer is lost with the leader.
 func TestClaimTwice(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for _, name := range []string{"a", "b"} { // the second time, the connection exists already
 		p[0].mu.Lock()
 		p[0].mute = name == "b"
@@ -274,9 +275,9 @@ func TestLocksWithoutLeader(t *testing.T) {
 		}
 	})
 	p.lead(-1)
-	_, err := v3lockpb.NewLockClient(p[0].conn).Lock(short(t), &v3lockpb.LockRequest{Name: []byte("l")})
+	_, err := v3lockpb.NewLockClient(p[0].conn).Lock(testaid.Context(t), &v3lockpb.LockRequest{Name: []byte("l")})
 	wantError(t, err, rpctypes.ErrGRPCNoLeader)
-	_, err = v3electionpb.NewElectionClient(p[0].conn).Campaign(short(t), &v3electionpb.CampaignRequest{Name: []byte("e"), Lease: 1})
+	_, err = v3electionpb.NewElectionClient(p[0].conn).Campaign(testaid.Context(t), &v3electionpb.CampaignRequest{Name: []byte("e"), Lease: 1})
 	wantError(t, err, rpctypes.ErrGRPCNoLeader)
 }
 
@@ -284,7 +285,7 @@ func TestLocksWithoutLeader(t *testing.T) {
 // still leads afterwards.
 func TestTimeToLiveOfDeposed(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	if _, err := p[0].lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 100}); err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +311,7 @@ func TestFollowerRaisesNoSpace(t *testing.T) {
 			opt.wrap = func(s Store) Store { return overQuota{wrap(s)} }
 		}
 	})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	if _, err := p[0].kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {
 		t.Fatal(err)
 	}
@@ -338,7 +339,7 @@ func TestFollowerRaisesNoSpace(t *testing.T) {
 func TestStatusInCluster(t *testing.T) {
 	p := startPair(t, nil)
 	for _, m := range p {
-		got, err := m.maintenance.Status(short(t), &pb.StatusRequest{})
+		got, err := m.maintenance.Status(testaid.Context(t), &pb.StatusRequest{})
 		if err != nil || got.RaftIndex != 12 || got.RaftAppliedIndex != 11 || got.RaftTerm != 3 || got.Leader != p[0].ID() || got.IsLearner {
 			t.Errorf("Status: %v, %v", got, err)
 		}
@@ -377,7 +378,7 @@ func TestRetryHoldsNothing(t *testing.T) {
 		done <- err
 	}()
 	<-tried
-	if err := budget.pages.Take(short(t), "", budget.pages.Size()); err != nil {
+	if err := budget.pages.Take(testaid.Context(t), "", budget.pages.Size()); err != nil {
 		t.Errorf("the room is not given back: %v", err)
 	}
 	cancel()

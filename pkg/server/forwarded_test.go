@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // gatedStore holds back a put of the key "slow" until the test lets it go.
@@ -55,7 +57,7 @@ func startGatedPair(t *testing.T) (*pair, *gatedStore) {
 // TestForwardSlow: a slow request does not hold up others.
 func TestForwardSlow(t *testing.T) {
 	p, gate := startGatedPair(t)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	slow := make(chan error, 1)
 	go func() {
 		_, err := p[1].kv.Put(ctx, &pb.PutRequest{Key: []byte("slow")})
@@ -94,7 +96,7 @@ func TestForwardGone(t *testing.T) {
 		}
 		select {
 		case <-at.Done():
-		case <-short(t).Done():
+		case <-testaid.Context(t).Done():
 			t.Errorf("%s: the leader has not heard of it", name)
 		}
 		switch err := <-done; codeOf(err) {
@@ -112,7 +114,7 @@ func TestForwardGone(t *testing.T) {
 // ones.
 func TestForwardLarge(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	var clients sync.WaitGroup
 	for i := range 8 {
 		clients.Go(func() {
@@ -146,10 +148,10 @@ func put1(key []byte) *pb.RequestOp { return put(key, []byte("1"), 0) }
 // TestForwardedCounts: the leader counts forwarded requests too.
 func TestForwardedCounts(t *testing.T) {
 	p := startPair(t, nil)
-	if _, err := p[1].kv.Put(short(t), &pb.PutRequest{Key: []byte("a")}); err != nil {
+	if _, err := p[1].kv.Put(testaid.Context(t), &pb.PutRequest{Key: []byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := p[1].kv.Put(short(t), &pb.PutRequest{})
+	_, err := p[1].kv.Put(testaid.Context(t), &pb.PutRequest{})
 	wantError(t, err, rpctypes.ErrGRPCEmptyKey)
 	for _, m := range p {
 		r := m.server.rpcs.method(pb.KV_Put_FullMethodName)
@@ -163,7 +165,7 @@ func TestForwardedCounts(t *testing.T) {
 // all. Its client learns which, unless the outcome is unknown.
 func TestForwardOnce(t *testing.T) {
 	p := startPair(t, nil)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	stop := make(chan struct{})
 	var running sync.WaitGroup
 	done := make([]map[string]bool, 8) // by key: whether the client was told that the write is done

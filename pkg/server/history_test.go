@@ -34,18 +34,18 @@ func TestHistoryNotRead(t *testing.T) {
 	h.stallTimeout = 300 * time.Millisecond
 	var unread []grpc.ClientStream
 	for range maxHistories + 1 {
-		stream, err := versionsOfA(short(t), m)
+		stream, err := versionsOfA(testaid.Context(t), m)
 		must(nil, err)
 		must(stream.Header())
 		unread = append(unread, stream)
 	}
-	must(nil, h.slots.Take(short(t), "", maxHistories))
+	must(nil, h.slots.Take(testaid.Context(t), "", maxHistories))
 	h.stallTimeout = time.Hour
 	h.slots.Free("", maxHistories)
 	for _, stream := range unread {
 		wantError(t, readAll(stream), errHistoryStalled)
 	}
-	stream, err := versionsOfA(short(t), m)
+	stream, err := versionsOfA(testaid.Context(t), m)
 	must(nil, err)
 	must(nil, readAll(stream))
 }

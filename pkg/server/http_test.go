@@ -19,6 +19,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // get asks the member's HTTP endpoints.
@@ -93,7 +95,7 @@ func TestHTTPAlarms(t *testing.T) {
 	m := startMember(t, memberOptions{})
 	raise := func(action pb.AlarmRequest_AlarmAction, kind pb.AlarmType) {
 		t.Helper()
-		if _, err := m.maintenance.Alarm(short(t), &pb.AlarmRequest{Action: action, MemberID: testMemberID, Alarm: kind}); err != nil {
+		if _, err := m.maintenance.Alarm(testaid.Context(t), &pb.AlarmRequest{Action: action, MemberID: testMemberID, Alarm: kind}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -144,7 +146,7 @@ func TestHTTPFenceTimeout(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	m := startMember(t, memberOptions{config: func(c *Config) { c.ExtensiveMetrics = true }})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 500)}); err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +258,7 @@ func TestFailedReadMetrics(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			m := startMember(t, memberOptions{config: func(c *Config) { c.RequestTimeout = time.Millisecond }, wrap: tt.wrap})
-			if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k")}); err == nil {
+			if _, err := m.kv.Range(testaid.Context(t), &pb.RangeRequest{Key: []byte("k")}); err == nil {
 				t.Fatal("the read succeeded")
 			}
 			body, err := io.ReadAll(m.get(t, http.MethodGet, "/metrics").Body)
@@ -302,7 +304,7 @@ func TestSlowRequestIsLogged(t *testing.T) {
 	}})
 	begun := time.Now()
 	for range 1000 {
-		if _, err := m.kv.Put(short(t), &pb.PutRequest{Key: []byte("key"), Value: []byte("secretvalue")}); err != nil {
+		if _, err := m.kv.Put(testaid.Context(t), &pb.PutRequest{Key: []byte("key"), Value: []byte("secretvalue")}); err != nil {
 			t.Fatal(err)
 		}
 	}

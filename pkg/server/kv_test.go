@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -146,10 +147,10 @@ func TestLentValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = slow.conn.Close() })
-		late := stall(short(t), t, &slow, pb.KV_Range_FullMethodName, list(0))
+		late := stall(testaid.Context(t), t, &slow, pb.KV_Range_FullMethodName, list(0))
 		wantSoon(t, "held", budget.held.Load, 0)
 		for i := range 12 {
-			check(m.kv.Range(short(t), list(1+i%2)))
+			check(m.kv.Range(testaid.Context(t), list(1+i%2)))
 		}
 		resp := new(pb.RangeResponse)
 		check(resp, late.RecvMsg(resp))

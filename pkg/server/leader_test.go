@@ -15,6 +15,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // leading is a Config.Leader whose leader a test can take away.
@@ -52,7 +54,7 @@ func TestLedStreamsKnowCaller(t *testing.T) {
 // once, and others are answered.
 func TestUnaryNeedsLeader(t *testing.T) {
 	m, l := startLed(t)
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	calls := map[string]func(context.Context) error{
 		"put": func(ctx context.Context) error {
 			_, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("a")})
@@ -130,7 +132,7 @@ func (m *member) openStreams(ctx context.Context, t *testing.T) map[string]func(
 // the others go on.
 func TestStreamsNeedLeader(t *testing.T) {
 	m, l := startLed(t)
-	ctx, cancel := context.WithCancel(short(t))
+	ctx, cancel := context.WithCancel(testaid.Context(t))
 	defer cancel()
 	required, others := m.openStreams(wantLeader(ctx), t), m.openStreams(ctx, t)
 	l.gone.Store(true)
@@ -177,7 +179,7 @@ func (n *newcomer) Progress() (committed, applied uint64) { return 0, 0 }
 func TestLearner(t *testing.T) {
 	n := new(newcomer)
 	m := startMember(t, memberOptions{config: func(c *Config) { c.Cluster = n }})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for _, c := range []struct {
 		learner, sure bool
 		want          error

@@ -63,7 +63,7 @@ func (c *manualClock) fire() {
 
 func TestLeaseGrant(t *testing.T) {
 	m := startMember(t, memberOptions{clock: new(manualClock)})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	grant := func(id, ttl int64) (*pb.LeaseGrantResponse, error) {
 		return m.lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
 	}
@@ -89,7 +89,7 @@ func TestLeaseGrant(t *testing.T) {
 
 func TestLeaseRevoke(t *testing.T) {
 	m := startMember(t, memberOptions{clock: new(manualClock)})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for id := range int64(2) {
 		if _, err := m.lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id + 1, TTL: 60}); err != nil {
 			t.Fatal(err)
@@ -126,7 +126,7 @@ func TestLeaseRevoke(t *testing.T) {
 // also while others write, and whichever node answers.
 func TestLeaseRevisions(t *testing.T) {
 	p := startPair(t, nil)
-	ctx, cancel := context.WithCancel(short(t))
+	ctx, cancel := context.WithCancel(testaid.Context(t))
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer cancel()
@@ -168,7 +168,7 @@ func TestLeaseRevisions(t *testing.T) {
 func TestLeaseTimeToLive(t *testing.T) {
 	clock := new(manualClock)
 	m := startMember(t, memberOptions{clock: clock})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	if _, err := m.lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 7, TTL: 60}); err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +199,7 @@ func TestLeaseTimeToLive(t *testing.T) {
 
 func TestLeaseLeases(t *testing.T) {
 	m := startMember(t, memberOptions{clock: new(manualClock)})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	resp, err := m.lease.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
 	if err != nil || len(resp.Leases) != 0 || resp.Header.GetRevision() != 1 {
 		t.Errorf("no leases: %v, %v", resp, err)
@@ -227,7 +227,7 @@ func TestLeaseLeases(t *testing.T) {
 func TestLeaseKeepAlive(t *testing.T) {
 	clock := new(manualClock)
 	m := startMember(t, memberOptions{clock: clock})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for _, id := range []int64{1, 2} {
 		if _, err := m.lease.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 10 * id}); err != nil {
 			t.Fatal(err)
@@ -267,7 +267,7 @@ func TestLeaseKeepAlive(t *testing.T) {
 func TestLeaseExpiry(t *testing.T) {
 	clock := new(manualClock)
 	m := startMember(t, memberOptions{clock: clock})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	l, err := m.client.Grant(ctx, 10)
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestLeaseExpiry(t *testing.T) {
 
 func TestLeaseKeepAliveCanceled(t *testing.T) {
 	m := startMember(t, memberOptions{clock: new(manualClock)})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	canceled, cancel := context.WithCancel(ctx)
 	stream, err := m.lease.LeaseKeepAlive(canceled)
 	if err != nil {

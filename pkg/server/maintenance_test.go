@@ -12,11 +12,13 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestStatus(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1000)}); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +38,7 @@ func TestStatus(t *testing.T) {
 
 func TestAlarms(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	alarm := func(action pb.AlarmRequest_AlarmAction, kind pb.AlarmType) *pb.AlarmResponse {
 		t.Helper()
 		resp, err := m.maintenance.Alarm(ctx, &pb.AlarmRequest{Action: action, MemberID: testMemberID, Alarm: kind})
@@ -79,7 +81,7 @@ func TestAlarms(t *testing.T) {
 
 func TestQuota(t *testing.T) {
 	m := startMember(t, memberOptions{quotaBytes: 10_000, config: func(c *Config) { c.QuotaBytes = 10_000 }})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	var err error
 	for range 20 {
 		if _, err = m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1000)}); err != nil {
@@ -95,7 +97,7 @@ func TestQuota(t *testing.T) {
 
 func TestHashKV(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for range 3 {
 		if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {
 			t.Fatal(err)
@@ -124,7 +126,7 @@ func TestHashKV(t *testing.T) {
 
 func TestDefragment(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	resp, err := m.maintenance.Defragment(short(t), &pb.DefragmentRequest{})
+	resp, err := m.maintenance.Defragment(testaid.Context(t), &pb.DefragmentRequest{})
 	if err != nil || resp.Header != nil {
 		t.Errorf("Defragment: %v, %v; want no header", resp, err)
 	}
@@ -132,7 +134,7 @@ func TestDefragment(t *testing.T) {
 
 func TestMemberList(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	got, err := m.client.MemberList(short(t))
+	got, err := m.client.MemberList(testaid.Context(t))
 	if err != nil || len(got.Members) != 1 {
 		t.Fatalf("members %v, %v", got, err)
 	}
@@ -147,7 +149,7 @@ func TestMemberList(t *testing.T) {
 // unimplemented, and others still have an answer.
 func TestAnswersWithoutPeersAndUsers(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	unimplemented := status.Error(codes.Unimplemented, "")
 	for _, tc := range []struct {
 		name string
@@ -236,7 +238,7 @@ func TestAnswersWithoutPeersAndUsers(t *testing.T) {
 
 func TestGRPCHealth(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx, cancel := context.WithCancel(short(t))
+	ctx, cancel := context.WithCancel(testaid.Context(t))
 	defer cancel()
 	stream, err := healthpb.NewHealthClient(m.conn).Watch(ctx, &healthpb.HealthCheckRequest{})
 	if err != nil {
@@ -271,7 +273,7 @@ func TestGRPCHealth(t *testing.T) {
 // same hash for this revision as before, as from etcd.
 func TestHashKVOutlivesCompaction(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	for range 3 {
 		if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {
 			t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestStreamOfGrowingValues: kube-apiserver cannot fill its cache if a chunk is refused,
@@ -31,7 +33,7 @@ func TestStreamOfGrowingValues(t *testing.T) {
 		}
 	}
 	for _, r := range []*pb.RangeRequest{everything, {Key: []byte("k10"), RangeEnd: []byte("l"), Limit: 8}} {
-		stream, err := m.kv.RangeStream(short(t), r)
+		stream, err := m.kv.RangeStream(testaid.Context(t), r)
 		got := &pb.RangeResponse{}
 		for err == nil {
 			var chunk *pb.RangeStreamResponse
@@ -72,10 +74,10 @@ func TestUnsentChunkCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	stalled := stall(short(t), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
+	stalled := stall(testaid.Context(t), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
 	second := make(chan error, 1)
 	go func() {
-		_, err := m.kv.Range(short(t), everything)
+		_, err := m.kv.Range(testaid.Context(t), everything)
 		second <- err
 	}()
 	wantSoon(t, "waiting", budget.waiting.Load, 1)
@@ -101,7 +103,7 @@ func TestAbandonedStream(t *testing.T) {
 	}
 	defer conn.Close()
 	stall(t.Context(), t, &member{conn: conn}, pb.KV_RangeStream_FullMethodName, everything)
-	if _, err := m.kv.Range(short(t), &pb.RangeRequest{Key: []byte("k00")}); err != nil {
+	if _, err := m.kv.Range(testaid.Context(t), &pb.RangeRequest{Key: []byte("k00")}); err != nil {
 		t.Error(err)
 	}
 	wantSoon(t, "held", budget.held.Load, 0)
@@ -154,7 +156,7 @@ func TestSlowStreamIsLogged(t *testing.T) {
 	logger, logs := logtest.NewNullLogger()
 	m := startMember(t, memberOptions{config: func(c *Config) { c.SlowRequest, c.Logger = time.Nanosecond, logrus.NewEntry(logger) }})
 	succeeds(t)(m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
-	stream, chunk := stall(short(t), t, m, pb.KV_RangeStream_FullMethodName, everything), &pb.RangeStreamResponse{}
+	stream, chunk := stall(testaid.Context(t), t, m, pb.KV_RangeStream_FullMethodName, everything), &pb.RangeStreamResponse{}
 	if first, second := stream.RecvMsg(chunk), stream.RecvMsg(&pb.RangeStreamResponse{}); first != nil || !errors.Is(second, io.EOF) {
 		t.Fatal(first, second)
 	}

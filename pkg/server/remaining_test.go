@@ -47,7 +47,7 @@ func TestRemainingNotNegative(t *testing.T) {
 	if l, ok := lessor.Remaining(7); !ok || l.Remaining >= 0 {
 		t.Fatalf("the lease has not expired: %v, %v", l, ok)
 	}
-	resp, err := m.lease.LeaseTimeToLive(short(t), &pb.LeaseTimeToLiveRequest{ID: 7})
+	resp, err := m.lease.LeaseTimeToLive(testaid.Context(t), &pb.LeaseTimeToLiveRequest{ID: 7})
 	if err != nil || resp.TTL != 0 || resp.GrantedTTL != 10 {
 		t.Errorf("got %v, %v; want a TTL of 0", resp, err)
 	}

@@ -214,13 +214,6 @@ func (m *member) dial(t testing.TB, listener *bufconn.Listener) {
 	m.auth = pb.NewAuthClient(m.conn)
 }
 
-// short returns a context that ends only if something hangs.
-func short(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // wantStatus checks the code and the exact text of err.
 func wantStatus(t *testing.T, err error, code codes.Code, text string) {
 	t.Helper()
@@ -238,7 +231,7 @@ func wantError(t *testing.T, err, want error) {
 
 func TestHeaders(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	check := func(what string, h *pb.ResponseHeader, revision int64) {
 		t.Helper()
 		if h.GetClusterId() != testClusterID || h.GetMemberId() != testMemberID || h.GetRaftTerm() != 1 || h.GetRevision() != revision {
@@ -307,7 +300,7 @@ func TestUnknownFieldsAreIgnored(t *testing.T) {
 	m := startMember(t, memberOptions{})
 	r := &pb.RangeRequest{Key: []byte("a")}
 	r.ProtoReflect().SetUnknown([]byte{0xf8, 0x3f, 0x01}) // field 1023, varint 1
-	if _, err := m.kv.Range(short(t), r); err != nil {
+	if _, err := m.kv.Range(testaid.Context(t), r); err != nil {
 		t.Error(err)
 	}
 }
@@ -325,7 +318,7 @@ func TestConfigIsChecked(t *testing.T) {
 // TestStopEndsStreams: a graceful stop ends although clients keep streams open.
 func TestStopEndsStreams(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	stream, err := m.lease.LeaseKeepAlive(ctx)
 	if err != nil {
 		t.Fatal(err)

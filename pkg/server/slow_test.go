@@ -11,6 +11,8 @@ import (
 	logtest "github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestSlowRequestFields: the line has keys, counts and sizes, and no secrets.
@@ -37,7 +39,7 @@ func TestSlowRequestFields(t *testing.T) {
 			logrus.Fields{"key": "a", "range-end": "b", "response-count": 2}},
 		{pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: "u", Password: "secret"}, new(pb.AuthUserAddResponse), logrus.Fields{}},
 	} {
-		succeeds(t)(nil, m.conn.Invoke(short(t), tt.method, tt.req, tt.resp))
+		succeeds(t)(nil, m.conn.Invoke(testaid.Context(t), tt.method, tt.req, tt.resp))
 		if len(tt.want) > 0 {
 			tt.want["request-bytes"], tt.want["response-bytes"] = proto.Size(tt.req), proto.Size(tt.resp)
 		}

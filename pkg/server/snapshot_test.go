@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
@@ -39,7 +40,7 @@ func filled(t *testing.T) *member {
 // snapshot reads a whole snapshot.
 func (m *member) snapshot(t *testing.T) ([]byte, error) {
 	t.Helper()
-	stream, err := m.maintenance.Snapshot(short(t), &pb.SnapshotRequest{})
+	stream, err := m.maintenance.Snapshot(testaid.Context(t), &pb.SnapshotRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func TestSnapshot(t *testing.T) {
 func TestSnapshotNotRead(t *testing.T) {
 	m := filled(t)
 	m.server.snapshots.stallTimeout = 500 * time.Millisecond
-	stalled := m.begin(short(t), t)
+	stalled := m.begin(testaid.Context(t), t)
 	m.server.snapshots.stallTimeout = time.Hour
 	if _, err := m.snapshot(t); err != nil {
 		t.Errorf("after one that nobody reads: %v", err)
@@ -117,7 +118,7 @@ func TestSnapshotNotRead(t *testing.T) {
 	if _, err := m.snapshot(t); err != nil {
 		t.Errorf("after one whose client is gone: %v", err)
 	}
-	if _, err := m.kv.Compact(short(t), &pb.CompactionRequest{Revision: 13, Physical: true}); err != nil {
+	if _, err := m.kv.Compact(testaid.Context(t), &pb.CompactionRequest{Revision: 13, Physical: true}); err != nil {
 		t.Errorf("compaction: %v", err)
 	}
 }
@@ -126,7 +127,7 @@ func TestSnapshotNotRead(t *testing.T) {
 func TestSnapshotReadSlowly(t *testing.T) {
 	m := filled(t)
 	m.server.snapshots.stallTimeout = time.Second
-	stream := m.begin(short(t), t)
+	stream := m.begin(testaid.Context(t), t)
 	began := time.Now()
 	for {
 		if _, err := stream.Recv(); err != nil {
@@ -141,8 +142,8 @@ func TestSnapshotReadSlowly(t *testing.T) {
 
 func TestSnapshotEndsWithServer(t *testing.T) {
 	m := filled(t)
-	first := m.begin(short(t), t)
-	second, err := m.maintenance.Snapshot(short(t), &pb.SnapshotRequest{}) // waits for its turn
+	first := m.begin(testaid.Context(t), t)
+	second, err := m.maintenance.Snapshot(testaid.Context(t), &pb.SnapshotRequest{}) // waits for its turn
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +168,7 @@ func TestSnapshotDamaged(t *testing.T) {
 // TestSnapshotMessages compares the messages with those that protobuf makes.
 func TestSnapshotMessages(t *testing.T) {
 	m := filled(t)
-	stream, err := m.maintenance.Snapshot(short(t), &pb.SnapshotRequest{})
+	stream, err := m.maintenance.Snapshot(testaid.Context(t), &pb.SnapshotRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 )
 
 func opPut(key string) *pb.RequestOp {
@@ -19,10 +22,6 @@ func opPut(key string) *pb.RequestOp {
 
 func opDelete(key, end string) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(key), RangeEnd: []byte(end)}}}
-}
-
-func opRange(r *pb.RangeRequest) *pb.RequestOp {
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
 }
 
 func opTxn(success, failure []*pb.RequestOp) *pb.RequestOp {
@@ -44,7 +43,7 @@ func manyPuts(n int) []*pb.RequestOp {
 // the first check decides.
 func TestValidation(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	a := []byte("a")
 	for _, tc := range []struct {
 		name string
@@ -81,7 +80,7 @@ func TestValidation(t *testing.T) {
 		{"unset op", &pb.TxnRequest{Success: list(&pb.RequestOp{})}, rpctypes.ErrGRPCKeyNotFound},
 		{"unset op in the branch not taken", &pb.TxnRequest{Failure: list(&pb.RequestOp{})}, rpctypes.ErrGRPCKeyNotFound},
 		{"op without key", &pb.TxnRequest{Success: list(opDelete("", "z"))}, rpctypes.ErrGRPCEmptyKey},
-		{"op with bad sort", &pb.TxnRequest{Failure: list(opRange(&pb.RangeRequest{Key: a, SortOrder: 7}))}, rpctypes.ErrGRPCInvalidSortOption},
+		{"op with bad sort", &pb.TxnRequest{Failure: list(etcdtest.OpRange(&pb.RangeRequest{Key: a, SortOrder: 7}))}, rpctypes.ErrGRPCInvalidSortOption},
 		{"bad op before duplicate", &pb.TxnRequest{Success: list(opPut("a"), opPut("a"), &pb.RequestOp{})}, rpctypes.ErrGRPCKeyNotFound},
 		{"success before failure", &pb.TxnRequest{Success: list(&pb.RequestOp{}), Failure: list(opPut(""))}, rpctypes.ErrGRPCKeyNotFound},
 
@@ -135,7 +134,7 @@ func TestValidation(t *testing.T) {
 
 func TestRangeStreamValidation(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	const sort, filter = "RangeStream does not support custom sort orders", "RangeStream does not support revision filters"
 	a := []byte("a")
 	for _, tc := range []struct {
@@ -169,7 +168,7 @@ func TestRangeStreamValidation(t *testing.T) {
 
 func TestRequestSize(t *testing.T) {
 	m := startMember(t, memberOptions{})
-	ctx := short(t)
+	ctx := testaid.Context(t)
 	value := func(n int) []byte { return bytes.Repeat([]byte{'v'}, n) }
 	key := []byte("k")
 	txn := func(n int) *pb.TxnRequest {
@@ -191,7 +190,7 @@ func TestRequestSize(t *testing.T) {
 	if _, err := m.kv.Range(ctx, &pb.RangeRequest{Key: value(DefaultMaxRequestBytes + 1000)}); err != nil {
 		t.Errorf("a large range: %v", err)
 	}
-	read := &pb.TxnRequest{Success: list(opRange(&pb.RangeRequest{Key: value(DefaultMaxRequestBytes + 1000)}))}
+	read := &pb.TxnRequest{Success: list(etcdtest.OpRange(&pb.RangeRequest{Key: value(DefaultMaxRequestBytes + 1000)}))}
 	if _, err := m.kv.Txn(ctx, read); err != nil {
 		t.Errorf("a large read-only txn: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -22,7 +23,7 @@ func (c *cluster) shell(t *testing.T, line string) (string, error) {
 	t.Helper()
 	bin := t.TempDir()
 	for name, program := range map[string]string{"keelson": harness.KeelsonBinary(t), "kubectl": harness.Tool(t, "kubectl"), "etcdctl": harness.Tool(t, "etcdctl")} {
-		check(t, os.Symlink(program, filepath.Join(bin, name)))
+		testaid.Must(t, os.Symlink(program, filepath.Join(bin, name)))
 	}
 	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
 	cmd.Dir = bin
@@ -48,7 +49,7 @@ func (c *cluster) followVolumeAdvice(t *testing.T) {
 	c.kubectl(t, `{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"orders"},
 		"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}},"volumeName":"disk"}}`, "-n", "default", "create", "-f", "-")
 	claim, err := c.client.CoreV1().PersistentVolumeClaims("default").Get(t.Context(), "orders", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	c.kubectl(t, fmt.Sprintf(`{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"disk"},
 		"spec":{"accessModes":["ReadWriteOnce"],"capacity":{"storage":"1Gi"},"hostPath":{"path":"/disk"},"persistentVolumeReclaimPolicy":"Retain",
 		"claimRef":{"namespace":"default","name":"orders","uid":%q,"resourceVersion":%q}}}`, claim.UID, claim.ResourceVersion), "create", "-f", "-")
@@ -74,7 +75,7 @@ func (c *cluster) followVolumeAdvice(t *testing.T) {
 	set("Released", string(claim.UID))
 	c.mustShell(t, patch)
 	volume, err := c.client.CoreV1().PersistentVolumes().Get(t.Context(), "disk", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if ref := volume.Spec.ClaimRef; ref == nil || *ref != (corev1.ObjectReference{Namespace: "default", Name: "orders"}) {
 		t.Errorf("claimRef is %v, want only the namespace and name of the claim", ref)
 	}
@@ -87,9 +88,9 @@ func (c *cluster) followVolumeAdvice(t *testing.T) {
 func damageCommands(t *testing.T) []string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	return commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
 }
 
@@ -216,11 +217,11 @@ func resourceVersionIn(t *testing.T, file string) int64 {
 	if errors.Is(err, os.ErrNotExist) {
 		return 0
 	}
-	check(t, err)
+	testaid.Must(t, err)
 	var o metav1.PartialObjectMetadata
-	check(t, json.Unmarshal(data, &o))
+	testaid.Must(t, json.Unmarshal(data, &o))
 	version, err := strconv.ParseInt(o.ResourceVersion, 10, 64)
-	check(t, err)
+	testaid.Must(t, err)
 	return version
 }
 

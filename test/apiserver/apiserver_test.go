@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	applycorev1 "k8s.io/client-go/applyconfigurations/core/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -57,8 +58,8 @@ func TestAPIServer(t *testing.T) {
 				for _, s := range scenarios {
 					t.Run(s.name, func(t *testing.T) { s.run(t, c) })
 				}
-				check(t, c.api.Stop())
-				check(t, c.backend.Stop())
+				testaid.Must(t, c.api.Stop())
+				testaid.Must(t, c.backend.Stop())
 			})
 		}
 	}
@@ -69,7 +70,7 @@ func (c *cluster) namespace(t testing.TB, name string) string {
 	t.Helper()
 	_, err := c.client.CoreV1().Namespaces().Create(t.Context(),
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	return name
 }
 
@@ -92,13 +93,13 @@ func namespaces(t *testing.T, c *cluster) {
 	// No controller runs here that empties and finalizes the namespace.
 	api := c.client.CoreV1().Namespaces()
 	ns, err := api.Get(t.Context(), "short-lived", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if ns.Status.Phase != corev1.NamespaceTerminating {
 		t.Errorf("phase is %s", ns.Status.Phase)
 	}
 	ns.Spec.Finalizers = nil
 	_, err = api.Finalize(t.Context(), ns, metav1.UpdateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if _, err := api.Get(t.Context(), "short-lived", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 		t.Errorf("after it was finalized: %v", err)
 	}
@@ -125,11 +126,11 @@ func configMaps(t *testing.T, c *cluster) {
 		t.Errorf("created again: %v", err)
 	}
 	old, err := api.Get(t.Context(), "a", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	fresh := old.DeepCopy()
 	fresh.Data["key"] = "three"
 	fresh, err = api.Update(t.Context(), fresh, metav1.UpdateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if fresh.ResourceVersion == old.ResourceVersion {
 		t.Error("an update left the resource version")
 	}
@@ -146,9 +147,9 @@ func configMaps(t *testing.T, c *cluster) {
 	}
 	for i := range 5 {
 		_, err := api.Create(t.Context(), configMap(fmt.Sprint("c", i), ""), metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 	}
-	check(t, api.DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
+	testaid.Must(t, api.DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
 	if stored := c.stored(t, "configmaps/"+ns+"/"); len(stored) != 0 {
 		t.Errorf("the backend still holds %q", stored)
 	}
@@ -167,9 +168,9 @@ func secrets(t *testing.T, c *cluster) {
 	}
 	api := c.client.CoreV1().Secrets(ns)
 	_, err := api.Create(t.Context(), big, metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	back, err := api.Get(t.Context(), "big", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if !slices.Equal(back.Data["blob"], big.Data["blob"]) {
 		t.Error("a secret of 1 MB came back otherwise")
 	}
@@ -215,16 +216,16 @@ func customResources(t *testing.T, c *cluster) {
 	}
 	ships := c.dynamic.Resource(schema.GroupVersionResource{Group: "test.keelson.io", Version: "v1", Resource: "ships"}).Namespace(ns)
 	list, err := ships.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if len(list.Items) != 2 {
 		t.Errorf("%d ships, want 2", len(list.Items))
 	}
 	_, err = ships.Patch(t.Context(), "argo", types.MergePatchType, []byte(`{"status":{"afloat":true}}`), metav1.PatchOptions{}, "status")
-	check(t, err)
+	testaid.Must(t, err)
 	var ev watch.Event
 	harness.Eventually(t, "a watch is told of something", func() bool { // it ends when the apiserver updates the definition
 		w, err := ships.Watch(t.Context(), metav1.ListOptions{ResourceVersion: list.GetResourceVersion()})
-		check(t, err)
+		testaid.Must(t, err)
 		defer w.Stop()
 		ev = <-w.ResultChan()
 		return ev.Type != ""
@@ -251,18 +252,18 @@ func serverSideApply(t *testing.T, c *cluster) {
 			metav1.ApplyOptions{FieldManager: manager, Force: force})
 	}
 	_, err := apply("two", false, map[string]string{"theirs": "1"})
-	check(t, err)
+	testaid.Must(t, err)
 	if _, err = apply("two", false, map[string]string{"mine": "2"}); !apierrors.IsConflict(err) {
 		t.Errorf("applying another manager's field: %v", err)
 	}
 	cm, err := apply("two", true, map[string]string{"mine": "2"})
-	check(t, err)
+	testaid.Must(t, err)
 	if got := fmt.Sprint(cm.Data); got != "map[mine:2]" {
 		t.Errorf("after the forced apply: %s", got)
 	}
 	before := cm.ResourceVersion
 	cm, err = apply("two", true, map[string]string{"mine": "2"})
-	check(t, err)
+	testaid.Must(t, err)
 	if cm.ResourceVersion != before {
 		t.Error("applying the same again wrote")
 	}
@@ -274,23 +275,23 @@ func watchFrom(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "watch")
 	api := c.client.CoreV1().ConfigMaps(ns)
 	cm, err := api.Create(t.Context(), configMap("a", "0"), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	start := cm.ResourceVersion
 	update := func(from, to int) {
 		for i := from; i < to; i++ {
 			cm.Data["key"] = fmt.Sprint(i)
 			cm, err = api.Update(t.Context(), cm, metav1.UpdateOptions{})
-			check(t, err)
+			testaid.Must(t, err)
 		}
 	}
 	update(1, 20)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	w, err := api.Watch(ctx, metav1.ListOptions{ResourceVersion: start, AllowWatchBookmarks: true})
-	check(t, err)
+	testaid.Must(t, err)
 	defer w.Stop()
 	update(20, 40)
-	check(t, api.Delete(t.Context(), "a", metav1.DeleteOptions{}))
+	testaid.Must(t, api.Delete(t.Context(), "a", metav1.DeleteOptions{}))
 	next := 1
 	for ev := range w.ResultChan() {
 		switch ev.Type {
@@ -319,14 +320,14 @@ func pagedLists(t *testing.T, c *cluster) {
 	const n = 53
 	for i := range n {
 		_, err := api.Create(t.Context(), configMap(fmt.Sprintf("c%03d", i), ""), metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	var names []string
 	opts := metav1.ListOptions{Limit: 10}
 	first := ""
 	for page := 0; ; page++ {
 		list, err := api.List(t.Context(), opts)
-		check(t, err)
+		testaid.Must(t, err)
 		if first == "" {
 			first = list.ResourceVersion
 		}
@@ -343,7 +344,7 @@ func pagedLists(t *testing.T, c *cluster) {
 			t.Errorf("page %d says that %v remain, want %d", page, left, n-len(names))
 		}
 		// A change between two pages must not be visible.
-		check(t, api.Delete(t.Context(), fmt.Sprintf("c%03d", n-1-page), metav1.DeleteOptions{}))
+		testaid.Must(t, api.Delete(t.Context(), fmt.Sprintf("c%03d", n-1-page), metav1.DeleteOptions{}))
 		opts.Continue = list.Continue
 	}
 	if len(names) != n || !slices.IsSorted(names) || len(slices.Compact(slices.Clone(names))) != n {
@@ -355,7 +356,7 @@ func pagedLists(t *testing.T, c *cluster) {
 	exact, err := api.List(t.Context(), metav1.ListOptions{
 		ResourceVersion: first, ResourceVersionMatch: metav1.ResourceVersionMatchExact,
 	})
-	check(t, err)
+	testaid.Must(t, err)
 	if len(exact.Items) != n {
 		t.Errorf("at the first page's resource version there were %d, want %d", len(exact.Items), n)
 	}
@@ -370,9 +371,9 @@ func consistentLists(t *testing.T, c *cluster) {
 	const n = 40
 	for i := range n {
 		_, err := api.Create(t.Context(), configMap(fmt.Sprint("c", i), ""), metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		list, err := api.List(t.Context(), metav1.ListOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		if len(list.Items) != i+1 {
 			t.Fatalf("after %d creates a list holds %d", i+1, len(list.Items))
 		}
@@ -384,7 +385,7 @@ func consistentLists(t *testing.T, c *cluster) {
 		t.Errorf("%d consistent lists took %v", n, took)
 	}
 	first, err := api.List(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
-	check(t, err)
+	testaid.Must(t, err)
 	if len(first.Items) > n {
 		t.Errorf("a list from the cache holds %d", len(first.Items))
 	}
@@ -394,7 +395,7 @@ func eventsVanish(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "events")
 	api := c.client.CoreV1().Events(ns)
 	w, err := api.Watch(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	defer w.Stop()
 	began := time.Now()
 	for i := range 5 {
@@ -403,7 +404,7 @@ func eventsVanish(t *testing.T, c *cluster) {
 			InvolvedObject: corev1.ObjectReference{Kind: "Pod", Name: "p", Namespace: ns},
 			Reason:         "Testing", Message: "it vanishes",
 		}, metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	if got := len(c.stored(t, "events/"+ns+"/")); got != 5 {
 		t.Errorf("the backend holds %d events, want 5", got)
@@ -439,14 +440,14 @@ func compaction(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "compaction")
 	api := c.client.CoreV1().ConfigMaps(ns)
 	cm, err := api.Create(t.Context(), configMap("a", "0"), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	old := cm.ResourceVersion
 	i := 0
 	harness.Eventually(t, "an old resource version is gone", func() bool {
 		i++
 		cm.Data["key"] = fmt.Sprint(i)
 		cm, err = api.Update(t.Context(), cm, metav1.UpdateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = api.List(t.Context(), metav1.ListOptions{
 			ResourceVersion: old, ResourceVersionMatch: metav1.ResourceVersionMatchExact,
 		})
@@ -459,20 +460,20 @@ func compaction(t *testing.T, c *cluster) {
 	var status []struct {
 		Status struct{ Header struct{ Revision int64 } }
 	}
-	check(t, json.Unmarshal([]byte(c.etcdctl(t, "endpoint", "status", "-w", "json")), &status))
+	testaid.Must(t, json.Unmarshal([]byte(c.etcdctl(t, "endpoint", "status", "-w", "json")), &status))
 	out, err := c.tryEtcdctl(t, "get", "--prefix", "/registry/configmaps/"+ns, "--rev", old)
 	if err == nil || !strings.Contains(out, "required revision has been compacted") {
 		t.Errorf("reading revision %s of %d at the backend: %v %s", old, status[0].Status.Header.Revision, err, out)
 	}
 	got, err := api.Get(t.Context(), "a", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if got.Data["key"] != fmt.Sprint(i) {
 		t.Errorf("the newest value is %s, want %d", got.Data["key"], i)
 	}
 	w, err := api.Watch(t.Context(), metav1.ListOptions{ResourceVersion: got.ResourceVersion})
-	check(t, err)
+	testaid.Must(t, err)
 	defer w.Stop()
-	check(t, api.Delete(t.Context(), "a", metav1.DeleteOptions{}))
+	testaid.Must(t, api.Delete(t.Context(), "a", metav1.DeleteOptions{}))
 	if ev := <-w.ResultChan(); ev.Type != watch.Deleted {
 		t.Errorf("a watch after the compaction gave %v", ev)
 	}
@@ -482,20 +483,20 @@ func apiserverRestart(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "restart")
 	api := c.client.CoreV1().ConfigMaps(ns)
 	cm, err := api.Create(t.Context(), configMap("a", "before"), metav1.CreateOptions{})
-	check(t, err)
-	check(t, c.api.Stop())
+	testaid.Must(t, err)
+	testaid.Must(t, c.api.Stop())
 	c.flags = append(c.flags, "--etcd-compaction-interval="+compactionInterval.String())
 	c.startAPI()
 	got, err := api.Get(t.Context(), "a", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if got.Data["key"] != "before" || got.ResourceVersion != cm.ResourceVersion || got.UID != cm.UID {
 		t.Errorf("after the restart: %v", got)
 	}
 	got.Data["key"] = "after"
 	_, err = api.Update(t.Context(), got, metav1.UpdateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	list, err := api.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if len(list.Items) != 1 || list.Items[0].Data["key"] != "after" {
 		t.Errorf("listed after the restart: %v", list.Items)
 	}

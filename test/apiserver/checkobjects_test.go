@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -50,7 +51,7 @@ func TestCheckObjects(t *testing.T) {
 	}
 	t.Parallel()
 	config := filepath.Join(harness.TempDir(t), "encryption.yaml")
-	check(t, os.WriteFile(config, []byte(strictEncryption), 0o600))
+	testaid.Must(t, os.WriteFile(config, []byte(strictEncryption), 0o600))
 	v := verdicts{startCluster(t, harness.Backends(t)[0], "--encryption-provider-config="+config, "--watch-cache=false",
 		"--feature-gates=CBORServingAndStorage=true"), config}
 	v.kubectl(t, crd, "create", "-f", "-")
@@ -79,7 +80,7 @@ func (v verdicts) followKeyAdvice(t *testing.T) {
 	v.etcdctl(t, seal(t, "old", "0123456789abcdef", key, secret), "put", "/registry/"+key)
 	v.compare(t, "/api/v1/secrets", false)
 	restored := strings.Replace(strictEncryption, "}]}}]", "}, {name: old, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]", 1)
-	check(t, os.WriteFile(v.config, []byte(restored+sameName), 0o600)) // one restart serves followSameNameAdvice too
+	testaid.Must(t, os.WriteFile(v.config, []byte(restored+sameName), 0o600)) // one restart serves followSameNameAdvice too
 	v.mustShell(t, "keelson check --objects --encryption-provider-config="+v.config)
 	v.restartAPI(t)
 	v.compare(t, "/api/v1/secrets", true)
@@ -132,7 +133,7 @@ func (v verdicts) followNameAdvice(t *testing.T) {
 
 func (v verdicts) restartAPI(t *testing.T, flags ...string) {
 	t.Helper()
-	check(t, v.api.Stop())
+	testaid.Must(t, v.api.Stop())
 	v.flags = append(v.flags, flags...)
 	v.startAPI()
 }
@@ -218,9 +219,9 @@ func (v verdicts) followVersionAdvice(t *testing.T) {
 	v.kubectl(t, "", "patch", "crd", "ships.test.keelson.io", "--type=json", "-p", `[{"op":"add","path":"/spec/versions/-","value":
 		{"name":"v1beta1","served":false,"storage":false,"schema":{"openAPIV3Schema":{"type":"object","x-kubernetes-preserve-unknown-fields":true}}}}]`)
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	rewrite := string(regexp.MustCompile("kubectl get ships -A[^`]*").Find(page))
 	harness.Eventually(t, "the objects are rewritten", func() bool {
 		_, err := v.shell(t, rewrite)
@@ -252,14 +253,14 @@ func (v verdicts) etcdctl(t *testing.T, stdin string, args ...string) string {
 	cmd := exec.Command(harness.Tool(t, "etcdctl"), append([]string{"--endpoints=" + v.backend.Endpoint, "--command-timeout=60s", "--dial-timeout=60s"}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
-	check(t, err)
+	testaid.Must(t, err)
 	return string(out)
 }
 
 func protobufValue(t *testing.T, apiVersion, kind, fields string) string {
 	t.Helper()
 	data, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: kind}, Raw: []byte(fields)}).Marshal()
-	check(t, err)
+	testaid.Must(t, err)
 	return "k8s\x00" + string(data)
 }
 
@@ -267,9 +268,9 @@ func protobufValue(t *testing.T, apiVersion, kind, fields string) string {
 func seal(t *testing.T, name, secret, key, value string) string {
 	t.Helper()
 	block, err := aes.NewCipher([]byte(secret))
-	check(t, err)
+	testaid.Must(t, err)
 	aead, err := cipher.NewGCM(block)
-	check(t, err)
+	testaid.Must(t, err)
 	nonce := make([]byte, aead.NonceSize())
 	return "k8s:enc:aesgcm:v1:" + name + ":" + string(aead.Seal(bytes.Clone(nonce), nonce, []byte(value), []byte("/registry/"+key)))
 }
@@ -278,9 +279,9 @@ func seal(t *testing.T, name, secret, key, value string) string {
 func sealWithSecondKey(t *testing.T, value string, misread bool) string {
 	t.Helper()
 	first, err := aes.NewCipher([]byte("fedcba9876543210"))
-	check(t, err)
+	testaid.Must(t, err)
 	second, err := aes.NewCipher([]byte("0123456789abcdef"))
-	check(t, err)
+	testaid.Must(t, err)
 	padding := aes.BlockSize - len(value)%aes.BlockSize
 	plain := append([]byte(value), bytes.Repeat([]byte{byte(padding)}, padding)...)
 	iv, sealed, noise := make([]byte, aes.BlockSize), make([]byte, len(plain)), make([]byte, len(plain))

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -78,12 +79,12 @@ func startOn(t testing.TB, backend *harness.Server, flags ...string) *cluster {
 	kc.AuthInfos["u"] = &clientcmdapi.AuthInfo{ClientCertificate: pki.ClientCert, ClientKey: pki.ClientKey}
 	kc.Contexts["x"] = &clientcmdapi.Context{Cluster: "c", AuthInfo: "u"}
 	kc.CurrentContext = "x"
-	check(t, clientcmd.WriteToFile(*kc, c.kubeconfig))
+	testaid.Must(t, clientcmd.WriteToFile(*kc, c.kubeconfig))
 	var err error
 	c.client, err = kubernetes.NewForConfig(c.config)
-	check(t, err)
+	testaid.Must(t, err)
 	c.dynamic, err = dynamic.NewForConfig(c.config)
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("end of the log of kube-apiserver:\n%s", c.api.LogTail(40))
@@ -144,7 +145,7 @@ func (c *cluster) stored(t *testing.T, prefix string) []string {
 	cmd := exec.Command(harness.Tool(t, "etcdctl"), "--endpoints", c.backend.Endpoint,
 		"get", "--prefix", "--keys-only", "/registry/"+prefix)
 	out, err := cmd.Output()
-	check(t, err)
+	testaid.Must(t, err)
 	return strings.Fields(string(out))
 }
 
@@ -152,13 +153,6 @@ func (c *cluster) stored(t *testing.T, prefix string) []string {
 func release(t testing.TB) harness.KubeRelease {
 	t.Helper()
 	r, err := harness.Kube()
-	check(t, err)
+	testaid.Must(t, err)
 	return r
-}
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

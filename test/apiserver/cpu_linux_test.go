@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -46,7 +47,7 @@ func backendTimes(b *testing.B, backend harness.Backend) map[string]time.Duratio
 		var group errgroup.Group
 		before := cpuTime(b, c.backend.PID())
 		work(&group)
-		check(b, group.Wait())
+		testaid.Must(b, group.Wait())
 		times[phase] = (cpuTime(b, c.backend.PID()) - before).Round(time.Millisecond)
 		times["all"] += times[phase]
 	}
@@ -63,7 +64,7 @@ func backendTimes(b *testing.B, backend harness.Backend) map[string]time.Duratio
 				<-pace.C
 				group.Go(func() error { return n.report(round) })
 			}
-			check(b, group.Wait())
+			testaid.Must(b, group.Wait())
 		}
 	})
 	measure("restart", func(*errgroup.Group) {
@@ -79,6 +80,6 @@ func backendTimes(b *testing.B, backend harness.Backend) map[string]time.Duratio
 func cpuTime(t testing.TB, pid int) time.Duration {
 	t.Helper()
 	var spent unix.Timespec
-	check(t, unix.ClockGettime(int32(^pid<<3|2), &spent)) // clock_getcpuclockid(3)
+	testaid.Must(t, unix.ClockGettime(int32(^pid<<3|2), &spent)) // clock_getcpuclockid(3)
 	return time.Duration(spent.Nano())
 }

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	watchtools "k8s.io/client-go/tools/watch"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -69,14 +70,14 @@ func killBackend(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "kill")
 	// The watch has its own connection, like a controller's.
 	watching, err := kubernetes.NewForConfig(rest.CopyConfig(c.config))
-	check(t, err)
+	testaid.Must(t, err)
 	api := c.client.CoreV1().ConfigMaps(ns)
 	list, err := api.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	watcher, err := watchtools.NewRetryWatcherWithContext(t.Context(), list.ResourceVersion, &cache.ListWatch{
 		WatchFuncWithContext: watching.CoreV1().ConfigMaps(ns).Watch,
 	})
-	check(t, err)
+	testaid.Must(t, err)
 	defer watcher.Stop()
 
 	acked := &acknowledged{versions: map[string]string{}}
@@ -106,7 +107,7 @@ func killBackend(t *testing.T, c *cluster) {
 func (a *acknowledged) verify(t *testing.T, api typedcorev1.ConfigMapInterface) map[string]string {
 	t.Helper()
 	final, err := api.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	present := map[string]string{}
 	for i := range final.Items {
 		present[final.Items[i].Name] = final.Items[i].ResourceVersion
@@ -141,7 +142,7 @@ func watchedAll(t *testing.T, w *watchtools.RetryWatcher, present map[string]str
 			}
 			seen[cm.Name] = cm.ResourceVersion
 			rv, err := strconv.ParseInt(cm.ResourceVersion, 10, 64)
-			check(t, err)
+			testaid.Must(t, err)
 			if rv <= last {
 				t.Errorf("watched resource version %d after %d", rv, last)
 			}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -32,7 +33,7 @@ func TestRestoreIfEmpty(t *testing.T) {
 	paced := rest.CopyConfig(c.config)
 	paced.QPS, paced.Burst = 50, 1
 	client, err := kubernetes.NewForConfig(paced)
-	check(t, err)
+	testaid.Must(t, err)
 	ns, acked := c.namespace(t, "load"), &acknowledged{versions: map[string]string{}}
 	ctx, stopLoad := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
@@ -58,10 +59,10 @@ func TestRestoreIfEmpty(t *testing.T) {
 	c.backend.Kill()
 	for _, file := range logObjects(t, backup) {
 		if len(uploaded) == 0 || file > slices.Max(uploaded) {
-			check(t, os.Remove(file))
+			testaid.Must(t, os.Remove(file))
 		}
 	}
-	check(t, os.RemoveAll(filepath.Join(c.backend.Dir, "data")))
+	testaid.Must(t, os.RemoveAll(filepath.Join(c.backend.Dir, "data")))
 	c.backend.Restart()
 
 	c.awaitPods(t, "web", 3)
@@ -87,9 +88,9 @@ func TestRestoreIfEmpty(t *testing.T) {
 		return c.backupMetric(t, "timeline") == 2 && c.backupMetric(t, "restorable") == 1
 	})
 	stopLoad()
-	check(t, controllers.Stop())
-	check(t, c.api.Stop())
-	check(t, c.backend.Stop())
+	testaid.Must(t, controllers.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, c.backend.Stop())
 }
 
 // deploy creates or scales a Deployment, and waits for its pods. A controller that still caches a lost
@@ -119,11 +120,11 @@ func (c *cluster) awaitPods(t *testing.T, app string, n int) {
 func (c *cluster) backupMetric(t *testing.T, name string) int64 {
 	t.Helper()
 	_, metrics, err := c.backend.Get(t.Context(), "/metrics")
-	check(t, err)
+	testaid.Must(t, err)
 	for line := range strings.Lines(metrics) {
 		if text, ok := strings.CutPrefix(strings.TrimSpace(line), "keelson_continuous_backup_"+name+" "); ok {
 			value, err := strconv.ParseFloat(text, 64)
-			check(t, err)
+			testaid.Must(t, err)
 			return int64(value)
 		}
 	}
@@ -134,7 +135,7 @@ func (c *cluster) backupMetric(t *testing.T, name string) int64 {
 func logObjects(t *testing.T, backup string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(backup, "t*-log-*"))
-	check(t, err)
+	testaid.Must(t, err)
 	return files
 }
 
@@ -142,7 +143,7 @@ func newestVersion(t *testing.T, versions map[string]string) (newest int64) {
 	t.Helper()
 	for _, text := range versions {
 		version, err := strconv.ParseInt(text, 10, 64)
-		check(t, err)
+		testaid.Must(t, err)
 		newest = max(newest, version)
 	}
 	return newest

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -22,8 +23,8 @@ func TestEnvtest(t *testing.T) {
 	env := envtest.Environment{UseExistingCluster: new(false), ControlPlaneStartTimeout: 5 * time.Minute, ControlPlaneStopTimeout: 5 * time.Minute}
 	env.ControlPlane.GetAPIServer().Configure().Set("advertise-address", "192.0.2.1") // the machine may have no default route
 	config, err := env.Start()
-	check(t, err)
-	defer func() { check(t, env.Stop()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, env.Stop()) }()
 	harness.Eventually(t, "a ConfigMap can be created", func() bool {
 		_, err := kubernetes.NewForConfigOrDie(config).CoreV1().ConfigMaps("default").Create(t.Context(), configMap("a", "stored"), metav1.CreateOptions{})
 		return err == nil

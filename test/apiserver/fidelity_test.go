@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -74,8 +75,8 @@ func TestUndeleteThenKubectlApply(t *testing.T) {
 		}
 	}
 	c.restoreAddresses(t)
-	check(t, c.api.Stop())
-	check(t, c.backend.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, c.backend.Stop())
 }
 
 // restoreAddresses: a Service gets each of its allocations back unless another one has taken it, even after an earlier restore.

@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/yaml"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -39,15 +40,15 @@ func TestKubeadmMigration(t *testing.T) {
 	page := migrationPage(t)
 	cp1 := newKubelet(t, newControlPlane(t, "cp1", "192.0.2.1", ""), page)
 	cp1.manifest("etcd", "etcd", "local")
-	check(t, os.Rename(filepath.Join(cp1.dir, "etcd.yaml"), cp1.manifestFile()))
+	testaid.Must(t, os.Rename(filepath.Join(cp1.dir, "etcd.yaml"), cp1.manifestFile()))
 	cp1.sync()
 	nodes := []*kubelet{cp1}
 	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
 		n := newKubelet(t, newControlPlane(t, fmt.Sprint("cp", i+2), address, cp1.pki("")), page)
 		n.join(cp1.client(), func(pod corev1.Pod) {
 			text, err := yaml.Marshal(pod)
-			check(t, err)
-			check(t, os.WriteFile(n.manifestFile(), text, 0o600))
+			testaid.Must(t, err)
+			testaid.Must(t, os.WriteFile(n.manifestFile(), text, 0o600))
 			n.sync()
 		})
 		nodes = append(nodes, n)
@@ -115,21 +116,21 @@ func newKubelet(t *testing.T, n *controlPlane, page string) *kubelet {
 		"10.0.0.2", n.address, "10.0.0.", "192.0.2.", "cp2", n.name, // the page has the commands for cp2
 	)}
 	for _, dir := range []string{"manifests", "patches", "root", "bin"} {
-		check(t, os.Mkdir(filepath.Join(n.dir, dir), 0o700))
+		testaid.Must(t, os.Mkdir(filepath.Join(n.dir, dir), 0o700))
 	}
 	for name, program := range map[string]string{
 		"keelson": harness.KeelsonBinary(t), "kubectl": harness.Tool(t, "kubectl"), "etcdctl": harness.Tool(t, "etcdctl"), "etcdutl": harness.Tool(t, "etcdutl"),
 	} {
-		check(t, os.Symlink(program, filepath.Join(n.dir, "bin", name)))
+		testaid.Must(t, os.Symlink(program, filepath.Join(n.dir, "bin", name)))
 	}
 	// When the command that changes a manifest returns, the old pod has ended.
-	check(t, os.WriteFile(filepath.Join(n.dir, "bin", "crictl"), []byte("#!/bin/sh\n"), 0o700))
+	testaid.Must(t, os.WriteFile(filepath.Join(n.dir, "bin", "crictl"), []byte("#!/bin/sh\n"), 0o700))
 	_, patch, _ := strings.Cut(page, "```yaml\n")
 	patch, _, found := strings.Cut(patch, "```\n")
 	if !found {
 		t.Fatal("the page has no patch")
 	}
-	check(t, os.WriteFile(filepath.Join(n.dir, "patches", "etcd.yaml"), []byte(patch), 0o600))
+	testaid.Must(t, os.WriteFile(filepath.Join(n.dir, "patches", "etcd.yaml"), []byte(patch), 0o600))
 	return k
 }
 
@@ -183,7 +184,7 @@ func (k *kubelet) sync() {
 		return
 	}
 	var pod corev1.Pod
-	check(k.t, yaml.UnmarshalStrict(manifest, &pod))
+	testaid.Must(k.t, yaml.UnmarshalStrict(manifest, &pod))
 	program := harness.Tool(k.t, "etcd")
 	for _, mount := range pod.Spec.Containers[0].VolumeMounts {
 		if mount.MountPath == "/usr/local/bin/etcd" {
@@ -211,7 +212,7 @@ func (k *kubelet) stored() (objects []string) {
 	for _, kind := range []string{"clusterroles", "clusterrolebindings", "namespaces", "priorityclasses", "services/specs"} {
 		var out []byte
 		// A promoted member refuses clients until it knows of its promotion.
-		check(k.t, k.etcd.WaitReady(patience, func(ctx context.Context) (err error) {
+		testaid.Must(k.t, k.etcd.WaitReady(patience, func(ctx context.Context) (err error) {
 			cmd := exec.CommandContext(ctx, harness.Tool(k.t, "etcdctl"), "--endpoints=https://"+k.address+":2379", "--cacert="+k.pki("etcd/ca.crt"),
 				"--cert="+k.pki("etcd/healthcheck-client.crt"), "--key="+k.pki("etcd/healthcheck-client.key"),
 				"get", "--prefix", "/registry/"+kind+"/", "--write-out=json")
@@ -223,7 +224,7 @@ func (k *kubelet) stored() (objects []string) {
 			return nil
 		}))
 		var answer struct{ Kvs []json.RawMessage }
-		check(k.t, json.Unmarshal(out, &answer))
+		testaid.Must(k.t, json.Unmarshal(out, &answer))
 		if len(answer.Kvs) == 0 {
 			k.t.Fatalf("there are no %s", kind)
 		}
@@ -257,15 +258,15 @@ const counter = "counter"
 func startWriter(t *testing.T, c *cluster) *writer {
 	t.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", c.kubeconfig)
-	check(t, err)
+	testaid.Must(t, err)
 	config.QPS = -1
 	client, err := kubernetes.NewForConfig(config)
-	check(t, err)
+	testaid.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	watching, unwatch := context.WithCancel(t.Context())
 	w := &writer{t: t, api: client.CoreV1().ConfigMaps("default"), cancel: cancel, unwatch: unwatch, written: make(chan write, 1<<20), told: make(chan string, 1<<20)}
 	cm, err := w.api.Create(ctx, configMap(counter, "0"), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	go w.watch(watching, cm.ResourceVersion)
 	go w.write(ctx, cm)
 	return w
@@ -389,9 +390,9 @@ func (w *writer) stop() {
 func migrationPage(t *testing.T) string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	_, section, found := strings.Cut(string(page), "\n## In kubeadm's static pod\n")
 	if !found {
 		t.Fatal("the page has no such section")

@@ -21,6 +21,7 @@ import (
 	etcdutil "k8s.io/kubernetes/cmd/kubeadm/app/util/etcd"
 	"sigs.k8s.io/yaml"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -41,7 +42,7 @@ func TestKubeadm(t *testing.T) {
 	c.kubectl(t, "", "create", "namespace", "made-by-kubeadm")
 
 	client := first.client()
-	check(t, client.CheckClusterHealth())
+	testaid.Must(t, client.CheckClusterHealth())
 	second := newControlPlane(t, "node2", "192.0.2.2", first.pki(""))
 	id := second.join(client, func(pod corev1.Pod) { second.run(pod, harness.KeelsonBinary(t)) })
 	if _, err := client.WaitForClusterAvailable(60, time.Second); err != nil {
@@ -66,15 +67,15 @@ type controlPlane struct {
 func newControlPlane(t *testing.T, name, address, authorities string) *controlPlane {
 	t.Helper()
 	n := &controlPlane{t: t, name: name, address: address, dir: harness.TempDir(t)}
-	check(t, os.MkdirAll(n.pki("etcd"), 0o700))
+	testaid.Must(t, os.MkdirAll(n.pki("etcd"), 0o700))
 	if authorities != "" {
 		for _, file := range []string{"ca.crt", "ca.key", "etcd/ca.crt", "etcd/ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"} {
 			content, err := os.ReadFile(filepath.Join(authorities, file))
-			check(t, err)
-			check(t, os.WriteFile(n.pki(file), content, 0o600))
+			testaid.Must(t, err)
+			testaid.Must(t, os.WriteFile(n.pki(file), content, 0o600))
 		}
 	}
-	check(t, os.WriteFile(n.configFile(), fmt.Appendf(nil, `apiVersion: kubeadm.k8s.io/v1beta4
+	testaid.Must(t, os.WriteFile(n.configFile(), fmt.Appendf(nil, `apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
 localAPIEndpoint: {advertiseAddress: %s}
 nodeRegistration: {name: %s, criSocket: unix:///run/none.sock}
@@ -96,7 +97,7 @@ func (n *controlPlane) configFile() string { return filepath.Join(n.dir, "kubead
 func (n *controlPlane) config() *kubeadmapi.InitConfiguration {
 	n.t.Helper()
 	cfg, err := configutil.LoadInitConfigurationFromFile(n.configFile(), configutil.LoadOrDefaultConfigurationOptions{SkipCRIDetect: true})
-	check(n.t, err)
+	testaid.Must(n.t, err)
 	return cfg
 }
 
@@ -119,11 +120,11 @@ func (n *controlPlane) manifest(name string, phase ...string) (pod corev1.Pod) {
 	n.kubeadm(append([]string{"init", "phase"}, append(phase, "--dry-run")...)...)
 	file := filepath.Join(n.dir, name+".yaml")
 	if below, _ := filepath.Glob(filepath.Join(n.dir, "tmp/kubeadm-init-dryrun*", name+".yaml")); below != nil { // as older releases do
-		check(n.t, os.Rename(below[0], file))
+		testaid.Must(n.t, os.Rename(below[0], file))
 	}
 	text, err := os.ReadFile(file)
-	check(n.t, err)
-	check(n.t, yaml.UnmarshalStrict(text, &pod))
+	testaid.Must(n.t, err)
+	testaid.Must(n.t, yaml.UnmarshalStrict(text, &pod))
 	return pod
 }
 
@@ -138,7 +139,7 @@ func (n *controlPlane) run(pod corev1.Pod, program string) *harness.Process {
 	command := pod.Spec.Containers[0].Command
 	path := filepath.Join(n.dir, command[0])
 	_ = os.Remove(path) // of the previous pod
-	check(n.t, os.Symlink(program, path))
+	testaid.Must(n.t, os.Symlink(program, path))
 	var args []string
 	for _, variable := range pod.Spec.Containers[0].Env {
 		args = append(args, variable.Name+"="+variable.Value)
@@ -154,7 +155,7 @@ func (n *controlPlane) run(pod corev1.Pod, program string) *harness.Process {
 func (n *controlPlane) client() *etcdutil.Client {
 	n.t.Helper()
 	client, err := etcdutil.New([]string{"https://" + n.address + ":2379"}, n.pki("etcd/ca.crt"), n.pki("etcd/healthcheck-client.crt"), n.pki("etcd/healthcheck-client.key"))
-	check(n.t, err)
+	testaid.Must(n.t, err)
 	return client
 }
 
@@ -164,12 +165,12 @@ func (n *controlPlane) join(client *etcdutil.Client, start func(corev1.Pod)) uin
 	n.t.Helper()
 	peer := etcdutil.GetPeerURL(n.endpoint())
 	members, err := client.AddMemberAsLearner(n.name, peer)
-	check(n.t, err)
+	testaid.Must(n.t, err)
 	start(etcdphase.GetEtcdPodSpec(&n.config().ClusterConfiguration, n.endpoint(), n.name, members))
-	check(n.t, client.Sync())
+	testaid.Must(n.t, client.Sync())
 	id, err := client.GetMemberID(peer)
-	check(n.t, err)
-	check(n.t, client.MemberPromote(id))
+	testaid.Must(n.t, err)
+	testaid.Must(n.t, client.MemberPromote(id))
 	return id
 }
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -37,7 +38,7 @@ func testManaged(t *testing.T, socketDir func(*harness.Postgres) string) {
 	unlimited := rest.CopyConfig(busy.config)
 	unlimited.QPS = -1
 	client, err := kubernetes.NewForConfig(unlimited)
-	check(t, err)
+	testaid.Must(t, err)
 	acked := &acknowledged{versions: map[string]string{}}
 	var writers sync.WaitGroup
 	defer writers.Wait()
@@ -54,9 +55,9 @@ func testManaged(t *testing.T, socketDir func(*harness.Postgres) string) {
 	quiet.awaitRenewals(t, manager, 15) // twice the duration of the lease
 	progress("the burst continues")
 
-	check(t, primary.Kill())
+	testaid.Must(t, primary.Kill())
 	_, err = standby.Query("SELECT pg_promote()")
-	check(t, err)
+	testaid.Must(t, err)
 	address.Redirect(socketDir(standby))
 	progress("the burst continues after the failover")
 	cancel()
@@ -81,7 +82,7 @@ func (c *cluster) awaitRenewals(t *testing.T, manager *harness.Process, n int) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	w, err := c.client.CoordinationV1().Leases(metav1.NamespaceSystem).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=kube-controller-manager"})
-	check(t, err)
+	testaid.Must(t, err)
 	defer w.Stop()
 	for i := range n + 1 { // the first event shows the existing lease
 		select {

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -55,7 +56,7 @@ func startKine(t *testing.T, kill bool) (*harness.Server, func(to string) []stri
 	dir := harness.TempDir(t)
 	socket := filepath.Join(dir, "kine.sock")
 	process := harness.StartProcess(t, dir, "kine", harness.Tool(t, "kine"), "--listen-address", "unix://"+socket, "--metrics-bind-address", "0")
-	check(t, process.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, process.WaitReady(patience, func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 		if err != nil {
 			return err
@@ -66,7 +67,7 @@ func startKine(t *testing.T, kill bool) (*harness.Server, func(to string) []stri
 		if kill {
 			process.Kill()
 		} else {
-			check(t, process.Stop())
+			testaid.Must(t, process.Stop())
 		}
 		return []string{"import", "--from", dir, "--to", to}
 	}
@@ -87,22 +88,22 @@ func migrate(t *testing.T, backend *harness.Server, stop func(to string) []strin
 	var watchFrom string
 	for i := range n {
 		cm, err := api.Create(t.Context(), configMap(fmt.Sprintf("c%02d", i), "0"), metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		if i == n/2 {
 			watchFrom = cm.ResourceVersion
 		}
 	}
-	check(t, api.Delete(t.Context(), "c29", metav1.DeleteOptions{}))
+	testaid.Must(t, api.Delete(t.Context(), "c29", metav1.DeleteOptions{}))
 	_, err := c.client.CoreV1().Events(ns).Create(t.Context(), &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: "e"}, InvolvedObject: corev1.ObjectReference{Kind: "Pod", Name: "p", Namespace: ns}, Reason: "Testing",
 	}, metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	before, err := api.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := api.List(t.Context(), metav1.ListOptions{Limit: 10})
-	check(t, err)
+	testaid.Must(t, err)
 
-	check(t, c.api.Stop())
+	testaid.Must(t, c.api.Stop())
 	server := harness.NewServer(t, harness.Keelson, harness.KeelsonBinary(t), "--datastore", "sqlite")
 	args := stop(filepath.Join(server.Dir, "data"))
 	if out, err := exec.Command(server.Program, args...).CombinedOutput(); err != nil {
@@ -113,12 +114,12 @@ func migrate(t *testing.T, backend *harness.Server, stop func(to string) []strin
 	c.startAPI()
 
 	after, err := api.List(t.Context(), metav1.ListOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if got, want := versionsOf(after), versionsOf(before); !slices.Equal(got, want) {
 		t.Errorf("resource versions %q, want %q", got, want)
 	}
 	rest, err := api.List(t.Context(), metav1.ListOptions{Continue: page.Continue, Limit: 500})
-	check(t, err)
+	testaid.Must(t, err)
 	if got := len(page.Items) + len(rest.Items); got != n-1 || rest.ResourceVersion != page.ResourceVersion {
 		t.Errorf("a list that was begun before has %d of %d, at resource version %s, then %s", got, n-1, page.ResourceVersion, rest.ResourceVersion)
 	}
@@ -128,7 +129,7 @@ func migrate(t *testing.T, backend *harness.Server, stop func(to string) []strin
 	cm := before.Items[0].DeepCopy()
 	cm.Data["key"] = "1"
 	fresh, err := api.Update(t.Context(), cm, metav1.UpdateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	if _, err := api.Update(t.Context(), cm, metav1.UpdateOptions{}); !apierrors.IsConflict(err) {
 		t.Errorf("an update of a version from before: %v", err)
 	}
@@ -136,13 +137,13 @@ func migrate(t *testing.T, backend *harness.Server, stop func(to string) []strin
 	if err := api.Delete(t.Context(), cm.Name, stale); !apierrors.IsConflict(err) {
 		t.Errorf("a delete of a version from before: %v", err)
 	}
-	check(t, api.Delete(t.Context(), cm.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &fresh.ResourceVersion}}))
+	testaid.Must(t, api.Delete(t.Context(), cm.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &fresh.ResourceVersion}}))
 	leased := c.etcdctl(t, "get", "--prefix", "/registry/events/"+ns, "-w", "fields")
 	if !strings.Contains(leased, `"Lease" : `) || strings.Contains(leased, `"Lease" : 0`) {
 		t.Errorf("the event has no lease: %s", leased)
 	}
-	check(t, c.api.Stop())
-	check(t, server.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, server.Stop())
 }
 
 func versionsOf(list *corev1.ConfigMapList) (versions []string) {
@@ -159,10 +160,10 @@ func watchOn(t *testing.T, c *cluster, ns, from string) {
 	defer cancel()
 	api := c.client.CoreV1().ConfigMaps(ns)
 	w, err := api.Watch(ctx, metav1.ListOptions{ResourceVersion: from})
-	check(t, err)
+	testaid.Must(t, err)
 	defer w.Stop()
 	_, err = api.Create(t.Context(), configMap("now", "0"), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	var told []string
 	for ev := range w.ResultChan() {
 		cm, ok := ev.Object.(*corev1.ConfigMap)

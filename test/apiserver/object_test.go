@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/discovery"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -51,11 +52,11 @@ func TestObjects(t *testing.T) {
 	}
 	t.Parallel()
 	config := filepath.Join(harness.TempDir(t), "encryption.yaml")
-	check(t, os.WriteFile(config, []byte(encryption), 0o600))
+	testaid.Must(t, os.WriteFile(config, []byte(encryption), 0o600))
 	c := startCluster(t, harness.Backends(t)[0], "--encryption-provider-config="+config, "--disable-admission-plugins=ServiceAccount",
 		"--runtime-config=api/all=true", "--feature-gates=AllBeta=true")
 	manifests, err := os.ReadFile("testdata/objects.yaml")
-	check(t, err)
+	testaid.Must(t, err)
 	definition, rest, _ := strings.Cut(string(manifests), "\n---\n")
 	c.kubectl(t, definition, "apply", "-f", "-")
 	c.kubectl(t, "", "wait", "--for=condition=Established", "crd/ships.example.com")
@@ -69,7 +70,7 @@ func TestObjects(t *testing.T) {
 		"secrets/default/credentials": "aesgcm", "configmaps/default/texts": "aescbc", "example.com/ships/default/s": "aescbc", "deployments/default/web": "secretbox",
 	} {
 		value, err := exec.Command(harness.Tool(t, "etcdctl"), "--endpoints", c.backend.Endpoint, "get", "--print-value-only", "/registry/"+key).Output()
-		check(t, err)
+		testaid.Must(t, err)
 		if !strings.HasPrefix(string(value), "k8s:enc:"+provider) {
 			t.Errorf("%s is not encrypted by %s", key, provider)
 		}
@@ -157,7 +158,7 @@ func (c *cluster) createStubs(t *testing.T, namespace string) []string {
 	var types []string
 	for _, list := range lists {
 		version, err := schema.ParseGroupVersion(list.GroupVersion)
-		check(t, err)
+		testaid.Must(t, err)
 		for _, r := range list.APIResources {
 			if strings.Contains(r.Name, "/") || !slices.Contains(r.Verbs, "watch") || version.Group == "events.k8s.io" {
 				continue // not stored, or a duplicate in the core group
@@ -171,7 +172,7 @@ func (c *cluster) createStubs(t *testing.T, namespace string) []string {
 				continue
 			}
 			object := unstructured.Unstructured{Object: make(map[string]any)}
-			check(t, json.Unmarshal([]byte(stub), &object.Object))
+			testaid.Must(t, json.Unmarshal([]byte(stub), &object.Object))
 			object.SetGroupVersionKind(version.WithKind(r.Kind))
 			api := c.dynamic.Resource(version.WithResource(r.Name))
 			if r.Namespaced {
@@ -193,21 +194,21 @@ func (c *cluster) createStubs(t *testing.T, namespace string) []string {
 func readStubs(t *testing.T, namespace string) map[schema.GroupVersionResource]string {
 	t.Helper()
 	download, err := release(t).Go(t.Context(), "mod", "download", "-json", "k8s.io/kubernetes")
-	check(t, err)
+	testaid.Must(t, err)
 	out, err := download.Output()
-	check(t, err)
+	testaid.Must(t, err)
 	var module struct{ Dir string }
 	err = json.Unmarshal(out, &module)
-	check(t, err)
+	testaid.Must(t, err)
 	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(module.Dir, "test/integration/etcd/data.go"), nil, 0)
-	check(t, err)
+	testaid.Must(t, err)
 	names := map[string]string{"namespace": namespace, "image": "example.com/image:1"}
 	var text func(ast.Expr) string
 	text = func(e ast.Expr) string {
 		switch e := e.(type) {
 		case *ast.BasicLit:
 			s, err := strconv.Unquote(e.Value)
-			check(t, err)
+			testaid.Must(t, err)
 			return s
 		case *ast.Ident:
 			return names[e.Name]

@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // consistentGets: a get returns the newest write, although a write to another resource
@@ -15,16 +17,16 @@ func consistentGets(t *testing.T, c *cluster) {
 	ns := c.namespace(t, "gets")
 	api := c.client.CoreV1().ConfigMaps(ns)
 	cm, err := api.Create(t.Context(), configMap("a", ""), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	for i := range 20 {
 		cm.Data["key"] = fmt.Sprint(i)
 		_, err := api.Update(t.Context(), cm, metav1.UpdateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		other := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("s", i)}}
 		_, err = c.client.CoreV1().Secrets(ns).Create(t.Context(), other, metav1.CreateOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		cm, err = api.Get(t.Context(), "a", metav1.GetOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		if got := cm.Data["key"]; got != fmt.Sprint(i) {
 			t.Fatalf("after update %d a get returns %q", i, got)
 		}
@@ -35,7 +37,7 @@ func consistentGets(t *testing.T, c *cluster) {
 // kube-apiserver would silently use pages if the backend refused it.
 func streamedLists(t *testing.T, c *cluster) {
 	_, metrics, err := c.backend.Get(t.Context(), "/metrics")
-	check(t, err)
+	testaid.Must(t, err)
 	streamed := false
 	for line := range strings.Lines(metrics) {
 		if strings.HasPrefix(line, `grpc_server_handled_total{grpc_code="OK",grpc_method="RangeStream"`) {

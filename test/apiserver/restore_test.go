@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -85,9 +86,9 @@ func TestUndeleteApply(t *testing.T) {
 		keelson undelete cm/early -n shop --revision=`+revision+` | kubectl replace -f - && kubectl -n shop get cm/early -o jsonpath={.data}`), `{"a":"b"}`)
 	revision = c.kubectl(t, "", "-n", "shop", "get", "sts/db", "-o", "jsonpath={.metadata.resourceVersion}")
 	contains(t, c.mustShell(t, "keelson undelete sts/db -n shop --apply --dry-run --revision="+revision), "restore no dependents")
-	check(t, controllers.Stop())
-	check(t, c.api.Stop())
-	check(t, c.backend.Stop())
+	testaid.Must(t, controllers.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, c.backend.Stop())
 }
 
 // restoreClaims: --apply completes a claim that kubectl has restored or created again, and does
@@ -143,7 +144,7 @@ func (c *cluster) startControllers(t *testing.T, flags ...string) *harness.Proce
 func (c *cluster) volume(t *testing.T) *corev1.PersistentVolume {
 	t.Helper()
 	volume, err := c.client.CoreV1().PersistentVolumes().Get(t.Context(), "disk", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	return volume
 }
 
@@ -161,7 +162,7 @@ func (c *cluster) populate(t *testing.T) {
 		return err == nil
 	})
 	c.kubectl(t, "", "-n", "shop", "create", "-f", "testdata/every-kind.yaml")
-	check(t, c.client.CoreV1().Pods("shop").Bind(t.Context(),
+	testaid.Must(t, c.client.CoreV1().Pods("shop").Bind(t.Context(),
 		&corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "scheduled"}, Target: corev1.ObjectReference{Name: "node-2"}}, metav1.CreateOptions{}))
 	patch := func(args ...string) {
 		c.kubectl(t, "", append([]string{"-n", "shop", "patch", "--type=merge"}, args...)...)
@@ -180,10 +181,10 @@ func (c *cluster) populate(t *testing.T) {
 func (c *cluster) unreliableProxy(t *testing.T) (kubeconfig string, refuse *atomic.Bool) {
 	t.Helper()
 	target, err := url.Parse(c.config.Host)
-	check(t, err)
+	testaid.Must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.Transport, err = rest.TransportFor(c.config)
-	check(t, err)
+	testaid.Must(t, err)
 	var writes atomic.Int64
 	refuse = new(atomic.Bool)
 	refuse.Store(true)
@@ -200,7 +201,7 @@ func (c *cluster) unreliableProxy(t *testing.T) (kubeconfig string, refuse *atom
 	}))
 	t.Cleanup(server.Close)
 	kubeconfig = filepath.Join(c.dir, "unreliable")
-	check(t, os.WriteFile(kubeconfig, []byte("current-context: x\ncontexts: [{name: x, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: '"+server.URL+"'}}]"), 0o600))
+	testaid.Must(t, os.WriteFile(kubeconfig, []byte("current-context: x\ncontexts: [{name: x, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: '"+server.URL+"'}}]"), 0o600))
 	return kubeconfig, refuse
 }
 
@@ -233,11 +234,11 @@ func (c *cluster) listShop(t *testing.T) (map[string]*unstructured.Unstructured,
 		return nil, err
 	}
 	namespace, err := c.dynamic.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).Get(t.Context(), "shop", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	objects, counts := map[string]*unstructured.Unstructured{"namespace/shop": namespace}, make(map[string]int)
 	for _, list := range lists {
 		version, err := schema.ParseGroupVersion(list.GroupVersion)
-		check(t, err)
+		testaid.Must(t, err)
 		for _, r := range list.APIResources {
 			if !slices.Contains(r.Verbs, "list") || version.Group == "events.k8s.io" { // another view of the core events
 				continue
@@ -303,7 +304,7 @@ func flatten(t *testing.T, objects map[string]*unstructured.Unstructured) map[st
 				}
 			} else {
 				text, err := json.Marshal(value)
-				check(t, err)
+				testaid.Must(t, err)
 				all[name][path[1:]] = suffix.ReplaceAllString(uids.Replace(string(text)), "kube-api-access")
 			}
 		}
@@ -316,9 +317,9 @@ func flatten(t *testing.T, objects map[string]*unstructured.Unstructured) map[st
 func documentedDifferences(t *testing.T) map[string]string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "undelete.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## What differs after a restore\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	kinds := make(map[string]string)

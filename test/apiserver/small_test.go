@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -27,7 +28,7 @@ func TestSmallMachine(t *testing.T) {
 	var last time.Time
 	if env := os.Getenv("KEELSON_SMALL_TIME"); env != "" {
 		d, err := time.ParseDuration(env)
-		check(t, err)
+		testaid.Must(t, err)
 		last = time.Now().Add(d)
 	}
 	ns := c.namespace(t, "kube-node-lease-test")
@@ -52,12 +53,12 @@ func TestSmallMachine(t *testing.T) {
 		go func() { errs <- work() }()
 	}
 	for range nodes {
-		check(t, <-errs)
+		testaid.Must(t, <-errs)
 	}
 	everything := func(when string) {
 		t.Helper()
 		pods, err := c.client.CoreV1().Pods(ns).List(t.Context(), metav1.ListOptions{})
-		check(t, err)
+		testaid.Must(t, err)
 		if len(pods.Items) != 3000 {
 			t.Errorf("%s there are %d pods", when, len(pods.Items))
 		}
@@ -84,7 +85,7 @@ func TestSmallMachine(t *testing.T) {
 func memoryOf(t *testing.T, pid int) string {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	check(t, err)
+	testaid.Must(t, err)
 	var fields []string
 	for line := range strings.Lines(string(status)) {
 		if strings.HasPrefix(line, "VmHWM") || strings.HasPrefix(line, "VmRSS") {

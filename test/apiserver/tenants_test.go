@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -58,13 +59,13 @@ func TestTenants(t *testing.T) {
 	a, neighbor := start("a", first, front.Addr().String()), start("ab", second, second)
 	undisturbed := neighbor.watch(neighbor.awaitCache(nil, 0))
 
-	check(t, a.write("POST", "changed", "saved"))
-	check(t, a.write("POST", "deleted", "saved"))
+	testaid.Must(t, a.write("POST", "changed", "saved"))
+	testaid.Must(t, a.write("POST", "deleted", "saved"))
 	backup := filepath.Join(dir, "a.db")
 	run(keelson, first, "tenant", "backup", "a", backup)
-	check(t, a.write("PUT", "changed", "later"))
-	check(t, a.write("DELETE", "deleted", ""))
-	check(t, a.write("POST", "added", "later"))
+	testaid.Must(t, a.write("PUT", "changed", "later"))
+	testaid.Must(t, a.write("DELETE", "deleted", ""))
+	testaid.Must(t, a.write("POST", "added", "later"))
 	seen := a.awaitCache(map[string]string{"changed": "later", "added": "later"}, 0)
 	next, changes := a.watch(seen), map[string]string{}
 	run(keelson, first, "tenant", "restore", "a", backup, "--force")
@@ -104,7 +105,7 @@ func TestTenants(t *testing.T) {
 	a.awaitCache(want, seen+written.Load())
 
 	run(keelson, second, "tenant", "delete", "a", "--force")
-	check(t, neighbor.write("POST", "neighbor", "1"))
+	testaid.Must(t, neighbor.write("POST", "neighbor", "1"))
 	if kind, object := undisturbed(); kind != "ADDED" || object.Metadata.Name != "neighbor" {
 		t.Errorf("the neighbor's watch gets %s %v", kind, object)
 	}
@@ -131,9 +132,9 @@ type plainConfigMap struct {
 
 func newConfigMapAPI(t *testing.T, c *cluster) configMapAPI {
 	pair, err := tls.LoadX509KeyPair(c.config.CertFile, c.config.KeyFile)
-	check(t, err)
+	testaid.Must(t, err)
 	ca, err := os.ReadFile(c.config.CAFile)
-	check(t, err)
+	testaid.Must(t, err)
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AppendCertsFromPEM(ca)
 	return configMapAPI{t, c.config.Host + "/api/v1/namespaces/default/configmaps", &http.Client{Transport: &http.Transport{TLSClientConfig: config}}}
@@ -175,14 +176,14 @@ func (a configMapAPI) write(method, name, value string) error {
 // watch returns a function that waits for the next event after a revision.
 func (a configMapAPI) watch(revision int64) func() (string, plainConfigMap) {
 	body, err := a.send("GET", fmt.Sprint("?watch=1&resourceVersion=", revision), "")
-	check(a.t, err)
+	testaid.Must(a.t, err)
 	events := json.NewDecoder(body)
 	return func() (string, plainConfigMap) {
 		var event struct {
 			Type   string
 			Object plainConfigMap
 		}
-		check(a.t, events.Decode(&event))
+		testaid.Must(a.t, events.Decode(&event))
 		return event.Type, event.Object
 	}
 }
@@ -217,7 +218,7 @@ type balancer struct {
 
 func startBalancer(t *testing.T, target string) *balancer {
 	l, err := net.Listen("tcp", harness.FreeAddress(t))
-	check(t, err)
+	testaid.Must(t, err)
 	b := &balancer{Listener: l, target: target}
 	var accepting, copying sync.WaitGroup
 	accepting.Go(func() {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -63,7 +64,7 @@ func (c *collector) ways(name string) (all []string) {
 func TestTraces(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	testaid.Must(t, err)
 	c := &collector{spans: make(map[string]*tracepb.Span)}
 	g := grpc.NewServer()
 	coltracepb.RegisterTraceServiceServer(g, c)
@@ -71,13 +72,13 @@ func TestTraces(t *testing.T) {
 	go func() { serving <- g.Serve(l) }()
 	defer func() {
 		g.Stop()
-		check(t, <-serving)
+		testaid.Must(t, <-serving)
 	}()
 
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "monitoring.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 2 {
 		t.Fatalf("docs/monitoring.md has %d files", len(blocks))
@@ -89,12 +90,12 @@ func TestTraces(t *testing.T) {
 		if release(t).Minor() < 34 {
 			text = strings.Replace(text, "k8s.io/v1 ", "k8s.io/v1beta1 ", 1)
 		}
-		check(t, os.WriteFile(files[i], []byte(text), 0o600))
+		testaid.Must(t, os.WriteFile(files[i], []byte(text), 0o600))
 	}
 	k := startOn(t, harness.StartServer(t, harness.Keelson, "--config-file", files[0]), "--tracing-config-file="+files[1])
 	ns := k.namespace(t, "traced")
 	_, err = k.client.CoreV1().ConfigMaps(ns).Create(t.Context(), configMap("a", ""), metav1.CreateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	var ways []string
 	harness.Eventually(t, "a trace from kube-apiserver to the log", func() bool {
 		for _, way := range c.ways("append") {
@@ -105,6 +106,6 @@ func TestTraces(t *testing.T) {
 		return len(ways) > 0
 	})
 	t.Log(ways[0])
-	check(t, k.api.Stop())
-	check(t, k.backend.Stop())
+	testaid.Must(t, k.api.Stop())
+	testaid.Must(t, k.backend.Stop())
 }

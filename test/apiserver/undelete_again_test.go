@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -19,9 +20,9 @@ func TestUndeleteAgain(t *testing.T) {
 	t.Run("a volume after its pending claim", func(t *testing.T) { c.followLateVolumeAdvice(t, "pending") })
 	t.Run("a volume after its bound claim", func(t *testing.T) { c.followLateVolumeAdvice(t, "bound") })
 	t.Run("other stores", func(t *testing.T) { c.followOtherStoreAdvice(t, second.Endpoint) })
-	check(t, controllers.Stop())
-	check(t, c.api.Stop())
-	check(t, c.backend.Stop())
+	testaid.Must(t, controllers.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, c.backend.Stop())
 }
 
 // relinkEmptyRole: a second run links an object without fields to its owner, unless kubectl has

@@ -15,6 +15,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -123,8 +124,8 @@ func TestUndelete(t *testing.T) {
 			}
 			c.followVolumeAdvice(t)
 			c.followDamageAdvice(t)
-			check(t, c.api.Stop())
-			check(t, c.backend.Stop())
+			testaid.Must(t, c.api.Stop())
+			testaid.Must(t, c.backend.Stop())
 		})
 	}
 }
@@ -146,11 +147,11 @@ func (c *cluster) compact(t *testing.T) {
 	t.Helper()
 	etcdctl := func(args ...string) []byte {
 		out, err := exec.Command(harness.Tool(t, "etcdctl"), append(args, "--endpoints="+c.backend.Endpoint)...).Output()
-		check(t, err)
+		testaid.Must(t, err)
 		return out
 	}
 	var now struct{ Header struct{ Revision int64 } }
-	check(t, json.Unmarshal(etcdctl("get", "none", "-w", "json"), &now))
+	testaid.Must(t, json.Unmarshal(etcdctl("get", "none", "-w", "json"), &now))
 	etcdctl("compact", fmt.Sprint(now.Header.Revision))
 }
 
@@ -158,7 +159,7 @@ func (c *cluster) compact(t *testing.T) {
 func (c *cluster) shop(t *testing.T) map[string]any {
 	t.Helper()
 	var list struct{ Items []map[string]any }
-	check(t, json.Unmarshal([]byte(c.kubectl(t, "", "get", shopKinds, "-n", "shop", "-o", "json")), &list))
+	testaid.Must(t, json.Unmarshal([]byte(c.kubectl(t, "", "get", shopKinds, "-n", "shop", "-o", "json")), &list))
 	all := make(map[string]any)
 	for _, item := range list.Items {
 		metadata := item["metadata"].(map[string]any)
@@ -219,8 +220,8 @@ func TestUndeleteAfterCompaction(t *testing.T) {
 	if after := c.shop(t); !reflect.DeepEqual(before, after) {
 		t.Errorf("what is there again is\n%v\nand was\n%v", after, before)
 	}
-	check(t, c.api.Stop())
-	check(t, c.backend.Stop())
+	testaid.Must(t, c.api.Stop())
+	testaid.Must(t, c.backend.Stop())
 }
 
 // deleteShop deletes the namespace, and does the work of its controller.
@@ -231,8 +232,8 @@ func (c *cluster) deleteShop(t *testing.T) {
 	c.kubectl(t, "", "-n", "shop", "delete", shopKinds, "--all")
 	api := c.client.CoreV1().Namespaces()
 	ns, err := api.Get(t.Context(), "shop", metav1.GetOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 	ns.Spec.Finalizers = nil
 	_, err = api.Finalize(t.Context(), ns, metav1.UpdateOptions{})
-	check(t, err)
+	testaid.Must(t, err)
 }

@@ -111,10 +111,6 @@ func tear(wal []byte, end int, rnd *rand.Rand) []byte {
 
 const damagedKeys = 200
 
-func damagedValue(n int) string {
-	return strings.Repeat(fmt.Sprintf("%d is the value of key %d; ", n*7919, n), 40)
-}
-
 // damaged is a place where the test flips a bit.
 type damaged struct {
 	file string // a pattern in the data directory; its newest match is damaged
@@ -151,7 +147,7 @@ func TestDamage(t *testing.T) {
 	written := make([]int64, damagedKeys) // the revision of each key
 	for n := range damagedKeys {
 		faults.Retry(t, "a write", func(ctx context.Context) error {
-			resp, err := c.nodes[n%3].client.Put(ctx, fmt.Sprintf("key/%06d", n), damagedValue(n))
+			resp, err := c.nodes[n%3].client.Put(ctx, fmt.Sprintf("key/%06d", n), faults.Value(n))
 			if err == nil {
 				written[n] = resp.Header.Revision
 			}
@@ -276,7 +272,7 @@ func (c *cluster) readDamaged(x *node, written []int64) string {
 			outcome = "refuses some requests"
 		case err != nil:
 			return "stops"
-		case len(resp.Kvs) != 1 || string(resp.Kvs[0].Value) != damagedValue(n) || resp.Kvs[0].ModRevision != written[n]:
+		case len(resp.Kvs) != 1 || string(resp.Kvs[0].Value) != faults.Value(n) || resp.Kvs[0].ModRevision != written[n]:
 			c.t.Errorf("%s is served as %.200v", key, resp.Kvs)
 		}
 	}

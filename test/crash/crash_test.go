@@ -21,10 +21,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -208,7 +207,7 @@ func kill(t *testing.T, backend harness.Backend) {
 		srv.Kill()
 		shown, compacted := l.highest.Load(), l.compacted.Load()
 		srv.Restart()
-		resp, err := get(t, reader, "none")
+		resp, err := faults.Get(t, reader, "none")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -216,7 +215,7 @@ func kill(t *testing.T, backend harness.Backend) {
 			t.Fatalf("after a crash the revision is %d, a client had been shown %d", resp.Header.Revision, shown)
 		}
 		l.saw(resp.Header.Revision)
-		if _, err := get(t, reader, "none", clientv3.WithRev(compacted-1)); compacted > 1 && !errors.Is(err, rpctypes.ErrCompacted) {
+		if _, err := faults.Get(t, reader, "none", clientv3.WithRev(compacted-1)); compacted > 1 && !errors.Is(err, rpctypes.ErrCompacted) {
 			t.Errorf("after a crash a read below the compacted revision %d gives %v", compacted, err)
 		}
 		left, err := reader.TimeToLive(t.Context(), lease.ID)
@@ -241,19 +240,6 @@ func kill(t *testing.T, backend harness.Backend) {
 	t.Logf("%d rounds, %d writes, %d of them acknowledged, revision %d", n, len(l.writes), l.acked.Load(), last.Header.Revision)
 }
 
-// get retries while the client reconnects to the server.
-func get(t *testing.T, c *clientv3.Client, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for {
-		resp, err := c.Get(ctx, key, opts...)
-		if err == nil || ctx.Err() != nil || status.Code(err) != codes.Unavailable {
-			return resp, err
-		}
-	}
-}
-
 // verify compares the acknowledged writes with the server's data and with what the watch
 // saw.
 func (l *load) verify(c *clientv3.Client, seen *history) {
@@ -261,7 +247,7 @@ func (l *load) verify(c *clientv3.Client, seen *history) {
 	t.Helper()
 	there := map[string]*mvccpb.KeyValue{}
 	for _, prefix := range []string{"left/", "right/"} {
-		resp, err := get(t, c, prefix, clientv3.WithPrefix())
+		resp, err := faults.Get(t, c, prefix, clientv3.WithPrefix())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -43,7 +44,7 @@ func TestImportAdvice(t *testing.T) {
 	m := newAdvised(t, "etcd")
 	etcd := m.Serve("etcd --data-dir=/var/lib/etcd --advertise-client-urls=unix:///run/k.sock --listen-peer-urls=unix:///run/p.sock" + onSocket)
 	m.Run("etcdctl put before 1")
-	check(t, etcd.Stop())
+	testaid.Must(t, etcd.Stop())
 	steps := advice(t, m, "keelson --data-dir=/var/lib/etcd"+onSocket, `(keelson import [^;]+); then start keelson with (--data-dir=[\w/-]+)`)
 	m.Run(steps[1])
 	m.Serve("keelson " + steps[2] + onSocket)
@@ -58,13 +59,13 @@ func TestLaggingNodeAdvice(t *testing.T) {
 	const node = "keelson --name=a --data-dir=/var/lib/a --listen-peer-urls=unix:///run/p.sock --bcrypt-cost=4" + onSocket
 	server := m.Serve(node)
 	m.Run("etcdctl put first 1")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	m.Run("cp /var/lib/a/keelson.db old.db")
 	server = m.Serve(node)
 	m.Run("etcdctl put second 2")
 	m.Run("etcdctl member add b --learner --peer-urls=unix:///run/lost.sock")
 	m.Run("etcdctl user add root:lost && etcdctl user grant-role root root && etcdctl auth enable")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	m.Run("keelson snapshot save whole.db --data-dir=/var/lib/a 2>&1 | grep 'other nodes may have later writes'")
 	m.Run("cp -a /var/lib/a /var/lib/member")
 	const restore = "keelson snapshot restore whole.db --data-dir=/var/lib/member --force"
@@ -85,7 +86,7 @@ func TestLaggingNodeAdvice(t *testing.T) {
 	m.Run("cp old.db /var/lib/a/keelson.db") // as after a power cut
 
 	advice(t, m, "keelson snapshot save saved.db --data-dir=/var/lib/a", "once with --force-new-cluster, stop it normally .* save again with --data-dir")
-	check(t, m.Serve(node+" --force-new-cluster").Stop())
+	testaid.Must(t, m.Serve(node+" --force-new-cluster").Stop())
 	m.Run("keelson snapshot save saved.db --data-dir=/var/lib/a")
 	m.Run("keelson snapshot restore saved.db --data-dir=/var/lib/restored --without-auth")
 	m.Serve("keelson --data-dir=/var/lib/restored" + onSocket)
@@ -99,7 +100,7 @@ func TestUnrepairableAdvice(t *testing.T) {
 	const dir = " --data-dir=/var/lib/keelson"
 	server := m.Serve("keelson --history-retention=1d" + dir + onSocket)
 	m.Run("etcdctl put a 1 && etcdctl put a 2 && etcdctl put a 3 && etcdctl compact 4 --physical && keelson snapshot save saved.db")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	segment := strings.Fields(m.Run("cd /var/lib/keelson/history && ls 0*"))[0]
 	m.Run("printf XXXX | dd bs=1 seek=20 conv=notrunc of=/var/lib/keelson/history/" + segment)
@@ -123,15 +124,15 @@ func TestSaveAndRestoreAdvice(t *testing.T) {
 	m.Setenv("KEELSON_DATASTORE", db.URL("keelson"))
 	server := m.Serve("keelson" + onSocket)
 	m.Run("etcdctl put a 1 && etcdctl put b 2 && etcdctl put c 3")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	for _, damage := range []string{"position = position + 1000", "batch = NULL"} {
 		_, err := db.Query("UPDATE keelson.log SET " + damage + " WHERE seq = (SELECT max(seq) FROM keelson.log)")
-		check(t, err)
+		testaid.Must(t, err)
 		advice(t, m, "keelson check", "save and restore the data to correct it")
 		m.Run("keelson snapshot save saved.db --offline --force && keelson snapshot restore saved.db --force && keelson check")
 		server = m.Serve("keelson" + onSocket)
 		hasKeys(t, m, "a b c")
 		m.Run("etcdctl put c 4")
-		check(t, server.Stop())
+		testaid.Must(t, server.Stop())
 	}
 }

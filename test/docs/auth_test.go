@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -28,7 +29,7 @@ func TestAuthPage(t *testing.T) {
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/")
 	m.Mkdir("/etc/keelson", "/var/lib", "/run/keelson", "/backup")
 	for name, password := range map[string]string{"root": `correct "horse" battery\staple`, "app": "secret of app"} {
-		check(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte("\ufeff"+password+"\r\n"), 0o600)) // as Notepad saves it
+		testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte("\ufeff"+password+"\r\n"), 0o600)) // as Notepad saves it
 	}
 	const socket = " --listen-client-urls=unix:///run/keelson/keelson.sock"
 	server := m.Serve("keelson --data-dir=/var/lib/keelson" + socket)
@@ -46,7 +47,7 @@ func TestAuthPage(t *testing.T) {
 		}
 	}
 	// Joining the lines would set a password that differs from the file's content.
-	check(t, os.WriteFile(m.Path("/etc/keelson/lines-password"), []byte("\nsecret\n"), 0o600))
+	testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/lines-password"), []byte("\nsecret\n"), 0o600))
 	refused(strings.Replace(add, "account root", "account lines", 1), "400")
 	m.Run("etcdctl user add root --no-password")
 	m.Run(grant)
@@ -81,7 +82,7 @@ func TestAuthPage(t *testing.T) {
 	m.Run(page.Take(t, authRevoked, "etcdctl user passwd root") + " --interactive=false <<< changed") // there is no terminal
 	refused("etcdctl get a", "authentication failed")
 	m.Export("export ETCDCTL_PASSWORD=changed")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	ca := docspage.NewAuthority(t)
 	ca.Issue(m.Path("token.crt"), m.Path("/etc/keelson/token.key"), false)
@@ -90,7 +91,7 @@ func TestAuthPage(t *testing.T) {
 	if status := m.Run("etcdctl auth status"); !strings.Contains(status, "AuthRevision: ") {
 		t.Errorf("the status is %s", status)
 	}
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	link(t, ca.CA, m.Path("ca.crt"))
 	ca.Issue(m.Path("server.crt"), m.Path("server.key"), false, address)
@@ -99,13 +100,13 @@ func TestAuthPage(t *testing.T) {
 	link(t, m.Path("root"), m.Path("root.crt"))
 	m.Run("unset ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD\n" + page.Take(t, authLost, "etcdctl --endpoints=") + " --interactive=false <<< new") // there is no terminal
 	m.Run("ETCDCTL_PASSWORD=new etcdctl user list")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	reset := page.Take(t, authLost, "keelson check")
 	if out, err := m.Try(reset); err != nil || !strings.Contains(out, "authentication is off") {
 		t.Fatalf("the reset: %v, %s", err, out)
 	}
-	check(t, os.WriteFile(m.Path("usual.yaml"), []byte("listen-client-http-urls: unix://"+m.Path("/run/http.sock")+"\n"), 0o600))
+	testaid.Must(t, os.WriteFile(m.Path("usual.yaml"), []byte("listen-client-http-urls: unix://"+m.Path("/run/http.sock")+"\n"), 0o600))
 	server = m.Serve(page.Take(t, authLost, "keelson --data-dir=") + " --config-file=usual.yaml")
 	m.Run("test ! -e /run/http.sock")
 	m.Export(asRoot)
@@ -121,7 +122,7 @@ func TestAuthPage(t *testing.T) {
 	refused("unset ETCDCTL_USER ETCDCTL_PASSWORD\netcdctl get a", "user name is empty")
 
 	// A second reset must not restore the file of the first.
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	if out, err := m.Try("set +e\n" + reset); err == nil || !strings.Contains(out, "already exists") {
 		t.Errorf("a second reset: %v, %s", err, out)
 	}

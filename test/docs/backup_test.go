@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -23,7 +24,7 @@ func TestBackupsByHand(t *testing.T) {
 	if open := m.Run("find /backup -type f -perm -004"); strings.TrimSpace(open) != "" {
 		t.Errorf("every user can read %s", open)
 	}
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	m.Run(p.Take(t, byHand, "keelson snapshot save stopped.db"))
 	if out := m.Run(p.Take(t, byHand, "keelson snapshot status")); !strings.Contains(out, "REVISION") {
 		t.Errorf("the status is %s", out)

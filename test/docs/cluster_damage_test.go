@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // damagedValue is a value that damage finds in the Raft log.
@@ -15,19 +17,19 @@ const damagedValue = "a-value-in-the-raft-log"
 func (m *machine) damage(start string) {
 	t := m.t
 	t.Helper()
-	check(t, m.server.Stop())
+	testaid.Must(t, m.server.Stop())
 	files, err := filepath.Glob(m.Path("/var/lib/keelson/raft/wal/*.wal"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the Raft log is %q: %v", files, err)
 	}
 	log, err := os.ReadFile(files[0])
-	check(t, err)
+	testaid.Must(t, err)
 	at := bytes.Index(log, []byte(damagedValue))
 	if at < 0 {
 		t.Fatal("the Raft log lacks the value")
 	}
 	log[at] ^= 1
-	check(t, os.WriteFile(files[0], log, 0o600))
+	testaid.Must(t, os.WriteFile(files[0], log, 0o600))
 
 	m.launch(start)
 	m.Says(m.server, "A damaged node")
@@ -77,7 +79,7 @@ func (ms *machines) rescues(start string) {
 		t.Errorf("auth status: %s", got)
 	}
 	a.Run("etcdctl put after 1")
-	check(t, a.server.Stop())
+	testaid.Must(t, a.server.Stop())
 	if out, err := a.Try(rescue); err == nil {
 		t.Errorf("a second rescue succeeds:\n%s", out)
 	}

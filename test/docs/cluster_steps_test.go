@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -63,7 +64,7 @@ func (ms *machines) restarts(start string) {
 	}
 	together := page.Take(t, clusterRestart, "systemctl start --no-block")
 	for _, name := range []string{"a", "b", "c"} {
-		check(t, ms.all[name].server.Stop())
+		testaid.Must(t, ms.all[name].server.Stop())
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		ms.all[name].systemctl(together, start)
@@ -80,10 +81,10 @@ func (ms *machines) restarts(start string) {
 func (m *machine) systemctl(command, service string) {
 	switch command {
 	case "systemctl restart keelson":
-		check(m.t, m.server.Stop())
+		testaid.Must(m.t, m.server.Stop())
 		m.serve(service)
 	case "systemctl stop keelson":
-		check(m.t, m.server.Stop())
+		testaid.Must(m.t, m.server.Stop())
 	case "systemctl start keelson", "systemctl enable --now keelson":
 		m.serve(service)
 	case "systemctl start --no-block keelson", "systemctl enable --now --no-block keelson":
@@ -135,11 +136,11 @@ func (ms *machines) loses(page *docspage.Page, start string) {
 	ms.serve(strings.Replace(force, "…", others(start, "--name", "--data-dir"), 1), "a")
 	a.members("a")
 	a.has("a", "b", "c", "first", "second")
-	check(t, a.server.Stop())
+	testaid.Must(t, a.server.Stop())
 	ms.serve(start+" --force-new-cluster", "a")
 	a.Says(a.server, "--force-new-cluster is ignored")
 	a.Run("test -e /var/lib/keelson/raft/force-new-cluster.used")
-	check(t, a.server.Stop())
+	testaid.Must(t, a.server.Stop())
 	ms.serve(start, "a")
 	a.Run("test ! -e /var/lib/keelson/raft/force-new-cluster.used")
 	a.Run("etcdctl put third 3")
@@ -151,7 +152,7 @@ func (ms *machines) grows(start, add, promote string) {
 	alone := "keelson " + others(start, "--name", "--initial-cluster", "--peer-cert-file", "--peer-key-file", "--peer-trusted-ca-file")
 	a.serve(alone)
 	a.Run("etcdctl put before 1")
-	check(t, a.server.Stop())
+	testaid.Must(t, a.server.Stop())
 	a.serve(strings.Replace(page.Take(t, clusterGrow, "keelson --name=a"), "…", others(start, "--name", "--data-dir", "--initial-cluster"), 1))
 	a.Run(page.Take(t, clusterGrow, "etcdctl member add"))
 	b.serve(b.joins(add, start))
@@ -162,7 +163,7 @@ func (ms *machines) grows(start, add, promote string) {
 	a.promote(promote, id)
 	a.members("a", "b")
 	a.has("before")
-	check(t, a.server.Stop())
+	testaid.Must(t, a.server.Stop())
 	a.serve("keelson --listen-peer-urls=https://10.0.0.1:2380 " + others(start, "--initial-cluster")) // as the page says about the next start
 	a.has("before")
 }
@@ -175,7 +176,7 @@ func (ms *machines) encrypts(start string) {
 	ms.serve(plain, "a", "b", "c")
 	a.Run("etcdctl put before 1")
 	for _, m := range ms.all {
-		check(ms.t, m.server.Stop())
+		testaid.Must(ms.t, m.server.Stop())
 	}
 	ms.serve(start, "a", "b", "c")
 	for name, x := range a.members("a", "b", "c") {

@@ -10,25 +10,19 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // TestLinesAreWrapped: the source of a page can be read without scrolling sideways. Only rows
 // of tables cannot be wrapped.
 func TestLinesAreWrapped(t *testing.T) {
 	const longest = 140
 	root, err := harness.Root()
-	check(t, err)
-	check(t, filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ fs.DirEntry, err error) error {
+	testaid.Must(t, err)
+	testaid.Must(t, filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".md" {
 			return err
 		}
@@ -44,5 +38,5 @@ func TestLinesAreWrapped(t *testing.T) {
 
 func link(t testing.TB, from, to string) {
 	t.Helper()
-	check(t, os.Link(from, to))
+	testaid.Must(t, os.Link(from, to))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -15,9 +16,9 @@ import (
 func TestEmbedProgram(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "pkg", "embed", "doc.go"))
-	check(t, err)
+	testaid.Must(t, err)
 	_, program, found := strings.Cut(string(page), "//\tpackage main\n")
 	program, _, ended := strings.Cut(program, "\n// ") // the text after the program
 	if !found || !ended {
@@ -42,11 +43,11 @@ func TestEmbedProgram(t *testing.T) {
 func compile(t *testing.T, source string) string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	dir := t.TempDir()
 	file, overlay, result := filepath.Join(dir, "mine.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "mine")
-	check(t, os.WriteFile(file, []byte(source), 0o600))
-	check(t, os.WriteFile(overlay, []byte(`{"Replace": {"`+root+`/mine/mine.go": "`+file+`"}}`), 0o600))
+	testaid.Must(t, os.WriteFile(file, []byte(source), 0o600))
+	testaid.Must(t, os.WriteFile(overlay, []byte(`{"Replace": {"`+root+`/mine/mine.go": "`+file+`"}}`), 0o600))
 	build := exec.Command("go", "build", "-overlay", overlay, "-o", result, "./mine")
 	build.Dir, build.Env = root, append(os.Environ(), "GOWORK=off")
 	if out, err := build.CombinedOutput(); err != nil {

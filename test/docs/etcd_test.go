@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestEtcdFlagsAreKnown(t *testing.T) {
 	t.Parallel()
 	help, err := exec.Command(harness.Tool(t, "etcd"), "--help").Output()
-	check(t, err)
+	testaid.Must(t, err)
 	args := []string{"--there-is-no-such-flag"}
 	for _, found := range regexp.MustCompile(`(?m)^  (--[a-z0-9-]+)`).FindAllStringSubmatch(string(help), -1) {
 		args = append(args, found[1])
@@ -45,7 +46,7 @@ func TestEtcdOnKeelsonsDirectory(t *testing.T) {
 		t.Fatal("etcd serves keelson's data directory")
 	}
 	log, err := os.ReadFile(etcd.LogFile)
-	check(t, err)
+	testaid.Must(t, err)
 	if !strings.Contains(string(log), "invalid database") {
 		t.Errorf("etcd ended with: %s", log)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -223,7 +224,7 @@ func metricsAre(t *testing.T, metrics string, cluster bool) {
 func TestPages(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	for _, page := range pages(t) {
 		if blocks, _ := docspage.Commands(docspage.Read(t, page)); len(blocks) == 0 {
 			continue
@@ -234,7 +235,7 @@ func TestPages(t *testing.T) {
 			continue
 		}
 		source, err := os.ReadFile(filepath.Join(root, test.file))
-		check(t, err)
+		testaid.Must(t, err)
 		if !strings.Contains(string(source), "\nfunc "+test.name+"(t *testing.T) {\n") || !strings.Contains(string(source), filepath.Base(page)) {
 			t.Errorf("%s has no %s for %s", test.file, test.name, page)
 		}
@@ -251,7 +252,7 @@ var (
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	for _, page := range pages(t) {
 		for _, found := range target.FindAllStringSubmatch(docspage.Read(t, page), -1) {
 			file := page
@@ -279,11 +280,11 @@ func TestLinks(t *testing.T) {
 func pages(t *testing.T) []string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	names := []string{"README.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		files, err := fs.Glob(os.DirFS(root), pattern)
-		check(t, err)
+		testaid.Must(t, err)
 		names = append(names, files...)
 	}
 	return names

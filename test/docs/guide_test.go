@@ -13,6 +13,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -44,8 +45,8 @@ func newGuide(t *testing.T, name string, n int) *guide {
 		installSettings(t, m.Machine)
 		m.Mkdir("/var/tmp", "/var/backups/keelson")
 		m.Run("echo " + strings.Repeat(fmt.Sprint("c", i), 16) + " > /etc/machine-id")
-		check(t, os.Symlink(m.Root, hosts+"/"+m.name))
-		check(t, os.Symlink(m.Root, hosts+"/"+address))
+		testaid.Must(t, os.Symlink(m.Root, hosts+"/"+m.name))
+		testaid.Must(t, os.Symlink(m.Root, hosts+"/"+address))
 		m.standIn("scp", `to=${!#}; cp "${@:1:$#-1}" "`+hosts+`/${to/:/}"`)
 		m.standIn("hostname", "echo "+m.name)
 		m.standIn("chown", `ls "${@:2}"`) // the user does not exist here
@@ -62,9 +63,9 @@ func newGuide(t *testing.T, name string, n int) *guide {
 // startS3 serves the bucket "backups", and returns its endpoint.
 func startS3(t *testing.T, address string) string {
 	backend := s3mem.New()
-	check(t, backend.CreateBucket("backups"))
+	testaid.Must(t, backend.CreateBucket("backups"))
 	l, err := net.Listen("tcp", address+":0")
-	check(t, err)
+	testaid.Must(t, err)
 	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: gofakes3.New(backend).Server()}}
 	s.Start()
 	t.Cleanup(s.Close)
@@ -74,7 +75,7 @@ func startS3(t *testing.T, address string) string {
 // standIn replaces a program by a script.
 func (m *machine) standIn(program, script string) {
 	// A child writes it: a file that this process has open during a fork cannot be executed.
-	check(m.t, os.WriteFile(m.Path("script"), []byte("#!/usr/bin/env bash\n"+script+"\n"), 0o600))
+	testaid.Must(m.t, os.WriteFile(m.Path("script"), []byte("#!/usr/bin/env bash\n"+script+"\n"), 0o600))
 	m.Run("install script bin/" + program)
 }
 

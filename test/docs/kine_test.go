@@ -6,6 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestKineHostPages(t *testing.T) {
 	t.Parallel()
 	k0s := docspage.Open(t, "docs/kubernetes/k0s.md")
-	check(t, yaml.Unmarshal([]byte(k0s.File(t, "k0s")), new(map[string]any)))
+	testaid.Must(t, yaml.Unmarshal([]byte(k0s.File(t, "k0s")), new(map[string]any)))
 	if file := docspage.Open(t, "docs/kubernetes/vcluster.md").File(t, "vcluster"); !strings.HasSuffix(file, "/kine\n") {
 		t.Errorf("the image is built by\n%s", file)
 	}
@@ -34,7 +35,7 @@ func TestKinePage(t *testing.T) {
 	server := m.Serve(command)
 	m.Says(server, "if you expected data, check --endpoint")
 	m.Run(etcdctl + "put greeting hello")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	m.Run(here.Replace(page.Take(t, "The way back", "keelson export")))
 	m.Says(m.Launch(command[len("keelson "):]), "Kine available")
 	if got := m.Run(etcdctl + "get greeting --print-value-only"); got != "hello\n" {

@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -30,7 +31,7 @@ func TestK3sPage(t *testing.T) {
 		" --cert-file=server.crt --key-file=server.key --trusted-ca-file=/etc/rancher/k3s/keelson/ca.crt")
 
 	var elections map[string][]string
-	check(t, yaml.Unmarshal([]byte(page.File(t, "Fewer writes on a single server")), &elections))
+	testaid.Must(t, yaml.Unmarshal([]byte(page.File(t, "Fewer writes on a single server")), &elections))
 	for _, name := range []string{"kube-controller-manager-arg", "kube-scheduler-arg", "kube-cloud-controller-manager-arg"} {
 		if !slices.Equal(elections[name], []string{"leader-elect=false"}) {
 			t.Errorf("%s is %q", name, elections[name])
@@ -40,7 +41,7 @@ func TestK3sPage(t *testing.T) {
 	rke2, _, _ := strings.Cut(docspage.Open(t, "docs/kubernetes/rke2.md").File(t, "RKE2"), "kube-apiserver-extra-mount")
 	for _, file := range []string{page.File(t, other), strings.ReplaceAll(rke2, "/rke2/", "/k3s/")} {
 		var settings map[string]string
-		check(t, yaml.Unmarshal([]byte(file), &settings))
+		testaid.Must(t, yaml.Unmarshal([]byte(file), &settings))
 		for name := range settings {
 			if !slices.Contains(k3sSettings, name) {
 				t.Errorf("k3s has no setting %s", name)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -19,7 +20,7 @@ var reference = regexp.MustCompile("`(?:((?:docs|internal|pkg|test)/[^` ]+) ?)?(
 func TestLists(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	for _, list := range []string{"test/advice.md", "test/claims.md"} {
 		for row := range strings.Lines(docspage.Read(t, list)) {
 			if !strings.HasPrefix(row, "| ") || strings.HasSuffix(row, " by |\n") {
@@ -49,11 +50,11 @@ func exists(t *testing.T, path, test, subtest string) bool {
 		return false
 	}
 	files, err := filepath.Glob(filepath.Join(path, "*_test.go"))
-	check(t, err)
+	testaid.Must(t, err)
 	var all strings.Builder
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		check(t, err)
+		testaid.Must(t, err)
 		all.Write(text)
 	}
 	source := all.String()
@@ -61,7 +62,7 @@ func exists(t *testing.T, path, test, subtest string) bool {
 		return false
 	}
 	transcripts, err := filepath.Glob(filepath.Join(path, "testdata", "*", subtest+".*"))
-	check(t, err)
+	testaid.Must(t, err)
 	return subtest == "" || len(transcripts) > 0 || strings.Contains(source, `"`+subtest+`"`) ||
 		strings.Contains(source, `"`+strings.ReplaceAll(subtest, "_", " ")+`"`)
 }

@@ -1,6 +1,10 @@
 package docs
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
 
 // TestLostDatabaseAdvice follows the advice for a database that cannot be put back.
 func TestLostDatabaseAdvice(t *testing.T) {
@@ -9,7 +13,7 @@ func TestLostDatabaseAdvice(t *testing.T) {
 	const single = "keelson --data-dir=/var/lib/keelson" + onSocket
 	server := m.Serve(single)
 	m.Run("etcdctl put a 1 && keelson snapshot save saved.db")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	m.Run("rm /var/lib/keelson/keelson.db")
 	advice(t, m, single, "move everything in /var/lib/keelson aside; then restore a backup")
 	m.Run("mkdir aside && mv /var/lib/keelson/* aside && keelson snapshot restore saved.db --data-dir=/var/lib/keelson")

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -29,19 +30,19 @@ func TestMySQLPage(t *testing.T) {
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "db.example.com", addresses[0])
 	m.Mkdir("/etc/keelson", "/run")
 	link(t, ca.CA, m.Path("/etc/keelson/db-ca.crt"))
-	check(t, os.WriteFile(m.Path("/etc/keelson/db-password"), []byte("secret\n"), 0o600))
+	testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/db-password"), []byte("secret\n"), 0o600))
 	certificates, err := os.MkdirTemp("", "kmyt") // the server runs as another user
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(certificates) })
 	cert, key := filepath.Join(certificates, "crt"), filepath.Join(certificates, "key")
 	ca.Issue(cert, key, false, addresses[0])
 	for path, mode := range map[string]os.FileMode{certificates: 0o755, cert: 0o644, key: 0o644} {
-		check(t, os.Chmod(path, mode))
+		testaid.Must(t, os.Chmod(path, mode))
 	}
 	db := harness.StartMySQL(t, "bind-address="+addresses[0], "skip-name-resolve", "ssl-cert="+cert, "ssl-key="+key)
 	for _, sql := range []string{"CREATE DATABASE", "CREATE USER", "GRANT ALL"} {
 		_, err := db.Query(page.Take(t, mysqlRights, sql))
-		check(t, err)
+		testaid.Must(t, err)
 	}
 
 	m.Export(page.Take(t, mysqlTop, "export KEELSON_DATASTORE="))
@@ -61,9 +62,9 @@ func TestMySQLPage(t *testing.T) {
 	m.Setenv("DB", "keelson")
 	dump := strings.Replace(page.Take(t, mysqlBackup, "mariadb-dump"), "--password ", "--password=secret ", 1) // it would prompt
 	_, err = db.Query("CREATE USER dumper IDENTIFIED BY 'secret'; GRANT SELECT, SHOW VIEW ON keelson.* TO dumper")
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = db.Query("SET GLOBAL sql_select_limit = 20") // must not cut the dump short
-	check(t, err)
+	testaid.Must(t, err)
 	m.Run(`for i in $(seq 20); do etcdctl put before 1; done`)
 	m.Run(strings.Replace(dump, "--user=keelson", "--user=dumper", 1))
 	m.Setenv("DUMP", strings.TrimSpace(m.Run("ls keelson-*.sql.*")))
@@ -73,8 +74,8 @@ func TestMySQLPage(t *testing.T) {
 	m.Run("etcdctl put after 2")
 	m.Run(dump) // must leave the first one alone
 	m.Run(page.Take(t, mysqlBackup, "keelson snapshot save") + " saved.db --offline")
-	check(t, a.Stop())
-	check(t, b.Stop())
+	testaid.Must(t, a.Stop())
+	testaid.Must(t, b.Stop())
 	m.Setenv("MYSQL_PWD", "secret")
 	m.Run(strings.Replace(page.Take(t, mysqlBackup, "mariadb --host"), "--password ", "", 1))
 	a = m.Serve(one)
@@ -86,7 +87,7 @@ func TestMySQLPage(t *testing.T) {
 	if out := m.Run("etcdctl get after --print-value-only"); out != "2\n" {
 		t.Errorf("the snapshot has %q", out)
 	}
-	check(t, a.Stop())
+	testaid.Must(t, a.Stop())
 	renameBackups(t, m, db, one)
 }
 
@@ -94,7 +95,7 @@ func TestMySQLPage(t *testing.T) {
 // mariadb-dump also writes the latter, and succeeds, if MySQL refuses to list the tables.
 func rejectsBadDumps(t *testing.T, m *docspage.Machine, db *harness.MySQL, dump, verify string) {
 	_, err := db.Query("CREATE DATABASE bare; GRANT SELECT ON bare.* TO keelson")
-	check(t, err)
+	testaid.Must(t, err)
 	toStdout, _, _ := strings.Cut(dump, " >")
 	for name, command := range map[string]string{"truncated": `head -n -3 "$DUMP"`, "empty": "DB=bare; " + toStdout} {
 		m.Run(command + " >bad.sql")
@@ -110,11 +111,11 @@ func renameBackups(t *testing.T, m *docspage.Machine, db *harness.MySQL, service
 	update := regexp.MustCompile(`UPDATE keelson\.name [^\x60]+`).FindString(docspage.Read(t, "docs/backup.md"))
 	const clusterID = "SELECT name FROM keelson.keelson_name WHERE id = 2"
 	before, err := db.Query(clusterID)
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = db.Query(strings.Replace(update, "keelson.name", "keelson.keelson_name", 1))
-	check(t, err)
+	testaid.Must(t, err)
 	after, err := db.Query(clusterID)
-	check(t, err)
+	testaid.Must(t, err)
 	if len(before) != 1 || !slices.Equal(before, after) {
 		t.Errorf("the cluster ID was %q and is %q", before, after)
 	}

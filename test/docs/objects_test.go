@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -88,6 +89,6 @@ func TestObjectsPage(t *testing.T) {
 	}
 	m.Run(page.Take(t, "A damaged record", "etcdctl del") + ` "$PREFIX"ranges/servicenodeports`)
 
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	says(objectsWhere, "keelson ls", "no objects found at revision 14")
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -30,7 +31,7 @@ func TestPostgresPage(t *testing.T) {
 	link(t, ca.CA, m.Path("/etc/keelson/db-ca.crt"))
 	db := docspage.StartDatabase(t, ca, addresses[1])
 	bin, err := db.Query("SELECT setting FROM pg_config WHERE name = 'BINDIR'")
-	check(t, err)
+	testaid.Must(t, err)
 	m.Link("pg_dump", bin[0]+"/pg_dump")
 	m.Link("pg_restore", bin[0]+"/pg_restore")
 	m.Link("psql", bin[0]+"/psql")
@@ -52,7 +53,7 @@ func TestPostgresPage(t *testing.T) {
 	if !strings.Contains(docspage.Read(t, "docs/postgres.md"), "`"+service+"`") {
 		t.Errorf("the page does not have %s", service)
 	}
-	check(t, os.WriteFile(m.Path("services"), []byte("[keelson]\nhost="+addresses[1]+"\nuser=keelson\ndbname=keelson\n"+
+	testaid.Must(t, os.WriteFile(m.Path("services"), []byte("[keelson]\nhost="+addresses[1]+"\nuser=keelson\ndbname=keelson\n"+
 		"sslmode=verify-full\nsslrootcert="+m.Path("/etc/keelson/db-ca.crt")+"\n"), 0o600))
 	m.Run("PGSERVICEFILE=services " + look + " " + service)
 	if members := m.Run(page.Take(t, postgresMany, "etcdctl member list")); strings.Count(members, "\n") != 1 || !strings.Contains(members, ", a, ") {
@@ -63,7 +64,7 @@ func TestPostgresPage(t *testing.T) {
 	if members := m.Run("ETCDCTL_ENDPOINTS=unix:///run/c.sock etcdctl member list"); !strings.Contains(members, m.Here("https://10.0.0.5:2379,https://10.0.0.6:2379")) {
 		t.Errorf("the members are %s", members)
 	}
-	check(t, c.Stop())
+	testaid.Must(t, c.Stop())
 	m.Run("etcdctl put before 2")
 	m.Run(strings.Replace(page.Take(t, "Limits", "etcdctl compact --physical"), "--physical", "--physical 2", 1))
 	if out, err := m.Try("etcdctl get before --rev=1"); err == nil || !strings.Contains(out, "compacted") {
@@ -95,8 +96,8 @@ func TestPostgresPage(t *testing.T) {
 		t.Errorf("a restore without --force: %v, %s", err, out)
 	}
 	m.Run("keelson snapshot restore saved.db --force")
-	check(t, a.Stop())
-	check(t, b.Stop())
+	testaid.Must(t, a.Stop())
+	testaid.Must(t, b.Stop())
 	empty(m)
 	m.Run(restore)
 	if out := m.Run("keelson check"); !strings.Contains(out, " 1 keys, ") {
@@ -138,7 +139,7 @@ func afterDisaster(t *testing.T, m *docspage.Machine, service string) {
 	m.Run("etcdctl del --prefix ''")
 	m.Run("etcdctl put saved 1")
 	m.Run("keelson snapshot save /backup/keelson.db --endpoints=unix:///run/a.sock")
-	check(t, a.Stop())
+	testaid.Must(t, a.Stop())
 	empty(m)
 	m.Run("keelson restore /backup/keelson.db --yes")
 	m.Serve(service)
@@ -162,6 +163,6 @@ func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres, more ...st
 		sql += page.Take(t, postgresRights, line) + "\n"
 	}
 	rows, err := db.Query(sql + strings.Join(more, "\n"))
-	check(t, err)
+	testaid.Must(t, err)
 	return rows
 }

@@ -3,6 +3,7 @@ package docs
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -20,7 +21,7 @@ func TestReadme(t *testing.T) {
 	m.Setenv("KEELSON_DATA_DIR", m.Path("/default.keelson"))
 	m.Setenv("ETCDCTL_ENDPOINTS", "http://"+address+":2379")
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	m.Dir = root
 	m.Serve(page.Take(t, "Start", "make build && bin/keelson"))
 	m.Run(page.Take(t, "Start", "etcdctl put"))

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -31,7 +32,7 @@ func TestRestorePage(t *testing.T) {
 		"rm -r /var/lib/keelson && " + page.Take(t, back, "keelson restore /backup"), // nothing records the earlier restores
 	} {
 		seen := strings.TrimSpace(m.Run(etcdctl + `put lost 1 -w fields | awk '/"Revision"/ {print $3}'`))
-		check(t, server.Stop())
+		testaid.Must(t, server.Stop())
 		m.Run(restore + " --yes")
 		server = m.Serve(service)
 		restored(t, m, etcdctl)

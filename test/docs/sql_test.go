@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -33,7 +34,7 @@ func TestSQLPage(t *testing.T) {
 	}
 	shows := func(rows []string, err error) {
 		t.Helper()
-		check(t, err)
+		testaid.Must(t, err)
 		if got := strings.Fields(strings.ReplaceAll(strings.Join(rows, " "), "|", " ")); strings.Join(got, " ") != "/registry/secrets/app 2 3" {
 			t.Errorf("the query returns %q", rows)
 		}
@@ -49,19 +50,19 @@ func TestSQLPage(t *testing.T) {
 		t.Errorf("the deleted value is in %s", out)
 	}
 	shows([]string{m.Run(page.Take(t, sqlSQLite, "sqlite3"))}, nil)
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	pg := harness.StartPostgres(t)
 	server = serve(pg.URL("keelson"))
 	for _, prefix := range []string{"CREATE ROLE", "GRANT USAGE", "GRANT SELECT"} {
 		_, err := pg.Query(page.Take(t, sqlPostgres, prefix))
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	shows(pg.Query("SET ROLE analyst; " + page.Take(t, sqlPostgres, "SELECT")))
 	if _, err := pg.Query("SET ROLE analyst; SELECT count(*) FROM keelson.log"); err == nil {
 		t.Error("the role can read the table log")
 	}
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 
 	my := harness.StartMySQL(t)
 	server = serve(my.URL("keelson"))
@@ -73,5 +74,5 @@ func TestSQLPage(t *testing.T) {
 	if err != nil || strings.Join(rows, "") != "OK" {
 		t.Errorf("a write during a copy: %q, %v", rows, err)
 	}
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -72,12 +73,12 @@ func TestStartPostgres(t *testing.T) {
 	g, ca := newGuide(t, "docs/start/postgres.md", 2), docspage.NewAuthority(t)
 	cp1, db := g.machines[0], docspage.StartDatabase(t, ca, g.database)
 	const rules = "local all all trust\nhostssl all administrator all trust\nhostssl all keelson all scram-sha-256\n"
-	check(t, os.WriteFile(filepath.Join(db.Dir, "data", "pg_hba.conf"), []byte(rules), 0o600))
+	testaid.Must(t, os.WriteFile(filepath.Join(db.Dir, "data", "pg_hba.conf"), []byte(rules), 0o600))
 	bin, err := db.Query("SELECT setting FROM pg_config WHERE name = 'BINDIR' AND pg_reload_conf()")
-	check(t, err)
+	testaid.Must(t, err)
 	cp1.Link("psql", bin[0]+"/psql")
 	_, err = db.Query(asAdministrator)
-	check(t, err)
+	testaid.Must(t, err)
 
 	link(t, ca.CA, cp1.Path("/etc/keelson/db-ca.crt"))
 	create := g.page.File(t, "Create the database")

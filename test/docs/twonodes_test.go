@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -27,7 +28,7 @@ func TestTwoNodesPage(t *testing.T) {
 		m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson.sock")
 		own := strings.Replace(settings, "10.0.0.1", fmt.Sprint("10.0.0.", i+1), 1) +
 			fmt.Sprintf("name: node%d\ndata-dir: /var/lib/keelson\nlisten-client-urls: unix:///run/keelson.sock\n", i)
-		check(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(strings.Replace(m.Here(own), "SHARE", share, 1)), 0o600))
+		testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(strings.Replace(m.Here(own), "SHARE", share, 1)), 0o600))
 		if i == 0 {
 			m.Run("keelson token > /etc/keelson/token")
 		} else {
@@ -49,7 +50,7 @@ func TestTwoNodesPage(t *testing.T) {
 	for i, m := range machines {
 		other := machines[1-i]
 		harness.Eventually(t, "the other node runs alone", func() bool {
-			check(t, servers[i].Stop())
+			testaid.Must(t, servers[i].Stop())
 			if strings.Contains(says(other, "is running alone.*no failover|ran alone last"), "is running alone") {
 				return true
 			}
@@ -60,7 +61,7 @@ func TestTwoNodesPage(t *testing.T) {
 		if i == 1 {
 			other.Run("keelson member remove node1 --timeout=3m --endpoints=unix:///run/keelson.sock")
 		}
-		check(t, os.RemoveAll(m.Path("/var/lib/keelson")))
+		testaid.Must(t, os.RemoveAll(m.Path("/var/lib/keelson")))
 		launch(i)
 		says(m, "can lose 1 node", "All is well")
 		if got := m.Run("etcdctl get key --print-value-only"); got != "value\n" {

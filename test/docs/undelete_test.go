@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -16,7 +17,7 @@ func TestUndeletePage(t *testing.T) {
 	m.Mkdir("/var/lib", "/run")
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
 	m.Setenv("PREFIX", "/registry/")
-	check(t, os.WriteFile(m.Path("/bin/kubectl"), []byte("#!/bin/sh\ncat\n"), 0o700)) // prints its input
+	testaid.Must(t, os.WriteFile(m.Path("/bin/kubectl"), []byte("#!/bin/sh\ncat\n"), 0o700)) // prints its input
 	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
 	m.Run(`etcdctl put "$PREFIX"namespaces/shop '{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"shop"}}'`)
 	m.Run(`etcdctl put "$PREFIX"configmaps/shop/app '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"app","namespace":"shop"}}'`)
@@ -34,5 +35,5 @@ func TestUndeletePage(t *testing.T) {
 	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "Undelete",
 		"$ keelson undelete ns/shop --apply", "keelson: writing", "namespace/", "service/", "deployment.", "keelson: 3")
 	page.Leave(t, "TestObjectsPage lists deletions", "Undelete", "$ keelson undelete", "TIME", "2026")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -20,9 +21,9 @@ import (
 func TestUnit(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	unit, err := os.ReadFile(filepath.Join(root, "packaging/systemd/keelson.service"))
-	check(t, err)
+	testaid.Must(t, err)
 	setting := func(name string) string {
 		found := regexp.MustCompile(`(?m)^` + name + `=(.*)$`).FindSubmatch(unit)
 		if found == nil {
@@ -38,15 +39,15 @@ func TestUnit(t *testing.T) {
 
 	socket := m.Path("notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
-	check(t, err)
+	testaid.Must(t, err)
 	defer func() { _ = systemd.Close() }()
 	told := func(state string) {
 		t.Helper()
-		check(t, systemd.SetReadDeadline(time.Now().Add(time.Minute)))
+		testaid.Must(t, systemd.SetReadDeadline(time.Now().Add(time.Minute)))
 		for said := ""; !strings.Contains(said, state); {
 			message := make([]byte, 4096)
 			n, err := systemd.Read(message)
-			check(t, err)
+			testaid.Must(t, err)
 			said = string(message[:n])
 		}
 	}
@@ -63,7 +64,7 @@ func TestUnit(t *testing.T) {
 	m.Run(strings.Replace(strings.TrimPrefix(setting("ExecReload"), "/bin/"), "$MAINPID", strconv.Itoa(server.PID()), 1))
 	told("RELOADING=1")
 	told("READY=1")
-	check(t, server.Stop())
+	testaid.Must(t, server.Stop())
 	told("STOPPING=1")
 }
 
@@ -76,5 +77,5 @@ func installSettings(t *testing.T, m *docspage.Machine) {
 			here.WriteString(m.Here(line))
 		}
 	}
-	check(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(here.String()), 0o600))
+	testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(here.String()), 0o600))
 }

@@ -22,7 +22,7 @@ type KubeRelease struct {
 var KubeReleases = []KubeRelease{
 	{KubeVersion, "test/tools/kubernetes-1.38", "go1.27.3"},
 	{"v1.37.3", "test/tools/kubernetes-1.37", ""},
-	{"v1.36.3", "test/apiserver", ""}, // the tests use its libraries, which compile with keelson's Go
+	{"v1.36.3", "test/tools/kubernetes-1.36", ""},
 	{"v1.34.3", "", ""},
 	{"v1.31.4", "", ""},
 }

@@ -26,6 +26,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -52,13 +53,6 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // cluster is a control plane, and a directory in which commands find it.
 type cluster struct {
 	t               *testing.T
@@ -75,28 +69,28 @@ const (
 func startCluster(t *testing.T) *kubelet {
 	dir, address := harness.TempDir(t), harness.FreeAddress(t)
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	chroot, err := exec.LookPath("chroot")
-	check(t, err)
+	testaid.Must(t, err)
 	pki := harness.NewPKI(t, harness.TempDir(t))
 	c := &cluster{t: t, dir: dir, url: "https://" + address, etcdctl: harness.Tool(t, "etcdctl"), chroot: chroot}
 	c.http = &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig(t, read(t, pki.CA), read(t, pki.ClientCert), read(t, pki.ClientKey))}}
-	check(t, os.Mkdir(dir+"/bin", 0o755))
+	testaid.Must(t, os.Mkdir(dir+"/bin", 0o755))
 	for name, target := range map[string]string{"packaging": root + "/packaging", "bin/helm": os.Getenv("KEELSON_HELM"), "bin/kubectl": harness.Tool(t, "kubectl")} {
-		check(t, os.Symlink(target, filepath.Join(dir, name)))
+		testaid.Must(t, os.Symlink(target, filepath.Join(dir, name)))
 	}
 	c.write("resolv.conf", "nameserver 127.0.0.1\n") // refuses at once
 	c.write("kubeconfig", fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "x",
 		"clusters": [{"name": "c", "cluster": {"server": %q, "certificate-authority": %q}}],
 		"users": [{"name": "u", "user": {"client-certificate": %q, "client-key": %q}}],
 		"contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}]}`, c.url, pki.CA, pki.ClientCert, pki.ClientKey))
-	check(t, os.Chmod(dir+"/kubeconfig", 0o600))
+	testaid.Must(t, os.Chmod(dir+"/kubeconfig", 0o600))
 	api := harness.StartProcess(t, dir, "kube-apiserver", harness.Tool(t, "kube-apiserver"),
 		"--etcd-servers="+harness.StartServer(t, harness.Keelson).Endpoint, "--bind-address=127.0.0.1", "--advertise-address="+hostAddress,
 		"--secure-port="+strings.TrimPrefix(address, "127.0.0.1:"), "--tls-cert-file="+pki.ServerCert, "--tls-private-key-file="+pki.ServerKey,
 		"--client-ca-file="+pki.CA, "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+pki.ServerKey,
 		"--service-account-signing-key-file="+pki.ServerKey, "--service-cluster-ip-range=10.96.0.0/24", "--authorization-mode=RBAC")
-	check(t, api.WaitReady(10*time.Minute, func(context.Context) error { return c.call("GET", "services/kubernetes", nil, nil) }))
+	testaid.Must(t, api.WaitReady(10*time.Minute, func(context.Context) error { return c.call("GET", "services/kubernetes", nil, nil) }))
 	harness.StartProcess(t, dir, "controllers", harness.Tool(t, "kube-controller-manager"), "--kubeconfig=kubeconfig", "--secure-port=0",
 		"--leader-elect=false", "--controllers=statefulset,deployment,replicaset,disruption,serviceaccount,garbagecollector,pvc-protection")
 	c.run("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
@@ -119,17 +113,17 @@ func startCluster(t *testing.T) *kubelet {
 
 func read(t *testing.T, file string) []byte {
 	content, err := os.ReadFile(file)
-	check(t, err)
+	testaid.Must(t, err)
 	return content
 }
 
 func (c *cluster) write(name, content string) {
-	check(c.t, os.WriteFile(filepath.Join(c.dir, name), []byte(content), 0o644))
+	testaid.Must(c.t, os.WriteFile(filepath.Join(c.dir, name), []byte(content), 0o644))
 }
 
 func tlsConfig(t *testing.T, ca, cert, key []byte) *tls.Config {
 	pair, err := tls.X509KeyPair(cert, key)
-	check(t, err)
+	testaid.Must(t, err)
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AppendCertsFromPEM(ca)
 	return config
@@ -210,7 +204,7 @@ type load struct {
 // startLoad writes until the test ends.
 func (k *kubelet) startLoad(service string) *load {
 	files, err := k.secret(service + "-client")
-	check(k.t, err)
+	testaid.Must(k.t, err)
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + service + ":2379"}, TLS: tlsConfig(k.t, files["ca.crt"], files["tls.crt"], files["tls.key"]), Logger: zap.NewNop(),
 		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
@@ -223,7 +217,7 @@ func (k *kubelet) startLoad(service string) *load {
 			return nil, ctx.Err()
 		})},
 	})
-	check(k.t, err)
+	testaid.Must(k.t, err)
 	l, ctx := &load{t: k.t, client: client}, k.t.Context()
 	var writing sync.WaitGroup
 	writing.Go(func() {

@@ -16,6 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -100,7 +101,7 @@ func TestPostgres(t *testing.T) {
 	k.run("echo 'hostssl all all 10.77.0.0/24 scram-sha-256' >> " + filepath.Join(db.Dir, "data", "pg_hba.conf"))
 	for _, statement := range []string{"CREATE DATABASE keelson", "ALTER USER keelson PASSWORD 'secret'", "SELECT pg_reload_conf()"} {
 		_, err := db.Query(statement)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	k.write("ca.crt", string(read(t, ca.CA)))
 	k.write("password", "secret\n")
@@ -116,12 +117,12 @@ func TestPostgres(t *testing.T) {
 	}
 	l.verify()
 
-	check(t, db.Kill())
+	testaid.Must(t, db.Kill())
 	harness.Eventually(t, "the pods leave the Service", func() bool { return k.endpoint("shared-keelson") == "" })
 	for name, p := range pods {
 		harness.Eventually(t, name+" is alive", func() bool { return p.answers(p.Spec.Containers[0].LivenessProbe) })
 	}
-	check(t, db.Start())
+	testaid.Must(t, db.Start())
 	if n := replaced(pods, k.awaitReady("shared", 2)); n != 0 {
 		t.Errorf("%d pods have restarted", n)
 	}
@@ -132,7 +133,7 @@ func TestMySQL(t *testing.T) {
 	k := startCluster(t)
 	db := harness.StartMySQL(t, "bind-address="+hostAddress, "port=13306", "skip-name-resolve=on")
 	_, err := db.Query("CREATE USER pods@'%' IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO pods@'%'")
-	check(t, err)
+	testaid.Must(t, err)
 	k.run("kubectl create secret generic db --from-literal=password=secret")
 	k.run("helm install keelson packaging/helm --wait --set image=$IMAGE,replicas=2,mode=database,database.secret=db " +
 		"--set 'database.url=mysql://pods@db.example.com:13306/keelson?ssl-mode=DISABLED&password-file=/etc/keelson/database/password'")
@@ -143,7 +144,7 @@ func TestMySQL(t *testing.T) {
 func TestBucket(t *testing.T) {
 	const section, address = "On a bucket", hostAddress + ":19000"
 	page, k := docspage.Open(t, pageName, section), startCluster(t)
-	check(t, os.MkdirAll(k.dir+"/minio/backups", 0o700))
+	testaid.Must(t, os.MkdirAll(k.dir+"/minio/backups", 0o700))
 	harness.StartProcess(t, k.dir, "minio", "env", "-i", "HOME="+k.dir, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=tester",
 		"MINIO_ROOT_PASSWORD=test-secret", os.Getenv("KEELSON_MINIO"), "server", "--address="+address, "minio")
 	harness.Eventually(t, "MinIO serves", func() bool {
@@ -219,13 +220,13 @@ func TestValues(t *testing.T) {
 		Groups any
 		Spec   struct{ Groups any }
 	}
-	check(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.alerts=true,monitoring.labels.a=b --show-only templates/monitoring.yaml")), &rule))
-	check(t, yaml.Unmarshal(read(t, k.dir+"/packaging/monitoring/alerts.yaml"), &alerts))
+	testaid.Must(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.alerts=true,monitoring.labels.a=b --show-only templates/monitoring.yaml")), &rule))
+	testaid.Must(t, yaml.Unmarshal(read(t, k.dir+"/packaging/monitoring/alerts.yaml"), &alerts))
 	if alerts.Groups == nil || !reflect.DeepEqual(rule.Spec.Groups, alerts.Groups) {
 		t.Errorf("the PrometheusRule has %v", rule.Spec.Groups)
 	}
 	var dashboard struct{ Data map[string]string }
-	check(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.dashboard=true --show-only templates/monitoring.yaml")), &dashboard))
+	testaid.Must(t, yaml.Unmarshal([]byte(k.run(render+"--set monitoring.dashboard=true --show-only templates/monitoring.yaml")), &dashboard))
 	if got := dashboard.Data["keelson.json"]; !json.Valid([]byte(got)) || got != string(read(t, k.dir+"/packaging/monitoring/dashboard.json")) {
 		t.Errorf("the dashboard is %.200s", got)
 	}
@@ -262,14 +263,14 @@ func TestChangedValues(t *testing.T) {
 	const upgrade = "helm upgrade keelson packaging/helm --reuse-values "
 	certificate := func() *x509.Certificate {
 		files, err := k.secret("keelson-tls")
-		check(t, err)
+		testaid.Must(t, err)
 		pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
-		check(t, err)
+		testaid.Must(t, err)
 		return pair.Leaf
 	}
 	k.run("helm install keelson" + chart)
 	client, err := k.secret("keelson-client")
-	check(t, err)
+	testaid.Must(t, err)
 	k.run(upgrade + "--set tls.dnsNames[0]=new.example.com,tls.dnsNames[1]=192.0.2.1,tls.dnsNames[2]=2001:db8::1,replicas=5")
 	renewed, roots := certificate(), x509.NewCertPool()
 	roots.AppendCertsFromPEM(client["ca.crt"])

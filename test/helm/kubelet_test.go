@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // The fields of Kubernetes' objects that the tests read.
@@ -385,7 +387,7 @@ func (k *kubelet) endpoint(name string) string {
 // execPrefix returns the shell words that stand for kubectl exec in a pod.
 func (k *kubelet) execPrefix(p pod) string {
 	env, err := k.environment(&p)
-	check(k.t, err)
+	testaid.Must(k.t, err)
 	return fmt.Sprintf("env -i PATH=/usr/local/bin ETCDCTL_COMMAND_TIMEOUT=3m ETCDCTL_DIAL_TIMEOUT=3m ETCDCTL_ENDPOINTS=%s %s %s /proc/%d/root",
 		env["ETCDCTL_ENDPOINTS"], k.chroot, p.user(), p.process.Process.Pid)
 }

@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -64,9 +65,9 @@ func TestHalfOpen(t *testing.T) {
 	var headers bytes.Buffer
 	headers.WriteString(http2.ClientPreface)
 	framer := http2.NewFramer(&headers, nil)
-	must(t, framer.WriteSettings())
+	testaid.Must(t, framer.WriteSettings())
 	settings := headers.Len()
-	must(t, framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82}}))
+	testaid.Must(t, framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82}}))
 
 	n := scaled(t, 1000)
 	s.under(t, 450, func(t *testing.T) {
@@ -100,13 +101,6 @@ func TestHalfOpen(t *testing.T) {
 	})
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // rawHTTP2 is a connection on which the test itself writes the frames.
 type rawHTTP2 struct {
 	net.Conn
@@ -122,7 +116,7 @@ func (s *server) http2(t testing.TB) *rawHTTP2 {
 	c.framer = http2.NewFramer(&c.out, nil)
 	c.encoder = hpack.NewEncoder(&c.headers)
 	c.out.WriteString(http2.ClientPreface)
-	must(t, c.framer.WriteSettings())
+	testaid.Must(t, c.framer.WriteSettings())
 	return c
 }
 
@@ -228,10 +222,10 @@ func TestFloods(t *testing.T) {
 				}
 				// If a write blocks, the server accepts no more: that is one way to
 				// protect itself.
-				must(t, c.SetWriteDeadline(time.Now().Add(3*time.Second)))
+				testaid.Must(t, c.SetWriteDeadline(time.Now().Add(3*time.Second)))
 				sent := 0
 				for sent < n {
-					must(t, flood.frame(c, sent))
+					testaid.Must(t, flood.frame(c, sent))
 					sent++
 					if c.out.Len() > 32<<10 || sent == n {
 						if err := c.flush(); err != nil {
@@ -258,12 +252,12 @@ func TestManyStreams(t *testing.T) {
 			c := s.http2(t)
 			c.discard()
 			for i := range n {
-				must(t, c.open(uint32(2*i+1), watchMethod))
+				testaid.Must(t, c.open(uint32(2*i+1), watchMethod))
 				if c.out.Len() > 32<<10 {
-					must(t, c.flush())
+					testaid.Must(t, c.flush())
 				}
 			}
-			must(t, c.flush())
+			testaid.Must(t, c.flush())
 			s.streams(t, n)
 			t.Logf("%d MiB with %d streams", s.memory(t, "VmRSS"), n)
 		})
@@ -277,9 +271,9 @@ func TestManyStreams(t *testing.T) {
 			for range 10 {
 				c := s.http2(t)
 				c.discard()
-				must(t, c.SetWriteDeadline(time.Now().Add(patience)))
+				testaid.Must(t, c.SetWriteDeadline(time.Now().Add(patience)))
 				for i := range 20 {
-					must(t, c.open(uint32(2*i+1), watchMethod, many...))
+					testaid.Must(t, c.open(uint32(2*i+1), watchMethod, many...))
 					if c.flush() != nil {
 						break // the server has closed the connection
 					}
@@ -375,7 +369,7 @@ func startShell(t *testing.T, line string, listen func(dir string) []string) *se
 	s.Endpoint = "unix://" + s.Socket
 	args := append([]string{"-c", line, harness.KeelsonBinary(t), "--data-dir", filepath.Join(dir, "data")}, listen(dir)...)
 	s.Process = harness.StartProcess(t, dir, "keelson", "/bin/sh", args...)
-	must(t, s.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, s.WaitReady(patience, func(ctx context.Context) error {
 		_, _, err := s.Get(ctx, "/health")
 		return err
 	}))
@@ -422,15 +416,15 @@ func TestTLSHandshakes(t *testing.T) {
 func certificate(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	testaid.Must(t, err)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"localhost"}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	must(t, err)
+	testaid.Must(t, err)
 	secret, err := x509.MarshalPKCS8PrivateKey(private)
-	must(t, err)
+	testaid.Must(t, err)
 	cert, key = filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
-	must(t, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
-	must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
+	testaid.Must(t, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	testaid.Must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
 	return cert, key
 }
 
@@ -451,7 +445,7 @@ func TestOutOfFiles(t *testing.T) {
 			}
 			return err
 		}
-		must(t, read())
+		testaid.Must(t, read())
 		var conns []*rawHTTP2
 		for range 600 {
 			c := s.http2(t)

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 )
 
 // millionKeys starts a server with a million keys of 50 bytes each.
@@ -96,7 +98,7 @@ func TestRanges(t *testing.T) {
 		{"txn of 128", 2000, func(t *testing.T) {
 			txn := &pb.TxnRequest{}
 			for range 128 {
-				txn.Success = append(txn.Success, opRange(everything()))
+				txn.Success = append(txn.Success, etcdtest.OpRange(everything()))
 			}
 			_, err := pb.NewKVClient(s.conn(t)).Txn(patient(t), txn)
 			if !refused(err) {
@@ -106,7 +108,7 @@ func TestRanges(t *testing.T) {
 		{"writing txn of 128", 2000, func(t *testing.T) {
 			txn := &pb.TxnRequest{Success: []*pb.RequestOp{opPut([]byte("a"), nil)}}
 			for range 127 {
-				txn.Success = append(txn.Success, opRange(everything()))
+				txn.Success = append(txn.Success, etcdtest.OpRange(everything()))
 			}
 			_, err := pb.NewKVClient(s.conn(t)).Txn(patient(t), txn)
 			if !refused(err) {

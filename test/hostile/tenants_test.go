@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -56,7 +57,7 @@ func TestTenants(t *testing.T) {
 	for i := range g.conns {
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(credentials.NewTLS(secure(g.name))),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<31-1)))
-		must(t, err)
+		testaid.Must(t, err)
 		g.conns[i] = conn
 	}
 	g.start(t)
@@ -83,7 +84,7 @@ func TestTenants(t *testing.T) {
 		t.Error(err)
 	}
 	for range 3 { // others log in while passwords are being guessed
-		must(t, answered(ctx, func(ctx context.Context) error {
+		testaid.Must(t, answered(ctx, func(ctx context.Context) error {
 			_, err := admin.Authenticate(ctx, "root", "secret")
 			return err
 		}))
@@ -114,7 +115,7 @@ func enableTenants(t *testing.T, c *clientv3.Client, names []string) {
 	ctx := patient(t)
 	check := func(_ any, err error) {
 		t.Helper()
-		must(t, err)
+		testaid.Must(t, err)
 	}
 	check(c.UserAdd(ctx, "root", "secret"))
 	check(c.UserGrantRole(ctx, "root", "root"))
@@ -248,7 +249,7 @@ func (g *greedy) start(t *testing.T) {
 			txn.Success = append(txn.Success, opPut(key("small", i+j), nil))
 		}
 		_, err := kv.Txn(g.ctx, txn)
-		must(t, err)
+		testaid.Must(t, err)
 	}
 
 	large := make([]byte, 1<<20)

@@ -19,6 +19,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 )
 
 // fitting is the largest value that a put of a short key may have.
@@ -150,8 +153,8 @@ func TestTransactions(t *testing.T) {
 		{"9000 deep", 20, nested(4400), tooMany},
 		{"20,000 deep", 20, nested(9900), tooMany}, // protobuf itself allows 10,000 levels
 		{"42 × 42 × 42 deletes", 10, wide(3, 42, del), func(err error) bool { return err == nil || refused(err) }},
-		{"42 × 42 × 42 counts", 10, wide(3, 42, opRange(count)), func(err error) bool { return err == nil || refused(err) }},
-		{"42 × 42 × 42 ranges over all keys", 2, wide(3, 42, opRange(everything())), refused},
+		{"42 × 42 × 42 counts", 10, wide(3, 42, etcdtest.OpRange(count)), func(err error) bool { return err == nil || refused(err) }},
+		{"42 × 42 × 42 ranges over all keys", 2, wide(3, 42, etcdtest.OpRange(everything())), refused},
 		{"900,000 empty compares", 40, empty, func(err error) bool { return tooMany(err) || refused(err) }},
 	} {
 		t.Run(load.name, func(t *testing.T) {
@@ -181,7 +184,7 @@ func TestLargeDelete(t *testing.T) {
 	s.under(t, 350, func(t *testing.T) {
 		conn := s.conn(t)
 		stream := watchStream(patient(t), t, pb.NewWatchClient(conn))
-		must(t, stream.Send(create(&pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0")})))
+		testaid.Must(t, stream.Send(create(&pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0")})))
 		if resp, err := stream.Recv(); err != nil || !resp.Created {
 			t.Fatalf("%v %v", resp, err)
 		}
@@ -254,7 +257,7 @@ func TestLeases(t *testing.T) {
 // and then reads the answers.
 func keepAliveAll(t *testing.T, leases pb.LeaseClient, first, last int) {
 	stream, err := leases.LeaseKeepAlive(patient(t))
-	must(t, err)
+	testaid.Must(t, err)
 	sent := make(chan error, 1)
 	go func() {
 		var err error
@@ -285,7 +288,7 @@ func TestKeepAliveFlood(t *testing.T) {
 		defer cancel()
 		conn := s.conn(t)
 		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
-		must(t, err)
+		testaid.Must(t, err)
 		n := scaled(t, 500_000)
 		sent := make(chan error, 1)
 		go func() {
@@ -317,16 +320,16 @@ func TestWaiters(t *testing.T) {
 		defer giveUp()
 		c := s.client(t)
 		session, err := concurrency.NewSession(c)
-		must(t, err)
+		testaid.Must(t, err)
 		holder := concurrency.NewMutex(session, "busy")
-		must(t, holder.Lock(ctx))
+		testaid.Must(t, holder.Lock(ctx))
 		conn := s.conn(t)
 		got := make(chan string, n)
 		ended := make(chan error, n)
 		kv := pb.NewKVClient(conn)
 		claims := func() int64 {
 			resp, err := kv.Range(patient(t), &pb.RangeRequest{Key: []byte("busy/"), RangeEnd: []byte("busy0"), CountOnly: true})
-			must(t, err)
+			testaid.Must(t, err)
 			return resp.Count
 		}
 		// The waiters arrive in groups. On a busy machine, the last claims of one burst would time out.
@@ -343,12 +346,12 @@ func TestWaiters(t *testing.T) {
 				}
 			}
 		}
-		must(t, holder.Unlock(ctx))
+		testaid.Must(t, holder.Unlock(ctx))
 		for range 10 { // the lock passes from one to the next
 			key := <-got
 			_, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(key)})
-			must(t, err)
-			must(t, <-ended)
+			testaid.Must(t, err)
+			testaid.Must(t, <-ended)
 		}
 		last := <-got
 		giveUp()
@@ -358,7 +361,7 @@ func TestWaiters(t *testing.T) {
 			}
 		}
 		_, err = kv.DeleteRange(patient(t), &pb.DeleteRangeRequest{Key: []byte(last)})
-		must(t, err)
+		testaid.Must(t, err)
 		for limit := patient(t); claims() > 0; {
 			if limit.Err() != nil {
 				t.Fatalf("%d claims are left", claims())

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -43,7 +44,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // run, as root and as another user. Building the same checkout again gives the same file.
 func TestImage(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	dir := harness.TempDir(t)
 	file := filepath.Join(dir, "image.tar")
 	makeImage(t, root, file)
@@ -72,7 +73,7 @@ func TestImage(t *testing.T) {
 	})
 	t.Run("again", func(t *testing.T) {
 		elsewhere := filepath.Join(dir, "checkout")
-		check(t, os.Mkdir(elsewhere, 0o755))
+		testaid.Must(t, os.Mkdir(elsewhere, 0o755))
 		run(t, root, "sh", "-c", `git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -x -C "$0"`, elsewhere)
 		second := filepath.Join(dir, "again.tar")
 		makeImage(t, elsewhere, second)
@@ -111,13 +112,13 @@ type archive struct {
 func open(t *testing.T, file, dir, want string) archive {
 	t.Helper()
 	f, err := os.Open(file)
-	check(t, err)
+	testaid.Must(t, err)
 	defer f.Close()
 	extract(t, f, dir)
 	var index struct{ Manifests []descriptor }
 	content, err := os.ReadFile(filepath.Join(dir, "index.json"))
-	check(t, err)
-	check(t, json.Unmarshal(content, &index))
+	testaid.Must(t, err)
+	testaid.Must(t, json.Unmarshal(content, &index))
 	if len(index.Manifests) != 1 { // Podman loads only archives with one image
 		t.Fatalf("the archive has %d images", len(index.Manifests))
 	}
@@ -141,8 +142,8 @@ func (a archive) blob(t *testing.T, digest string) string {
 func (a archive) read(t *testing.T, digest string, v any) {
 	t.Helper()
 	content, err := os.ReadFile(a.blob(t, digest))
-	check(t, err)
-	check(t, json.Unmarshal(content, v))
+	testaid.Must(t, err)
+	testaid.Must(t, json.Unmarshal(content, v))
 }
 
 // unpack creates the root file system of the image for arch. It also checks that
@@ -172,11 +173,11 @@ func (a archive) unpack(t *testing.T, arch, fs string) config {
 	for _, layer := range manifest.Layers {
 		digests = append(digests, layer.Digest)
 		f, err := os.Open(a.blob(t, layer.Digest))
-		check(t, err)
+		testaid.Must(t, err)
 		content, err := gzip.NewReader(f)
-		check(t, err)
+		testaid.Must(t, err)
 		extract(t, content, fs)
-		check(t, f.Close())
+		testaid.Must(t, f.Close())
 	}
 	a.inDockersList(t, digests)
 	return image.Config
@@ -185,12 +186,12 @@ func (a archive) unpack(t *testing.T, arch, fs string) config {
 func (a archive) inDockersList(t *testing.T, digests []string) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(a.dir, "manifest.json"))
-	check(t, err)
+	testaid.Must(t, err)
 	var list []struct {
 		Config string
 		Layers []string
 	}
-	check(t, json.Unmarshal(content, &list))
+	testaid.Must(t, json.Unmarshal(content, &list))
 	want := "blobs/" + strings.ReplaceAll(strings.Join(digests, " blobs/"), ":", "/")
 	for _, image := range list {
 		if strings.Join(append([]string{image.Config}, image.Layers...), " ") == want {
@@ -203,28 +204,28 @@ func (a archive) inDockersList(t *testing.T, digests []string) {
 // extract unpacks the kinds of entries that the image has: directories, files and links.
 func extract(t *testing.T, from io.Reader, dir string) {
 	t.Helper()
-	check(t, os.MkdirAll(dir, 0o755))
+	testaid.Must(t, os.MkdirAll(dir, 0o755))
 	for r := tar.NewReader(from); ; {
 		header, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		check(t, err)
+		testaid.Must(t, err)
 		path := filepath.Join(dir, header.Name)
 		switch header.Typeflag {
 		case tar.TypeDir:
-			check(t, os.MkdirAll(path, 0o755))
-			check(t, os.Chmod(path, header.FileInfo().Mode()))
+			testaid.Must(t, os.MkdirAll(path, 0o755))
+			testaid.Must(t, os.Chmod(path, header.FileInfo().Mode()))
 		case tar.TypeLink:
-			check(t, os.Link(filepath.Join(dir, header.Linkname), path))
+			testaid.Must(t, os.Link(filepath.Join(dir, header.Linkname), path))
 		case tar.TypeSymlink:
-			check(t, os.Symlink(header.Linkname, path))
+			testaid.Must(t, os.Symlink(header.Linkname, path))
 		case tar.TypeReg:
-			check(t, os.MkdirAll(filepath.Dir(path), 0o755)) // the archive does not list directories
+			testaid.Must(t, os.MkdirAll(filepath.Dir(path), 0o755)) // the archive does not list directories
 			f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, header.FileInfo().Mode())
-			check(t, err)
+			testaid.Must(t, err)
 			_, err = io.Copy(f, r)
-			check(t, errors.Join(err, f.Close()))
+			testaid.Must(t, errors.Join(err, f.Close()))
 		default:
 			t.Fatalf("%s is of type %q", header.Name, header.Typeflag)
 		}
@@ -236,7 +237,7 @@ func static(t *testing.T, fs, arch string) {
 	t.Helper()
 	for _, name := range []string{"keelson", "etcd", "etcdctl", "etcdutl"} {
 		f, err := elf.Open(filepath.Join(fs, "usr/local/bin", name))
-		check(t, err)
+		testaid.Must(t, err)
 		if want := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[arch]; f.Machine != want {
 			t.Errorf("%s is for %v", name, f.Machine)
 		}
@@ -245,7 +246,7 @@ func static(t *testing.T, fs, arch string) {
 				t.Errorf("%s is no static program: it has a %v", name, part.Type)
 			}
 		}
-		check(t, f.Close())
+		testaid.Must(t, f.Close())
 	}
 }
 
@@ -289,7 +290,7 @@ func serve(t *testing.T, c container, server ...string) {
 	err := p.WaitReady(patience, func(ctx context.Context) error {
 		return exec.CommandContext(ctx, "env", etcdctl("endpoint", "health")...).Run()
 	})
-	check(t, err)
+	testaid.Must(t, err)
 	run(t, "", "env", etcdctl("put", "greeting", "hello")...)
 	if out := run(t, "", "env", etcdctl("get", "greeting")...); out != "greeting\nhello\n" {
 		t.Errorf("get prints %q", out)
@@ -313,17 +314,10 @@ func run(t *testing.T, dir, program string, args ...string) string {
 func sum(t *testing.T, file string) string {
 	t.Helper()
 	f, err := os.Open(file)
-	check(t, err)
+	testaid.Must(t, err)
 	defer f.Close()
 	h := sha256.New()
 	_, err = io.Copy(h, f)
-	check(t, err)
+	testaid.Must(t, err)
 	return hex.EncodeToString(h.Sum(nil))
-}
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

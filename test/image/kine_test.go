@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -36,13 +37,13 @@ func inKinesPlace(t *testing.T, c container) {
 
 	const socket = "unix:///tmp/kine"
 	p := harness.StartProcess(t, harness.TempDir(t), "kine", "env", c.command("/bin/kine", "--listen-address="+socket, "--metrics-bind-address=0")...)
-	check(t, p.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, p.WaitReady(patience, func(ctx context.Context) error {
 		return exec.CommandContext(ctx, "env", c.command("etcdctl", "--endpoints="+socket, "put", "a", "b")...).Run()
 	}))
 	if info, err := os.Stat(filepath.Join(c.fs, "tmp/kine")); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the socket: %v, %v", info, err)
 	}
-	check(t, p.Stop())
+	testaid.Must(t, p.Stop())
 	_, err := os.Stat(filepath.Join(c.fs, "db/state.db.keelson/keelson.db"))
-	check(t, err)
+	testaid.Must(t, err)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -27,7 +28,7 @@ func TestKubeadmImage(t *testing.T) {
 	const section = "In place of etcd's pod"
 	config := docspage.Open(t, "docs/kubernetes/kubeadm.md", section).File(t, section)
 	file := filepath.Join(harness.TempDir(t), "kubeadm.yaml")
-	check(t, os.WriteFile(file, []byte(config+"kubernetesVersion: "+harness.KubeVersion+"\n"), 0o600))
+	testaid.Must(t, os.WriteFile(file, []byte(config+"kubernetesVersion: "+harness.KubeVersion+"\n"), 0o600))
 	images := strings.Fields(run(t, "", harness.Tool(t, "kubeadm"), "config", "images", "list", "--config="+file))
 	if want := imageName("v0.1.0"); !slices.Contains(images, want) || !strings.Contains(docspage.Read(t, "docs/image.md"), "`"+want+"`") {
 		t.Errorf("kubeadm uses %s, and the image is called %s", images, want)

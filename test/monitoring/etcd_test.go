@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -42,7 +43,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 			missing := false
 			for pattern, ofNodes := range patterns {
 				if match, err := path.Match(pattern, name); err != nil || match && (!ofNodes || what != "node") {
-					check(t, err)
+					testaid.Must(t, err)
 					missing, used[pattern] = true, true
 				}
 			}
@@ -62,17 +63,17 @@ func TestMetricsOfEtcd(t *testing.T) {
 func names(t *testing.T, s *harness.Server) map[string]bool {
 	t.Helper()
 	_, err := connect(t, s, "").Put(t.Context(), "key", "value") // some metrics appear with the first request
-	check(t, err)
+	testaid.Must(t, err)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", s.Socket)
 	}}}
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://server/metrics", http.NoBody)
-	check(t, err)
+	testaid.Must(t, err)
 	resp, err := client.Do(req)
-	check(t, err)
+	testaid.Must(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	check(t, err)
+	testaid.Must(t, err)
 	all := make(map[string]bool)
 	for _, match := range regexp.MustCompile(`(?m)^# TYPE (etcd_\S+)`).FindAllStringSubmatch(string(body), -1) {
 		all[match[1]] = true

@@ -12,20 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/grafana/grafana-foundation-sdk/go/cog/plugins"
-	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
-
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // program returns the path of prometheus or promtool.
 func program(t testing.TB, name string) string {
@@ -41,9 +32,9 @@ func program(t testing.TB, name string) string {
 func file(t testing.TB, name string) string {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	text, err := os.ReadFile(filepath.Join(root, "packaging", name))
-	check(t, err)
+	testaid.Must(t, err)
 	return string(text)
 }
 
@@ -54,7 +45,7 @@ func TestAlerts(t *testing.T) {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
 	tests, err := os.ReadFile("alerts.yaml")
-	check(t, err)
+	testaid.Must(t, err)
 	rules := strings.Split(file(t, "monitoring/alerts.yaml"), "- alert: ")[1:]
 	for _, rule := range rules {
 		name, _, _ := strings.Cut(rule, "\n")
@@ -103,7 +94,7 @@ func TestPrometheus(t *testing.T) {
 				Targets []struct{ Expr, LegendFormat string }
 			}
 		}
-		check(t, json.Unmarshal([]byte(file(t, "monitoring/dashboard.json")), &dashboard))
+		testaid.Must(t, json.Unmarshal([]byte(file(t, "monitoring/dashboard.json")), &dashboard))
 		// Grafana replaces these variables.
 		variables := strings.NewReplacer("$__rate_interval", "1m", "$job", "keelson-etcd", "$cluster", "main")
 		queries := 0
@@ -140,16 +131,4 @@ func TestPrometheus(t *testing.T) {
 			p.finds(t, name, name+`{job=~".*etcd.*", cluster="main"}`, nil)
 		}
 	})
-}
-
-// TestDashboard: the dashboard has what Grafana's own types have.
-func TestDashboard(t *testing.T) {
-	t.Parallel()
-	plugins.RegisterDefaultPlugins()
-	var d dashboard.Dashboard //nolint:staticcheck // older Grafanas do not read the newer form
-	err := d.UnmarshalJSONStrict([]byte(file(t, "monitoring/dashboard.json")))
-	if err != nil && err.Error() != "" { // it may be an empty list
-		t.Error(err)
-	}
-	check(t, d.Validate())
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -21,12 +22,12 @@ func TestMonitoringPage(t *testing.T) {
 		t.Logf("TestTraces of test/apiserver uses this file:\n%s", page.File(t, "Traces"))
 	}
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	m := docspage.NewMachine(t, nil)
 	m.Link("promtool", program(t, "promtool"))
 	m.Mkdir("/usr/share/doc/keelson", "/etc/prometheus")
-	check(t, os.Symlink(filepath.Join(root, "packaging", "monitoring"), m.Path("/usr/share/doc/keelson/monitoring")))
+	testaid.Must(t, os.Symlink(filepath.Join(root, "packaging", "monitoring"), m.Path("/usr/share/doc/keelson/monitoring")))
 	m.Run(page.Take(t, "Prometheus", "cp"))
-	check(t, os.WriteFile(m.Path("/etc/prometheus/prometheus.yml"), []byte(file(t, "monitoring/prometheus.yaml")), 0o600))
+	testaid.Must(t, os.WriteFile(m.Path("/etc/prometheus/prometheus.yml"), []byte(file(t, "monitoring/prometheus.yaml")), 0o600))
 	m.Run(page.Take(t, "Prometheus", "promtool check config"))
 }

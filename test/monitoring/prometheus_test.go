@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -32,12 +33,12 @@ func startPrometheus(t *testing.T, targets []string) prometheus {
 	}
 	config = strings.ReplaceAll(config, installed, strings.Join(targets, `", "`)) + "\nglobal: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 1s}\n"
 	dir := harness.TempDir(t)
-	check(t, os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600))
-	check(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(file(t, "monitoring/alerts.yaml")), 0o600))
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600))
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(file(t, "monitoring/alerts.yaml")), 0o600))
 	p := prometheus{harness.FreeAddress(t)}
 	process := harness.StartProcess(t, dir, "prometheus", program(t, "prometheus"), "--config.file="+filepath.Join(dir, "prometheus.yaml"),
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+p.address)
-	check(t, process.WaitReady(patience, func(ctx context.Context) error { return p.get(ctx, "/api/v1/status/runtimeinfo", new(any)) }))
+	testaid.Must(t, process.WaitReady(patience, func(ctx context.Context) error { return p.get(ctx, "/api/v1/status/runtimeinfo", new(any)) }))
 	return p
 }
 
@@ -76,7 +77,7 @@ func (p prometheus) finds(t *testing.T, what, query string, labels [][]string) {
 		}
 	}
 	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		check(t, p.get(t.Context(), "/api/v1/query?query="+url.QueryEscape(query), &result))
+		testaid.Must(t, p.get(t.Context(), "/api/v1/query?query="+url.QueryEscape(query), &result))
 		for _, found := range result.Result {
 			if found.Value[1] == "NaN" {
 				continue
@@ -104,7 +105,7 @@ type rule struct {
 func (p prometheus) rules(t *testing.T) []rule {
 	t.Helper()
 	var all struct{ Groups []struct{ Rules []rule } }
-	check(t, p.get(t.Context(), "/api/v1/rules", &all))
+	testaid.Must(t, p.get(t.Context(), "/api/v1/rules", &all))
 	var rules []rule
 	for _, group := range all.Groups {
 		rules = append(rules, group.Rules...)

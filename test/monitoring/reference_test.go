@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -29,13 +30,13 @@ alerts, the dashboard and etcd's metrics.
 // checkReference compares docs/metrics.md with what Prometheus has learned from the servers.
 func (p prometheus) checkReference(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	path := filepath.Join(root, "docs", "metrics.md")
 	if *update {
-		check(t, os.WriteFile(path, []byte(p.reference(t)), 0o644))
+		testaid.Must(t, os.WriteFile(path, []byte(p.reference(t)), 0o644))
 	}
 	page, err := os.ReadFile(path)
-	check(t, err)
+	testaid.Must(t, err)
 	// Some servers may not have been scraped yet.
 	for deadline := time.Now().Add(patience); p.reference(t) != string(page); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -47,7 +48,7 @@ func (p prometheus) checkReference(t *testing.T) {
 func (p prometheus) reference(t *testing.T) string {
 	t.Helper()
 	var metrics map[string][]struct{ Type, Help string }
-	check(t, p.get(t.Context(), "/api/v1/metadata", &metrics))
+	testaid.Must(t, p.get(t.Context(), "/api/v1/metadata", &metrics))
 	var page strings.Builder
 	page.WriteString(referenceHead)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -54,12 +55,12 @@ func startServers(t *testing.T) (metrics []string) {
 		wg.Go(func() { started[i] = s.TryRestart() })
 	}
 	wg.Wait()
-	check(t, errors.Join(started...))
+	testaid.Must(t, errors.Join(started...))
 
 	cluster, full := connect(t, servers[0], ""), connect(t, onPostgres, "")
 	addTenant(t, onMariaDB)
 	_, err := pb.NewMaintenanceClient(full.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE})
-	check(t, err)
+	testaid.Must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	events := cluster.Watch(ctx, "key")
 	wg.Go(func() {
@@ -105,7 +106,7 @@ func addTenant(t *testing.T, s *harness.Server) {
 	ctx, c := t.Context(), connect(t, s, "")
 	must := func(_ any, err error) {
 		t.Helper()
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	must(c.RoleAdd(ctx, "tenant"))
 	must(c.RoleGrantPermission(ctx, "tenant", "/tenant/", clientv3.GetPrefixRangeEnd("/tenant/"), clientv3.PermissionType(clientv3.PermReadWrite)))
@@ -117,14 +118,14 @@ func addTenant(t *testing.T, s *harness.Server) {
 	tenant := connect(t, s, "tenant")
 	must(tenant.Grant(ctx, 3600))
 	created := <-tenant.Watch(ctx, "/tenant/key", clientv3.WithCreatedNotify())
-	check(t, created.Err())
+	testaid.Must(t, created.Err())
 }
 
 // connect logs in as user, unless that is empty.
 func connect(t *testing.T, s *harness.Server, user string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + s.Socket}, Username: user, Password: "password", Logger: zap.NewNop()})
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // install installs the deb.
@@ -30,8 +32,8 @@ func (v *vm) initCluster(config, command string) {
 	v.write("cluster.yaml", config)
 	v.run("cat cluster.yaml offline.yaml >/etc/kubernetes/kubeadm.yaml; " + command + " >init.log")
 	kubeconfig, err := v.try("", "sync; cat /etc/kubernetes/super-admin.conf")
-	check(v.t, err)
-	check(v.t, os.WriteFile(v.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
+	testaid.Must(v.t, err)
+	testaid.Must(v.t, os.WriteFile(v.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
 	v.kubectl("create deployment web --image=localhost/pause:test")
 	v.scale(1)
 	v.run("sync")

@@ -14,18 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // patience limits every wait. The guest is slow if the host is busy.
 const patience = 30 * time.Minute
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func setting(t *testing.T, name string) string {
 	t.Helper()
@@ -38,7 +32,7 @@ func setting(t *testing.T, name string) string {
 func read(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	check(t, err)
+	testaid.Must(t, err)
 	return string(text)
 }
 
@@ -57,10 +51,10 @@ func stage(t *testing.T, name, inputs string, build func(dir string)) string {
 	dir := filepath.Join(all, fmt.Sprintf("%.6x", sha256.Sum256([]byte(inputs))))
 	if _, err := os.Stat(dir); err != nil {
 		began := time.Now()
-		check(t, os.RemoveAll(all))
-		check(t, os.MkdirAll(dir+".new", 0o755))
+		testaid.Must(t, os.RemoveAll(all))
+		testaid.Must(t, os.MkdirAll(dir+".new", 0o755))
 		build(dir + ".new")
-		check(t, os.Rename(dir+".new", dir))
+		testaid.Must(t, os.Rename(dir+".new", dir))
 		t.Logf("built the stage %s in %v", name, time.Since(began).Round(time.Second))
 	}
 	return dir
@@ -104,7 +98,7 @@ func resume(t *testing.T, name, inputs string, prepare func(*vm)) *vm {
 		prepare(v)
 		v.disconnect()
 		fmt.Fprintln(v.monitor, "stop\nsavevm prepared\nquit")
-		check(t, v.qemu.Wait())
+		testaid.Must(t, v.qemu.Wait())
 		v.qemu = nil
 		host(t, "mv", v.dir+"/root", v.dir+"/data", v.dir+"/kubeconfig", dir)
 	})
@@ -132,8 +126,8 @@ func (v *vm) start(more ...string) {
 	qemu.Dir, qemu.Stderr = v.dir, os.Stderr
 	var err error
 	v.monitor, err = qemu.StdinPipe()
-	check(v.t, err)
-	check(v.t, qemu.Start())
+	testaid.Must(v.t, err)
+	testaid.Must(v.t, qemu.Start())
 	v.qemu = qemu
 	fmt.Fprintln(v.monitor, "cont")
 	v.until("true")
@@ -177,7 +171,7 @@ func (v *vm) run(script string) string {
 	began := time.Now()
 	out, err := v.try("", script)
 	v.t.Logf("%s (%v)\n%s", script, time.Since(began).Round(time.Second), out)
-	check(v.t, err)
+	testaid.Must(v.t, err)
 	return out
 }
 

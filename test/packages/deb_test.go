@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -15,7 +16,7 @@ import (
 // with the deb's settings. It needs neither root nor systemd, so CI runs it.
 func TestDeb(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	command(t, root, "make", "packages")
 	release, dir := filepath.Join(root, "bin/release"), harness.TempDir(t)
 	command(t, release, "sha256sum", "--check", "--strict", "SHA256SUMS")
@@ -37,7 +38,7 @@ func TestDeb(t *testing.T) {
 	}
 
 	archive := only(t, dir+"/keelson_*")
-	check(t, fs.WalkDir(os.DirFS(root), "docs", func(page string, _ fs.DirEntry, err error) error {
+	testaid.Must(t, fs.WalkDir(os.DirFS(root), "docs", func(page string, _ fs.DirEntry, err error) error {
 		if err == nil {
 			_, err = os.Stat(filepath.Join(archive, page))
 		}
@@ -48,11 +49,11 @@ func TestDeb(t *testing.T) {
 // TestUpgradeScript: the upgrade neither waits for keelson's restart nor fails with it.
 func TestUpgradeScript(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	dir := harness.TempDir(t)
 	script, err := os.ReadFile(filepath.Join(root, "packaging/scripts/postinstall.sh"))
-	check(t, err)
-	check(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\necho \"$@\"\nexit 1\n"), 0o755))
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\necho \"$@\"\nexit 1\n"), 0o755))
 	upgrade := exec.Command("sh", "-ec", strings.ReplaceAll(string(script), "/run/systemd/system", dir))
 	upgrade.Env = []string{"PATH=" + dir}
 	if calls, err := upgrade.CombinedOutput(); err != nil || !strings.Contains(string(calls), "--no-block try-restart keelson.service") {
@@ -63,7 +64,7 @@ func TestUpgradeScript(t *testing.T) {
 // TestUpgradeKeepsProtectionOff replaces the config file between the scripts, as a package manager does.
 func TestUpgradeKeepsProtectionOff(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	for before, want := range map[string]string{
 		"true": "4", "cp keelson.yaml $0": "4", "echo '#history-retention: 24h' >$0/keelson.yaml": "0",
 	} {

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"sigs.k8s.io/kind/pkg/apis/config/v1alpha4"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -61,7 +62,7 @@ func TestKubeadmPage(t *testing.T) {
 	d.copyKubernetes(t)
 
 	const config = "/etc/kubernetes/kubeadm.yaml"
-	check(t, os.Mkdir(d.root+"/etc/kubernetes", 0o755))
+	testaid.Must(t, os.Mkdir(d.root+"/etc/kubernetes", 0o755))
 	d.write(t, config, page.File(t, service))
 	d.shell(t, page.Take(t, service, "systemctl enable --now keelson"))
 	validate, initialize := page.Take(t, service, "kubeadm config validate"), page.Take(t, service, "kubeadm init")
@@ -109,7 +110,7 @@ func TestKindPage(t *testing.T) {
 		var cluster v1alpha4.Cluster
 		file := yaml.NewDecoder(strings.NewReader(page.File(t, section)))
 		file.KnownFields(true)
-		check(t, file.Decode(&cluster))
+		testaid.Must(t, file.Decode(&cluster))
 		d.write(t, "/root/kubeadm.yaml", "apiVersion: kubeadm.k8s.io/v1beta4\n"+cluster.KubeadmConfigPatches[0])
 		d.shell(t, "kubeadm config validate --config=/root/kubeadm.yaml")
 		return cluster
@@ -120,7 +121,7 @@ func TestKindPage(t *testing.T) {
 		t.Errorf("kubeadm's images: %s", images)
 	}
 	mounts := config(program).Nodes[0].ExtraMounts
-	check(t, os.Mkdir(d.root+mounts[1].ContainerPath, 0o755))
+	testaid.Must(t, os.Mkdir(d.root+mounts[1].ContainerPath, 0o755))
 	d.write(t, mounts[1].ContainerPath+"/etcd.yaml", page.File(t, program))
 	d.shell(t, "kubeadm init phase etcd local --config=/root/kubeadm.yaml")
 	if pod := d.read(t, "/etc/kubernetes/manifests/etcd.yaml"); !strings.Contains(pod, "mountPath: /usr/local/bin/etcd\n") || !strings.Contains(pod, "path: "+mounts[0].ContainerPath+"\n") {
@@ -144,7 +145,7 @@ func TestMinikubePage(t *testing.T) {
 			Containers []struct{ Args []string }
 		}
 	}
-	check(t, yaml.Unmarshal([]byte(manifest), &pod))
+	testaid.Must(t, yaml.Unmarshal([]byte(manifest), &pod))
 	_, extra, _ := strings.Cut(page.Take(t, section, "minikube start"), "--extra-config=apiserver.")
 	name, value, _ := strings.Cut(extra, "=")
 	// From minikube's pkg/minikube/bootstrapper/bsutil/ktmpl/v1beta4.go.
@@ -209,9 +210,9 @@ func (d *debian) shell(t *testing.T, command string) {
 func (d *debian) installFiles(t *testing.T) {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	d.copy(t, harness.KeelsonBinary(t), "/usr/bin/keelson")
-	check(t, os.Mkdir(d.root+"/etc/keelson", 0o755))
+	testaid.Must(t, os.Mkdir(d.root+"/etc/keelson", 0o755))
 	d.copy(t, filepath.Join(root, "packaging/keelson.yaml"), "/etc/keelson/keelson.yaml")
 	for _, unit := range []string{"keelson.service", "keelson-ready@.target"} {
 		d.copy(t, filepath.Join(root, "packaging/systemd", unit), "/usr/lib/systemd/system/"+unit)
@@ -237,5 +238,5 @@ func (d *debian) connect(t *testing.T) {
 
 func (d *debian) write(t *testing.T, file, text string) {
 	t.Helper()
-	check(t, os.WriteFile(d.root+file, []byte(text), 0o644))
+	testaid.Must(t, os.WriteFile(d.root+file, []byte(text), 0o644))
 }

@@ -19,6 +19,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -50,7 +51,7 @@ func TestPackages(t *testing.T) {
 			d.copy(t, next+"."+p.format, "/root/new")
 			if p.format == "apk" {
 				d.copy(t, absolute(t, "apk.sh"), "/root/apk.sh")
-				check(t, os.Remove(d.root+"/usr/bin/systemctl"))
+				testaid.Must(t, os.Remove(d.root+"/usr/bin/systemctl"))
 			}
 			d.installInImage(t, p.install+" /root/old", p.enable, p.remove)
 
@@ -105,7 +106,7 @@ func TestPackages(t *testing.T) {
 func (d *debian) installInImage(t *testing.T, install, enable, remove string) {
 	t.Helper()
 	files := func() (found []string) {
-		check(t, filepath.WalkDir(d.root, func(path string, entry fs.DirEntry, err error) error {
+		testaid.Must(t, filepath.WalkDir(d.root, func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !strings.Contains(path[len(d.root):], "keelson") {
 				return err
 			}
@@ -180,7 +181,7 @@ func (d *debian) useService(t *testing.T, page *docspage.Page, c *clientv3.Clien
 func buildPackages(t *testing.T) (old, next string) {
 	t.Helper()
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	dir := harness.TempDir(t)
 	clone := filepath.Join(dir, "keelson")
 	command(t, dir, "git", "clone", "--quiet", root, clone)
@@ -188,7 +189,7 @@ func buildPackages(t *testing.T) (old, next string) {
 		tag(t, clone, version)
 		command(t, clone, "make", "packages")
 		for _, format := range []string{".deb", ".rpm", ".apk"} {
-			check(t, os.Rename(only(t, clone+"/bin/release/*"+format), filepath.Join(dir, version+format)))
+			testaid.Must(t, os.Rename(only(t, clone+"/bin/release/*"+format), filepath.Join(dir, version+format)))
 		}
 		return filepath.Join(dir, version)
 	}
@@ -223,13 +224,13 @@ func unpack(t *testing.T) *debian {
 		t.Fatal("only root can boot a Debian in namespaces")
 	}
 	cache, err := harness.Cache()
-	check(t, err)
+	testaid.Must(t, err)
 	base := filepath.Join(cache, "debian-bookworm-2") // increase the number when the list below changes
 	if _, err := os.Stat(base); err != nil {
-		check(t, os.RemoveAll(base+".new"))
+		testaid.Must(t, os.RemoveAll(base+".new"))
 		command(t, "/", "debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus,iproute2,rpm,openrc", "bookworm", base+".new")
 		command(t, "/", "chroot", base+".new", "apt-get", "clean")
-		check(t, os.Rename(base+".new", base))
+		testaid.Must(t, os.Rename(base+".new", base))
 	}
 	d := &debian{root: filepath.Join(harness.TempDir(t), "root")}
 	command(t, "/", "cp", "--archive", base, d.root)
@@ -301,14 +302,14 @@ func (d *debian) copy(t *testing.T, from, to string) {
 func absolute(t *testing.T, file string) string {
 	t.Helper()
 	path, err := filepath.Abs(file)
-	check(t, err)
+	testaid.Must(t, err)
 	return path
 }
 
 func (d *debian) read(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(d.root + file)
-	check(t, err)
+	testaid.Must(t, err)
 	return string(text)
 }
 
@@ -343,14 +344,14 @@ func (d *debian) wantVersion(t *testing.T, version string) {
 func (d *debian) client(t *testing.T, socket string) *clientv3.Client {
 	t.Helper()
 	link := filepath.Join(harness.TempDir(t), "s") // the path below /proc would be resolved by its own root
-	check(t, os.Symlink("/proc/"+d.init+"/root"+socket, link))
+	testaid.Must(t, os.Symlink("/proc/"+d.init+"/root"+socket, link))
 	return connect(t, "unix://"+link)
 }
 
 func connect(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -396,12 +397,5 @@ func command(t *testing.T, dir, name string, args ...string) {
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -15,7 +16,7 @@ import (
 // by emulation.
 func TestRelease(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	dir := harness.TempDir(t)
 	first, second := filepath.Join(dir, "first"), filepath.Join(dir, "in/another/place")
 	command(t, dir, "git", "clone", "--quiet", root, first)
@@ -25,7 +26,7 @@ func TestRelease(t *testing.T) {
 
 	sums := func(clone string) map[string]string {
 		text, err := os.ReadFile(filepath.Join(clone, "bin/release/SHA256SUMS"))
-		check(t, err)
+		testaid.Must(t, err)
 		byName := map[string]string{}
 		for line := range strings.Lines(string(text)) {
 			sum, name, _ := strings.Cut(strings.TrimSpace(line), "  ")

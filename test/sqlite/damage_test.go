@@ -17,10 +17,6 @@ import (
 
 const damagedKeys = 300
 
-func damagedValue(n int) string {
-	return strings.Repeat(fmt.Sprintf("%d is the value of key %d; ", n*7919, n), 40)
-}
-
 // TestDamage flips bits and tears pages of the database, both before a start and under
 // the running server. The server must either refuse to start and say why, or refuse the
 // requests that need the damaged data, or answer with what was written; it must never
@@ -29,7 +25,7 @@ func TestDamage(t *testing.T) {
 	srv := harness.StartServer(t, harness.Keelson, onSQLite...)
 	c := newClient(t, srv)
 	for n := range damagedKeys {
-		if _, err := c.Put(t.Context(), fmt.Sprintf("key/%06d", n), damagedValue(n)); err != nil {
+		if _, err := c.Put(t.Context(), fmt.Sprintf("key/%06d", n), faults.Value(n)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,7 +58,7 @@ func TestDamage(t *testing.T) {
 			outcomes["does not start"]++
 			continue
 		}
-		if _, err := get(t, c, "none"); err != nil { // the client has reconnected
+		if _, err := faults.Get(t, c, "none"); err != nil { // the client has reconnected
 			t.Fatal(err)
 		}
 		if running {
@@ -124,7 +120,7 @@ func readDamaged(t *testing.T, srv *harness.Server, c *clientv3.Client) string {
 		switch {
 		case err != nil:
 			outcome = "some requests fail"
-		case len(resp.Kvs) != 1 || string(resp.Kvs[0].Value) != damagedValue(n) || resp.Kvs[0].ModRevision != int64(n+2):
+		case len(resp.Kvs) != 1 || string(resp.Kvs[0].Value) != faults.Value(n) || resp.Kvs[0].ModRevision != int64(n+2):
 			t.Errorf("%s is served as %.200v", key, resp.Kvs)
 		}
 	}

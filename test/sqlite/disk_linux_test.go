@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
 // These tests mount their own file system. In the driver's own test (pkg/drivers/sqlite,
@@ -121,7 +122,7 @@ func testDisk(t *testing.T, d *disk, reason string, harm func(srv *harness.Serve
 	}
 	repair()
 	srv.Restart()
-	resp, err := get(t, c, "key/", clientv3.WithPrefix(), clientv3.WithLimit(int64(len(writes))))
+	resp, err := faults.Get(t, c, "key/", clientv3.WithPrefix(), clientv3.WithLimit(int64(len(writes))))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
+	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
 // writers write to one server, each with its own keys, and remember what was
@@ -118,7 +119,7 @@ func (w *writers) alarms() []*pb.AlarmMember {
 // verify compares all stored keys with the acknowledged writes.
 func (w *writers) verify() {
 	w.t.Helper()
-	resp, err := get(w.t, w.c, "key/", clientv3.WithPrefix())
+	resp, err := faults.Get(w.t, w.c, "key/", clientv3.WithPrefix())
 	if err != nil {
 		w.t.Fatal(err)
 	}

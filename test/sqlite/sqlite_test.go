@@ -4,15 +4,12 @@
 package sqlite
 
 import (
-	"context"
 	"os"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
@@ -39,17 +36,4 @@ func newClient(t *testing.T, s *harness.Server) *clientv3.Client {
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
-}
-
-// get retries while the client reconnects to the server.
-func get(t *testing.T, c *clientv3.Client, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for {
-		resp, err := c.Get(ctx, key, opts...)
-		if err == nil || ctx.Err() != nil || status.Code(err) != codes.Unavailable {
-			return resp, err
-		}
-	}
 }

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -50,7 +51,7 @@ func TestAuth(t *testing.T) {
 	run([]string{"--user", "root", "--to-user", "root:secret"}, "verify", "--values", s.Endpoint, second.Endpoint)
 	run([]string{"--user", "root", "--to-user", "root:secret"}, "export", "--from", s.Endpoint, "--to", second.Endpoint, "--existing")
 	_, err := clientOf(t, second.Endpoint, "root").UserDelete(t.Context(), "reader")
-	check(t, err)
+	testaid.Must(t, err)
 	refused([]string{"--user", "root", "--to-user", "root:secret"}, "which differ from", "export", "--from", s.Endpoint, "--to", second.Endpoint, "--existing")
 
 	file := filepath.Join(t.TempDir(), "snapshot.db")
@@ -113,7 +114,7 @@ func protects(t *testing.T, endpoint, want string) {
 func clientOf(t *testing.T, endpoint, user string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), Username: user, Password: "secret"})
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -128,12 +129,12 @@ func enableAuth(t *testing.T, c *clientv3.Client) {
 			t.Fatal(err)
 		}
 		_, err = c.UserAdd(ctx, name, "secret")
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = c.UserGrantRole(ctx, name, name)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	_, err := c.RoleGrantPermission(ctx, "reader", "\x00", "\x00", clientv3.PermissionType(clientv3.PermRead))
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = c.AuthEnable(ctx)
-	check(t, err)
+	testaid.Must(t, err)
 }

@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -20,17 +21,17 @@ func TestDropInAlteredColumn(t *testing.T) {
 	keys := []string{"/a/müller", "/a/Admin", "/a/admin", "/a/" + strings.Repeat("ü", 697)}
 	for _, key := range keys {
 		_, err := c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(clientv3.OpPut(key, "v")).Commit()
-		check(t, err)
+		testaid.Must(t, err)
 	}
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 	for _, key := range []string{"/b/日本", "/b/" + strings.Repeat("x", 698), "/b/fits"} {
 		k = n.launch(t, harness.KeelsonBinary(t))
 		c = k.await(t)
 		_, err := c.Delete(t.Context(), "/b/", clientv3.WithPrefix())
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = c.Put(t.Context(), key, "v")
-		check(t, err)
-		check(t, k.Stop())
+		testaid.Must(t, err)
+		testaid.Must(t, k.Stop())
 		if key != "/b/fits" {
 			n.exportSays(t, false, key+`" in this database, where a key has at most 700 characters of the character set latin1`, "--dry-run")
 		}
@@ -40,7 +41,7 @@ func TestDropInAlteredColumn(t *testing.T) {
 	c = n.launch(t, harness.Tool(t, "kine")).await(t)
 	for _, key := range keys {
 		got, err := c.Get(t.Context(), key)
-		check(t, err)
+		testaid.Must(t, err)
 		if len(got.Kvs) != 1 || string(got.Kvs[0].Key) != key {
 			t.Errorf("kine has %v for %s", got.Kvs, key)
 		}
@@ -64,8 +65,8 @@ func TestDropInOnlyTheMarker(t *testing.T) {
 	t.Parallel()
 	n := sqliteTenant(t)
 	n.takenOver(t, func() {})
-	check(t, os.RemoveAll(n.file+".keelson"))
-	check(t, os.Remove(n.file+".before-keelson"))
+	testaid.Must(t, os.RemoveAll(n.file+".keelson"))
+	testaid.Must(t, os.Remove(n.file+".before-keelson"))
 	k := n.launch(t, harness.KeelsonBinary(t))
 	k.exits(t, "has no data: restore it")
 	if log := string(k.Log()); strings.Contains(log, ".before-keelson") {

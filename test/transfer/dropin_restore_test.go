@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -20,7 +21,7 @@ func TestDropInRestoreWhileRunning(t *testing.T) {
 		if n.file == "" {
 			n.run(t, "DROP TABLE kine; CREATE TABLE kine (id integer, name text)")
 		} else {
-			check(t, os.Rename(n.file+".before-keelson", n.file))
+			testaid.Must(t, os.Rename(n.file+".before-keelson", n.file))
 		}
 		k.exits(t, "a restore or an export")
 		if k.Stop() == nil {
@@ -39,26 +40,26 @@ func TestDropInMySQLDefaults(t *testing.T) {
 	k := n.launch(t, harness.Tool(t, "kine"))
 	c := k.await(t)
 	for range 10 {
-		check(t, l.create(t.Context(), c, "kine"))
+		testaid.Must(t, l.create(t.Context(), c, "kine"))
 	}
 	for key, op := range map[string]clientv3.Op{"/case/Gone": clientv3.OpDelete("/case/gone"), "/case/Kept": clientv3.OpPut("/case/kept", "new")} {
 		created, err := c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(clientv3.OpPut(key, "old")).Commit()
-		check(t, err)
+		testaid.Must(t, err)
 		other := string(op.KeyBytes())
 		_, err = c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(other), "=", created.Header.Revision)).Then(op).Else(clientv3.OpGet(other)).Commit()
-		check(t, err)
+		testaid.Must(t, err)
 	}
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 	for range 2 {
 		k = n.launch(t, harness.KeelsonBinary(t))
 		c = k.await(t)
 		l.verify(t, c)
 		got, err := c.Get(t.Context(), "/case/", clientv3.WithPrefix())
-		check(t, err)
+		testaid.Must(t, err)
 		if len(got.Kvs) != 1 || string(got.Kvs[0].Key) != "/case/Kept" || string(got.Kvs[0].Value) != "new" {
 			t.Errorf("keelson has %v", got.Kvs)
 		}
-		check(t, k.Stop())
+		testaid.Must(t, k.Stop())
 		n.exportSays(t, true, "kine can continue")
 	}
 }
@@ -72,7 +73,7 @@ func TestDropInFailedStart(t *testing.T) {
 	c := old.await(t)
 	n.launch(t, self, "--server-cert-file=missing.crt", "--server-key-file=missing.key").exits(t, "could not start")
 	busy, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	check(t, err)
+	testaid.Must(t, err)
 	defer busy.Close()
 	next := n.launch(t, self, "--metrics-bind-address="+busy.Addr().String())
 	harness.Eventually(t, "keelson waits for the port", func() bool { return strings.Contains(string(next.Log()), "stop the other process") })
@@ -81,12 +82,12 @@ func TestDropInFailedStart(t *testing.T) {
 	harness.Eventually(t, "keelson waits for the address", func() bool { return strings.Contains(string(next.Log()), "stop the other process") })
 	large := strings.Repeat("x", 2<<20-1000)
 	_, err = c.Put(t.Context(), "/large", large)
-	check(t, err)
-	check(t, old.Stop())
+	testaid.Must(t, err)
+	testaid.Must(t, old.Stop())
 	harness.Eventually(t, "keelson imports", func() bool { return strings.Contains(string(next.Log()), "imported kine's table") })
 	next.endpoint = old.endpoint
 	put, err := next.await(t).Put(t.Context(), "/large", large, clientv3.WithPrevKV())
-	check(t, err)
+	testaid.Must(t, err)
 	if put.PrevKv == nil {
 		t.Error("kine's write is lost")
 	}
@@ -107,10 +108,10 @@ func TestDropInDryRun(t *testing.T) {
 		n.exportSays(t, false, "stop ", "--dry-run")
 		file := filepath.Join(harness.TempDir(t), "snapshot.db")
 		_, err := tryKeelson(t, nil, "export", "--from="+k.endpoint, "--to="+file)
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = c.Put(t.Context(), "nul\x00", "")
-		check(t, err)
-		check(t, k.Stop())
+		testaid.Must(t, err)
+		testaid.Must(t, k.Stop())
 		n.exportSays(t, false, "cannot store the key", "--dry-run")
 		n.exportSays(t, false, "--force replaces it", "--dry-run", "--from="+file)
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -17,12 +18,12 @@ func (n tenant) takenOver(t *testing.T, between func()) *ledger {
 	t.Helper()
 	l := &ledger{revisions: map[string]int64{}}
 	k := n.launch(t, harness.Tool(t, "kine"))
-	check(t, l.create(t.Context(), k.await(t), "kine"))
-	check(t, k.Stop())
+	testaid.Must(t, l.create(t.Context(), k.await(t), "kine"))
+	testaid.Must(t, k.Stop())
 	between()
 	k = n.launch(t, harness.KeelsonBinary(t))
-	check(t, l.create(t.Context(), k.await(t), "keelson"))
-	check(t, k.Stop())
+	testaid.Must(t, l.create(t.Context(), k.await(t), "keelson"))
+	testaid.Must(t, k.Stop())
 	return l
 }
 
@@ -33,7 +34,7 @@ func (n tenant) serves(t *testing.T, keys int) {
 	if got := strings.Count(listing(t, k.await(t), 0), "\n/registry/ledger/"); got != keys {
 		t.Errorf("keelson has %d keys, want %d", got, keys)
 	}
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 }
 
 // advice returns the end of the error with which keelson refuses to start, after intro.
@@ -46,7 +47,7 @@ func (n tenant) advice(t *testing.T, intro string) string {
 func (n tenant) run(t *testing.T, sql string) {
 	t.Helper()
 	_, err := n.query(sql)
-	check(t, err)
+	testaid.Must(t, err)
 }
 
 // TestDropInStaleTable: Kamaji's move fails, and a restored kine table or lost data stops keelson
@@ -73,12 +74,12 @@ func TestDropInStaleTable(t *testing.T) {
 				lose = "DROP SCHEMA keelson CASCADE"
 				move = func() error {
 					rows, err := n.query("COPY kine TO STDOUT")
-					check(t, err)
+					testaid.Must(t, err)
 					_, err = n.query("COPY target FROM STDIN;\n" + strings.Join(rows, "\n") + "\n\\.\n")
 					return err
 				}
 			}
-			n.takenOver(t, func() { n.run(t, save); check(t, move()) })
+			n.takenOver(t, func() { n.run(t, save); testaid.Must(t, move()) })
 			if move() == nil {
 				t.Error("Kamaji's move succeeds")
 			}
@@ -126,10 +127,10 @@ func TestDropInStaleFile(t *testing.T) {
 	}
 	shell("cp " + backup + " " + n.file)
 	n.advice(t, "move that directory away")
-	check(t, os.Rename(n.file+".keelson", n.file+".discarded"))
+	testaid.Must(t, os.Rename(n.file+".keelson", n.file+".discarded"))
 	n.serves(t, 1)
 
-	check(t, os.RemoveAll(n.file+".keelson"))
+	testaid.Must(t, os.RemoveAll(n.file+".keelson"))
 	shell(n.advice(t, "lose all later writes, run "))
 	n.serves(t, 1)
 }
@@ -144,7 +145,7 @@ func TestDropInMove(t *testing.T) {
 	to.exportSays(t, false, "--force replaces it", source)
 	k := to.launch(t, harness.Tool(t, "kine"))
 	l.verify(t, k.await(t))
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 	to.exportSays(t, true, "kine can continue", source, "--force")
 	k = to.launch(t, harness.KeelsonBinary(t))
 	l.verify(t, k.await(t))
@@ -158,7 +159,7 @@ func TestDropInSearchPath(t *testing.T) {
 	public.serves(t, 0)
 	public.kineFails(t)
 	_, err := p.Query("\\c kubernetes\nCREATE SCHEMA other")
-	check(t, err)
+	testaid.Must(t, err)
 	other := tenant{endpoint: public.endpoint + "&search_path=other"}
 	other.takenOver(t, func() {})
 	public.serves(t, 0)

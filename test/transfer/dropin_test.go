@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -32,7 +33,7 @@ func sqliteTenant(t *testing.T) tenant {
 func postgresTenant(t *testing.T) tenant {
 	p := harness.StartPostgres(t)
 	_, err := p.Query("CREATE ROLE tenant LOGIN; CREATE DATABASE tenant OWNER tenant")
-	check(t, err)
+	testaid.Must(t, err)
 	return tenant{endpoint: "postgres://tenant@/Tenant?host=" + p.Dir, query: func(sql string) ([]string, error) { return p.Query("\\c tenant\nSET search_path = public;\n" + sql) }}
 }
 
@@ -41,7 +42,7 @@ func mysqlTenant(t *testing.T) tenant {
 	m := harness.StartMySQL(t)
 	_, err := m.Query("CREATE DATABASE tenant; CREATE USER tenant@localhost IDENTIFIED BY '" + secret + "';" +
 		"GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX ON tenant.* TO tenant@localhost")
-	check(t, err)
+	testaid.Must(t, err)
 	return tenant{endpoint: "mysql://tenant:" + secret + "@unix(" + m.Socket() + ")/tenant", query: func(sql string) ([]string, error) { return m.Query("USE tenant; " + sql) }}
 }
 
@@ -59,7 +60,7 @@ func (n tenant) launch(t *testing.T, program string, more ...string) *kine {
 	t.Helper()
 	dir := harness.TempDir(t)
 	path := filepath.Join(dir, "kine")
-	check(t, os.Symlink(program, path))
+	testaid.Must(t, os.Symlink(program, path))
 	k := &kine{dir: dir, endpoint: "unix://" + filepath.Join(dir, "kine.sock")}
 	k.Process = harness.StartProcess(t, dir, "kine", path, append([]string{"--listen-address=" + k.endpoint, "--metrics-bind-address=0", "--endpoint=" + n.endpoint}, more...)...)
 	return k
@@ -67,7 +68,7 @@ func (n tenant) launch(t *testing.T, program string, more ...string) *kine {
 
 func (k *kine) await(t *testing.T) *clientv3.Client {
 	t.Helper()
-	check(t, k.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, k.WaitReady(patience, func(ctx context.Context) error {
 		conn, err := harness.DialUnix(ctx, strings.TrimPrefix(k.endpoint, "unix://"))
 		if err != nil {
 			return err
@@ -169,7 +170,7 @@ func (l *ledger) verify(t *testing.T, c *clientv3.Client) {
 	lost := maps.Clone(l.revisions)
 	l.mu.Unlock()
 	resp, err := c.Get(t.Context(), "/registry/ledger/", clientv3.WithPrefix())
-	check(t, err)
+	testaid.Must(t, err)
 	for _, kv := range resp.Kvs {
 		if key := string(kv.Key); lost[key] == kv.ModRevision && kv.CreateRevision == kv.ModRevision && string(kv.Value) == "\x00'\\"+key {
 			delete(lost, key)
@@ -199,7 +200,7 @@ func TestDropInRollingUpdate(t *testing.T) {
 				replicas = append(replicas, n.launch(t, self), n.launch(t, self))
 			} else { // a file has one server
 				harness.Eventually(t, "keelson waits for kine", func() bool { return strings.Contains(string(replicas[0].Log()), "kine is running") })
-				check(t, l.create(t.Context(), oldClient, before))
+				testaid.Must(t, l.create(t.Context(), oldClient, before))
 				old.Kill()
 			}
 			imports := 0
@@ -222,7 +223,7 @@ func TestDropInRollingUpdate(t *testing.T) {
 				l.verify(t, connect(t, r.endpoint))
 			}
 			for _, r := range replicas {
-				check(t, r.Stop())
+				testaid.Must(t, r.Stop())
 				imports += strings.Count(string(r.Log()), "imported kine's table")
 			}
 			if imports != 1 {
@@ -232,7 +233,7 @@ func TestDropInRollingUpdate(t *testing.T) {
 
 			again := n.launch(t, self)
 			l.verify(t, again.await(t))
-			check(t, again.Stop())
+			testaid.Must(t, again.Stop())
 			n.exportSays(t, true, "kine can continue")
 			n.exportSays(t, true, "current already", "--force")
 		}
@@ -247,24 +248,24 @@ func TestDropInWayBack(t *testing.T) {
 		n.kineFails(t)
 		w, _ := fill(t, first, 1)
 		_, err := c.Txn(t.Context()).Then(clientv3.OpPut("/twins/a", "a"), clientv3.OpPut("/twins/b", "")).Commit()
-		check(t, err)
+		testaid.Must(t, err)
 		before, err := c.Get(t.Context(), "/registry/", clientv3.WithPrefix())
-		check(t, err)
-		check(t, first.Stop())
+		testaid.Must(t, err)
+		testaid.Must(t, first.Stop())
 		n.exportSays(t, true, "kine can continue")
 
 		k := n.launch(t, harness.Tool(t, "kine"), "--compact-min-retain=0")
 		w.c = k.await(t)
 		for _, kv := range before.Kvs {
 			got, err := w.c.Get(t.Context(), string(kv.Key))
-			check(t, err)
+			testaid.Must(t, err)
 			if g := got.Kvs; len(g) != 1 || g[0].ModRevision != kv.ModRevision || g[0].CreateRevision != kv.CreateRevision ||
 				string(g[0].Value) != string(kv.Value) || (kv.Lease != 0) != (g[0].Lease >= 1000 && g[0].Lease <= 1002) {
 				t.Errorf("kine has %v, want %v", g, kv)
 			}
 		}
 		twins, err := w.c.Get(t.Context(), "/twins/", clientv3.WithPrefix())
-		check(t, err)
+		testaid.Must(t, err)
 		if len(twins.Kvs) != 2 || twins.Header.Revision <= before.Header.Revision {
 			t.Fatalf("keys of one transaction: %v", twins)
 		}
@@ -282,7 +283,7 @@ func TestDropInWayBack(t *testing.T) {
 		}
 		w.compact()
 		want := listing(t, w.c, 0)
-		check(t, k.Stop())
+		testaid.Must(t, k.Stop())
 		if got := listing(t, n.launch(t, harness.KeelsonBinary(t)).await(t), 0); got != want {
 			t.Errorf("keelson has\n%s\nkine had\n%s", got, want)
 		}

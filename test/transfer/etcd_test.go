@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -25,7 +26,7 @@ func fillEtcd(t *testing.T, c *clientv3.Client, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 5))
 	for id := range int64(3) {
 		_, err := clientv3.RetryLeaseClient(c).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 0x1000 + id, TTL: 1000 + id})
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	key := func() string { return fmt.Sprintf("%c\x00/%02d", 'a'+rune(rng.IntN(3)), rng.IntN(20)) }
 	put := func(key string) clientv3.Op {
@@ -44,10 +45,10 @@ func fillEtcd(t *testing.T, c *clientv3.Client, seed uint64) {
 			ops = []clientv3.Op{clientv3.OpDelete(from, clientv3.WithRange(from+"\x01")), put("z-of-txn"), put("b-of-txn")}
 		}
 		resp, err := c.Txn(t.Context()).Then(ops...).Commit()
-		check(t, err)
+		testaid.Must(t, err)
 		if i == 120 {
 			_, err := c.Compact(t.Context(), resp.Header.Revision-30, clientv3.WithCompactPhysical())
-			check(t, err)
+			testaid.Must(t, err)
 		}
 	}
 }
@@ -59,18 +60,18 @@ const nobody = "http://127.0.0.1:1"
 func all(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
 	resp, err := c.Get(t.Context(), "\x00", clientv3.WithFromKey())
-	check(t, err)
+	testaid.Must(t, err)
 	var b strings.Builder
 	fmt.Fprintf(&b, "revision %d\n", resp.Header.Revision)
 	for _, kv := range resp.Kvs {
 		fmt.Fprintf(&b, "%q=%q create %d mod %d version %d lease %x\n", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 	}
 	leases, err := c.Leases(t.Context())
-	check(t, err)
+	testaid.Must(t, err)
 	slices.SortFunc(leases.Leases, func(a, b clientv3.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	for _, l := range leases.Leases {
 		ttl, err := c.TimeToLive(t.Context(), l.ID, clientv3.WithAttachedKeys())
-		check(t, err)
+		testaid.Must(t, err)
 		slices.SortFunc(ttl.Keys, bytes.Compare)
 		fmt.Fprintf(&b, "lease %x ttl %d keys %q\n", l.ID, ttl.GrantedTTL, ttl.Keys)
 	}
@@ -118,7 +119,7 @@ func TestEtcd(t *testing.T) {
 		keelson(t, "export", "--from", s.Endpoint, "--to", file, "--force", "--etcd-version", version)
 		keelson(t, "verify", file, restoreEtcd(t, file).Endpoint)
 	}
-	check(t, third.Stop())
+	testaid.Must(t, third.Stop())
 	keelson(t, "verify", file, filepath.Join(third.Dir, "data"))
 }
 
@@ -129,11 +130,11 @@ func TestKilled(t *testing.T) {
 	c := connect(t, s.Endpoint)
 	fillEtcd(t, c, 6)
 	_, err := c.Put(t.Context(), "acknowledged", "")
-	check(t, err)
+	testaid.Must(t, err)
 	s.Kill()
 	dir := filepath.Join(s.Dir, "data")
 	link := filepath.Join(t.TempDir(), "db")
-	check(t, os.Symlink(filepath.Join(dir, "member", "snap", "db"), link))
+	testaid.Must(t, os.Symlink(filepath.Join(dir, "member", "snap", "db"), link))
 	for _, args := range [][]string{
 		{"snapshot", "restore", link, "--skip-hash-check", "--dry-run"},
 		{"import", "--from", dir, "--dry-run"}, {"snapshot", "restore", dir, "--skip-hash-check", "--dry-run"},
@@ -142,7 +143,7 @@ func TestKilled(t *testing.T) {
 		fails(t, "start and stop it once more", args...)
 	}
 	s.Restart()
-	check(t, s.Stop())
+	testaid.Must(t, s.Stop())
 	to := filepath.Join(t.TempDir(), "data")
 	keelson(t, "import", "--from", dir, "--to", to)
 	keelson(t, "verify", dir, to)
@@ -198,9 +199,9 @@ func TestVerify(t *testing.T) {
 	fillEtcd(t, y, 3)
 	keelson(t, "verify", a.Endpoint, b.Endpoint) // the same requests gave the same data
 	_, err := x.Put(t.Context(), "only", "here")
-	check(t, err)
+	testaid.Must(t, err)
 	_, err = y.Put(t.Context(), "z-of-txn", "other")
-	check(t, err)
+	testaid.Must(t, err)
 	out, err := tryKeelson(t, nil, "verify", a.Endpoint, b.Endpoint)
 	if err == nil || err.Error() != "exit status 1" {
 		t.Errorf("verify: %v", err)
@@ -211,7 +212,7 @@ func TestVerify(t *testing.T) {
 		}
 	}
 	_, err = y.Put(t.Context(), "later", "")
-	check(t, err)
+	testaid.Must(t, err)
 	if out, err := tryKeelson(t, nil, "verify", "--show", "1", a.Endpoint, b.Endpoint); err == nil || !strings.Contains(out, "revision: ") || !strings.Contains(out, "more") {
 		t.Errorf("verify: %v\n%s", err, out)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // row is what the test knows about a revision.
@@ -53,7 +55,7 @@ func (w *writer) step() {
 	is := clientv3.Compare(clientv3.ModRevision(key), "=", old.mod)
 	if there && w.rng.IntN(3) == 0 {
 		resp, err := w.c.Txn(w.t.Context()).If(is).Then(clientv3.OpDelete(key)).Else(clientv3.OpGet(key)).Commit()
-		check(w.t, err)
+		testaid.Must(w.t, err)
 		w.note(row{mod: resp.Header.Revision, key: key, deleted: true})
 		return
 	}
@@ -61,7 +63,7 @@ func (w *writer) step() {
 	var opts []clientv3.OpOption
 	if w.rng.IntN(4) == 0 {
 		lease, err := w.c.Grant(w.t.Context(), 1000+int64(w.rng.IntN(3)))
-		check(w.t, err)
+		testaid.Must(w.t, err)
 		r.lease = int64(lease.ID)
 		opts = append(opts, clientv3.WithLease(lease.ID))
 	}
@@ -70,7 +72,7 @@ func (w *writer) step() {
 		txn = txn.Else(clientv3.OpGet(key))
 	}
 	resp, err := txn.Commit()
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	if !resp.Succeeded {
 		w.t.Fatalf("%s is not at revision %d any more", key, old.mod)
 	}
@@ -91,13 +93,13 @@ func (w *writer) compact() {
 	const key = "compact_rev_key"
 	resp, err := w.c.Txn(w.t.Context()).If(clientv3.Compare(clientv3.Version(key), "=", w.version)).
 		Then(clientv3.OpPut(key, fmt.Sprint(rev))).Else(clientv3.OpGet(key)).Commit()
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	if !resp.Succeeded {
 		w.t.Fatalf("%s is not of version %d any more", key, w.version)
 	}
 	w.version++
 	_, err = w.c.Compact(w.t.Context(), rev)
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	w.compacted = rev
 }
 
@@ -185,7 +187,7 @@ type expected struct {
 func (w *writer) ask(c *clientv3.Client) expected {
 	w.t.Helper()
 	resp, err := c.Get(w.t.Context(), "/none")
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	e := expected{resp.Header.Revision, map[int64]string{}, map[int64]string{}}
 	last := w.rows[len(w.rows)-1].mod
 	e.lists[0] = listing(w.t, c, 0)
@@ -217,7 +219,7 @@ func (w *writer) same(c *clientv3.Client, want expected) {
 		}
 	}
 	resp, err := c.Get(w.t.Context(), "\x00", clientv3.WithFromKey())
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	versions := w.versions()
 	versions["/registry/health"], versions["compact_rev_key"] = 1, w.version
 	leases := map[int64]bool{}
@@ -242,12 +244,12 @@ func (w *writer) same(c *clientv3.Client, want expected) {
 func (w *writer) sameLeases(c *clientv3.Client, want map[int64]bool) {
 	w.t.Helper()
 	list, err := c.Leases(w.t.Context())
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	var ids []int64
 	for _, l := range list.Leases {
 		ids = append(ids, int64(l.ID))
 		ttl, err := c.TimeToLive(w.t.Context(), l.ID, clientv3.WithAttachedKeys())
-		check(w.t, err)
+		testaid.Must(w.t, err)
 		if ttl.GrantedTTL != int64(l.ID) || len(ttl.Keys) == 0 {
 			w.t.Errorf("lease %d has TTL %d and %d keys", l.ID, ttl.GrantedTTL, len(ttl.Keys))
 		}
@@ -262,14 +264,14 @@ func (w *writer) goesOn(c *clientv3.Client) {
 	w.t.Helper()
 	for key, r := range w.live {
 		resp, err := c.Txn(w.t.Context()).If(clientv3.Compare(clientv3.ModRevision(key), "=", r.mod)).Then(clientv3.OpPut(key, "on")).Commit()
-		check(w.t, err)
+		testaid.Must(w.t, err)
 		if !resp.Succeeded {
 			w.t.Errorf("%s is not at revision %d any more", key, r.mod)
 		}
 	}
 	const key = "compact_rev_key"
 	resp, err := c.Txn(w.t.Context()).If(clientv3.Compare(clientv3.Version(key), "=", w.version)).Then(clientv3.OpPut(key, "1")).Commit()
-	check(w.t, err)
+	testaid.Must(w.t, err)
 	if !resp.Succeeded {
 		w.t.Errorf("%s has another version", key)
 	}

@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -62,7 +63,7 @@ func TestK3s(t *testing.T) {
 
 			k.systemctl("start keelson")
 			_, err := connect(t, k.here(keelsonURL)).Put(t.Context(), "other", "data")
-			check(t, err)
+			testaid.Must(t, err)
 			k.shell(dryRun, false, old, "move the directory's contents away")
 			k.shell("systemctl stop keelson; mkdir /var/lib/aside; mv /var/lib/keelson/* /var/lib/aside; "+dryRun, true, old, "The plan")
 		})
@@ -75,7 +76,7 @@ func newK3s(t *testing.T, old string) *k3s {
 	if old == "etcd" {
 		etcd := k.etcd(k3sServer+"/db/etcd", "--snapshot-count=100")
 		k.fill("unix://" + etcdSocket)
-		check(t, etcd.Stop())
+		testaid.Must(t, etcd.Stop())
 	}
 	systemd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if k.requests <- r.FormValue("args"); !<-k.answers {
@@ -91,7 +92,9 @@ func newK3s(t *testing.T, old string) *k3s {
 	return k
 }
 
-func (k *k3s) write(path, text string) { check(k.t, os.WriteFile(k.path(path), []byte(text), 0o700)) }
+func (k *k3s) write(path, text string) {
+	testaid.Must(k.t, os.WriteFile(k.path(path), []byte(text), 0o700))
+}
 
 // shell runs a command as root of the simulated machine, and checks its result and the datastore.
 func (k *k3s) shell(command string, succeeds bool, on, says string) {
@@ -119,7 +122,7 @@ func (k *k3s) shell(command string, succeeds bool, on, says string) {
 func (k *k3s) systemctl(args string) bool {
 	stop := func(p **harness.Process) {
 		if *p != nil {
-			check(k.t, (*p).Stop())
+			testaid.Must(k.t, (*p).Stop())
 		}
 		*p = nil
 	}
@@ -171,19 +174,19 @@ users: [{name: default, user: {client-certificate: %q, client-key: %q}}]`, k.api
 	const bootstrap, path = "/bootstrap/0123456789ab", "/api/v1/namespaces/kube-public/configmaps"
 	c := connect(t, endpoint)
 	created, err := c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(bootstrap), "=", 0)).Then(clientv3.OpPut(bootstrap, "secret")).Commit()
-	check(t, errors.Join(err, c.Close()))
+	testaid.Must(t, errors.Join(err, c.Close()))
 	if created.Succeeded && len(k.versions) > 0 {
 		t.Errorf("%s lacks the bootstrap data", k.on)
 	}
 	for name, version := range k.versions {
 		var cm configMap
-		if check(t, k.api.do(t.Context(), http.MethodGet, path+"/"+name, nil, &cm)); cm.Metadata.ResourceVersion != version {
+		if testaid.Must(t, k.api.do(t.Context(), http.MethodGet, path+"/"+name, nil, &cm)); cm.Metadata.ResourceVersion != version {
 			t.Errorf("%s has %s at version %s, want %s", k.on, name, cm.Metadata.ResourceVersion, version)
 		}
 	}
 	var cm configMap
 	cm.Metadata.Name = fmt.Sprint("start-", len(k.versions))
-	check(t, k.api.do(t.Context(), http.MethodPost, path, cm, &cm))
+	testaid.Must(t, k.api.do(t.Context(), http.MethodPost, path, cm, &cm))
 	k.versions[cm.Metadata.Name] = cm.Metadata.ResourceVersion
 }
 

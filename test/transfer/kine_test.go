@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -25,7 +26,7 @@ func TestKine(t *testing.T) {
 			if seed%2 == 0 {
 				k.Kill()
 			} else {
-				check(t, k.Stop())
+				testaid.Must(t, k.Stop())
 			}
 			before := contents(t, filepath.Join(k.dir, "db"))
 			w.moves(k.dir, want)
@@ -49,7 +50,7 @@ func TestKineOnServers(t *testing.T) {
 			if said := keelson(t, "import", "--from", place, "--dry-run", "--while-running"); !strings.Contains(said, fmt.Sprint("revision ", want.revision)) {
 				t.Errorf("while kine runs: %s", said)
 			}
-			check(t, k.Stop())
+			testaid.Must(t, k.Stop())
 			w.moves(place, want)
 			if _, rest, ok := strings.Cut(url, "@unix("); ok { // for MariaDB, keelson's tables are added next to kine's
 				socket, _, _ := strings.Cut(rest, ")")
@@ -65,7 +66,7 @@ func TestKineOnServers(t *testing.T) {
 func TestKinePasswords(t *testing.T) {
 	url := startMariaDB(t)
 	k := startKine(t, "", url)
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 	without := "KEELSON_FROM=" + strings.Replace(url, ":"+password, "", 1)
 	if out, err := tryKeelson(t, []string{without, "MYSQL_PWD=" + password}, "import", "--dry-run"); err != nil || strings.Contains(out, password) {
 		t.Errorf("with MYSQL_PWD: %v %s", err, out)
@@ -93,7 +94,7 @@ func TestKineRefuses(t *testing.T) {
 	query := func(sql string) {
 		t.Helper()
 		_, err := p.Query(sql)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	refuses(`relation "kine" does not exist`)
 	query("CREATE TABLE kine (id BIGINT, name TEXT)")
@@ -160,11 +161,11 @@ func fill(t *testing.T, k *kine, seed uint64) (*writer, expected) {
 func contents(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	check(t, err)
+	testaid.Must(t, err)
 	var b strings.Builder
 	for _, e := range entries {
 		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		check(t, err)
+		testaid.Must(t, err)
 		fmt.Fprintf(&b, "%s %s\n", e.Name(), data)
 	}
 	return b.String()

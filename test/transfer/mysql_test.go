@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -20,7 +21,7 @@ func startMariaDB(t *testing.T) string {
 	t.Helper()
 	db := harness.StartMySQL(t)
 	_, err := db.Query("CREATE USER kine@localhost IDENTIFIED BY '" + password + "'; GRANT ALL ON *.* TO kine@localhost")
-	check(t, err)
+	testaid.Must(t, err)
 	return "mysql://kine:" + password + "@unix(" + db.Socket() + ")/kine"
 }
 
@@ -28,14 +29,14 @@ func startMariaDB(t *testing.T) string {
 // certificates, and with the values of tls in a URL.
 func TestMySQLOverTLS(t *testing.T) {
 	dir := harness.TempDir(t)
-	check(t, os.Chmod(dir, 0o755))
+	testaid.Must(t, os.Chmod(dir, 0o755))
 	pki := harness.NewPKI(t, dir)
 	for _, file := range []string{pki.CA, pki.ServerCert, pki.ServerKey} {
-		check(t, os.Chmod(file, 0o644)) // if the test runs as root, MariaDB runs as another user
+		testaid.Must(t, os.Chmod(file, 0o644)) // if the test runs as root, MariaDB runs as another user
 	}
 	address := harness.FreeAddress(t)
 	host, port, err := net.SplitHostPort(address)
-	check(t, err)
+	testaid.Must(t, err)
 	init := ""
 	for user, must := range map[string]string{"kine": "X509", "anybody": "SSL"} {
 		init += "CREATE USER " + user + "@'" + host + "' IDENTIFIED BY '" + password + "' REQUIRE " + must + ";\nGRANT ALL ON *.* TO " + user + "@'" + host + "';\n"
@@ -43,14 +44,14 @@ func TestMySQLOverTLS(t *testing.T) {
 	db := harness.StartMySQL(t, "skip-name-resolve", "bind-address="+host, "port="+port,
 		"ssl-ca="+pki.CA, "ssl-cert="+pki.ServerCert, "ssl-key="+pki.ServerKey)
 	_, err = db.Query(init)
-	check(t, err)
+	testaid.Must(t, err)
 	certificates := []string{"--cacert", pki.CA, "--cert", pki.ClientCert, "--key", pki.ClientKey}
 	place := func(user, parameters string) string {
 		return "mysql://" + user + "@tcp(" + address + ")/kine" + parameters
 	}
 	k := startKine(t, "", "mysql://kine:"+password+"@tcp("+address+")/kine", "--ca-file", pki.CA, "--cert-file", pki.ClientCert, "--key-file", pki.ClientKey)
 	_, want := fill(t, k, 1)
-	check(t, k.Stop())
+	testaid.Must(t, k.Stop())
 
 	t.Setenv("MYSQL_PWD", password)
 	for _, from := range [][]string{

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -38,11 +39,11 @@ var sections = map[string]func(*world){
 		w.kine(k3sServer).Kill()
 		w.after["mv /var/lib/rancher/k3s/server/db/state.db* /var/lib/rancher/k3s/"] = func() {
 			// The next subsection is for a k3s with etcd, whose directory the first one refuses.
-			check(w.t, os.Rename(w.path("/k3s-etcd"), w.path("/var/lib/rancher/k3s/server/db/etcd")))
+			testaid.Must(w.t, os.Rename(w.path("/k3s-etcd"), w.path("/var/lib/rancher/k3s/server/db/etcd")))
 		}
 		inside := w.etcd("/k3s-etcd")
 		w.fill("unix://" + etcdSocket)
-		check(w.t, inside.Stop())
+		testaid.Must(w.t, inside.Stop())
 	},
 	"From kine on PostgreSQL or MySQL": func(w *world) {
 		postgres, mysql := startPostgres(w.t), startMariaDB(w.t)
@@ -51,7 +52,7 @@ var sections = map[string]func(*world){
 		} {
 			k := startKine(w.t, "", url)
 			fill(w.t, k, 1)
-			check(w.t, k.Stop())
+			testaid.Must(w.t, k.Stop())
 			w.replace = append(w.replace, page, url)
 		}
 		w.replace = append(w.replace, "http://127.0.0.1:12379", w.kine("/third").endpoint)
@@ -62,7 +63,7 @@ var sections = map[string]func(*world){
 		for name, from := range map[string]string{
 			"ca.crt": pki.CA, "healthcheck-client.crt": pki.ClientCert, "healthcheck-client.key": pki.ClientKey,
 		} {
-			check(w.t, os.Link(from, w.path("/etc/kubernetes/pki/etcd/"+name)))
+			testaid.Must(w.t, os.Link(from, w.path("/etc/kubernetes/pki/etcd/"+name)))
 		}
 		w.etcd("/var/lib/etcd", "https://127.0.0.1:2379", "--cert-file", pki.ServerCert, "--key-file", pki.ServerKey,
 			"--client-cert-auth", "--trusted-ca-file", pki.CA)
@@ -91,9 +92,9 @@ var elsewhere = map[string]string{"One control plane node": "TestK3s", "In kubea
 // TestMigrationPage runs every command of docs/migration.md, section by section.
 func TestMigrationPage(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	seen := 0
 	for _, section := range strings.Split("\n"+string(page), "\n## ")[1:] {
 		title, text, _ := strings.Cut(section, "\n")
@@ -134,9 +135,9 @@ func TestMigrationPage(t *testing.T) {
 // older data after keelson has refused to replace it.
 func TestMigrationStopsAtRefusal(t *testing.T) {
 	root, err := harness.Root()
-	check(t, err)
+	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
-	check(t, err)
+	testaid.Must(t, err)
 	writes := regexp.MustCompile(`keelson (snapshot save|export .*--to=/|import .*--to=/)`)
 	continues := regexp.MustCompile(`snapshot restore|systemctl (start|enable)|\bmv `)
 	blocks := 0
@@ -175,7 +176,7 @@ func newWorld(t *testing.T) *world {
 	w.replace = []string{"127.0.0.1:2379", harness.FreeAddress(t)}
 	w.mkdir("/run/keelson", "/bin")
 	for name, program := range map[string]string{"keelson": harness.KeelsonBinary(t), "etcdctl": harness.Tool(t, "etcdctl"), "etcdutl": harness.Tool(t, "etcdutl")} {
-		check(t, os.Symlink(program, w.path("/bin/"+name)))
+		testaid.Must(t, os.Symlink(program, w.path("/bin/"+name)))
 	}
 	return w
 }
@@ -184,7 +185,7 @@ func (w *world) path(path string) string { return filepath.Join(w.root, path) }
 
 func (w *world) mkdir(paths ...string) {
 	for _, path := range paths {
-		check(w.t, os.MkdirAll(w.path(path), 0o700))
+		testaid.Must(w.t, os.MkdirAll(w.path(path), 0o700))
 	}
 }
 
@@ -265,7 +266,7 @@ func (w *world) fill(endpoint string) {
 
 func (w *world) waits(p *harness.Process, network, address string) {
 	w.t.Helper()
-	check(w.t, p.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(w.t, p.WaitReady(patience, func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -24,7 +25,7 @@ import (
 // resource versions.
 func TestStartLines(t *testing.T) {
 	lines, err := os.ReadFile("testdata/kine-start-lines")
-	check(t, err)
+	testaid.Must(t, err)
 	for line := range strings.Lines(string(lines)) {
 		if name, args, _ := strings.Cut(line, " "); name != "#" {
 			t.Run(name, func(t *testing.T) { switchAndReturn(t, name, args) })
@@ -35,13 +36,13 @@ func TestStartLines(t *testing.T) {
 // kineHost has what a start line refers to, under a directory and on free ports.
 func kineHost(t *testing.T, name, line string) (dir string, pki harness.PKI, args []string) {
 	dir = harness.TempDir(t)
-	check(t, os.Chmod(dir, 0o755))
+	testaid.Must(t, os.Chmod(dir, 0o755))
 	pki = harness.NewPKI(t, dir)
 	// The databases may run as another user, and PostgreSQL wants to own its key.
-	check(t, exec.Command("chmod", "644", pki.CA, pki.ServerCert, pki.ServerKey).Run())
+	testaid.Must(t, exec.Command("chmod", "644", pki.CA, pki.ServerCert, pki.ServerKey).Run())
 	database, metrics := harness.FreeAddress(t), harness.FreeAddress(t)
 	host, port, err := net.SplitHostPort(database)
-	check(t, err)
+	testaid.Must(t, err)
 	switch name {
 	case "kamaji-postgres":
 		p := harness.StartPostgres(t)
@@ -49,13 +50,13 @@ func kineHost(t *testing.T, name, line string) (dir string, pki harness.PKI, arg
 			COPY (SELECT) TO PROGRAM 'cat > /dev/null; install -m 600 %s server.key; cp %s server.crt;
 				printf "local all all trust\nhostssl all all samehost scram-sha-256 clientcert=verify-ca\n" > pg_hba.conf';
 			ALTER SYSTEM SET ssl = on; ALTER SYSTEM SET ssl_ca_file = '%s'`, pki.ServerKey, pki.ServerCert, pki.CA))
-		check(t, err)
-		check(t, p.Listen(host, port))
+		testaid.Must(t, err)
+		testaid.Must(t, p.Listen(host, port))
 	case "kamaji-mysql":
 		m := harness.StartMySQL(t, "skip-name-resolve", "bind-address="+host, "port="+port, "ssl-ca="+pki.CA, "ssl-cert="+pki.ServerCert, "ssl-key="+pki.ServerKey)
 		_, err = m.Query(`CREATE DATABASE tenant; CREATE USER tenant@'%' IDENTIFIED BY 'secret' REQUIRE X509;
 			GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX ON tenant.* TO tenant@'%'`)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	return dir, pki, strings.Fields(strings.NewReplacer(
 		"/var/lib/k0s/db", dir, "/run/k0s/kine", dir, "/data", dir, "/uds/kine", dir+"/socket",
@@ -72,15 +73,15 @@ func switchAndReturn(t *testing.T, name, line string) {
 		values[flag] = value
 	}
 	dropIn := filepath.Join(dir, "kine")
-	check(t, os.Symlink(harness.KeelsonBinary(t), dropIn))
+	testaid.Must(t, os.Symlink(harness.KeelsonBinary(t), dropIn))
 	versions := map[string]string{}
 	for stage, program := range []string{harness.Tool(t, "kine"), dropIn, harness.Tool(t, "kine")} {
 		k := &kine{Process: harness.StartProcess(t, dir, "kine", program, args...), endpoint: values["--listen-address"]}
-		check(t, k.await(t).Close())
+		testaid.Must(t, k.await(t).Close())
 		api := startAPIServer(t, dir, pki, k.endpoint)
 		const path = "/api/v1/namespaces/kube-public/configmaps"
 		var list struct{ Items []configMap }
-		check(t, api.do(t.Context(), http.MethodGet, path, nil, &list))
+		testaid.Must(t, api.do(t.Context(), http.MethodGet, path, nil, &list))
 		found := map[string]string{}
 		for _, cm := range list.Items {
 			found[cm.Metadata.Name] = cm.Metadata.ResourceVersion
@@ -90,14 +91,14 @@ func switchAndReturn(t *testing.T, name, line string) {
 		}
 		created := configMap{}
 		created.Metadata.Name = fmt.Sprint("stage-", stage)
-		check(t, api.do(t.Context(), http.MethodPost, path, created, &created))
+		testaid.Must(t, api.do(t.Context(), http.MethodPost, path, created, &created))
 		for _, cm := range append(list.Items, created) {
 			cm.Data = map[string]string{"stage": fmt.Sprint(stage)}
-			check(t, api.do(t.Context(), http.MethodPut, path+"/"+cm.Metadata.Name, cm, &cm))
+			testaid.Must(t, api.do(t.Context(), http.MethodPut, path+"/"+cm.Metadata.Name, cm, &cm))
 			versions[cm.Metadata.Name] = cm.Metadata.ResourceVersion
 		}
 		api.Kill()
-		check(t, k.Stop())
+		testaid.Must(t, k.Stop())
 		if program == dropIn {
 			keelson(t, "export", "--to=kine:"+values["--endpoint"], "--cacert="+values["--ca-file"], "--cert="+values["--cert-file"], "--key="+values["--key-file"])
 		}
@@ -121,10 +122,10 @@ type apiServer struct {
 
 func startAPIServer(t *testing.T, dir string, pki harness.PKI, etcd string) apiServer {
 	release, err := harness.Kube()
-	check(t, err)
+	testaid.Must(t, err)
 	address := harness.FreeAddress(t)
 	host, port, err := net.SplitHostPort(address)
-	check(t, err)
+	testaid.Must(t, err)
 	flags := append(release.KineFlags(), "--etcd-servers="+etcd, "--bind-address="+host, "--secure-port="+port,
 		"--tls-cert-file="+pki.ServerCert, "--tls-private-key-file="+pki.ServerKey, "--client-ca-file="+pki.CA,
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+pki.ServerKey,
@@ -133,14 +134,14 @@ func startAPIServer(t *testing.T, dir string, pki harness.PKI, etcd string) apiS
 		flags = append(flags, "--feature-gates=EtcdRangeStream=false")
 	}
 	pair, err := tls.LoadX509KeyPair(pki.ClientCert, pki.ClientKey)
-	check(t, err)
+	testaid.Must(t, err)
 	ca, err := os.ReadFile(pki.CA)
-	check(t, err)
+	testaid.Must(t, err)
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AppendCertsFromPEM(ca)
 	api := apiServer{harness.StartProcess(t, dir, "kube-apiserver", harness.Tool(t, "kube-apiserver"), flags...),
 		"https://" + address, &http.Client{Transport: &http.Transport{TLSClientConfig: config}}}
-	check(t, api.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, api.WaitReady(patience, func(ctx context.Context) error {
 		if err := api.do(ctx, http.MethodGet, "/readyz", nil, nil); err != nil {
 			return err
 		}

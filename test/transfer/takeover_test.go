@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -22,12 +23,12 @@ func TestInEtcdsPlace(t *testing.T) {
 	fillEtcd(t, client, 7)
 	want := all(t, client)
 	stream, err := client.Snapshot(t.Context())
-	check(t, err)
+	testaid.Must(t, err)
 	data, err := io.ReadAll(stream)
-	check(t, err)
+	testaid.Must(t, err)
 	snapshot := filepath.Join(etcd.Dir, "snapshot.db")
-	check(t, os.WriteFile(snapshot, data, 0o600))
-	check(t, etcd.Stop())
+	testaid.Must(t, os.WriteFile(snapshot, data, 0o600))
+	testaid.Must(t, etcd.Stop())
 
 	keelson := harness.KeelsonBinary(t)
 	server := harness.StartProcess(t, etcd.Dir, "keelson", keelson, "--import-etcd", "--data-dir", filepath.Join(etcd.Dir, "data"),
@@ -38,17 +39,17 @@ func TestInEtcdsPlace(t *testing.T) {
 
 	// The way back of docs/migration.md: etcd has its old data, and keelson's later write is kept.
 	_, err = connect(t, etcd.Endpoint).Put(t.Context(), "/later", "kept")
-	check(t, err)
-	check(t, server.Stop())
+	testaid.Must(t, err)
+	testaid.Must(t, server.Stop())
 	member := filepath.Join(etcd.Dir, "data", "member")
-	check(t, os.Rename(member, filepath.Join(etcd.Dir, "member.away")))
-	check(t, os.Rename(member+".before-keelson", member))
+	testaid.Must(t, os.Rename(member, filepath.Join(etcd.Dir, "member.away")))
+	testaid.Must(t, os.Rename(member+".before-keelson", member))
 	etcd.Restart()
 	if got := all(t, connect(t, etcd.Endpoint)); got != want {
 		t.Errorf("back on etcd: %s, want %s", got, want)
 	}
-	check(t, etcd.Stop())
-	check(t, os.Rename(member, member+".away"))
+	testaid.Must(t, etcd.Stop())
+	testaid.Must(t, os.Rename(member, member+".away"))
 	if out, err := exec.CommandContext(t.Context(), keelson, "get", "/later", "--from="+filepath.Dir(member)).Output(); err != nil || string(out) != "kept" {
 		t.Errorf("the write to keelson: %q, %v", out, err)
 	}

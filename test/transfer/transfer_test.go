@@ -16,19 +16,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
 const patience = 3 * time.Minute
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // keelson runs a keelson command, which must succeed, and returns its output.
 func keelson(t *testing.T, args ...string) string {
@@ -62,7 +56,7 @@ func fails(t *testing.T, want string, args ...string) {
 func connect(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -82,14 +76,14 @@ func startKine(t *testing.T, dir, datastore string, more ...string) *kine {
 		dir = harness.TempDir(t)
 	}
 	socket := filepath.Join(dir, "kine.sock")
-	check(t, os.RemoveAll(socket))
+	testaid.Must(t, os.RemoveAll(socket))
 	args := []string{"--listen-address", "unix://" + socket, "--metrics-bind-address", "0", "--compact-min-retain", "0"}
 	if datastore != "" {
 		args = append(args, "--endpoint", datastore, "--datastore-max-open-connections", "20")
 	}
 	k := &kine{dir: dir, endpoint: "unix://" + socket}
 	k.Process = harness.StartProcess(t, dir, "kine", harness.Tool(t, "kine"), append(args, more...)...)
-	check(t, k.WaitReady(patience, func(ctx context.Context) error {
+	testaid.Must(t, k.WaitReady(patience, func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 		if err != nil {
 			return err

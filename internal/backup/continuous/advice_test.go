@@ -18,12 +18,12 @@ func TestAdvisedRevisionKeepsUsers(t *testing.T) {
 	s, m := filled(t)
 	revision, _ := s.Store.Revision()
 	_, err := s.Store.ChangeAuth(t.Context(), func(a *auth.State) ([]eventlog.Record, error) { return a.AddUser("root", nil, true) })
-	must(t, err)
-	must(t, s.flush())
+	testaid.Must(t, err)
+	testaid.Must(t, s.flush())
 	want := s.live()
 	s.expect(Query{Revision: revision}, want)
 	s.put("later", "")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	s.expect(Query{Revision: revision}, want)
 	logs := m.names("-log-")
 	m.objects[logs[len(logs)-1]] = nil
@@ -35,18 +35,18 @@ func TestUndatedChangeOfUsersWarns(t *testing.T) {
 	at := s.Now()
 	s.clock.Add(60)
 	_, err := s.Store.ChangeAuth(t.Context(), func(a *auth.State) ([]eventlog.Record, error) { return a.AddUser("root", nil, true) })
-	must(t, err)
+	testaid.Must(t, err)
 	s.Tap.release(s.Store.Position() + 1) // as a restart does
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	b, err := Open(t.Context(), m, s.Keys)
-	must(t, err)
+	testaid.Must(t, err)
 	for at, want := range map[time.Time]bool{at: true, s.Now(): false} {
 		src, err := b.Read(t.Context(), Query{At: at, Aside: s.Aside})
-		must(t, err)
+		testaid.Must(t, err)
 		if strings.Contains(strings.Join(src.Warnings, " "), "users or roles") != want {
 			t.Errorf("at %s: got the warnings %q", at, src.Warnings)
 		}
-		must(t, src.Close())
+		testaid.Must(t, src.Close())
 	}
 }
 
@@ -55,7 +55,7 @@ func TestSharedDataWarnsOfEmptyLocation(t *testing.T) {
 	logger, hook := test.NewNullLogger()
 	s.Shared, s.Options.Log = true, logrus.NewEntry(logger)
 	s.put("a", "1")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	if first := hook.AllEntries()[0]; first.Level != logrus.WarnLevel || !strings.Contains(first.Message, "mount its volume") {
 		t.Errorf("got %q", first.Message)
 	}
@@ -83,9 +83,9 @@ func TestWindowEndsBeforeDamagedTip(t *testing.T) {
 	s, m := filled(t)
 	m.objects[m.names("-log-")[2]] = nil
 	b, err := Open(t.Context(), m, s.Keys)
-	must(t, err)
+	testaid.Must(t, err)
 	all, err := b.Timelines(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	if revision, _ := s.Store.Revision(); all[0].Newest.Revision != revision-1 || all[0].Problem == "" {
 		t.Errorf("got %+v, want a problem and revision %d", all[0], revision-1)
 	}

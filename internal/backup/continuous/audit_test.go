@@ -3,6 +3,8 @@ package continuous
 import (
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestEmptiedBucketIsFilledAgain(t *testing.T) {
@@ -84,9 +86,9 @@ func TestUnfinishedTimelineIsMentioned(t *testing.T) {
 	s.put("a", "1")
 	s.sync()
 	next.put("b", "2")
-	must(t, next.flush())
+	testaid.Must(t, next.flush())
 	src, err := read(t, m, s.Keys, Query{})
-	must(t, err)
+	testaid.Must(t, err)
 	if got := dump(t, src); got != s.live() || len(src.Warnings) != 1 {
 		t.Errorf("restored %s with the warnings %q", got, src.Warnings)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func incompressible(size int) string {
@@ -31,15 +33,15 @@ func TestRestoreReadsUnlistedChanges(t *testing.T) {
 	s.clock.Store(1_000_000_000)
 	s.sync()
 	s.put("a", "1")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	sizes, err := m.Sizes(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	for _, key := range []string{"b", "c"} {
 		s.put(key, "1")
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 	}
 	src, err := read(t, lagging{m, sizes}, s.Keys, Query{})
-	must(t, err)
+	testaid.Must(t, err)
 	if got, want := dump(t, src), s.live(); got != want {
 		t.Fatalf("restored\n%swant\n%s", got, want)
 	}
@@ -52,13 +54,13 @@ func TestHoleAfterLargeObject(t *testing.T) {
 		s.sync()
 		for _, value := range []string{incompressible(smallBytes), "lost", "last"} {
 			s.put("a", value)
-			must(t, s.flush())
+			testaid.Must(t, s.flush())
 		}
 		delete(m.objects, m.names("-log-")[1])
 		if restart {
 			s.restart(s.Options)
 		}
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		expectError(t, s.keeper.round(t.Context()), "are missing")
 		s.expect(Query{}, s.live())
 	}
@@ -69,11 +71,11 @@ func TestLagOfBacklogBeyondTap(t *testing.T) {
 	s.sync()
 	for range tailRecords + 1 { // more than one upload takes
 		_, err := s.Store.Put(t.Context(), &pb.PutRequest{Key: []byte("a"), Value: make([]byte, frameBytes/tailRecords+1)})
-		must(t, err)
+		testaid.Must(t, err)
 	}
 	s.put("a", string(make([]byte, 16<<10))) // empties the tap
 	s.clock.Add(3600)
-	must(t, s.upload(t.Context()))
+	testaid.Must(t, s.upload(t.Context()))
 	if oldest := s.Metrics.oldest.Load(); oldest == nil || time.Since(*oldest) < time.Hour {
 		t.Fatalf("the oldest unshipped change is from %v", oldest)
 	}
@@ -95,7 +97,7 @@ func TestLagOfWritesDuringUpload(t *testing.T) {
 	s.sync()
 	s.put("a", "1")
 	s.Bucket = overtaken{s.Bucket, func() { s.put("b", "1") }}
-	if must(t, s.flush()); s.Metrics.oldest.Load() == nil {
+	if testaid.Must(t, s.flush()); s.Metrics.oldest.Load() == nil {
 		t.Fatal("there is no lag")
 	}
 }
@@ -117,11 +119,11 @@ func TestLagSurvivesRestart(t *testing.T) {
 	s := newServer(t, m, "a")
 	s.sync()
 	s.put("a", "1")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	s.put("a", string(make([]byte, 16<<10))) // empties the tap, as a restart does
 	s.clock.Add(3600)
 	s.restart(s.Options)
-	must(t, s.attach(t.Context()))
+	testaid.Must(t, s.attach(t.Context()))
 	s.attached, s.Bucket = true, &faulty{Bucket: m, failAt: 1, crash: true}
 	expectError(t, s.flush(), errInjected.Error())
 	if oldest := s.Metrics.oldest.Load(); oldest == nil || time.Since(*oldest) < time.Hour {

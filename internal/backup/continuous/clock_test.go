@@ -7,6 +7,8 @@ import (
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestClockFarAheadExpiresNothing(t *testing.T) {
@@ -61,12 +63,12 @@ func TestClockThatWasAhead(t *testing.T) {
 
 	// boot may have been written at this time.
 	src, err := read(t, s.Bucket, s.Keys, Query{At: before.Add(time.Minute)})
-	must(t, err)
+	testaid.Must(t, err)
 	if dump(t, src) != s.states[old] || !strings.Contains(fmt.Sprint(src.Warnings), fmt.Sprint("changes after revision ", boot-1)) {
 		t.Errorf("warnings: %q", src.Warnings)
 	}
 	src, err = read(t, s.Bucket, s.Keys, Query{At: ahead.Add(time.Minute)})
-	must(t, err)
+	testaid.Must(t, err)
 	if dump(t, src) != s.states[last] || len(src.Warnings) > 0 {
 		t.Errorf("after the clock has caught up: %q", src.Warnings)
 	}
@@ -82,7 +84,7 @@ func TestClockStepDoesNotAgeTestRestore(t *testing.T) {
 		s.sync()
 		s.clock.Store(today)
 		var checked dto.Metric
-		must(t, s.Metrics.checked.Write(&checked))
+		testaid.Must(t, s.Metrics.checked.Write(&checked))
 		if age := today - int64(checked.GetGauge().GetValue()); age < 0 || age > day {
 			t.Errorf("after a boot at %d, the test restore is %d s old", boot, age)
 		}

@@ -10,7 +10,7 @@ import (
 // repair runs a round, whose test restore may meet the damage.
 func (s *server) repair() {
 	s.Helper()
-	must(s.T, s.flush())
+	testaid.Must(s.T, s.flush())
 	if err := s.keeper.round(s.Context()); err != nil && !errors.Is(err, errDamaged) {
 		s.Fatal(err)
 	}
@@ -47,13 +47,13 @@ func TestDamageBeforeTheNewestCopy(t *testing.T) {
 			t.Errorf("the status accepts an empty %s object", part)
 		}
 		revision := s.put("later", "")
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		src, err := read(t, m, s.Keys, Query{History: true})
-		must(t, err)
+		testaid.Must(t, err)
 		if state := src.State(); state.Revision != revision || state.Compacted != revision-1 || len(src.Warnings) != 1 {
 			t.Errorf("%s: got %+v with the warnings %q", part, state, src.Warnings)
 		}
-		must(t, src.Close())
+		testaid.Must(t, src.Close())
 		_, err = read(t, m, s.Keys, Query{History: true, Since: Moment{Revision: 2}})
 		if expectError(t, err, "the history is intact from revision 8"); testaid.Says(t, err.Error(), "keelson restore") {
 			t.Errorf("the advice discards intact changes: %v", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -21,7 +22,7 @@ func filled(t *testing.T) (*server, *memBucket) {
 	s := newServer(t, m, "a")
 	for i := range 7 {
 		s.put(fmt.Sprint("key", i%3), fmt.Sprint(i))
-		if must(t, s.flush()); i == 0 || i == 4 {
+		if testaid.Must(t, s.flush()); i == 0 || i == 4 {
 			s.sync()
 		}
 	}
@@ -90,7 +91,7 @@ func TestDamagedFullCopyIsBypassed(t *testing.T) {
 	s.sync()
 	m.objects[m.names("-p1.0")[1]] = nil
 	src, err := read(t, m, s.Keys, Query{})
-	must(t, err)
+	testaid.Must(t, err)
 	if len(src.Warnings) != 1 || dump(t, src) != s.live() {
 		t.Errorf("warnings: %q", src.Warnings)
 	}
@@ -101,9 +102,9 @@ func TestProofFindsWrongContent(t *testing.T) {
 	s, m := filled(t)
 	name := m.names("-log-")[2]
 	frames, err := parseFrames(name, m.objects[name])
-	must(t, err)
+	testaid.Must(t, err)
 	var payload []byte
-	must(t, new(decoder).each(name, frames[0].body, func(r *eventlog.Record) error {
+	testaid.Must(t, new(decoder).each(name, frames[0].body, func(r *eventlog.Record) error {
 		r.Value = []byte("wrong")
 		payload = segment.Append(payload, r)
 		return nil

@@ -10,6 +10,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 	logtest "github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestServerOnOlderDataNamesTheLostWrites(t *testing.T) {
@@ -84,7 +86,7 @@ func TestStopDuringTheFirstMergeIsComplete(t *testing.T) {
 	s.sync()
 	for range 2 { // the newest object is not merged
 		s.put("a", "1")
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -117,20 +117,13 @@ type server struct {
 	states map[int64]string // by revision
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func newServer(t *testing.T, bucket Bucket, name string) *server {
 	s := &server{T: t, clock: new(atomic.Int64), states: make(map[int64]string)}
 	s.clock.Store(1_800_000_000)
 	now := func() time.Time { return time.Unix(s.clock.Load(), 999_999_999) }
 	tap := NewTap(new(memlog.Disk).Open(func(eventlog.Position) {}), 8<<10)
 	st, err := store.Open(t.Context(), tap, store.Options{Logger: testaid.NoLog(), Now: now})
-	must(t, err)
+	testaid.Must(t, err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = st.Run(t.Context(), store.Listener{}) })
 	t.Cleanup(running.Wait)
@@ -154,7 +147,7 @@ func (s *server) put(key, value string) int64 {
 	s.remember()
 	s.clock.Add(1)
 	resp, err := s.Store.Put(s.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	s.states[resp.Header.Revision] = s.live()
 	return resp.Header.Revision
 }
@@ -170,7 +163,7 @@ func (s *server) compact() {
 	s.Helper()
 	revision, _ := s.Store.Revision()
 	_, err := s.Store.Compact(s.Context(), &pb.CompactionRequest{Revision: revision, Physical: true})
-	must(s.T, err)
+	testaid.Must(s.T, err)
 }
 
 func (s *server) flush() error {
@@ -181,14 +174,14 @@ func (s *server) flush() error {
 // sync ships everything, and does the maintenance.
 func (s *server) sync() {
 	s.Helper()
-	must(s.T, s.flush())
-	must(s.T, s.keeper.round(s.Context()))
+	testaid.Must(s.T, s.flush())
+	testaid.Must(s.T, s.keeper.round(s.Context()))
 }
 
 func (s *server) live() string {
 	s.Helper()
 	src, _, err := s.Store.ExportLive(s.Context())
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	return dump(s.T, src)
 }
 
@@ -202,7 +195,7 @@ func dump(t *testing.T, src snapshot.Source) string {
 		text += fmt.Sprintf("%s=%s %v %d %d %d %d\n", r.Key, r.Value, r.Revision, r.CreateRevision, r.Version, r.Lease, r.Time)
 		return nil
 	})
-	must(t, errors.Join(err, src.Close()))
+	testaid.Must(t, errors.Join(err, src.Close()))
 	return text
 }
 
@@ -217,7 +210,7 @@ func read(t *testing.T, bucket Bucket, keys agekey.Keys, q Query) (*Source, erro
 func (s *server) expect(q Query, want string) {
 	s.Helper()
 	src, err := read(s.T, s.Bucket, s.Keys, q)
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	if got := dump(s.T, src); got != want {
 		s.Fatalf("%+v restores\n%swant\n%s", q, got, want)
 	}
@@ -226,9 +219,9 @@ func (s *server) expect(q Query, want string) {
 func (s *server) expectReasons(want ...string) {
 	s.Helper()
 	b, err := Open(s.Context(), s.Bucket, s.Keys)
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	timelines, err := b.Timelines(s.Context())
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	var got []string
 	for _, t := range timelines {
 		got = append(got, t.Reason)

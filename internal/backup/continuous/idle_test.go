@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -22,13 +23,13 @@ func TestRequestsOfIdleCluster(t *testing.T) {
 		go func() { done <- s.Shipper.Run(t.Context(), finish) }()
 		put := func(key string) {
 			_, err := s.Store.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: make([]byte, 512)})
-			must(t, err)
+			testaid.Must(t, err)
 		}
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(s.Metrics.requests)
 		requests := func() float64 {
 			families, err := registry.Gather()
-			must(t, err)
+			testaid.Must(t, err)
 			return families[0].GetMetric()[0].GetCounter().GetValue()
 		}
 		put("/registry/minions/node")
@@ -42,7 +43,7 @@ func TestRequestsOfIdleCluster(t *testing.T) {
 			}
 			if second%10 == 0 {
 				_, err := s.Store.LeaseGrant(t.Context(), second, 15)
-				must(t, err)
+				testaid.Must(t, err)
 				put("/registry/masterleases/192.0.2.1")
 				put("/registry/peerserverleases/apiserver")
 				put("/registry/leases/kube-node-lease/node")

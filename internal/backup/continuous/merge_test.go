@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // unverified returns a backup whose newest merged object could not be read back, so it has its pieces.
@@ -58,7 +60,7 @@ func TestPiecesOutlastDamagedMerge(t *testing.T) {
 	eachDamage(t, func(t *testing.T, s *server, m *memBucket, pieces []string) {
 		for days := range 5 {
 			s.put("a", "")
-			must(t, s.flush())
+			testaid.Must(t, s.flush())
 			_ = s.keeper.round(t.Context()) // may report the damage
 			for _, name := range pieces {
 				if kept := m.objects[name] != nil; days == 0 && !kept || days == 4 && kept {

@@ -27,9 +27,9 @@ func startMinIO(t *testing.T) string {
 		t.Fatal("KEELSON_MINIO is not set: run make test-minio")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testaid.Must(t, err)
 	address := l.Addr().String()
-	must(t, l.Close())
+	testaid.Must(t, l.Close())
 	const user, password = "keelson", "correct-horse"
 	t.Setenv("AWS_ACCESS_KEY_ID", user)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", password)
@@ -38,10 +38,10 @@ func startMinIO(t *testing.T) string {
 		"HOME=" + t.TempDir(), "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=" + user, "MINIO_ROOT_PASSWORD=" + password,
 		"MINIO_KMS_SECRET_KEY=test:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=",
 	}
-	must(t, cmd.Start())
+	testaid.Must(t, cmd.Start())
 	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	c, err := minio.New(address, &minio.Options{Creds: credentials.NewStaticV4(user, password, ""), MaxRetries: 1})
-	must(t, err)
+	testaid.Must(t, err)
 	testaid.Eventually(t, "MinIO creates a bucket", func() bool { return c.MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}) == nil })
 	return "http://" + address
 }
@@ -51,7 +51,7 @@ func TestMinIO(t *testing.T) {
 	open := func(bucket, sse string) Bucket {
 		prefixes++
 		b, err := objstore.Open(fmt.Sprintf("s3://%s/%d", bucket, prefixes), objstore.S3Options{Endpoint: endpoint, SSE: sse})
-		must(t, err)
+		testaid.Must(t, err)
 		return b
 	}
 	t.Run("one of several writers wins", func(t *testing.T) {

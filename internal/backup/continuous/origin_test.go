@@ -1,6 +1,10 @@
 package continuous
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
 
 func TestOriginIsNotInherited(t *testing.T) {
 	m := newMemBucket()
@@ -8,9 +12,9 @@ func TestOriginIsNotInherited(t *testing.T) {
 	a.put("a", "")
 	a.sync()
 	b, err := Open(t.Context(), m, a.Keys)
-	must(t, err)
+	testaid.Must(t, err)
 	child, err := b.RestoredName(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	for name, want := range map[string]bool{"a": true, child: true, RestoredName(child): false, RestoredName("b"): false} {
 		if got, err := (&Shipper{name: name}).related(t.Context(), b); err != nil || got != want {
 			t.Errorf("%s: %t, %v", name, got, err)
@@ -24,7 +28,7 @@ func TestInterruptedFirstStartLeavesNoRemains(t *testing.T) {
 		m := newMemBucket()
 		_ = newServer(t, &faulty{Bucket: m, failAt: at, crash: true}, "a").flush() // it fails at each write in turn
 		sizes, err := m.Sizes(t.Context())
-		must(t, err)
-		must(t, CheckUnused(sizes))
+		testaid.Must(t, err)
+		testaid.Must(t, CheckUnused(sizes))
 	}
 }

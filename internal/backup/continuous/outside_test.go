@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestVolumeMountedLate(t *testing.T) {
@@ -20,14 +21,14 @@ func TestVolumeMountedLate(t *testing.T) {
 	s := newServer(t, objstore.Directory(dir), "a")
 	s.put("a", "1")
 	s.sync()
-	must(t, os.Rename(dir, dir+".volume"))
+	testaid.Must(t, os.Rename(dir, dir+".volume"))
 	s.Bucket = objstore.Directory(dir)
 	s.restart(s.Options)
 	s.put("a", "2")
 	s.sync()
-	must(t, errors.Join(os.RemoveAll(dir), os.Rename(dir+".volume", dir)))
+	testaid.Must(t, errors.Join(os.RemoveAll(dir), os.Rename(dir+".volume", dir)))
 	s.put("a", "3")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	for revision, want := range s.states {
 		s.expect(Query{Revision: revision}, want)
 	}
@@ -39,7 +40,7 @@ func TestDataWithoutKeysIsProtected(t *testing.T) {
 	m := newMemBucket()
 	a := newServer(t, m, "a")
 	_, err := a.Store.LeaseGrant(t.Context(), 1, 60)
-	must(t, err)
+	testaid.Must(t, err)
 	a.sync()
 	if err := newServer(t, m, "b").flush(); !errors.Is(err, errConflict) {
 		t.Error(err)
@@ -48,11 +49,11 @@ func TestDataWithoutKeysIsProtected(t *testing.T) {
 
 func TestForgottenEncryption(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
-	must(t, err)
+	testaid.Must(t, err)
 	m := newMemBucket()
 	s := newServer(t, m, "a")
 	s.Keys, err = agekey.Load(id.Recipient().String(), "")
-	must(t, err)
+	testaid.Must(t, err)
 	s.put("a", "")
 	s.restart(s.Options)
 	s.sync()
@@ -69,9 +70,9 @@ func TestForgottenEncryption(t *testing.T) {
 	s.restart(s.Options)
 	s.sync()
 	b, err := Open(t.Context(), m, keys)
-	must(t, err)
+	testaid.Must(t, err)
 	timelines, err := b.Timelines(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	if len(timelines) != 1 || !timelines[0].Encrypted || timelines[0].Newest.Revision != 3 {
 		t.Errorf("with the key again: %+v", timelines)
 	}
@@ -91,13 +92,13 @@ func TestBetweenTimelines(t *testing.T) {
 	_, err := read(t, m, old.Keys, Query{At: during})
 	expectError(t, err, "has a gap at that time")
 	src, err := read(t, m, old.Keys, Query{At: during.Add(-50 * time.Second)})
-	must(t, err)
+	testaid.Must(t, err)
 	if dump(t, src) != old.states[revision] || len(src.Warnings) != 1 {
 		t.Errorf("warnings: %q", src.Warnings)
 	}
 
 	src, err = read(t, m, old.Keys, Query{At: during, Timeline: 1})
-	must(t, err)
+	testaid.Must(t, err)
 	if dump(t, src) != old.states[revision] || len(src.Warnings) != 1 || !strings.HasPrefix(src.Warnings[0], "timeline 1 ends before that time") {
 		t.Errorf("with a timeline, the warnings are %q", src.Warnings)
 	}
@@ -131,12 +132,12 @@ func TestFullCopyFromClockThatIsBehind(t *testing.T) {
 // TestForgottenEncryptionWithoutWrites: only the newest full copy shows that encryption was turned on.
 func TestForgottenEncryptionWithoutWrites(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
-	must(t, err)
+	testaid.Must(t, err)
 	s := newServer(t, newMemBucket(), "a")
 	s.put("a", "")
 	s.sync()
 	s.Keys, err = agekey.Load(id.Recipient().String(), "")
-	must(t, err)
+	testaid.Must(t, err)
 	s.restart(s.Options)
 	s.sync()
 

@@ -3,6 +3,8 @@ package continuous
 import (
 	"context"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestUnsureCheckForEncryptionIsRepeated(t *testing.T) {
@@ -13,7 +15,7 @@ func TestUnsureCheckForEncryptionIsRepeated(t *testing.T) {
 	opt.Bucket, opt.RefusePlain = m, func(context.Context) (bool, error) { return sure, refusal }
 	s.restart(opt)
 	s.put("a", "")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 
 	refusal = ErrEncrypted
 	objects := len(m.objects)
@@ -24,7 +26,7 @@ func TestUnsureCheckForEncryptionIsRepeated(t *testing.T) {
 	}
 
 	sure, refusal = true, nil
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	refusal = errInjected // no longer asked for
 	s.put("c", "")
 	s.sync()

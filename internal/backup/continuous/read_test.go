@@ -3,6 +3,8 @@ package continuous
 import (
 	"slices"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestRestoreNamesTimelineWithLaterRevisions(t *testing.T) {
@@ -12,8 +14,8 @@ func TestRestoreNamesTimelineWithLaterRevisions(t *testing.T) {
 		{Timeline: 2}: nil,
 	} {
 		src, err := read(t, m, s.Keys, q)
-		must(t, err)
-		if must(t, src.Close()); !slices.Equal(src.Warnings, want) {
+		testaid.Must(t, err)
+		if testaid.Must(t, src.Close()); !slices.Equal(src.Warnings, want) {
 			t.Errorf("%+v: got the warnings %q, want %q", q, src.Warnings, want)
 		}
 	}

@@ -64,19 +64,19 @@ func (m *memTarget) Finish(ctx context.Context, head eventlog.Head) (err error) 
 func (s *server) replacement(q Query) *server {
 	ctx, opt := s.Context(), s.Options
 	b, err := Open(ctx, s.Bucket, s.Keys)
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	src, err := b.Read(ctx, q)
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	name, err := b.RestoredName(ctx)
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	log := &memTarget{Log: new(memlog.Disk).Open(func(eventlog.Position) {})}
 	target := src.Seeding(log, name, &opt.Seed)
 	_, err = snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{BumpRevision: bump.Restore}), src, nil)
-	must(s.T, errors.Join(err, src.Close()))
+	testaid.Must(s.T, errors.Join(err, src.Close()))
 	opt.Name = func(context.Context) (string, error) { return name, nil }
 	opt.Tap = NewTap(log, 8<<10)
 	opt.Store, err = store.Open(ctx, opt.Tap, store.Options{Logger: testaid.NoLog(), Now: opt.Now})
-	must(s.T, err)
+	testaid.Must(s.T, err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = opt.Store.Run(ctx, store.Listener{}) })
 	s.Cleanup(running.Wait)
@@ -90,24 +90,24 @@ func TestRestoredDataNeedsNoFullCopy(t *testing.T) {
 	for i := range int64(3) {
 		s = s.replacement(Query{})
 		s.put("key0", fmt.Sprint("before the timeline began ", i))
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		_, err := s.Store.LeaseGrant(t.Context(), i+1, 60)
-		must(t, err)
+		testaid.Must(t, err)
 		_, err = s.Store.ChangeAuth(t.Context(), func(a *auth.State) ([]eventlog.Record, error) { return a.AddUser(fmt.Sprint(i), nil, true) })
-		must(t, err)
+		testaid.Must(t, err)
 		s.put(fmt.Sprint("new", i), "")
 		s.remember()
 		_, err = s.Store.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte(fmt.Sprint("key", 2-i))})
-		must(t, errors.Join(err, s.flush()))
+		testaid.Must(t, errors.Join(err, s.flush()))
 		s.expect(Query{}, s.live())
 		for revision, want := range s.states {
 			s.expect(Query{Revision: revision}, want)
 		}
 	}
 	b, err := Open(t.Context(), m, s.Keys)
-	must(t, err)
+	testaid.Must(t, err)
 	all, err := b.Status(t.Context())
-	if must(t, err); len(all) != 4 || !all[3].Restorable() || all[3].Problem != "" || len(all[3].FullCopies) > 0 {
+	if testaid.Must(t, err); len(all) != 4 || !all[3].Restorable() || all[3].Problem != "" || len(all[3].FullCopies) > 0 {
 		t.Fatalf("%+v", all)
 	}
 
@@ -129,18 +129,18 @@ func TestParentReplacesDamagedCopy(t *testing.T) {
 			s = s.replacement(Query{})
 			for _, key := range []string{"before", "the copy"} {
 				s.put(key, prefix)
-				must(t, s.flush())
+				testaid.Must(t, s.flush())
 			}
 			s.sync()
 			s.put("after", prefix)
-			must(t, s.flush())
+			testaid.Must(t, s.flush())
 			for _, name := range m.names(prefix) {
 				if strings.HasSuffix(name, part) {
 					delete(m.objects, name)
 				}
 			}
 			src, err := read(t, m, s.Keys, Query{})
-			must(t, err)
+			testaid.Must(t, err)
 			if got := dump(t, src); got != s.live() || len(src.Warnings) != 1 || !strings.Contains(src.Warnings[0], "earlier timeline") {
 				t.Fatalf("without %s*%s: warnings %q, and\n%s", prefix, part, src.Warnings, got)
 			}
@@ -161,7 +161,7 @@ func TestEarlierStateNeedsNoFullCopy(t *testing.T) {
 		s, _ := filled(t)
 		s = s.replacement(Query{Revision: revision + 2})
 		s.put("new", "")
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		s.expect(Query{}, s.live())
 	}
 }
@@ -187,7 +187,7 @@ func TestStopBeforeFullCopyLosesNothing(t *testing.T) {
 	}
 	opt.Interval = time.Hour // so that Run sees finish before its next step
 	s.restart(opt)
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	finish := make(chan struct{})
 	close(finish)
 	if !s.Shipper.Run(ctx, finish) {
@@ -202,7 +202,7 @@ func TestSeedOfAnotherBackupIsIgnored(t *testing.T) {
 	_, other := filled(t)
 	s.Bucket = other
 	s.restart(s.Options)
-	if must(t, s.flush()); s.hasParent {
+	if testaid.Must(t, s.flush()); s.hasParent {
 		t.Error("the timeline builds on other data")
 	}
 }
@@ -216,7 +216,7 @@ func TestWritesShippedAfterRestoreAreReported(t *testing.T) {
 		s := old.replacement(tt.query)
 		if tt.late {
 			old.put("late", "")
-			must(t, old.flush())
+			testaid.Must(t, old.flush())
 		}
 		logger, logged := logtest.NewNullLogger()
 		s.Shipper.Log = logrus.NewEntry(logger)

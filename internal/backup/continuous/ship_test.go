@@ -36,7 +36,7 @@ func TestEveryStateCanBeRestored(t *testing.T) {
 		switch i % 6 {
 		case 0:
 			_, err = s.Store.LeaseGrant(t.Context(), i+1, 60)
-			must(t, err)
+			testaid.Must(t, err)
 			s.remember()
 			delete(times, s.clock.Load()-1) // a grant has no time
 			_, err = s.Store.Put(t.Context(), &pb.PutRequest{Key: []byte("leased"), Lease: i + 1})
@@ -48,7 +48,7 @@ func TestEveryStateCanBeRestored(t *testing.T) {
 		case 3:
 			s.compact()
 		}
-		must(t, errors.Join(err, s.flush()))
+		testaid.Must(t, errors.Join(err, s.flush()))
 		if i%10 == 5 {
 			s.sync()
 		}
@@ -71,10 +71,10 @@ func TestEveryStateCanBeRestored(t *testing.T) {
 	s.expectReasons(reasonFirst)
 
 	src, err := read(t, s.Bucket, s.Keys, Query{History: true})
-	must(t, err)
+	testaid.Must(t, err)
 	defer src.Close()
 	next := int64(2)
-	must(t, src.Records(t.Context(), func(r *eventlog.Record) error {
+	testaid.Must(t, src.Records(t.Context(), func(r *eventlog.Record) error {
 		if next++; r.Revision.Main != next-1 || r.Time == 0 {
 			return fmt.Errorf("the history has %v at time %d, want revision %d", r.Revision, r.Time, next-1)
 		}
@@ -91,7 +91,7 @@ func TestNoiseWaits(t *testing.T) {
 	s.sync()
 	shipped := func() int {
 		_, err := s.step(t.Context(), false, true)
-		must(t, err)
+		testaid.Must(t, err)
 		return len(m.names("-log-"))
 	}
 	s.put("/registry/leases/kube-node-lease/a", "")
@@ -165,7 +165,7 @@ func failOnce(t *testing.T, m *faulty) (hit bool) {
 	s.expect(Query{}, s.live())
 	s.expectReasons(reasonFirst)
 	left, err := m.Sizes(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	if !hit && (len(matching(left, provenSuffix)) != 3 || len(matching(left, "-merged-")) != 2) || len(matching(left, "-log-")) > 1 {
 		t.Errorf("objects are not merged, removed or proven: %q", matching(left, ""))
 	}
@@ -289,12 +289,12 @@ func TestSupersededWriterReclaimsDuringFork(t *testing.T) {
 	old.sync()
 	timeline := fmt.Sprintf(timelineName, 2)
 	clone.Bucket = interleaved{m, timeline, func(start []byte) {
-		old.Bucket = interleaved{m, fmt.Sprintf(writerName, 3), func([]byte) { must(t, m.Create(t.Context(), timeline, start)) }}
+		old.Bucket = interleaved{m, fmt.Sprintf(writerName, 3), func([]byte) { testaid.Must(t, m.Create(t.Context(), timeline, start)) }}
 		old.reattach.Store(true) // as when it has seen the claim
 		expectError(t, old.flush(), "has taken over")
 	}}
 	clone.put("a", "clone")
-	must(t, clone.flush())
+	testaid.Must(t, clone.flush())
 	clone.put("a", "meets the fence")
 	if err := clone.flush(); !errors.Is(err, errSuperseded) {
 		t.Fatal(err)
@@ -314,7 +314,7 @@ func TestStaleLeader(t *testing.T) {
 	stale, staleKeeper := s.Shipper, s.keeper
 	s.restart(s.Options)
 	s.put("a", "2")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	s.put("b", "2")
 	s.sync() // merges, which frees the name that the stale leader uses next
 	s.put("a", "3")
@@ -359,14 +359,14 @@ func TestSlowFullCopyHoldsUpNothing(t *testing.T) {
 	h := hanging{newMemBucket(), make(chan struct{}, 1)}
 	s := newServer(t, h, "a")
 	s.put("a", "")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- s.keeper.round(ctx) }()
 	<-h.began
 	s.put("a", "")
 	s.compact()
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	cancel()
 	expectError(t, <-done, "canceled")
 }
@@ -375,17 +375,17 @@ func TestEncryptionAndRotation(t *testing.T) {
 	var public, private []string
 	for range 2 {
 		id, err := age.GenerateX25519Identity()
-		must(t, err)
+		testaid.Must(t, err)
 		public, private = append(public, id.Recipient().String()), append(private, id.String())
 	}
 	keys := func(to string, identities ...string) agekey.Keys {
 		file := ""
 		if len(identities) > 0 {
 			file = filepath.Join(t.TempDir(), "keys")
-			must(t, os.WriteFile(file, []byte(strings.Join(identities, "\n")), 0o600))
+			testaid.Must(t, os.WriteFile(file, []byte(strings.Join(identities, "\n")), 0o600))
 		}
 		k, err := agekey.Load(to, file)
-		must(t, err)
+		testaid.Must(t, err)
 		return k
 	}
 	m := newMemBucket()

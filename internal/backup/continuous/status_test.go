@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // Status reports a problem whenever a lost or emptied object makes a restore fail.
@@ -16,9 +17,9 @@ func TestStatusAgreesWithRestore(t *testing.T) {
 	s, m := filled(t)
 	check := func(what string) {
 		b, err := Open(t.Context(), m, s.Keys)
-		must(t, err)
+		testaid.Must(t, err)
 		all, err := b.Status(t.Context())
-		must(t, err)
+		testaid.Must(t, err)
 		if _, err = read(t, m, s.Keys, Query{}); (err != nil) != (all[0].Problem != "") {
 			t.Errorf("%s: the restore gives %v, and the status %q", what, err, all[0].Problem)
 		}
@@ -40,12 +41,12 @@ func TestLostChangesAreNoEmptyStore(t *testing.T) {
 	s.sync()
 	s.expect(Query{}, s.live())
 	s.put("a", "")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	delete(m.objects, m.names("-log-")[0])
 	_, err := read(t, m, s.Keys, Query{})
 	expectError(t, err, "all its changes are missing or were never uploaded")
 	b, err := Open(t.Context(), m, s.Keys)
-	must(t, err)
+	testaid.Must(t, err)
 	if all, err := b.Status(t.Context()); err != nil || all[0].Problem == "" {
 		t.Errorf("%+v, %v", all, err)
 	}
@@ -54,9 +55,9 @@ func TestLostChangesAreNoEmptyStore(t *testing.T) {
 func status(t *testing.T, m Bucket) []Timeline {
 	t.Helper()
 	b, err := Open(t.Context(), m, agekey.Keys{})
-	must(t, err)
+	testaid.Must(t, err)
 	all, err := b.Status(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	return all
 }
 
@@ -80,9 +81,9 @@ func TestStatusAfterEnablingEncryption(t *testing.T) {
 		t.Errorf("before: %+v", d)
 	}
 	id, err := age.GenerateX25519Identity()
-	must(t, err)
+	testaid.Must(t, err)
 	s.Keys, err = agekey.Load(id.Recipient().String(), "")
-	must(t, err)
+	testaid.Must(t, err)
 	s.restart(s.Options)
 	s.sync()
 	if d := status(t, m)[0]; d.Encrypted || !d.PartlyEncrypted {
@@ -95,11 +96,11 @@ func TestRevisionMetricCountsFullCopy(t *testing.T) {
 	revision := s.put("key", "")
 	for range 2 { // also after a restart without writes
 		s.sync()
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(s.Metrics.revision)
 		families, err := registry.Gather()
-		must(t, err)
+		testaid.Must(t, err)
 		if got := families[0].GetMetric()[0].GetGauge().GetValue(); got != float64(revision) {
 			t.Errorf("got %v, want %d", got, revision)
 		}
@@ -115,7 +116,7 @@ func TestStatusNamesForeignFullCopy(t *testing.T) {
 		s.sync()
 		other.sync()
 		s.put("a", "")
-		must(t, s.flush())
+		testaid.Must(t, s.flush())
 		copied := foreign.names("-full-")
 		for _, name := range copied {
 			m.objects[name] = foreign.objects[name]

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // hooked is a Bucket that calls before with the name of each object that is read or created.
@@ -41,9 +43,9 @@ func TestLagGrowsWhileAuditHangs(t *testing.T) {
 		return nil
 	}
 	s.local = true
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	s.local, s.audited = false, time.Time{}
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	if s.Metrics.oldest.Load() != nil {
 		t.Error("an idle server lags")
 	}
@@ -54,7 +56,7 @@ func TestHungCallIsReported(t *testing.T) {
 		reports := make(chan struct{}, 2)
 		for _, wait := range []time.Duration{time.Second, time.Hour} {
 			slow := &hooked{newMemBucket(), func(string, int) error { time.Sleep(wait); return nil }}
-			must(t, counted{slow, NewMetrics(nil), func() { reports <- struct{}{} }}.Create(t.Context(), "a", nil))
+			testaid.Must(t, counted{slow, NewMetrics(nil), func() { reports <- struct{}{} }}.Create(t.Context(), "a", nil))
 		}
 		if len(reports) != 1 {
 			t.Errorf("%d reports", len(reports))
@@ -94,7 +96,7 @@ func TestFullStorageIsFreedWithoutClaim(t *testing.T) {
 	s.restart(s.Options)
 	s.put("b", "")
 	expectError(t, s.flush(), "no space")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	s.expect(Query{}, s.live())
 }
 

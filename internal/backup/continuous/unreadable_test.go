@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // rotten returns a bucket that lists the named objects, but cannot read them.
@@ -37,7 +38,7 @@ func TestRestoreWithUnreadableObject(t *testing.T) {
 	s.clock.Add(day)
 	s.sync()
 	s.put("a", "")
-	must(t, s.flush())
+	testaid.Must(t, s.flush())
 	advice := regexp.MustCompile(`--timeline=1 --revision=(\d+)`)
 	needed := slices.Max(m.names("-log-")) // the others precede the newest full copy
 	for _, name := range m.names("") {
@@ -65,7 +66,7 @@ func TestServerOutlivesUnreadableObject(t *testing.T) {
 				s.restartOn(bucket)
 			}
 			s.put("a", "")
-			must(t, s.flush())
+			testaid.Must(t, s.flush())
 			_ = s.keeper.round(t.Context()) // the proof may need the object
 			if strings.HasSuffix(name, ".0") {
 				s.clock.Add(day) // only a proof reads the parts
@@ -83,9 +84,9 @@ func TestUnreadableManifestOfEarlierTimeline(t *testing.T) {
 	_, m := takenOver(t)
 	name := m.names("t00000001-full-")[0]
 	b, err := Open(t.Context(), rotten(m, name), agekey.Keys{})
-	must(t, err)
+	testaid.Must(t, err)
 	_, err = b.RaisedRevision(t.Context(), 0, true)
-	must(t, err)
+	testaid.Must(t, err)
 	if all, err := b.Status(t.Context()); err != nil || !strings.Contains(all[0].Problem, name) || all[1].Problem != "" {
 		t.Errorf("%+v, %v", all, err)
 	}
@@ -96,7 +97,7 @@ func TestUnreadableTimelineIsNotSkipped(t *testing.T) {
 	s, m := filled(t)
 	next := newServer(t, m, "a")
 	next.put("b", "")
-	must(t, next.flush())
+	testaid.Must(t, next.flush())
 	_, err := read(t, rotten(m, "timeline-00000002"), s.Keys, Query{})
 	expectError(t, err, "select it with --timeline")
 }
@@ -122,9 +123,9 @@ func TestOutageIsNotDamage(t *testing.T) {
 func TestUnreadableObjectsKeepGuards(t *testing.T) {
 	s, m := filled(t)
 	id, err := age.GenerateX25519Identity()
-	must(t, err)
+	testaid.Must(t, err)
 	s.Keys, err = agekey.Load(id.Recipient().String(), "")
-	must(t, err)
+	testaid.Must(t, err)
 	s.restart(s.Options)
 	s.sync()
 	s.Keys = agekey.Keys{}

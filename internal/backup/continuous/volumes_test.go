@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // Without a data directory, only a running server can tell.
@@ -60,7 +61,7 @@ func TestTakeoverIsRecordedAtomically(t *testing.T) {
 	s.DataDir = t.TempDir()
 	s.sync()
 	before, err := os.Open(filepath.Join(s.DataDir, layout.BackupLocation))
-	must(t, err)
+	testaid.Must(t, err)
 	defer before.Close()
 	s.rememberLoss()
 	if text, err := io.ReadAll(before); string(text) != "bucket" {

@@ -2,7 +2,6 @@ package service_test
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -14,9 +13,6 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/internal/backup/continuous"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -27,7 +23,7 @@ import (
 func start(t *testing.T, cfg embed.Config) (*embed.Server, *test.Hook) {
 	t.Helper()
 	if cfg.DataDir == "" {
-		cfg.DataDir = clitest.ShortDir(t)
+		cfg.DataDir = testaid.ShortDir(t)
 	}
 	if cfg.ListenClientURLs == nil {
 		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}
@@ -69,49 +65,6 @@ func metricsOf(t *testing.T, s *embed.Server) string {
 	return string(body)
 }
 
-func countLog(hook *test.Hook, text string) (n int) {
-	for _, e := range hook.AllEntries() {
-		if line, err := e.String(); err == nil && strings.Contains(line, text) {
-			n++
-		}
-	}
-	return n
-}
-
-// putSome puts keys and returns the revision after that.
-func putSome(t *testing.T, c *clientv3.Client, keys ...string) int64 {
-	t.Helper()
-	var revision int64
-	for _, key := range keys {
-		resp, err := c.Put(t.Context(), key, strings.Repeat(key, 100))
-		if err != nil {
-			t.Fatal(err)
-		}
-		revision = resp.Header.Revision
-	}
-	return revision
-}
-
-// awaitShipped waits until the backup in dir can restore a revision, and returns its timelines.
-func awaitShipped(t *testing.T, dir string, revision int64) (timelines []continuous.Timeline) {
-	t.Helper()
-	testaid.Eventually(t, fmt.Sprint("revision ", revision, " is shipped"), func() bool {
-		b, err := continuous.Open(t.Context(), objstore.Directory(dir), agekey.Keys{})
-		if err == nil {
-			timelines, err = b.Timelines(t.Context())
-		}
-		last := len(timelines) - 1
-		return err == nil && len(timelines[last].FullCopies) > 0 && timelines[last].Newest.Revision >= revision
-	})
-	return timelines
-}
-
 func clientOf(t *testing.T, s *embed.Server) *clientv3.Client {
 	return clitest.Connect(t, s.Endpoint())
-}
-
-// awaitLog waits until n lines with the text are logged.
-func awaitLog(t *testing.T, hook *test.Hook, text string, n int) {
-	t.Helper()
-	testaid.Eventually(t, text, func() bool { return countLog(hook, text) >= n })
 }

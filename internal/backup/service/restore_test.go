@@ -15,7 +15,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -23,10 +24,10 @@ func TestRestoreIfEmptyWithOnlyUsers(t *testing.T) {
 	t.Parallel()
 	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
 	first, _ := start(t, embed.Config{Backup: settings})
-	awaitShipped(t, settings.Continuous, 1)
+	nodetest.AwaitShipped(t, settings.Continuous, 1)
 	_, err := clientOf(t, first).UserAddWithOptions(t.Context(), "alice", "", &clientv3.UserAddOptions{NoPassword: true})
 	testaid.Must(t, err)
-	testaid.Eventually(t, "the user is shipped", func() bool { return !awaitShipped(t, settings.Continuous, 1)[0].Empty() })
+	testaid.Eventually(t, "the user is shipped", func() bool { return !nodetest.AwaitShipped(t, settings.Continuous, 1)[0].Empty() })
 	testaid.Must(t, first.Close())
 	second, _ := start(t, embed.Config{Backup: settings})
 	_, err = clientOf(t, second).UserGet(t.Context(), "alice")
@@ -35,7 +36,7 @@ func TestRestoreIfEmptyWithOnlyUsers(t *testing.T) {
 
 func TestRestoreIfEmptyWithOnlySnapshots(t *testing.T) {
 	t.Parallel()
-	dir, dataDir := t.TempDir(), clitest.ShortDir(t)
+	dir, dataDir := t.TempDir(), testaid.ShortDir(t)
 	testaid.Must(t, os.WriteFile(filepath.Join(dir, "keelson-0123456789abcdef-2-20260101T000000Z.db"), nil, 0o600))
 	s, err := embed.Start(t.Context(), embed.Config{
 		DataDir: dataDir, ListenClientURLs: []string{"unix://" + dataDir + "/k.sock"}, Logger: testaid.NoLog(),
@@ -53,10 +54,10 @@ func TestRestoreIfEmptyNamesNewerSnapshot(t *testing.T) {
 	t.Parallel()
 	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
 	first, _ := start(t, embed.Config{Backup: settings})
-	awaitShipped(t, settings.Continuous, 1)
+	nodetest.AwaitShipped(t, settings.Continuous, 1)
 	_, err := clientOf(t, first).Put(t.Context(), "a", "v")
 	testaid.Must(t, err)
-	awaitShipped(t, settings.Continuous, 2)
+	nodetest.AwaitShipped(t, settings.Continuous, 2)
 	testaid.Must(t, first.Close())
 	const newer = "keelson-0123456789abcdef-9-20990101T000000Z.db"
 	settings.Schedule, settings.Dir = "@daily", t.TempDir()
@@ -84,13 +85,13 @@ func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
 			t.Errorf("got %v, want %q", err, why)
 		}
 	}
-	refused(clitest.ShortDir(t), "mount the volume")
+	refused(testaid.ShortDir(t), "mount the volume")
 	testaid.Must(t, os.Mkdir(dir, 0o700))
 	s, _ := start(t, embed.Config{Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true}})
-	awaitShipped(t, dir, putSome(t, clientOf(t, s), "a"))
+	nodetest.AwaitShipped(t, dir, etcdtest.PutSome(t, clientOf(t, s), "a"))
 	testaid.Must(t, s.Close())
 
-	unused := embed.Config{DataDir: clitest.ShortDir(t)}
+	unused := embed.Config{DataDir: testaid.ShortDir(t)}
 	s, _ = start(t, unused)
 	testaid.Must(t, s.Close())
 	refused(unused.DataDir, "a database without data")
@@ -100,15 +101,15 @@ func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
 	for _, file := range fulls {
 		testaid.Must(t, os.Truncate(file, 20))
 	}
-	refused(clitest.ShortDir(t), "truncated")
+	refused(testaid.ShortDir(t), "truncated")
 }
 
 func TestRestoreIfEmptyRefusesRemains(t *testing.T) {
 	t.Parallel()
 	whole := t.TempDir()
 	s, _ := start(t, embed.Config{Backup: embed.BackupConfig{Continuous: whole}})
-	awaitShipped(t, whole, 1)
-	putSome(t, clientOf(t, s), "a")
+	nodetest.AwaitShipped(t, whole, 1)
+	etcdtest.PutSome(t, clientOf(t, s), "a")
 	testaid.Must(t, s.Close())
 	for _, lost := range [][]string{{"t*"}, {"t*", "not-empty"}, {"t*", "writer-*"}, {"t0*"}, {"*-log-*", "*-merged-*"}} {
 		dir := t.TempDir()
@@ -120,7 +121,7 @@ func TestRestoreIfEmptyRefusesRemains(t *testing.T) {
 				testaid.Must(t, os.Remove(file))
 			}
 		}
-		data := clitest.ShortDir(t)
+		data := testaid.ShortDir(t)
 		cfg := embed.Config{
 			DataDir: data, ListenClientURLs: []string{"unix://" + data + "/k.sock"}, Logger: testaid.NoLog(),
 			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
@@ -155,7 +156,7 @@ func TestRestoreIfEmptyFromSnapshots(t *testing.T) {
 		if err != nil || resp.Count != losses || resp.Header.Revision < losses*1e9 {
 			t.Fatalf("after %d losses: %v, %v", losses, resp, err)
 		}
-		awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", settings.Dir, putSome(t, c, fmt.Sprint(losses))))
+		awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", settings.Dir, etcdtest.PutSome(t, c, fmt.Sprint(losses))))
 		testaid.Must(t, s.Close())
 	}
 }
@@ -173,12 +174,12 @@ func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
 	t.Parallel()
 	cfg := embed.Config{Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), RestoreIfEmpty: true}}
 	production, _ := start(t, cfg)
-	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, putSome(t, clientOf(t, production), "a")))
+	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, etcdtest.PutSome(t, clientOf(t, production), "a")))
 	node := cfg
-	node.Cluster.ListenPeerURLs = []string{"unix://" + clitest.ShortDir(t) + "/peer"}
+	node.Cluster.ListenPeerURLs = []string{"unix://" + testaid.ShortDir(t) + "/peer"}
 	drill, _ := start(t, node)
 	<-drill.Ready()
-	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, putSome(t, clientOf(t, drill), "drill")))
+	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, etcdtest.PutSome(t, clientOf(t, drill), "drill")))
 	awaitFile(t, filepath.Join(cfg.Backup.Dir, inventory.AliasMarker("*", "*"))) // another goroutine writes it
 	testaid.Must(t, drill.Close())
 	testaid.Eventually(t, "the drill's snapshots are marked", func() bool {

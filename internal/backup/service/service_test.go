@@ -4,8 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestRealPathOfMissingDirectory(t *testing.T) {
@@ -47,12 +46,8 @@ func TestStopWithBackup(t *testing.T) {
 		began := time.Now()
 		s.Cancel()
 		s.Finish()
-		if took := time.Since(began); took != stopTimeout || !hasLine(hook, "a backup does not finish") {
+		if took := time.Since(began); took != stopTimeout || !testaid.HasLine(hook, "a backup does not finish") {
 			t.Errorf("it took %v, and logged %v", took, hook.AllEntries())
 		}
 	})
-}
-
-func hasLine(hook *test.Hook, text string) bool {
-	return slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool { return strings.Contains(e.Message, text) })
 }

@@ -17,7 +17,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -30,41 +31,20 @@ import (
 // everySecond keeps two backups.
 var everySecond = embed.BackupConfig{Schedule: "@every 1s", Retention: "2"}
 
-// backupsIn returns the backups in a directory, the oldest first, and what else
-// is there.
-func backupsIn(t *testing.T, dir string) (found, others []string) {
-	t.Helper()
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		t.Fatal(err)
-	}
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), "keelson-") && strings.HasSuffix(e.Name(), ".db") {
-			found = append(found, e.Name())
-		} else {
-			others = append(others, e.Name())
-		}
-	}
-	slices.SortFunc(found, func(a, b string) int {
-		return strings.Compare(a[strings.LastIndex(a, "-"):], b[strings.LastIndex(b, "-"):])
-	})
-	return found, others
-}
-
 // TestBackups: of a server that is stopped and started again.
 func TestBackups(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
 	s, hook := start(t, embed.Config{DataDir: dir, Backup: everySecond})
-	revision := putSome(t, clientOf(t, s), "a", "b", "a")
-	awaitLog(t, hook, "backup done", max(3, countLog(hook, "backup done")+2)) // the last one has begun after the puts
+	revision := etcdtest.PutSome(t, clientOf(t, s), "a", "b", "a")
+	testaid.AwaitLog(t, hook, "backup done", max(3, testaid.CountLog(hook, "backup done")+2)) // the last one has begun after the puts
 	began := time.Now()
 	if err := s.Close(); err != nil || time.Since(began) > 15*time.Second {
 		t.Errorf("%v after %v", err, time.Since(began))
 	}
-	found, others := backupsIn(t, place)
+	found, others := nodetest.BackupsIn(t, place)
 	if len(found) != 2 || len(others) != 0 {
 		t.Fatalf("%q and %q", found, others)
 	}
@@ -80,8 +60,8 @@ func TestBackups(t *testing.T) {
 	}
 
 	s, hook = start(t, embed.Config{DataDir: dir, Backup: everySecond})
-	putSome(t, clientOf(t, s), "c")
-	awaitLog(t, hook, "backup done", countLog(hook, "backup done")+2)
+	etcdtest.PutSome(t, clientOf(t, s), "c")
+	testaid.AwaitLog(t, hook, "backup done", testaid.CountLog(hook, "backup done")+2)
 	metrics := metricsOf(t, s)
 	for _, name := range []string{"last_success_timestamp_seconds", "age_seconds", "last_size_bytes", "last_duration_seconds", "next_timestamp_seconds", "active 1", "successes_total", "failures_total 0", "removal_failures_total 0"} {
 		if !strings.Contains(metrics, "\nkeelson_backup_"+name) {
@@ -91,7 +71,7 @@ func TestBackups(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	later, _ := backupsIn(t, place)
+	later, _ := nodetest.BackupsIn(t, place)
 	if len(later) != 2 || slices.Contains(later, found[0]) || !strings.Contains(later[1], "-5-") || later[1][:24] != found[1][:24] {
 		t.Errorf("%q, then %q", found, later)
 	}
@@ -102,20 +82,20 @@ func TestBackups(t *testing.T) {
 func TestBackupsOfOtherData(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
 	one := embed.BackupConfig{Schedule: "@every 1s", Retention: "1"}
 	run := func(n int) (newest string, all []string) {
 		t.Helper()
 		s, hook := start(t, embed.Config{DataDir: dir, Backup: one})
 		if n > 0 {
-			putSome(t, clientOf(t, s), strings.Split("abcdefgh", "")[:n]...)
+			etcdtest.PutSome(t, clientOf(t, s), strings.Split("abcdefgh", "")[:n]...)
 		}
-		awaitLog(t, hook, "backup done", 2)
+		testaid.AwaitLog(t, hook, "backup done", 2)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		all, _ = backupsIn(t, place)
+		all, _ = nodetest.BackupsIn(t, place)
 		return filepath.Join(place, all[len(all)-1]), all
 	}
 	first, _ := run(3)
@@ -153,16 +133,16 @@ func TestBackupsOfOtherData(t *testing.T) {
 // TestBackupsOfDoubtfulData: while the alarm CORRUPT is raised nothing is removed.
 func TestBackupsOfDoubtfulData(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	s, hook := start(t, embed.Config{DataDir: dir, Backup: embed.BackupConfig{Schedule: "@every 1s", Retention: "1"}})
 	c := clientOf(t, s)
-	putSome(t, c, "a")
+	etcdtest.PutSome(t, c, "a")
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_CORRUPT}
 	if _, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)
 	}
-	awaitLog(t, hook, "old backups are not removed: the alarm CORRUPT is raised", 2)
-	if found, _ := backupsIn(t, filepath.Join(dir, "snapshots")); len(found) < 2 {
+	testaid.AwaitLog(t, hook, "old backups are not removed: the alarm CORRUPT is raised", 2)
+	if found, _ := nodetest.BackupsIn(t, filepath.Join(dir, "snapshots")); len(found) < 2 {
 		t.Errorf("%q", found)
 	}
 }
@@ -170,7 +150,7 @@ func TestBackupsOfDoubtfulData(t *testing.T) {
 // TestBackupFails: a server continues without backups.
 func TestBackupFails(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -178,8 +158,8 @@ func TestBackupFails(t *testing.T) {
 	b := everySecond
 	b.Dir = filepath.Join(file, "snapshots")
 	s, hook := start(t, embed.Config{DataDir: dir, Backup: b})
-	awaitLog(t, hook, "backup failed", 2)
-	putSome(t, clientOf(t, s), "a")
+	testaid.AwaitLog(t, hook, "backup failed", 2)
+	etcdtest.PutSome(t, clientOf(t, s), "a")
 	if m := metricsOf(t, s); !strings.Contains(m, "\nkeelson_backup_age_seconds +Inf") || strings.Contains(m, "\nkeelson_backup_failures_total 0") {
 		t.Error("the metrics do not show it")
 	}
@@ -189,7 +169,7 @@ func TestRetentionInMinutes(t *testing.T) {
 	t.Parallel()
 	for retention, want := range map[string]int{"6m": 1, "180d": 0, "6": 0} {
 		_, hook := start(t, embed.Config{Backup: embed.BackupConfig{Schedule: "@daily", Retention: retention}})
-		if got := countLog(hook, "m means minutes"); got != want {
+		if got := testaid.CountLog(hook, "m means minutes"); got != want {
 			t.Errorf("%s: %d warnings, want %d", retention, got, want)
 		}
 	}
@@ -207,8 +187,8 @@ func TestBackupsToS3(t *testing.T) {
 	b := everySecond
 	b.Dir, b.S3Endpoint = "s3://backups/prefix", storage.URL
 	s, hook := start(t, embed.Config{Backup: b})
-	putSome(t, clientOf(t, s), "a")
-	awaitLog(t, hook, "backup done", 3)
+	etcdtest.PutSome(t, clientOf(t, s), "a")
+	testaid.AwaitLog(t, hook, "backup done", 3)
 	// Close may interrupt the next backup before it has removed the oldest one.
 	testaid.Eventually(t, "the bucket has two backups and the marker of the owner", func() bool {
 		list, err := backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
@@ -218,7 +198,7 @@ func TestBackupsToS3(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	if countLog(hook, "correct-horse") > 0 || countLog(hook, "backups, with all data, are sent unencrypted") != 1 {
+	if testaid.CountLog(hook, "correct-horse") > 0 || testaid.CountLog(hook, "backups, with all data, are sent unencrypted") != 1 {
 		t.Error("not what should be logged")
 	}
 }
@@ -240,7 +220,7 @@ func TestForgottenEncryptionIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir, backups := clitest.ShortDir(t), t.TempDir()
+			dir, backups := testaid.ShortDir(t), t.TempDir()
 			for _, file := range tt.files {
 				testaid.Must(t, os.WriteFile(filepath.Join(backups, file), nil, 0o600))
 			}
@@ -248,7 +228,7 @@ func TestForgottenEncryptionIsRefused(t *testing.T) {
 				DataDir: dir + "/data", ListenClientURLs: []string{"unix://" + dir + "/k.sock"},
 				Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: backups, EncryptTo: tt.encryptTo},
 			})
-			awaitLog(t, hook, tt.log, 1)
+			testaid.AwaitLog(t, hook, tt.log, 1)
 		})
 	}
 }
@@ -261,9 +241,9 @@ func TestNoPlainSnapshotBesideEncryptedContinuousBackup(t *testing.T) {
 	for encryptTo, want := range map[string]string{key.Recipient().String(): "write the snapshot: " + continuous.ErrEncrypted.Error(), "": "backup done"} {
 		location := t.TempDir()
 		run := func(backup embed.BackupConfig, message string) {
-			dir := clitest.ShortDir(t)
+			dir := testaid.ShortDir(t)
 			server, hook := start(t, embed.Config{DataDir: dir + "/data", ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Backup: backup})
-			awaitLog(t, hook, message, 1)
+			testaid.AwaitLog(t, hook, message, 1)
 			testaid.Must(t, server.Close())
 		}
 		run(embed.BackupConfig{Continuous: location, EncryptTo: encryptTo}, "has a new full copy")
@@ -277,7 +257,7 @@ func TestNoPlainLogBesideEncryptedSnapshots(t *testing.T) {
 	settings := embed.BackupConfig{Schedule: "@daily", Dir: t.TempDir(), Continuous: t.TempDir(), ContinuousInterval: 10 * time.Millisecond}
 	testaid.Must(t, os.WriteFile(filepath.Join(settings.Dir, "keelson-0123456789abcdef-9-20200101T000000Z.db.age"), nil, 0o600))
 	_, hook := start(t, embed.Config{Backup: settings})
-	testaid.Eventually(t, "the shipper has decided", func() bool { return countLog(hook, "NOT backed up")+countLog(hook, "new timeline") > 0 })
+	testaid.Eventually(t, "the shipper has decided", func() bool { return testaid.CountLog(hook, "NOT backed up")+testaid.CountLog(hook, "new timeline") > 0 })
 	if shipped, err := os.ReadDir(settings.Continuous); err != nil || len(shipped) > 0 {
 		t.Errorf("shipped %v, %v", shipped, err)
 	}

@@ -50,7 +50,7 @@ func TestHungRestoreIsLoggedAndStops(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := s.awaitRestore(ctx, func(context.Context) error { <-t.Context().Done(); return nil })
-		if err == nil || !hasLine(hook, "still waiting") {
+		if err == nil || !testaid.HasLine(hook, "still waiting") {
 			t.Errorf("%v, after %d log lines", err, len(hook.AllEntries()))
 		}
 	})

@@ -134,7 +134,7 @@ func TestNewerKubernetes(t *testing.T) {
 
 func TestTopLeavesOutRetainedHistory(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, endpoint := filepath.Join(dir, "data"), "unix://"+dir+"/k.sock"
 	server := clitest.StartProcess(t, dir, nil, "--data-dir="+data, "--listen-client-urls="+endpoint, "--history-retention=1h")
 	server.Says(clitest.Ready)
@@ -167,7 +167,7 @@ func TestGetAt(t *testing.T) {
 // must not reach beyond the user's keys.
 func TestTopWithRetainedHistory(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/c"
 	clitest.StartProcess(t, dir, nil, "--data-dir=d", "--listen-client-urls="+endpoint, "--history-retention=1h", "--bcrypt-cost=4").Says(clitest.Ready)
 	s := &clitest.Store{T: t, Client: clitest.Connect(t, endpoint)}

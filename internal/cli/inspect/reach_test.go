@@ -70,7 +70,7 @@ func TestOwnBackupInBucket(t *testing.T) {
 		t.Setenv(name, value)
 		env = append(env, name+"="+value)
 	}
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	clitest.StartProcess(t, dir, env, "--data-dir=data", "--listen-client-urls="+endpoint, "--continuous-backup=s3://backups/a").Says(clitest.Ready)
 	s := &clitest.Store{T: t, Client: clitest.Connect(t, endpoint)}

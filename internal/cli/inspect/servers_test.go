@@ -195,7 +195,7 @@ func TestSilentPlaces(t *testing.T) {
 func TestServerPausedMidway(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	server := clitest.StartProcess(t, dir, nil, "--datastore=memory", "--listen-client-urls="+endpoint)
 	server.Says(clitest.Ready)
@@ -231,7 +231,7 @@ func TestServerPausedMidway(t *testing.T) {
 // its data directory, and other clients do not see it.
 func TestHistoryRetention(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, endpoint := filepath.Join(dir, "data"), "unix://"+dir+"/k.sock"
 	server := clitest.StartProcess(t, dir, nil, "--data-dir="+data, "--listen-client-urls="+endpoint, "--history-retention=1h")
 	server.Says(clitest.Ready)
@@ -269,7 +269,7 @@ func TestHistoryRetention(t *testing.T) {
 // TestStatusOfStartingServer: a server that comes up during the probe is not an older one.
 func TestStatusOfStartingServer(t *testing.T) {
 	t.Parallel()
-	s, socket := clitest.NewStore(t), clitest.ShortDir(t)+"/late.sock"
+	s, socket := clitest.NewStore(t), testaid.ShortDir(t)+"/late.sock"
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", socket)
 	testaid.Must(t, err)
 	var relays sync.WaitGroup

@@ -62,7 +62,7 @@ func undeleteInUse(t *testing.T, environ []string) {
 			t.Errorf("undelete %s, %s: want %q and not %q:\n%s%s", args, when, want, not, out, errs)
 		}
 	}
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	url := "unix://" + dir + "/k.sock"
 	server := clitest.StartProcess(t, dir, []string{"KEELSON_DATASTORE=" + strings.TrimPrefix(environ[0], "KEELSON_FROM=")}, "--data-dir="+dir, "--listen-client-urls="+url)
 	server.Says(clitest.Ready)

@@ -287,7 +287,7 @@ func TestUndeleteInTerminatingContainer(t *testing.T) {
 
 func TestUndeleteSince(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	clitest.StartProcess(t, dir, nil, "--data-dir=data", "--history-retention=1h", "--listen-client-urls="+endpoint).Says(clitest.Ready)
 	dated, undated := &clitest.Store{T: t, Endpoint: endpoint, Client: clitest.Connect(t, endpoint)}, clitest.NewStore(t)

@@ -249,7 +249,7 @@ func busyStore(s *clitest.Store) {
 
 func TestWebOverview(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, endpoint := filepath.Join(dir, "data"), "unix://"+dir+"/k.sock"
 	server := clitest.StartProcess(t, dir, nil, "--data-dir="+data, "--listen-client-urls="+endpoint, "--quota-backend-bytes=3221225472")
 	server.Says(clitest.Ready)
@@ -309,7 +309,7 @@ func TestWebCollapsesDeletedDefinition(t *testing.T) {
 
 func TestWebShowsLastBackup(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	server := clitest.StartProcess(t, dir, nil, "--data-dir=data", "--listen-client-urls="+endpoint, "--snapshot-schedule=@every 1s")
 	server.Says("backup done")

@@ -27,7 +27,7 @@ func serveOnce(t *testing.T, dir, line string, fn func(c *clientv3.Client, endpo
 // TestAuthTurnedOff: commands that may turn authentication off say so, unless it stays on.
 func TestAuthTurnedOff(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data := " --data-dir=" + dir + "/data"
 	serveOnce(t, dir, clitest.Ready, func(c *clientv3.Client, _ string) {
 		_, err := c.UserAdd(t.Context(), "root", "secret")
@@ -40,7 +40,7 @@ func TestAuthTurnedOff(t *testing.T) {
 		_, err := c.AuthEnable(t.Context())
 		testaid.Must(t, err)
 	})
-	backups := clitest.ShortDir(t)
+	backups := testaid.ShortDir(t)
 	testaid.Must(t, os.Link(dir+"/open.db", backups+"/keelson-00000000000000aa-1-20260102T060000Z.db"))
 	clitest.Prints(t, clitest.ExitOK, "snapshot restore --at=2026-01-03T00:00:00Z "+backups+" --data-dir="+dir+"/new", clitest.AuthOff)
 	for _, step := range []struct {
@@ -63,7 +63,7 @@ func TestAuthTurnedOff(t *testing.T) {
 // TestDamagedHistory: log and check name a damaged segment, and their advice works.
 func TestDamagedHistory(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data := " --data-dir=" + dir + "/data"
 	serveOnce(t, dir, clitest.Ready, func(c *clientv3.Client, _ string) {
 		_, err := c.Put(t.Context(), "/k", "first")
@@ -95,7 +95,7 @@ func TestDamagedHistory(t *testing.T) {
 // TestHistoryGap: check warns if versions are missing from the middle or the end of the history.
 func TestHistoryGap(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	command := "check --data-dir=" + dir + "/data"
 	serveOnce(t, dir, clitest.Ready, func(c *clientv3.Client, _ string) {
 		for range 3 {

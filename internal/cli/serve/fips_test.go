@@ -3,13 +3,14 @@ package serve_test
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
 func TestNativePasswordInFIPSMode(t *testing.T) {
 	t.Parallel()
-	db, dir := mytest.ForTest(t), clitest.ShortDir(t)
+	db, dir := mytest.ForTest(t), testaid.ShortDir(t)
 	want := clitest.Ready
 	if db.IsMariaDB() {
 		want = "GODEBUG=fips140=only forbids"

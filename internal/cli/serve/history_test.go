@@ -17,7 +17,7 @@ import (
 func TestHistoryWithoutFlag(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	testaid.Must(t, os.WriteFile(filepath.Join(dir, "off.yaml"), []byte("history-retention: 0\n"), 0o600))
 	// run overwrites a key and compacts, and reports whether the first value can still be read.

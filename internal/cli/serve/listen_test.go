@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
@@ -23,7 +24,7 @@ import (
 // TestListenURLs uses every form of URL at once. Client URLs serve gRPC and HTTP, metrics
 // URLs only their own paths.
 func TestListenURLs(t *testing.T) {
-	dir, ca := clitest.ShortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	ca.Issue(t, dir, "server") // for a unix socket, a client verifies this name
 	p := clitest.StartProcess(t, dir, nil, "--log-format=json", "--data-dir=data", "--cert-file=server.crt", "--key-file=server.key",
 		"--listen-client-urls=http://127.0.0.1:0, http://[::1]:0,http://localhost:0,unix://rel.sock,unix://"+dir+"/abs.sock,https://127.0.0.1:0,unixs://"+dir+"/server",

@@ -11,13 +11,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 func TestRemovedLockFile(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, endpoint := " --data-dir="+dir+"/d", "unix://"+dir+"/s"
 	server := clitest.StartProcess(t, dir, nil, "--data-dir=d", "--listen-client-urls="+endpoint)
 	server.Says(clitest.Ready)
@@ -65,7 +66,7 @@ func TestDryRunVariableIsRefused(t *testing.T) {
 // TestGrownServer adds a node with a name that is taken to a former single server, and removes it.
 func TestGrownServer(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint, peerA, peerB := "unix://"+dir+"/a.sock", "unix://"+dir+"/pa", "unix://"+dir+"/pb"
 	a := clitest.StartProcess(t, dir, nil, "--data-dir=a", "--listen-client-urls="+endpoint)
 	a.Says(clitest.Ready)

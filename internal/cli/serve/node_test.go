@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
 
@@ -17,7 +18,7 @@ import (
 // where the node will look for it.
 func TestWALDir(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, file, log := filepath.Join(dir, "data"), filepath.Join(dir, "snapshot.db"), filepath.Join(dir, "log")
 	node := []string{"--name=a", "--data-dir=" + data, "--initial-cluster=a=unix://" + dir + "/p", "--wal-dir=" + log}
 	run := func(fn func(*clientv3.Client)) {
@@ -64,7 +65,7 @@ func TestWALDir(t *testing.T) {
 // exit code of its own for systemd; also if it was stopped when it was removed.
 func TestRemovedNode(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	run := func(i int) *clitest.Process {
 		return clitest.StartProcess(t, dir, nil, fmt.Sprint("--name=n", i), fmt.Sprint("--data-dir=d", i), fmt.Sprintf("--listen-client-urls=unix://%s/c%d", dir, i),
 			fmt.Sprintf("--initial-cluster=n0=unix://%[1]s/p0,n1=unix://%[1]s/p1,n2=unix://%[1]s/p2", dir), "--heartbeat-interval=20", "--election-timeout=1000", "--strict-reconfig-check=false") // so that a busy machine keeps its leader
@@ -106,7 +107,7 @@ func TestRemovedNode(t *testing.T) {
 func TestKilledWithRenewals(t *testing.T) {
 	const key = "/registry/leases/a"
 	for _, flag := range []string{"--lazy-sync=0", "--lazy-sync=1h", "--initial-cluster=a=unix://DIR/p"} {
-		dir := clitest.ShortDir(t)
+		dir := testaid.ShortDir(t)
 		data, endpoint := "--data-dir="+filepath.Join(dir, "data"), "unix://"+dir+"/c"
 		args := []string{"--name=a", data, "--listen-client-urls=" + endpoint, strings.Replace(flag, "DIR", dir, 1)}
 		p := clitest.StartProcess(t, dir, nil, args...)

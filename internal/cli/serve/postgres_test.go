@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -22,7 +23,7 @@ import (
 func TestPasswordIsNotShown(t *testing.T) {
 	db := pgtest.ForTest(t)
 	socket := func(dir string) string { return "--listen-client-urls=unix://" + dir + "/k.sock" }
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	p := clitest.StartProcess(t, dir, []string{"KEELSON_DATASTORE=" + db.URL("postgres")}, "--data-dir="+dir, "--log-level=debug", socket(dir))
 	p.Says(clitest.Ready)
 	arguments, err := os.ReadFile("/proc/" + strconv.Itoa(p.Process.Pid) + "/cmdline")
@@ -40,7 +41,7 @@ func TestPasswordIsNotShown(t *testing.T) {
 		t.Error("the log shows the password")
 	}
 
-	dir = clitest.ShortDir(t)
+	dir = testaid.ShortDir(t)
 	p = clitest.StartProcess(t, dir, nil, "--data-dir="+dir, "--datastore="+db.URL("postgres"), socket(dir))
 	p.Says("every user of this machine can see the database's password")
 	p.Says(clitest.Ready)
@@ -72,7 +73,7 @@ func twoInstances(t *testing.T) (lessor, second instance) {
 	}
 	env := []string{"KEELSON_DATASTORE=" + pgtest.ForTest(t).URL("postgres")}
 	start := func(name, line string) instance {
-		dir := clitest.ShortDir(t)
+		dir := testaid.ShortDir(t)
 		url := "unix://" + dir + "/k.sock"
 		p := clitest.StartProcess(t, dir, env, "--name="+name, "--data-dir="+dir, "--listen-client-urls="+url)
 		p.Says(line)

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
 
@@ -29,7 +30,7 @@ func TestMissingCertificateIsUsage(t *testing.T) {
 }
 
 func TestSecondStartNamesTheFirst(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	p := clitest.StartProcess(t, dir, nil, "--listen-client-urls=unix://k.sock", "--name=first")
 	p.Says(clitest.Ready)
 	code, _, stderr := clitest.Exec(t, dir, "--listen-client-urls=unix://other.sock", "--name=first", "--log-format=json")
@@ -48,7 +49,7 @@ func TestSecondStartNamesTheFirst(t *testing.T) {
 // If a checkpoint fails because the disk is full, the process ends, although no write
 // fails. After the next start, all acknowledged writes must exist.
 func TestFullDiskInACheckpoint(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + filepath.Join(dir, "k.sock")
 	args := []string{"--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", endpoint}
 	p := clitest.StartProcess(t, dir, nil, args...)
@@ -83,7 +84,7 @@ func TestFullDiskInACheckpoint(t *testing.T) {
 
 // All acknowledged puts must survive SIGTERM and kill -9 under load.
 func TestNoAcknowledgedPutIsLost(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + filepath.Join(dir, "k.sock")
 	args := []string{"--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", endpoint}
 	acked := make(map[string]bool)
@@ -165,7 +166,7 @@ func checkAcked(t *testing.T, c *clientv3.Client, acked map[string]bool) {
 }
 
 func TestSecondSignalEndsAtOnce(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	p := clitest.StartProcess(t, dir, nil, "--listen-client-urls=unix://k.sock", "--drain-timeout=1h", "--enable-pprof")
 	p.Says(clitest.Ready)
 	// A request whose body does not arrive delays the shutdown. The answer to Expect
@@ -190,7 +191,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 }
 
 func TestTellsSystemd(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	path := filepath.Join(dir, "notify")
 	next := startSystemd(t, path)
 	p := clitest.StartProcess(t, dir, []string{"NOTIFY_SOCKET=" + path}, "--listen-client-urls=unix://k.sock")
@@ -214,7 +215,7 @@ func TestTellsSystemd(t *testing.T) {
 // By default, keelson listens on the socket in the data directory and on port 2379. Only
 // the socket is certainly free here.
 func TestEnvironmentAndFile(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	file := filepath.Join(dir, "keelson.yaml")
 	if err := os.WriteFile(file, []byte("name: filed\nlog-format: json\nlisten-client-urls: [\"unix://"+dir+"/f.sock\"]\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -237,7 +238,7 @@ func TestEnvironmentAndFile(t *testing.T) {
 
 // A systemd unit for etcd, in which only the name of the program has changed.
 func TestEtcdsVariables(t *testing.T) {
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + filepath.Join(dir, "k.sock")
 	unit := []string{
 		"ETCD_NAME=infra0", "ETCD_DATA_DIR=" + filepath.Join(dir, "data"), "ETCD_LISTEN_CLIENT_URLS=" + endpoint,

@@ -57,7 +57,7 @@ func healthOf(t *testing.T, socket string) int {
 func TestReadyInCluster(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	const nodes = 2
 	var told [nodes]func() string
 	for i := range nodes {
@@ -111,7 +111,7 @@ func TestReadyInCluster(t *testing.T) {
 func TestJoiningAsksForPatience(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	told := startSystemd(t, filepath.Join(dir, "notify"))
 	p := clitest.StartProcess(t, dir, []string{"NOTIFY_SOCKET=" + filepath.Join(dir, "notify")},
 		"--name=n1", "--data-dir=d1", "--listen-client-urls=unix://c1", "--initial-cluster-state=existing",

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
@@ -24,7 +25,7 @@ const reloaded = "SIGHUP: log files are reopened and certificates read again"
 // begins and ends.
 func TestReload(t *testing.T) {
 	t.Parallel()
-	dir, ca := clitest.ShortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	ca.Issue(t, dir, "server")
 	told := startSystemd(t, filepath.Join(dir, "notify"))
 	p := clitest.StartProcess(t, dir, []string{"NOTIFY_SOCKET=" + filepath.Join(dir, "notify")}, "--data-dir=d",
@@ -66,7 +67,7 @@ func TestReload(t *testing.T) {
 // running, and the other outputs still get the log.
 func TestNoReader(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	cmd := clitest.Command(dir, "--data-dir=d", "--listen-client-urls=unix://"+dir+"/k.sock", "--log-outputs=stderr,log")
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
@@ -130,7 +131,7 @@ func terminal(t *testing.T) (window, inside *os.File) {
 // TestColours: on a terminal, the log has a format for people.
 func TestColours(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	window, inside := terminal(t)
 	cmd := clitest.Command(dir, "--data-dir=d", "--listen-client-urls=unix://"+dir+"/k.sock")
 	cmd.Stderr = inside
@@ -162,7 +163,7 @@ func TestTerminalCloses(t *testing.T) {
 	for name, script := range map[string]string{"watched": `exec "$@"`, "nohup": `trap '' HUP; exec "$@"`} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := clitest.ShortDir(t)
+			dir := testaid.ShortDir(t)
 			window, inside := terminal(t)
 			cmd := clitest.Command(dir)
 			cmd.Args = []string{"sh", "-c", script, "sh", cmd.Path, "--data-dir=d", "--listen-client-urls=unix://" + dir + "/k.sock", "--log-outputs=stderr,log"}

@@ -23,7 +23,7 @@ type trio struct {
 }
 
 func startTrio(t *testing.T) *trio {
-	c := &trio{t: t, dir: clitest.ShortDir(t), nodes: make(map[string]*clitest.Process)}
+	c := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}
 	c.initial = fmt.Sprintf("--initial-cluster=a=unix://%[1]s/pa,b=unix://%[1]s/pb,c=unix://%[1]s/pc", c.dir)
 	for _, name := range []string{"a", "b", "c"} {
 		c.start(name)

@@ -13,7 +13,7 @@ import (
 
 // newPair is a trio without c. Its nodes are not started.
 func newPair(t *testing.T, scheme string) *trio {
-	c := &trio{t: t, dir: clitest.ShortDir(t), nodes: make(map[string]*clitest.Process)}
+	c := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}
 	c.initial = fmt.Sprintf("--initial-cluster=a=%[1]s://%[2]s/pa,b=%[1]s://%[2]s/pb", scheme, c.dir)
 	return c
 }

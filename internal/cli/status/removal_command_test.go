@@ -24,7 +24,7 @@ import (
 func TestRefusedRemovalKeepsLeader(t *testing.T) {
 	t.Parallel()
 	const handsOver = "starts to transfer leadership"
-	c := &trio{t: t, dir: clitest.ShortDir(t), nodes: make(map[string]*clitest.Process)}
+	c := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}
 	c.initial = fmt.Sprintf("--initial-cluster=a=unix://%[1]s/pa,b=unix://%[1]s/pb,c=unix://%[1]s/pc", c.dir)
 	next := map[string]string{"a": "b", "b": "c", "c": "a"}
 	for name := range next {
@@ -58,7 +58,7 @@ func TestRefusedRemovalKeepsLeader(t *testing.T) {
 // TestOnlyMemberNeedsNoWitness: the witness is gone by the time that the removal returns.
 func TestOnlyMemberNeedsNoWitness(t *testing.T) {
 	t.Parallel()
-	c, share := &trio{t: t, dir: clitest.ShortDir(t), nodes: make(map[string]*clitest.Process)}, clitest.ShortDir(t)
+	c, share := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}, testaid.ShortDir(t)
 	c.initial = fmt.Sprintf("--initial-cluster=a=unix://%[1]s/pa,b=unix://%[1]s/pb", c.dir)
 	c.start("a", "--witness="+share)
 	c.start("b", "--witness="+share)

@@ -94,7 +94,7 @@ func TestStatusOfQuotaAndAlarms(t *testing.T) {
 
 func TestStatusOfCertificates(t *testing.T) {
 	t.Parallel()
-	dir, ca := clitest.ShortDir(t), certtest.New(t)
+	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	issue := func(dir string, days int) {
 		ca.IssueAs(t, dir, "localhost", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Duration(days*24+12) * time.Hour) })
 	}
@@ -122,7 +122,7 @@ func TestStatusOfCertificates(t *testing.T) {
 func TestStatusOfBackups(t *testing.T) {
 	testaid.Slow(t)
 	t.Parallel()
-	dir := filepath.Join(clitest.ShortDir(t), "backups")
+	dir := filepath.Join(testaid.ShortDir(t), "backups")
 	testaid.Must(t, os.WriteFile(dir, nil, 0o600)) // in the way
 	args := []string{"--snapshot-schedule=@every 1s", "--snapshot-dir=" + dir}
 	w := clitest.NewServer(t, args...)
@@ -150,7 +150,7 @@ func TestStatusOfBackups(t *testing.T) {
 
 func TestStatusOfContinuousBackup(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	first := clitest.NewServer(t)
 	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, first.Endpoint).Put(t.Context(), "k", "v")))
 	first.Restart(t, "--continuous-backup="+dir+"/one")
@@ -217,7 +217,7 @@ func TestStatusOfInstances(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			db, name := open(t)
-			store, dir := "--datastore="+db.URL(name), clitest.ShortDir(t)
+			store, dir := "--datastore="+db.URL(name), testaid.ShortDir(t)
 			a := clitest.NewServer(t, store, "--name=a")
 			clitest.Settles(t, clitest.ExitOK, a.Status, kind+" ", "lessor up 0", "only server", clitest.AllWell)
 			b := clitest.NewServer(t, store, "--name=b")

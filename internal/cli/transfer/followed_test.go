@@ -27,7 +27,7 @@ import (
 func serveDir(t *testing.T, cfg embed.Config) (*clitest.Store, error) {
 	t.Helper()
 	if cfg.Logger = testaid.NoLog(); cfg.ListenClientURLs == nil {
-		cfg.ListenClientURLs = []string{"unix://" + clitest.ShortDir(t) + "/k.sock"}
+		cfg.ListenClientURLs = []string{"unix://" + testaid.ShortDir(t) + "/k.sock"}
 	}
 	server, err := embed.Start(t.Context(), cfg)
 	if err != nil {
@@ -114,7 +114,7 @@ func TestInTheWayAdvice(t *testing.T) {
 		s := clitest.NewStore(t)
 		s.Set("/k", "kept")
 		s.Stop()
-		dir := clitest.ShortDir(t)
+		dir := testaid.ShortDir(t)
 		cfg := embed.Config{DataDir: s.Dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, ImportEtcd: true}
 		path := filepath.Join(dir, name)
 		if name == "member" {
@@ -211,7 +211,7 @@ func TestLeakedPasswordAdvice(t *testing.T) {
 // and keeps working after these are removed.
 func TestCopiedDirectoryAdvice(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"
 	backUp := func(data, revision string) {
 		p := clitest.StartProcess(t, dir, nil, "--data-dir="+data, "--listen-client-urls="+endpoint, "--snapshot-dir=backups", "--snapshot-schedule=@every 1s", "--snapshot-retention=1")
@@ -242,7 +242,7 @@ func TestCopiedDirectoryAdvice(t *testing.T) {
 // a backup that has the value still counts as the same history.
 func TestDamagedValueInHistory(t *testing.T) {
 	t.Parallel()
-	dir := clitest.ShortDir(t)
+	dir := testaid.ShortDir(t)
 	data, endpoint := filepath.Join(dir, "data"), "unix://"+dir+"/k.sock"
 	session := func(do func(*clitest.Store)) {
 		p := clitest.StartProcess(t, dir, nil, "--data-dir="+data, "--listen-client-urls="+endpoint, "--history-retention=1h")

@@ -98,7 +98,7 @@ func TestMovesCopy(t *testing.T) {
 		t.Errorf("copies are left: %v, %v", files, err)
 	}
 
-	socket := clitest.ShortDir(t) + "/k.sock"
+	socket := testaid.ShortDir(t) + "/k.sock"
 	p := clitest.StartProcess(t, dir, nil, "--data-dir="+dir, "--listen-client-urls=unix://"+socket)
 	p.Says(clitest.Ready)
 	clitest.PrintsLine(t, clitest.ExitFailed, "in use by another process", "import", "--from", original, "--dry-run")
@@ -129,7 +129,7 @@ func TestNoTemporaryDirectory(t *testing.T) {
 	here := t.TempDir()
 	file := filepath.Join(here, "copy.db")
 	testaid.Must(t, snapshot.CopyFile(file, filepath.Join(dir, "keelson.db")))
-	socket := "unix://" + clitest.ShortDir(t) + "/k.sock"
+	socket := "unix://" + testaid.ShortDir(t) + "/k.sock"
 	p := clitest.StartProcess(t, dir, nil, "--data-dir="+dir, "--listen-client-urls="+socket)
 	p.Says(clitest.Ready)
 	for i, args := range [][]string{
@@ -208,7 +208,7 @@ func TestMovesRefusedEarly(t *testing.T) {
 	clitest.PrintsLine(t, clitest.ExitFailed, file+" already exists", "export", "--from", nobody, "--to", file)
 	clitest.PrintsLine(t, clitest.ExitFailed, file+" already exists", "snapshot", "save", file, "--endpoints", nobody)
 
-	socket := clitest.ShortDir(t) + "/k.sock"
+	socket := testaid.ShortDir(t) + "/k.sock"
 	p := clitest.StartProcess(t, dir, nil, "--data-dir="+dir, "--listen-client-urls=unix://"+socket)
 	p.Says(clitest.Ready)
 	clitest.PrintsLine(t, clitest.ExitFailed, "a server uses it", "import", "--from", nobody, "--to", dir)

@@ -19,7 +19,7 @@ import (
 
 func TestRestoreChecksWALDirIsWritable(t *testing.T) {
 	from, _ := clitest.NewData(t)
-	work := clitest.ShortDir(t)
+	work := testaid.ShortDir(t)
 	file, log, dir := filepath.Join(work, "s.db"), filepath.Join(work, "log"), filepath.Join(work, "data")
 	clitest.MustRun(t, "snapshot", "save", file, "--data-dir", from)
 	testaid.Must(t, os.Mkdir(log, 0o555))

@@ -34,7 +34,7 @@ type site struct {
 }
 
 func newSite(t *testing.T, settings ...string) *site {
-	s := &site{t: t, dir: clitest.ShortDir(t)}
+	s := &site{t: t, dir: testaid.ShortDir(t)}
 	text := "data-dir: DIR/data\nlisten-client-urls: unix://DIR/sock\n" + strings.Join(settings, "\n")
 	testaid.Must(t, os.WriteFile(s.dir+"/yaml", []byte(strings.ReplaceAll(text, "DIR", s.dir)), 0o600))
 	s.restore = "restore --config-file=" + s.dir + "/yaml "
@@ -167,7 +167,7 @@ func TestRestoreCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testaid.Slow(t)
-			shared, nodes := clitest.ShortDir(t), make([]*site, c.nodes)
+			shared, nodes := testaid.ShortDir(t), make([]*site, c.nodes)
 			testaid.Must(t, os.Mkdir(shared+"/witness", 0o700))
 			for i := range nodes {
 				nodes[i] = newSite(t, fmt.Sprintf("name: n%d\nlisten-peer-urls: unix://%s/%[1]d", i, shared), strings.ReplaceAll(c.settings, "ALL", shared))

@@ -10,14 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/keelson-io/keelson/internal/testaid"
+)
 
 // newRecord returns a directory with so many versions, and a store that has seen them.
 func newRecord(t *testing.T, versions uint64) (string, *Store) {
@@ -25,7 +20,7 @@ func newRecord(t *testing.T, versions uint64) (string, *Store) {
 	dir := t.TempDir()
 	s := NewStore(Open(dir), 1, 2)
 	for serial := range versions {
-		must(t, s.Swap(t.Context(), Record{Serial: serial, Term: serial + 1}))
+		testaid.Must(t, s.Swap(t.Context(), Record{Serial: serial, Term: serial + 1}))
 	}
 	return dir, s
 }
@@ -52,7 +47,7 @@ func TestReadFindsTheNewest(t *testing.T) {
 		t.Fatalf("without a record: %v", err)
 	}
 	for serial := range uint64(70) {
-		must(t, writer.Swap(t.Context(), Record{Serial: serial, Term: serial + 1}))
+		testaid.Must(t, writer.Swap(t.Context(), Record{Serial: serial, Term: serial + 1}))
 		bucket := &hooked{Bucket: writer.bucket}
 		r, err := NewStore(bucket, 1, 2).Read(t.Context())
 		if err != nil || r.Serial != serial+1 || r.Term != serial+1 || bucket.gets > 30 {
@@ -98,18 +93,18 @@ func TestSwapOutcomes(t *testing.T) {
 func TestUnmountedShare(t *testing.T) {
 	dir, s := newRecord(t, 2)
 	share := filepath.Join(t.TempDir(), "share")
-	must(t, os.Rename(dir, share))
+	testaid.Must(t, os.Rename(dir, share))
 	if err := s.Swap(t.Context(), Record{Serial: 2}); err == nil || !strings.Contains(err.Error(), "mount the share") {
 		t.Errorf("a swap without the directory: %v", err)
 	}
-	must(t, os.Mkdir(dir, 0o700)) // fails if the swap has created it
+	testaid.Must(t, os.Mkdir(dir, 0o700)) // fails if the swap has created it
 	if _, err := s.Read(t.Context()); !errors.Is(err, ErrMissing) {
 		t.Errorf("a read in the mount point: %v", err)
 	}
 	if err := s.Swap(t.Context(), Record{Serial: 2}); !errors.Is(err, ErrMissing) {
 		t.Errorf("a swap in the mount point: %v", err)
 	}
-	must(t, errors.Join(os.RemoveAll(dir), os.Rename(share, dir)))
+	testaid.Must(t, errors.Join(os.RemoveAll(dir), os.Rename(share, dir)))
 	if r, err := s.Read(t.Context()); err != nil || r.Serial != 2 {
 		t.Errorf("once the share is back: %+v, %v", r, err)
 	}
@@ -123,7 +118,7 @@ func TestDamagedRecord(t *testing.T) {
 		"rewritten":      func(r Record) []byte { r.Nonce = "other"; return r.encode() },
 	} {
 		dir, s := newRecord(t, 2)
-		must(t, os.WriteFile(filepath.Join(dir, s.name(2)), damage(s.seen), 0o600))
+		testaid.Must(t, os.WriteFile(filepath.Join(dir, s.name(2)), damage(s.seen), 0o600))
 		if r, err := s.Read(t.Context()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %+v, %v", name, r, err)
 		}

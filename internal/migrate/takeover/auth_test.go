@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -34,7 +35,7 @@ func TestUsersSurviveExport(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) (s subject, removeOld func()){
 		"sqlite": func(t *testing.T) (subject, func()) {
 			path := filepath.Join(t.TempDir(), "state.db")
-			return subject{t, "sqlite://" + path}, func() { check(t, os.RemoveAll(path+".keelson.old")) }
+			return subject{t, "sqlite://" + path}, func() { testaid.Must(t, os.RemoveAll(path+".keelson.old")) }
 		},
 		"postgres": func(t *testing.T) (subject, func()) {
 			s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
@@ -50,12 +51,12 @@ func TestUsersSurviveExport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, removeOld := start(t)
-			export := func() { check(t, s.handBack(Export{WithoutAuth: true})) }
+			export := func() { testaid.Must(t, s.handBack(Export{WithoutAuth: true})) }
 			for n, crashed := 1, true; crashed; n++ {
 				user := fmt.Sprint("user", n)
 				users := []*authpb.User{{Name: []byte("root"), Roles: []string{"root"}}, {Name: []byte(user)}}
 				want, err := auth.Load(true, 5, users, []*authpb.Role{{Name: []byte("root")}})
-				check(t, err)
+				testaid.Must(t, err)
 				s.write(protected{keys{"a"}, want})
 				crashed = crashes(n, export)
 				got := s.keelsonState().Auth
@@ -78,14 +79,14 @@ func TestUnreadableUsers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s, old := subject{t, "sqlite://" + path}, path+".keelson.old"
 	s.write(keys{"a"})
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 	files, err := filepath.Glob(old + "/*.db")
-	check(t, err)
-	check(t, os.WriteFile(files[0], []byte("damaged"), 0o600))
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(files[0], []byte("damaged"), 0o600))
 	if err := s.start(); err == nil || !strings.Contains(err.Error(), "move that directory away") {
 		t.Fatalf("start: %v", err)
 	}
 	s.kineHas("a", false)
-	check(t, os.Rename(old, path+".damaged"))
+	testaid.Must(t, os.Rename(old, path+".damaged"))
 	s.keelsonHas("a")
 }

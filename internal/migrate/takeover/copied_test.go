@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -24,7 +25,7 @@ func TestOnlyKinesTableRestored(t *testing.T) {
 		"mysql://" + mytest.ForTest(t).DSN("kine"): {"DROP TABLE `keelson-kine`, keelson_log, keelson_kept, keelson_version, keelson_deadline, keelson_history"},
 	} {
 		s := subject{t, url}
-		check(t, s.handBack(Export{Source: keys{"kine"}}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"kine"}}))
 		s.write(keys{"keelson"})
 		for _, statement := range lose {
 			s.exec(statement)
@@ -32,7 +33,7 @@ func TestOnlyKinesTableRestored(t *testing.T) {
 		if start, export := s.start(), s.handBack(Export{}); !errors.Is(start, ErrRefused) || !errors.Is(export, ErrRefused) {
 			t.Fatalf("start: %v; export: %v", start, export)
 		}
-		check(t, s.handBack(Export{Force: true}))
+		testaid.Must(t, s.handBack(Export{Force: true}))
 		s.kineHas("kine", false)
 		s.keelsonHas("kine")
 	}
@@ -44,7 +45,7 @@ func TestExportLiftsTimeout(t *testing.T) {
 	s := subject{t, pgtest.ForTest(t, "fsync=off", "statement_timeout=1h").URL("kine")}
 	s.write(keys{"a"})
 	s.exec("ALTER TABLE kine ADD CHECK (current_setting('statement_timeout') = '0') NOT VALID")
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 }
 
 // TestMySQLLiftsTimeout: that applies to every statement, since ALTER TABLE may copy the table.
@@ -67,10 +68,10 @@ func TestViewOnKinesTable(t *testing.T) {
 	var s subject
 	for _, url := range []string{"mysql://" + mytest.ForTest(t).DSN("kine"), pgtest.ForTest(t, "fsync=off").URL("kine")} {
 		s = subject{t, url}
-		check(t, s.handBack(Export{Source: keys{"a"}}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 		s.exec("CREATE VIEW older AS SELECT * FROM kine")
 		s.write(keys{"a", "b"})
-		check(t, s.handBack(Export{}))
+		testaid.Must(t, s.handBack(Export{}))
 		if name := s.run("SELECT name FROM older WHERE name = 'b'"); name != "b" {
 			t.Errorf("the view has %q", name)
 		}
@@ -83,6 +84,6 @@ func TestViewOnKinesTable(t *testing.T) {
 		}
 	}
 	s.exec("DROP VIEW newer")
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 	s.kineHas("c", false)
 }

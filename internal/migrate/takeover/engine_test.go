@@ -3,6 +3,7 @@ package takeover
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
@@ -19,6 +20,6 @@ func TestMarkAfterCommit(t *testing.T) {
 	if rows := s.run(`DROP TRIGGER marked`, `SELECT COUNT(*) FROM kine`); rows != "2" {
 		t.Errorf("%s rows were committed before the mark, want 2", rows)
 	}
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 	s.kineHas("a", false)
 }

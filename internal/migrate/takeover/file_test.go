@@ -10,6 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -17,13 +18,13 @@ import (
 func TestKeptFileCopiedBack(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s := subject{t, "sqlite://" + path}
-	check(t, s.handBack(Export{Source: keys{"kine"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"kine"}}))
 	s.write(keys{"keelson"})
-	check(t, os.Remove(path))
-	check(t, snapshot.CopyFile(path, path+keptSuffix))
+	testaid.Must(t, os.Remove(path))
+	testaid.Must(t, snapshot.CopyFile(path, path+keptSuffix))
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
-	check(t, s.with(func(e Endpoint) error {
+	testaid.Must(t, s.with(func(e Endpoint) error {
 		_, _, err := e.Take(t.Context(), log)
 		return err
 	}))
@@ -31,8 +32,8 @@ func TestKeptFileCopiedBack(t *testing.T) {
 		t.Errorf("no warning: %q", said.String())
 	}
 	s.keelsonHas("keelson")
-	check(t, os.Rename(path+".keelson", path+".discarded"))
-	check(t, os.Rename(path+keptSuffix, path))
+	testaid.Must(t, os.Rename(path+".keelson", path+".discarded"))
+	testaid.Must(t, os.Rename(path+keptSuffix, path))
 	s.keelsonHas("kine")
 }
 
@@ -41,7 +42,7 @@ func TestForcedExport(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s := subject{t, "sqlite://" + path}
 	for _, key := range []string{"a", "b", "c"} {
-		check(t, s.handBack(Export{Source: keys{key}, Force: true}))
+		testaid.Must(t, s.handBack(Export{Source: keys{key}, Force: true}))
 	}
 	subject{t, s.url + ".before-export"}.kineHas("a", false)
 	subject{t, s.url + ".before-export2"}.kineHas("b", false)
@@ -55,15 +56,15 @@ func TestOwner(t *testing.T) {
 		owner = 65534
 	}
 	s := subject{t, "sqlite://" + path}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
-	check(t, os.Chown(path, owner, -1))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, os.Chown(path, owner, -1))
 	s.take()
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 	data, err := filepath.Glob(path + ".keelson.old/*")
-	check(t, err)
+	testaid.Must(t, err)
 	for _, name := range append(data, path, path+".keelson.old") {
 		info, err := os.Stat(name)
-		check(t, err)
+		testaid.Must(t, err)
 		if got := int(info.Sys().(*syscall.Stat_t).Uid); got != owner {
 			t.Errorf("the owner of %s is %d, want %d", name, got, owner)
 		}
@@ -82,7 +83,7 @@ func TestMode(t *testing.T) {
 	if err := s.with(take); err == nil || errors.Is(err, ErrRefused) || exists(dir) {
 		t.Fatalf("mode=rw without a file: %v; directory created: %v", err, exists(dir))
 	}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	if err := (subject{t, url + "ro"}).with(take); !errors.Is(err, ErrRefused) {
 		t.Errorf("mode=ro: %v", err)
 	}

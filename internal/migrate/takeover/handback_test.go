@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -18,19 +19,19 @@ func TestExportWithoutTakeover(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := subject{t, url(t)}
-			check(t, s.handBack(Export{Source: keys{"old"}}))
+			testaid.Must(t, s.handBack(Export{Source: keys{"old"}}))
 			for _, force := range []bool{false, true} {
 				if err := s.handBack(Export{Force: force}); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "--from") {
 					t.Errorf("force %t: %v", force, err)
 				}
 			}
 			s.kineHas("old", false)
-			check(t, s.handBack(Export{Source: keys{"old", "new"}, Force: true}))
+			testaid.Must(t, s.handBack(Export{Source: keys{"old", "new"}, Force: true}))
 			s.kineHas("old new", false)
 
 			s.take()
 			for range 2 { // after a takeover, an export can be repeated
-				check(t, s.handBack(Export{}))
+				testaid.Must(t, s.handBack(Export{}))
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -11,8 +12,8 @@ import (
 func TestOldPrimaryIsBack(t *testing.T) {
 	t.Parallel()
 	old, current := pgtest.ForTest(t, "fsync=off"), pgtest.ForTest(t, "fsync=off")
-	check(t, subject{t, old.URL("kine")}.handBack(Export{Source: keys{"old"}}))
-	check(t, subject{t, current.URL("kine")}.handBack(Export{Source: keys{"new"}}))
+	testaid.Must(t, subject{t, old.URL("kine")}.handBack(Export{Source: keys{"old"}}))
+	testaid.Must(t, subject{t, current.URL("kine")}.handBack(Export{Source: keys{"new"}}))
 	both := subject{t, old.URL("kine", "host="+old.Dir()+","+current.Dir(), "port="+old.Port()+","+current.Port())}
 	watch := both.with(func(e Endpoint) error {
 		_, err := e.unfenced(t.Context())
@@ -23,6 +24,6 @@ func TestOldPrimaryIsBack(t *testing.T) {
 			t.Errorf("got %v, want a refusal", err)
 		}
 	}
-	check(t, old.Stop())
+	testaid.Must(t, old.Stop())
 	both.keelsonHas("new")
 }

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestForeignLocks: a kine that takes other locks could keep writing, so its file is left alone.
 func TestForeignLocks(t *testing.T) {
 	s := subject{t, "sqlite://file:" + filepath.Join(t.TempDir(), "state.db")}
-	check(t, s.handBack(Export{Source: keys{"kine"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"kine"}}))
 	for _, params := range []string{"?vfs=unix-dotfile", "?_journal=WAL&vfs=unix-none", "?nolock=1"} {
 		foreign := subject{t, s.url + params}
 		err := foreign.with(func(e Endpoint) error {

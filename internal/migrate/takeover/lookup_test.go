@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -15,7 +16,7 @@ import (
 func TestTableInLaterSchema(t *testing.T) {
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	s.exec("CREATE SCHEMA other")
 	both := subject{t, s.url + "&search_path=other,public"}
 	start := both.with(func(e Endpoint) error {
@@ -33,9 +34,9 @@ func TestTableInLaterSchema(t *testing.T) {
 // TestLinkToMissingFile: the data is beside the target, where SQLite would create the file.
 func TestLinkToMissingFile(t *testing.T) {
 	volume := t.TempDir()
-	check(t, os.Symlink("state.db", filepath.Join(volume, "second")))
+	testaid.Must(t, os.Symlink("state.db", filepath.Join(volume, "second")))
 	link := filepath.Join(t.TempDir(), "first")
-	check(t, os.Symlink(filepath.Join(volume, "second"), link))
+	testaid.Must(t, os.Symlink(filepath.Join(volume, "second"), link))
 	subject{t, "sqlite://" + link}.write(keys{"a"})
 	subject{t, "sqlite://" + filepath.Join(volume, "state.db")}.keelsonHas("a")
 }
@@ -43,9 +44,9 @@ func TestLinkToMissingFile(t *testing.T) {
 // TestParentOfLink: as in SQLite, .. is the parent of a link's target.
 func TestParentOfLink(t *testing.T) {
 	target, links := t.TempDir(), t.TempDir()
-	check(t, os.Mkdir(target+"/app", 0o700))
-	check(t, os.Symlink(target+"/app", links+"/current"))
-	check(t, os.Symlink("current/../state.db", links+"/dangling"))
+	testaid.Must(t, os.Mkdir(target+"/app", 0o700))
+	testaid.Must(t, os.Symlink(target+"/app", links+"/current"))
+	testaid.Must(t, os.Symlink("current/../state.db", links+"/dangling"))
 	t.Chdir(links + "/current")
 	expect := func(path, dir string) {
 		t.Helper()
@@ -56,13 +57,13 @@ func TestParentOfLink(t *testing.T) {
 	expect("../state.db", target)
 	expect(links+"/current/../state.db", target)
 	expect(links+"/dangling", target)
-	check(t, os.Mkdir(links+"/state.db"+dirSuffix, 0o700)) // an older keelson has its data there
+	testaid.Must(t, os.Mkdir(links+"/state.db"+dirSuffix, 0o700)) // an older keelson has its data there
 	expect("../state.db", links)
 }
 
 func TestColumnsWithAlias(t *testing.T) {
 	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine") + "?columnsWithAlias=true"}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	s.keelsonHas("a")
 }

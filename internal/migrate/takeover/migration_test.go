@@ -3,26 +3,28 @@ package takeover
 import (
 	"path/filepath"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestFenceStopsMigration: a kine that starts on a fenced file fails before its schema migration.
 func TestFenceStopsMigration(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s := subject{t, "sqlite://" + path}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	tab, err := openTable(path)
-	check(t, err)
-	defer func() { check(t, tab.db.Close()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, tab.db.Close()) }()
 	startKine := func() error {
 		_, err := tab.db.ExecContext(t.Context(), `CREATE INDEX IF NOT EXISTS kine_name_index ON kine (name)`)
 		return err
 	}
-	check(t, startKine())
-	check(t, tab.fence(t.Context()))
+	testaid.Must(t, startKine())
+	testaid.Must(t, tab.fence(t.Context()))
 	if startKine() == nil {
 		t.Error("kine would reach its schema migration")
 	}
-	check(t, s.handBack(Export{}))
-	check(t, startKine())
+	testaid.Must(t, s.handBack(Export{}))
+	testaid.Must(t, startKine())
 	s.kineHas("a", false)
 }

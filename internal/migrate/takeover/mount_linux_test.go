@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestMountedFile: a file that cannot be replaced is refused while kine can still use it.
@@ -25,12 +27,12 @@ func TestMountedFile(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "state.db")
 	s := subject{t, "sqlite://" + path}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
-	check(t, syscall.Mount(path, path, "", syscall.MS_BIND, ""))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, syscall.Mount(path, path, "", syscall.MS_BIND, ""))
 	if err := s.start(); !errors.Is(err, ErrRefused) {
 		t.Errorf("start: %v", err)
 	}
-	check(t, syscall.Unmount(path, 0))
+	testaid.Must(t, syscall.Unmount(path, 0))
 	s.kineHas("a", false)
 	s.keelsonHas("a")
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -16,9 +17,9 @@ import (
 
 // openLog opens keelson's data like a server with --datastore. An export sees it only after Load.
 func (s subject) openLog() (log eventlog.Log) {
-	check(s.t, s.with(func(e Endpoint) error {
+	testaid.Must(s.t, s.with(func(e Endpoint) error {
 		c, err := e.(shared).server.connect(s.t.Context(), false)
-		check(s.t, err)
+		testaid.Must(s.t, err)
 		if c.sql == &postgresDialect {
 			log, err = pgdriver.Open(s.t.Context(), pgdriver.Options{URL: c.datastore, Logger: quiet})
 		} else {
@@ -52,20 +53,20 @@ func TestReplicaMissedByExport(t *testing.T) {
 				}
 				return errors.Join(err, log.Close())
 			}
-			check(t, load(s.openLog()))
+			testaid.Must(t, load(s.openLog()))
 			writer, reader := s.openLog(), s.openLog()
 			_, err := writer.Head(t.Context())
-			check(t, err)
+			testaid.Must(t, err)
 
 			s.exec("DELETE FROM " + readers) // on a busy machine, Close may leave its report behind
-			check(t, s.handBack(Export{}))
+			testaid.Must(t, s.handBack(Export{}))
 			_, read := reader.Head(t.Context())
 			for name, err := range map[string]error{"write": writer.Append(t.Context(), &batch), "read": read, "start": load(s.openLog())} {
 				if !errors.Is(err, eventlog.ErrFailed) || !strings.Contains(err.Error(), "start keelson kine") {
 					t.Errorf("%s after the export: %v", name, err)
 				}
 			}
-			check(t, errors.Join(writer.Close(), reader.Close()))
+			testaid.Must(t, errors.Join(writer.Close(), reader.Close()))
 			s.kineHas("a", false)
 			s.keelsonHas("a")
 		}
@@ -83,10 +84,10 @@ func TestHandedBackData(t *testing.T) {
 		s := subject{t, url}
 		s.write(keys{"a"})
 		place := s.take()
-		check(t, s.handBack(Export{}))
+		testaid.Must(t, s.handBack(Export{}))
 		src, err := place.Source(t.Context(), snapshot.Aside{}, quiet)
 		if err == nil {
-			check(t, src.Close())
+			testaid.Must(t, src.Close())
 		}
 		if !errors.Is(err, sqllog.ErrRetiredSource) {
 			t.Errorf("reading the stale data: %v", err)
@@ -96,7 +97,7 @@ func TestHandedBackData(t *testing.T) {
 		}
 		s.exec("UPDATE kine SET name = 'later' WHERE name = 'a'")
 		s.exec("DROP TABLE " + state)
-		check(t, s.handBack(Export{Force: true}))
+		testaid.Must(t, s.handBack(Export{Force: true}))
 		s.kineHas("later", false)
 		s.keelsonHas("later")
 		s.keelsonHas("later")
@@ -127,7 +128,7 @@ func TestFailedExport(t *testing.T) {
 	}
 	fails(Export{}, "the export is unfinished")
 	s.exec("ALTER TABLE kine RENAME blocks_unfence TO stale; ALTER TABLE kine ADD CHECK (id < 9) NOT VALID")
-	check(t, s.handBack(Export{}))
+	testaid.Must(t, s.handBack(Export{}))
 	s.kineHas("a b", false)
 	fails(Export{Source: keys(strings.Split("abcdefghi", "")), Force: true}, "kine is locked out")
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -13,8 +14,8 @@ import (
 
 func (s subject) stateOf(src snapshot.Source, err error) snapshot.State {
 	s.t.Helper()
-	check(s.t, err)
-	defer func() { check(s.t, src.Close()) }()
+	testaid.Must(s.t, err)
+	defer func() { testaid.Must(s.t, src.Close()) }()
 	return src.State()
 }
 
@@ -43,14 +44,14 @@ func TestReplacedRevisions(t *testing.T) {
 				}
 			}
 			backup, ahead := Export{Source: keys{"a"}, Force: true}, keys{"a", "b", "c", "d", "e", "f", "g", "h", "i"}
-			check(t, s.handBack(Export{Source: keys{"a", "b"}}))
+			testaid.Must(t, s.handBack(Export{Source: keys{"a", "b"}}))
 			old := s.kineState()
-			check(t, s.handBack(backup))
+			testaid.Must(t, s.handBack(backup))
 			replaces("kine's table", old, s.kineState())
 
 			s.write(ahead)
 			old = s.keelsonState()
-			check(t, s.handBack(backup))
+			testaid.Must(t, s.handBack(backup))
 			exported := s.kineState()
 			replaces("keelson's data", old, exported)
 			if now := s.keelsonState(); now.Revision != exported.Revision || now.Compacted != exported.Compacted {
@@ -61,7 +62,7 @@ func TestReplacedRevisions(t *testing.T) {
 			}
 
 			old = s.keelsonState()
-			check(t, s.handBack(Export{}))
+			testaid.Must(t, s.handBack(Export{}))
 			s.exec("UPDATE kine SET id = 3, prev_revision = 0 WHERE name = 'compact_rev_key'") // as in an older backup
 			replaces("before a takeover, keelson's data", old, s.keelsonState())
 			s.keelsonHas("a")
@@ -75,8 +76,8 @@ func TestExportOverDamagedData(t *testing.T) {
 	s := subject{t, "sqlite://" + path}
 	s.write(keys{"a"})
 	files, err := filepath.Glob(path + dirSuffix + "/*.db")
-	check(t, err)
-	check(t, os.WriteFile(files[0], []byte("damaged"), 0o600))
-	check(t, s.handBack(Export{Source: keys{"b"}, Force: true}))
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(files[0], []byte("damaged"), 0o600))
+	testaid.Must(t, s.handBack(Export{Source: keys{"b"}, Force: true}))
 	s.kineHas("b", false)
 }

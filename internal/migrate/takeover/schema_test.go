@@ -8,6 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -43,11 +44,11 @@ func TestKineURLAsDatastore(t *testing.T) {
 		if err := use(s.url); err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, pgdriver.ErrUnavailable) {
 			t.Fatalf("%s: got %v, want %s", name, err, want)
 		}
-		check(t, use(s.url+"&schema=keelson_public"))
+		testaid.Must(t, use(s.url+"&schema=keelson_public"))
 	}
 
-	check(t, s.handBack(Export{}))
-	check(t, start(s.url+"&schema=keelson"))
+	testaid.Must(t, s.handBack(Export{}))
+	testaid.Must(t, start(s.url+"&schema=keelson"))
 	if !strings.Contains(said.String(), "add search_path=public to kine's URL") {
 		t.Errorf("no warning: %s", &said)
 	}
@@ -62,7 +63,7 @@ func TestHiddenTable(t *testing.T) {
 	s.write(keys{"a"})
 	s.exec("CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'secret'; CREATE SCHEMA keelson")
 	u, err := neturl.Parse(s.url)
-	check(t, err)
+	testaid.Must(t, err)
 	u.User = neturl.UserPassword("admin", "secret")
 	for _, url := range []string{s.url, u.String()} {
 		if err := (subject{t, url}).handBack(Export{}); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "search_path=public") {
@@ -70,13 +71,13 @@ func TestHiddenTable(t *testing.T) {
 		}
 	}
 	public := subject{t, s.url + "&search_path=public"}
-	check(t, public.handBack(Export{}))
+	testaid.Must(t, public.handBack(Export{}))
 	public.kineHas("a", false)
 
 	public.exec("CREATE TABLE keelson.kine (LIKE public.kine)")
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
-	check(t, s.with(func(e Endpoint) error {
+	testaid.Must(t, s.with(func(e Endpoint) error {
 		_, _, err := e.Take(t.Context(), log)
 		return err
 	}))
@@ -93,11 +94,11 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	restore := func(url string) {
 		place, err := drivers.Place(url, "")
-		check(t, err)
+		testaid.Must(t, err)
 		target, err := place.Target(&datastore.Config{Logger: quiet}, false)
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), keys{"a"}, nil)
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	refuses := func(s subject, advice string) {
 		err := s.with(func(e Endpoint) error {
@@ -129,7 +130,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 	s.keelsonHas("")
 	restore := func(url string) error {
 		place, err := drivers.Place(url, "")
-		check(t, err)
+		testaid.Must(t, err)
 		target, err := place.Target(&datastore.Config{Logger: quiet}, true)
 		if err == nil {
 			_, err = snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), keys{"a"}, nil)
@@ -140,7 +141,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 	if err := restore(s.url); !errors.Is(err, pgdriver.ErrURL) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("got %v, want %s", err, want)
 	}
-	check(t, restore(s.url+"&schema=keelson_k3s"))
+	testaid.Must(t, restore(s.url+"&schema=keelson_k3s"))
 	s.keelsonHas("a")
 }
 
@@ -156,7 +157,7 @@ func TestSearchPathOfServer(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			as := func(user string) subject {
 				u, err := neturl.Parse(server.URL(c.name))
-				check(t, err)
+				testaid.Must(t, err)
 				u.User = neturl.UserPassword(user, "secret")
 				return subject{t, u.String()}
 			}
@@ -166,9 +167,9 @@ func TestSearchPathOfServer(t *testing.T) {
 				EXCEPTION WHEN duplicate_object THEN END $$`, c.setup, `ALTER ROLE a SET search_path = public`, `SELECT 1`)
 			b.write(keys{"b"})
 			a.write(keys{"a"})
-			check(t, errors.Join(useEveryWay(t, a.url)...))
-			check(t, errors.Join(useEveryWay(t, b.url+"&schema="+c.own)...))
-			check(t, errors.Join(useEveryWay(t, b.url+"&schema=keelson")...))
+			testaid.Must(t, errors.Join(useEveryWay(t, a.url)...))
+			testaid.Must(t, errors.Join(useEveryWay(t, b.url+"&schema="+c.own)...))
+			testaid.Must(t, errors.Join(useEveryWay(t, b.url+"&schema=keelson")...))
 			for _, then := range []string{"SELECT 1", "DROP SCHEMA " + c.own + " CASCADE"} {
 				admin.exec(then)
 				for i, err := range useEveryWay(t, b.url) {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -17,14 +18,14 @@ import (
 // run runs statements in the endpoint's database, and returns the value that the last one selects.
 func (s subject) run(statements ...string) (value string) {
 	s.t.Helper()
-	check(s.t, s.with(func(e Endpoint) error {
+	testaid.Must(s.t, s.with(func(e Endpoint) error {
 		c, err := e.(shared).server.connect(s.t.Context(), true)
-		check(s.t, err)
+		testaid.Must(s.t, err)
 		for _, statement := range statements[:len(statements)-1] {
 			_, err := c.db.ExecContext(s.t.Context(), statement)
-			check(s.t, err)
+			testaid.Must(s.t, err)
 		}
-		check(s.t, c.db.QueryRowContext(s.t.Context(), statements[len(statements)-1]).Scan(&value))
+		testaid.Must(s.t, c.db.QueryRowContext(s.t.Context(), statements[len(statements)-1]).Scan(&value))
 		return c.db.Close()
 	}))
 	return value
@@ -38,12 +39,12 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 		subject{t, server.URL("postgres")}.run(`CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0`, `SELECT 1`)
 		for _, params := range []string{"", "&client_encoding=UTF8"} {
 			s := subject{t, server.URL("latin") + params}
-			check(t, s.handBack(Export{Source: keys{"zoë"}, Force: true}))
+			testaid.Must(t, s.handBack(Export{Source: keys{"zoë"}, Force: true}))
 			conn, err := pgx.Connect(t.Context(), s.url) // as kine does
-			check(t, err)
+			testaid.Must(t, err)
 			var name string
-			check(t, conn.QueryRow(t.Context(), `SELECT name FROM kine WHERE id = 2`).Scan(&name))
-			check(t, conn.Close(context.Background()))
+			testaid.Must(t, conn.QueryRow(t.Context(), `SELECT name FROM kine WHERE id = 2`).Scan(&name))
+			testaid.Must(t, conn.Close(context.Background()))
 			if name != "zoë" {
 				t.Errorf("with %q, kine reads %q", params, name)
 			}
@@ -54,7 +55,7 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 	t.Run("narrow column", func(t *testing.T) {
 		subject{t, server.URL("postgres")}.run(`CREATE DATABASE narrow ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0`, `SELECT 1`)
 		s := subject{t, server.URL("narrow") + "&client_encoding=UTF8"}
-		check(t, s.handBack(Export{Source: keys{"a"}}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 		s.run(`ALTER TABLE kine ALTER name TYPE varchar(20)`, `SELECT 1`)
 		for _, dryRun := range []bool{true, false} {
 			// PostgreSQL would silently cut off the spaces.
@@ -64,15 +65,15 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 					t.Errorf("key %q, dry run %v: %v", key, dryRun, err)
 				}
 			}
-			check(t, s.handBack(Export{Source: keys{strings.Repeat("ë", 20)}, Force: true, DryRun: dryRun}))
+			testaid.Must(t, s.handBack(Export{Source: keys{strings.Repeat("ë", 20)}, Force: true, DryRun: dryRun}))
 		}
 	})
 
 	t.Run("sequence of another table", func(t *testing.T) {
 		s := subject{t, server.URL("rebuilt")}
-		check(t, s.handBack(Export{Source: keys{"a"}}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 		s.run(`ALTER TABLE kine RENAME TO old`, `CREATE TABLE kine (LIKE old INCLUDING ALL)`, `INSERT INTO kine SELECT * FROM old`, `SELECT 1`)
-		check(t, s.handBack(Export{Source: keys{"a", "b", "c"}, Force: true}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"a", "b", "c"}, Force: true}))
 		if id := s.run(`INSERT INTO kine (name) VALUES ('d') RETURNING id`); id != "6" {
 			t.Errorf("kine's next revision is %s, want 6", id)
 		}
@@ -80,11 +81,11 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 
 	t.Run("identity column", func(t *testing.T) {
 		s := subject{t, server.URL("identity")}
-		check(t, s.handBack(Export{Source: keys{"a"}}))
+		testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 		s.run(`ALTER TABLE kine ALTER id DROP DEFAULT`, `DROP SEQUENCE kine_id_seq`,
 			`ALTER TABLE kine ALTER id ADD GENERATED ALWAYS AS IDENTITY`, `DELETE FROM kine`, `SELECT 1`)
 		s.write(keys{"a", "b", "c"}) // the takeover seeds the empty table
-		check(t, s.handBack(Export{}))
+		testaid.Must(t, s.handBack(Export{}))
 		if follows := s.run(`INSERT INTO kine (name) VALUES ('d') RETURNING id = (SELECT MAX(id) + 1 FROM kine)`); follows != "true" {
 			t.Error("kine's next revision does not follow the last one")
 		}
@@ -97,7 +98,7 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 	t.Run("repeated parameter", func(t *testing.T) {
 		url := server.URL("twice")
 		subject{t, url}.run(`CREATE SCHEMA a`, `CREATE SCHEMA b`, `SELECT 1`)
-		check(t, subject{t, url + "&search_path=a"}.handBack(Export{Source: keys{"a"}}))
+		testaid.Must(t, subject{t, url + "&search_path=a"}.handBack(Export{Source: keys{"a"}}))
 		s := subject{t, url + "&search_path=a&search_path=b"}
 		t.Run("import", func(t *testing.T) { subject{t, s.url}.kineHas("a", false) })
 		s.keelsonHas("a")
@@ -107,10 +108,10 @@ func TestPostgresAsKineSeesIt(t *testing.T) {
 // TestFenceWarnsOfLeak: only the operator can stop a kine that fills the server with connections.
 func TestFenceWarnsOfLeak(t *testing.T) {
 	s := subject{t, "sqlite://" + filepath.Join(t.TempDir(), "state.db")}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
-	check(t, s.with(func(e Endpoint) error {
+	testaid.Must(t, s.with(func(e Endpoint) error {
 		_, _, err := e.Take(t.Context(), log)
 		return err
 	}))
@@ -124,9 +125,9 @@ func TestMySQLLeavesNoGap(t *testing.T) {
 	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.run(`SET @unused = 0 /*M! , GLOBAL alter_algorithm = INSTANT */`, `SELECT 1`) // too strict to reset the counter
-	check(t, s.handBack(Export{Source: keys{"a", "b", "c"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a", "b", "c"}}))
 	s.exec(`ALTER TABLE kine ALGORITHM = DEFAULT, AUTO_INCREMENT = 100`) // as after failed inserts
-	check(t, s.handBack(Export{Source: keys{"a"}, Force: true}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}, Force: true}))
 	if id := s.run(`INSERT INTO kine (name) VALUES ('d')`, `SELECT MAX(id) FROM kine`); id != "8" {
 		t.Errorf("kine's next revision is %s, want 8", id)
 	}
@@ -141,7 +142,7 @@ func (s subject) dryRunMentions(createTrigger string) {
 		if want {
 			s.exec(createTrigger)
 		}
-		check(s.t, s.with(func(e Endpoint) error {
+		testaid.Must(s.t, s.with(func(e Endpoint) error {
 			said, err := e.HandBack(s.t.Context(), quiet, Export{DryRun: true})
 			if strings.Contains(said, "triggers") != want {
 				s.t.Errorf("has a trigger: %v; the dry run says %q", want, said)

@@ -23,13 +23,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 var quiet = logrus.NewEntry(&logrus.Logger{Out: io.Discard, Formatter: new(logrus.TextFormatter)})
 
 // keys is a source with one put of each key.
@@ -56,8 +49,8 @@ type subject struct {
 
 func (s subject) with(fn func(Endpoint) error) error {
 	e, err := Parse(s.url, Options{})
-	check(s.t, err)
-	defer func() { check(s.t, e.Close()) }()
+	testaid.Must(s.t, err)
+	defer func() { testaid.Must(s.t, e.Close()) }()
 	return fn(e)
 }
 
@@ -71,7 +64,7 @@ func (s subject) handBack(opt Export) error {
 // take returns keelson's data after a start.
 func (s subject) take() (place datastore.Offline) {
 	s.t.Helper()
-	check(s.t, s.with(func(e Endpoint) error {
+	testaid.Must(s.t, s.with(func(e Endpoint) error {
 		url, dir, err := e.Take(s.t.Context(), quiet)
 		if err != nil {
 			return err
@@ -87,20 +80,20 @@ func (s subject) take() (place datastore.Offline) {
 // write stands for the writes of a keelson that has taken over.
 func (s subject) write(k snapshot.Source) {
 	target, err := s.take().Target(&datastore.Config{Logger: quiet}, true)
-	check(s.t, err)
+	testaid.Must(s.t, err)
 	_, err = snapshot.Copy(s.t.Context(), datalog.NewSink(target, datalog.Options{}), k, nil)
-	check(s.t, err)
+	testaid.Must(s.t, err)
 }
 
 func (s subject) list(src snapshot.Source, err error) string {
 	s.t.Helper()
-	check(s.t, err)
+	testaid.Must(s.t, err)
 	var names []string
-	check(s.t, src.Records(s.t.Context(), func(r *eventlog.Record) error {
+	testaid.Must(s.t, src.Records(s.t.Context(), func(r *eventlog.Record) error {
 		names = append(names, string(r.Key))
 		return nil
 	}))
-	check(s.t, src.Close())
+	testaid.Must(s.t, src.Close())
 	return strings.Join(names, " ")
 }
 
@@ -173,16 +166,16 @@ func TestCrashAtEachStep(t *testing.T) {
 					resume := func(want string) {
 						s.kineHas(want, true)
 						if !forward {
-							check(t, s.handBack(Export{}))
+							testaid.Must(t, s.handBack(Export{}))
 							s.kineHas(want, false)
 						}
 						s.keelsonHas(want)
 					}
-					check(t, s.handBack(Export{Source: keys{"of-kine"}, Force: true}))
+					testaid.Must(t, s.handBack(Export{Source: keys{"of-kine"}, Force: true}))
 					crashed = crashes(n, func() { s.take() }) || crashed
 					resume("of-kine")
 					s.write(keys{"of-kine", "of-keelson"})
-					crashed = crashes(n, func() { check(t, s.handBack(Export{})) }) || crashed
+					crashed = crashes(n, func() { testaid.Must(t, s.handBack(Export{})) }) || crashed
 					resume("of-kine of-keelson")
 				}
 			}
@@ -194,9 +187,9 @@ func TestCrashAtEachStep(t *testing.T) {
 func TestStartDuringExport(t *testing.T) {
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.write(keys{"a"})
-	check(t, s.with(func(e Endpoint) error {
+	testaid.Must(t, s.with(func(e Endpoint) error {
 		_, _, err := e.Take(t.Context(), quiet)
-		check(t, s.handBack(Export{}))
+		testaid.Must(t, s.handBack(Export{}))
 		if e.Confirm(t.Context()) == nil {
 			t.Error("keelson serves after the export")
 		}
@@ -222,16 +215,16 @@ func TestStartDuringExport(t *testing.T) {
 func TestOutsiders(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s := subject{t, "sqlite://" + path}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	for _, works := range []bool{true, false} {
 		table, err := openTable(path)
-		check(t, err)
+		testaid.Must(t, err)
 		_, backup := table.db.Exec("VACUUM INTO ?", filepath.Join(t.TempDir(), "backup"))
 		restore := table.db.QueryRow("SELECT seq FROM SQLITE_SEQUENCE WHERE name = 'kine'").Scan(new(int64))
 		if (backup == nil) != works || (restore == nil) != works {
 			t.Errorf("should work: %v; backup: %v; restore: %v", works, backup, restore)
 		}
-		check(t, table.db.Close())
+		testaid.Must(t, table.db.Close())
 		s.keelsonHas("a")
 	}
 }
@@ -241,7 +234,7 @@ func TestRefusedKeepsKine(t *testing.T) {
 	t.Parallel()
 	server := mytest.ForTest(t)
 	s := subject{t, "mysql://" + server.DSN("kine")}
-	check(t, s.handBack(Export{Source: keys{"a"}}))
+	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
 	for _, key := range []string{"ü", "\xff", "\x00", strings.Repeat("x", 631), apiCompactKey} {
 		if err := s.handBack(Export{Source: keys{key}, Force: true}); !errors.Is(err, ErrRefused) {
 			t.Errorf("%q: %v", key, err)
@@ -255,11 +248,11 @@ func TestRefusedKeepsKine(t *testing.T) {
 		}
 		s.kineHas("a", false)
 	}
-	check(t, s.with(func(e Endpoint) error {
+	testaid.Must(t, s.with(func(e Endpoint) error {
 		c, err := e.(shared).server.connect(t.Context(), false)
-		check(t, err)
+		testaid.Must(t, err)
 		_, err = c.db.Exec("ALTER TABLE kine ADD compressed int")
-		check(t, err)
+		testaid.Must(t, err)
 		if _, _, err := e.Take(t.Context(), quiet); !errors.Is(err, snapshot.ErrInvalid) {
 			t.Errorf("a table of a newer kine: %v", err)
 		}
@@ -273,9 +266,9 @@ func TestRefusedKeepsKine(t *testing.T) {
 // exec runs a statement in the database of a server.
 func (s subject) exec(statement string) {
 	s.t.Helper()
-	check(s.t, s.with(func(e Endpoint) error {
+	testaid.Must(s.t, s.with(func(e Endpoint) error {
 		c, err := e.(shared).server.connect(s.t.Context(), true)
-		check(s.t, err)
+		testaid.Must(s.t, err)
 		return execOnce(s.t.Context(), c.db, statement)
 	}))
 }
@@ -288,7 +281,7 @@ func TestTableLostAfterExport(t *testing.T) {
 		s := subject{t, url}
 		s.write(keys{"a"})
 		for _, statement := range []string{"DROP TABLE kine", "DELETE FROM kine"} {
-			check(t, s.handBack(Export{}))
+			testaid.Must(t, s.handBack(Export{}))
 			s.exec(statement)
 			start := s.with(func(e Endpoint) error {
 				_, _, err := e.Take(t.Context(), quiet)
@@ -297,7 +290,7 @@ func TestTableLostAfterExport(t *testing.T) {
 			if export := s.handBack(Export{}); !errors.Is(start, ErrRefused) || !errors.Is(export, ErrRefused) {
 				t.Fatalf("after %s: start: %v; export: %v", statement, start, export)
 			}
-			check(t, s.handBack(Export{Force: true}))
+			testaid.Must(t, s.handBack(Export{Force: true}))
 			s.kineHas("a", false)
 			s.keelsonHas("a")
 		}
@@ -311,8 +304,8 @@ func TestUserNamedKeelson(t *testing.T) {
 	s.write(keys{"a"})
 	s.exec("CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'secret'")
 	u, err := neturl.Parse(s.url)
-	check(t, err)
+	testaid.Must(t, err)
 	u.User = neturl.UserPassword("admin", "secret")
-	check(t, subject{t, u.String()}.handBack(Export{}))
+	testaid.Must(t, subject{t, u.String()}.handBack(Export{}))
 	s.kineHas("a", false)
 }

@@ -30,7 +30,7 @@ func TestNoHardLinks(t *testing.T) {
 
 // TestDirectoryKeep: a file that is not durable under its name does not stay there.
 func TestDirectoryKeep(t *testing.T) {
-	path := file(t, 8)
+	path := testaid.FileOfSize(t, 8)
 	t.Chdir(t.TempDir())
 	// Names in "" are in the working directory, but "" itself cannot be synced.
 	if err := Directory("").Keep(t.Context(), path, "backup"); !errors.Is(err, fs.ErrNotExist) {

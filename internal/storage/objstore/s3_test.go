@@ -16,6 +16,9 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 // TestS3InParts uploads more than one request can carry. Without TLS, the server would
@@ -23,11 +26,11 @@ import (
 func TestS3InParts(t *testing.T) {
 	t.Parallel()
 	s := newStorage(t, true)
-	path := file(t, 18<<20)
+	path := testaid.FileOfSize(t, 18<<20)
 	if err := s.place(t, S3Options{}).Keep(t.Context(), path, "large"); err != nil {
 		t.Fatal(err)
 	}
-	object, err := s.backend.GetObject(bucket, "some/prefix/large", nil)
+	object, err := s.Backend.GetObject(bucket, "some/prefix/large", nil)
 	if err != nil || object.Size != 18<<20 {
 		t.Errorf("%+v, %v", object, err)
 	}
@@ -80,7 +83,7 @@ func TestS3Fails(t *testing.T) {
 		"other content": {8, func(s *storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(_ http.ResponseWriter, r *http.Request) bool {
 				if r.Method == http.MethodGet {
-					_, _ = s.backend.PutObject(bucket, "some/prefix/backup", map[string]string{}, strings.NewReader("Keelson\n"), 8, nil)
+					_, _ = s.Backend.PutObject(bucket, "some/prefix/backup", map[string]string{}, strings.NewReader("Keelson\n"), 8, nil)
 				}
 				return false
 			}
@@ -88,7 +91,7 @@ func TestS3Fails(t *testing.T) {
 		"gone": {8, func(s *storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(_ http.ResponseWriter, r *http.Request) bool {
 				if r.Method == http.MethodGet {
-					_, _ = s.backend.DeleteObject(bucket, "some/prefix/backup")
+					_, _ = s.Backend.DeleteObject(bucket, "some/prefix/backup")
 				}
 				return false
 			}
@@ -96,7 +99,7 @@ func TestS3Fails(t *testing.T) {
 		"refused": {8, func(*storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(w http.ResponseWriter, r *http.Request) bool {
 				if put(r) {
-					refuse(w, "AccessDenied")
+					s3test.Refuse(w, "AccessDenied")
 				}
 				return put(r)
 			}
@@ -105,20 +108,20 @@ func TestS3Fails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newStorage(t, name == "cut off")
-			s.setFault(tt.fault(s))
+			s.SetFault(tt.fault(s))
 			opt := S3Options{}
 			if name == "slow" || name == "does not read" {
 				opt.Patience = 300 * time.Millisecond
 			}
 			start := time.Now()
-			err := s.place(t, opt).Keep(t.Context(), file(t, tt.size), "backup")
+			err := s.place(t, opt).Keep(t.Context(), testaid.FileOfSize(t, tt.size), "backup")
 			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "s3://backups/some/prefix") || strings.Contains(err.Error(), secretKey) {
 				t.Errorf("%v, want %q", err, tt.want)
 			}
 			if took := time.Since(start); took > 15*time.Second {
 				t.Errorf("it took %v", took)
 			}
-			if objects := s.objects(t); len(objects) != 0 {
+			if objects := s.Objects(t); len(objects) != 0 {
 				t.Errorf("%q is there", objects)
 			}
 		})
@@ -129,30 +132,30 @@ func TestS3Fails(t *testing.T) {
 func TestS3Recovers(t *testing.T) {
 	s := newStorage(t, false)
 	var n atomic.Int64
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		fails := n.Add(1)%2 == 1
 		if fails {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		return fails
 	})
-	if err := s.place(t, S3Options{}).Keep(t.Context(), file(t, 8), "backup"); err != nil {
+	if err := s.place(t, S3Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err != nil {
 		t.Fatal(err)
 	}
-	if len(s.objects(t)) != 1 {
+	if len(s.Objects(t)) != 1 {
 		t.Error("it is not there")
 	}
 }
 
 func TestS3Refuses(t *testing.T) {
 	s := newStorage(t, false, gofakes3.WithTimeSource(gofakes3.FixedTimeSource(time.Now().Add(-time.Hour))))
-	err := s.place(t, S3Options{}).Keep(t.Context(), file(t, 8), "backup")
+	err := s.place(t, S3Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
 	if err == nil || !strings.Contains(err.Error(), "correct the clock") {
 		t.Errorf("clock: %v", err)
 	}
 
 	s = newStorage(t, false)
-	err = s.place(t, S3Options{URL: "s3://nowhere"}).Keep(t.Context(), file(t, 8), "backup")
+	err = s.place(t, S3Options{URL: "s3://nowhere"}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
 	if err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("bucket: %v", err)
 	}
@@ -162,13 +165,13 @@ func TestS3Refuses(t *testing.T) {
 
 	place := s.place(t, S3Options{})
 	t.Setenv("AWS_ACCESS_KEY_ID", "AKIAOTHER")
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "check the credentials") {
+	if err = place.Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "check the credentials") {
 		t.Errorf("credentials: %v", err)
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "no credentials found") {
+	if err = place.Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "no credentials found") {
 		t.Errorf("no credentials: %v", err)
 	}
 	shared := filepath.Join(t.TempDir(), "credentials")
@@ -177,12 +180,12 @@ func TestS3Refuses(t *testing.T) {
 	if err := os.WriteFile(shared, []byte("[backup]\naws_access_key_id="+accessKey+"\naws_secret_access_key="+secretKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err != nil {
+	if err = place.Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err != nil {
 		t.Errorf("credentials in a file: %v", err)
 	}
 
 	s.Close()
-	if err = place.Keep(t.Context(), file(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "connection refused") {
+	if err = place.Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "connection refused") {
 		t.Errorf("down: %v", err)
 	}
 }
@@ -196,7 +199,7 @@ func TestS3Stop(t *testing.T) {
 			t.Parallel()
 			s := newStorage(t, true)
 			hangs := make(chan struct{}, 10)
-			s.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+			s.SetFault(func(_ http.ResponseWriter, r *http.Request) bool {
 				if r.Method == http.MethodPost && size > 8 { // the upload begins or is completed
 					return false
 				}
@@ -207,7 +210,7 @@ func TestS3Stop(t *testing.T) {
 			})
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error)
-			go func() { done <- s.place(t, S3Options{}).Keep(ctx, file(t, size), "backup") }()
+			go func() { done <- s.place(t, S3Options{}).Keep(ctx, testaid.FileOfSize(t, size), "backup") }()
 			<-hangs
 			start := time.Now()
 			cancel()
@@ -221,17 +224,17 @@ func TestS3Stop(t *testing.T) {
 // TestS3Try: Try finds problems that would make a backup fail, and leaves no objects.
 func TestS3Try(t *testing.T) {
 	s := newStorage(t, false)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err != nil || len(s.objects(t)) != 0 {
-		t.Errorf("%v, %q", err, s.objects(t))
+	if err := s.place(t, S3Options{}).Try(t.Context()); err != nil || len(s.Objects(t)) != 0 {
+		t.Errorf("%v, %q", err, s.Objects(t))
 	}
 	if err := s.place(t, S3Options{URL: "s3://nowhere"}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("bucket: %v", err)
 	}
 	refuses := func(methods ...string) {
-		s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 			refused := slices.Contains(methods, r.Method)
 			if refused {
-				refuse(w, "AccessDenied")
+				s3test.Refuse(w, "AccessDenied")
 			}
 			return refused
 		})
@@ -243,8 +246,8 @@ func TestS3Try(t *testing.T) {
 	refuses(http.MethodDelete)
 	for range 2 {
 		err := s.place(t, S3Options{}).Try(t.Context())
-		if !errors.Is(err, ErrNotRemoved) || !strings.Contains(err.Error(), "remove: ") || len(s.objects(t)) != 1 {
-			t.Errorf("delete: %v, %q", err, s.objects(t))
+		if !errors.Is(err, ErrNotRemoved) || !strings.Contains(err.Error(), "remove: ") || len(s.Objects(t)) != 1 {
+			t.Errorf("delete: %v, %q", err, s.Objects(t))
 		}
 	}
 	refuses(http.MethodDelete, http.MethodPut) // like a place where objects cannot be replaced
@@ -263,7 +266,7 @@ func TestS3Tidy(t *testing.T) {
 	now := time.Now().UTC().Format(time.RFC3339)
 	s := newStorage(t, false)
 	var aborted []string
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		switch {
 		case r.Method == http.MethodGet && r.URL.Query().Has("uploads"):
 			if got := r.URL.Query().Get("prefix"); got != "some/prefix/keelson-id-" {
@@ -290,7 +293,7 @@ func TestS3Tidy(t *testing.T) {
 
 // TestS3Role: an error of the metadata service says where it comes from.
 func TestS3Role(t *testing.T) {
-	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, "AccessDenied") }))
+	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { s3test.Refuse(w, "AccessDenied") }))
 	t.Cleanup(role.Close)
 	s := newStorage(t, false)
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 func TestS3HungCredentialProcess(t *testing.T) {
@@ -98,7 +100,7 @@ func TestS3PrivateSTS(t *testing.T) {
 		case tokens <- r.FormValue("WebIdentityToken"):
 		default:
 		}
-		refuse(w, "AccessDenied")
+		s3test.Refuse(w, "AccessDenied")
 	}))
 	defer sts.Close()
 	token, ca := filepath.Join(t.TempDir(), "token"), filepath.Join(t.TempDir(), "ca")

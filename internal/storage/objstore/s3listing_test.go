@@ -12,7 +12,7 @@ import (
 func TestS3PageIsNoListing(t *testing.T) {
 	s := newStorage(t, false)
 	place := s.place(t, S3Options{})
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, "<html><body>Back soon</body></html>")
 		return true
 	})
@@ -22,7 +22,7 @@ func TestS3PageIsNoListing(t *testing.T) {
 	if _, err := place.List(t.Context(), ""); !errors.Is(err, errNoListing) {
 		t.Errorf("List: %v", err)
 	}
-	s.setFault(func(http.ResponseWriter, *http.Request) bool { return false })
+	s.SetFault(func(http.ResponseWriter, *http.Request) bool { return false })
 	if sizes, err := place.Sizes(t.Context()); err != nil || len(sizes) != 0 {
 		t.Errorf("an empty bucket: %v, %v", sizes, err)
 	}
@@ -32,7 +32,7 @@ func TestS3PageIsNoListing(t *testing.T) {
 func TestS3EndpointWithBucket(t *testing.T) {
 	s := newStorage(t, false)
 	place := s.place(t, S3Options{})
-	s.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(_ http.ResponseWriter, r *http.Request) bool {
 		r.URL.Path = "/" + bucket + r.URL.Path
 		return false
 	})
@@ -43,7 +43,7 @@ func TestS3EndpointWithBucket(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
-	s.setFault(func(http.ResponseWriter, *http.Request) bool { return false })
+	s.SetFault(func(http.ResponseWriter, *http.Request) bool { return false })
 	if _, err := place.Sizes(t.Context()); err != nil {
 		t.Error(err)
 	}

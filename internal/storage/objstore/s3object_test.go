@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 func TestS3UnreadableIsNotMissing(t *testing.T) {
@@ -25,7 +27,7 @@ func TestS3UnreadableIsNotMissing(t *testing.T) {
 	}
 	for _, proxy := range []http.HandlerFunc{http.NotFound, page} {
 		for _, lists := range []bool{false, true} {
-			s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+			s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 				if lists && r.URL.Query().Has("list-type") {
 					return false
 				}
@@ -64,7 +66,7 @@ func TestS3BrokenDownloadIsRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	var cut atomic.Bool
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		if cut.Swap(true) {
 			return false
 		}
@@ -95,7 +97,7 @@ func TestS3IsFull(t *testing.T) {
 	s := newStorage(t, false)
 	place := s.place(t, S3Options{})
 	for code, full := range map[string]bool{"XMinioAdminBucketQuotaExceeded": true, "QuotaExceeded": true, "AccessDenied": false} {
-		s.setFault(func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, code); return true })
+		s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool { s3test.Refuse(w, code); return true })
 		if err := place.Create(t.Context(), "a", []byte("a")); IsFull(err) != full {
 			t.Errorf("%s: %v", code, err)
 		}
@@ -109,11 +111,11 @@ func TestS3DeniedReadOfMissingObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, lists := range []bool{false, true} {
-		s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 			if lists && r.URL.Query().Has("list-type") {
 				return false
 			}
-			refuse(w, "AccessDenied")
+			s3test.Refuse(w, "AccessDenied")
 			return true
 		})
 		for name, missing := range map[string]bool{"a": false, "b": lists} {
@@ -139,7 +141,7 @@ func TestS3TrustsCABundle(t *testing.T) {
 
 func TestS3NamesCauses(t *testing.T) {
 	s := newStorage(t, false)
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		w.WriteHeader(http.StatusNotImplemented)
 		return true
 	})
@@ -147,8 +149,8 @@ func TestS3NamesCauses(t *testing.T) {
 	if err := place.Create(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), "If-None-Match") {
 		t.Error(err)
 	}
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
-		refuse(w, "InvalidObjectState")
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
+		s3test.Refuse(w, "InvalidObjectState")
 		return true
 	})
 	if _, err := place.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "is archived") {
@@ -170,7 +172,7 @@ func TestS3CreateIsRepeatedAfterAConflict(t *testing.T) {
 	s := newStorage(t, false)
 	place := s.place(t, S3Options{})
 	var refused atomic.Bool
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut || refused.Swap(true) {
 			return false
 		}
@@ -186,7 +188,7 @@ func TestS3CreateIsRepeatedAfterAConflict(t *testing.T) {
 func TestS3PageIsNoUpload(t *testing.T) {
 	s := newStorage(t, false)
 	place := s.place(t, S3Options{})
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
 			_, _ = io.WriteString(w, "<html><body>Back soon</body></html>")
@@ -201,10 +203,10 @@ func TestS3PageIsNoUpload(t *testing.T) {
 // MinIO denies access to an object whose file it cannot read, and does not list it.
 func TestS3UnlistedIsNotMissing(t *testing.T) {
 	s := newStorage(t, false)
-	s.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		hidden := strings.HasSuffix(r.URL.Path, "/hidden")
 		if hidden {
-			refuse(w, "AccessDenied")
+			s3test.Refuse(w, "AccessDenied")
 		}
 		return hidden
 	})

@@ -15,7 +15,7 @@ func TestThrottle(t *testing.T) {
 	place := s.place(t, S3Options{})
 	testaid.Must(t, place.Create(t.Context(), "a", []byte("data")))
 	var throttled atomic.Bool
-	s.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		if throttled.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}

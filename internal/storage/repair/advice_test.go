@@ -18,15 +18,15 @@ func withAuth(t *testing.T) string {
 	t.Helper()
 	dir := stopped(t)
 	user, err := new(auth.State).AddUser("root", []byte("$2a$10$hash"), false)
-	must(t, err)
+	testaid.Must(t, err)
 	login := eventlog.Record{Kind: eventlog.KindLogin, Key: []byte(strings.Repeat("t", 32) + "root"), Version: user[0].Version, TTL: 1 << 30}
 	deleted := eventlog.Record{Kind: eventlog.KindUserDelete, Key: login.Key, Version: login.Version + 1}
 	log := openLog(t, dir)
 	for i, r := range []eventlog.Record{user[0], login, deleted} {
 		r.Seq, r.Position = int64(5+i), eventlog.Position(5+i)
-		must(t, log.Append(t.Context(), &eventlog.Batch{ID: eventlog.NewBatchID(), Base: r.Position - 1, Records: []eventlog.Record{r}}))
+		testaid.Must(t, log.Append(t.Context(), &eventlog.Batch{ID: eventlog.NewBatchID(), Base: r.Position - 1, Records: []eventlog.Record{r}}))
 	}
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 	return dir
 }
 
@@ -72,7 +72,7 @@ func TestLeftoversAreNamed(t *testing.T) {
 	dir := stopped(t)
 	names := []string{sqlitefile.RepairDir, "before-repair-20300101T000000Z.partial"}
 	for _, name := range names {
-		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+		testaid.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
 	contains(t, succeeds(t, "check", "--data-dir="+dir), names...)
 	contains(t, succeeds(t, "repair", "--data-dir="+dir), names...)
@@ -80,13 +80,13 @@ func TestLeftoversAreNamed(t *testing.T) {
 
 func TestReadingLeavesNoFileOfRoot(t *testing.T) {
 	dir, uid := stopped(t), os.Geteuid()
-	must(t, os.Remove(filepath.Join(dir, db+".lock")))
+	testaid.Must(t, os.Remove(filepath.Join(dir, db+".lock")))
 	if uid == 0 {
 		uid = 1234
-		must(t, filepath.Walk(dir, func(path string, _ os.FileInfo, _ error) error { return os.Chown(path, uid, uid) }))
+		testaid.Must(t, filepath.Walk(dir, func(path string, _ os.FileInfo, _ error) error { return os.Chown(path, uid, uid) }))
 	}
 	succeeds(t, "snapshot", "save", filepath.Join(t.TempDir(), "backup.db"), "--data-dir="+dir)
-	must(t, filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+	testaid.Must(t, filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
 		if err == nil && int(info.Sys().(*syscall.Stat_t).Uid) != uid {
 			t.Errorf("%s does not belong to %d", path, uid)
 		}

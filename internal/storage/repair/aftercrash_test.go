@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // query reads the database as another SQLite program would. In mode ro that rebuilds the -shm
@@ -15,8 +16,8 @@ import (
 func query(t *testing.T, dir, mode string) {
 	t.Helper()
 	conn, err := sql.Open("sqlite", "file:"+filepath.Join(dir, db)+"?mode="+mode)
-	must(t, err)
-	must(t, errors.Join(conn.QueryRowContext(t.Context(), "SELECT count(*) FROM log").Scan(new(int)), conn.Close()))
+	testaid.Must(t, err)
+	testaid.Must(t, errors.Join(conn.QueryRowContext(t.Context(), "SELECT count(*) FROM log").Scan(new(int)), conn.Close()))
 }
 
 // TestQueryAfterCrash: a query neither hides the loss of a write, nor looks like one.
@@ -28,10 +29,10 @@ func TestQueryAfterCrash(t *testing.T) {
 		"intact":  {func(*testing.T, string) {}, 8},
 		"damaged": {func(t *testing.T, dir string) { flip(t, dir, wal, mark(8), 100, garbage...) }, 7},
 		"truncated": {func(t *testing.T, dir string) {
-			must(t, os.Truncate(filepath.Join(dir, wal), int64(len(read(t, dir, wal))-sqlitefile.FrameSize)))
+			testaid.Must(t, os.Truncate(filepath.Join(dir, wal), int64(len(read(t, dir, wal))-sqlitefile.FrameSize)))
 		}, 7},
 		"emptied": {func(t *testing.T, dir string) { write(t, dir, wal, nil) }, 4},
-		"missing": {func(t *testing.T, dir string) { must(t, os.Remove(filepath.Join(dir, wal))) }, 4},
+		"missing": {func(t *testing.T, dir string) { testaid.Must(t, os.Remove(filepath.Join(dir, wal))) }, 4},
 	} {
 		for _, mode := range []string{"ro", "rw"} {
 			t.Run(name+" "+mode, func(t *testing.T) {
@@ -55,7 +56,7 @@ func TestRestoreAfterKilledRepair(t *testing.T) {
 	dir, backup := stopped(t), filepath.Join(t.TempDir(), "backup.db")
 	succeeds(t, "snapshot", "save", backup, "--data-dir="+dir)
 	work := filepath.Join(dir, sqlitefile.RepairDir)
-	must(t, os.Mkdir(work, 0o700))
+	testaid.Must(t, os.Mkdir(work, 0o700))
 	write(t, work, db, read(t, dir, db))
 	succeeds(t, "snapshot", "restore", backup, "--data-dir="+dir, "--force")
 	if _, err := os.Stat(work); !errors.Is(err, os.ErrNotExist) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // Without its PRIMARY KEY the table is still valid to SQLite, and every seq is NULL.
@@ -23,9 +24,9 @@ func stoppedNode(t *testing.T) string {
 	t.Helper()
 	dir := stopped(t)
 	s, _, err := start(t, nodeConfig(dir))
-	must(t, err)
+	testaid.Must(t, err)
 	<-s.Ready()
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 	return dir
 }
 
@@ -38,7 +39,7 @@ func TestRevisionOfDamagedNode(t *testing.T) {
 	out = fails(t, advised(t, out)...)
 	contains(t, out, `the revision after "kept:"`)
 	alone := filepath.Join(dir, "alone")
-	must(t, os.Mkdir(alone, 0o700))
+	testaid.Must(t, os.Mkdir(alone, 0o700))
 	write(t, alone, db, read(t, dir, db))
 	contains(t, succeeds(t, advised(t, out)...), "kept: 4 keys and 0 leases, as of revision 5")
 }
@@ -56,13 +57,13 @@ func TestRefusedNodeKeepsItsWAL(t *testing.T) {
 	contains(t, succeeds(t, "check", "--data-dir="+dir), "the counts and the revision omit")
 
 	marks, err := filepath.Glob(filepath.Join(dir, "raft", "members-*"))
-	must(t, err)
+	testaid.Must(t, err)
 	for _, path := range marks {
-		must(t, os.WriteFile(path, []byte("{"), 0o600))
+		testaid.Must(t, os.WriteFile(path, []byte("{"), 0o600))
 	}
 	fails(t, "snapshot", "save", filepath.Join(t.TempDir(), "backup.db"), "--data-dir="+dir)
 	if s, _, err := start(t, nodeConfig(dir)); err == nil {
-		must(t, s.Close())
+		testaid.Must(t, s.Close())
 		t.Fatal("the node starts")
 	}
 	if !bytes.Equal(read(t, dir, wal), damaged) {

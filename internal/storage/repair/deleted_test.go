@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -14,20 +15,20 @@ import (
 func TestEarlierVersionOfDeletedKey(t *testing.T) {
 	dir := stopped(t)
 	s, _, err := start(t, embed.Config{DataDir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	put, err := connect(t, s).Put(t.Context(), key(2), value(9))
-	must(t, err)
-	must(t, s.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, s.Close())
 	flip(t, dir, db, mark(9), 0, garbage...)
 	contains(t, succeeds(t, "repair", "--data-dir="+dir), "deletes the object's dependents", "a server on a copy of the original files")
 
 	originals, err := filepath.Glob(filepath.Join(dir, "before-repair-*"))
-	must(t, err)
+	testaid.Must(t, err)
 	s, _, err = start(t, embed.Config{DataDir: clone(t, originals[0])})
-	must(t, err)
+	testaid.Must(t, err)
 	got, err := connect(t, s).Get(t.Context(), key(2), clientv3.WithRev(put.Header.Revision-1))
-	must(t, err)
-	must(t, s.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, s.Close())
 	if len(got.Kvs) != 1 || string(got.Kvs[0].Value) != value(2) {
 		t.Errorf("the original files have %v", got.Kvs)
 	}

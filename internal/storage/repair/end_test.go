@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // A cell count that is too low hides the newest row without leaving a gap.
@@ -14,12 +15,12 @@ func TestHiddenNewestRow(t *testing.T) {
 	dir := stopped(t)
 	log := openLog(t, dir)
 	newest, err := log.Head(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	last := int64(newest) + 1
 	small := batch(last) // it shares a page with the row before
 	small.Records[0].Value = []byte("the newest value")
-	must(t, log.Append(t.Context(), small))
-	must(t, log.Close())
+	testaid.Must(t, log.Append(t.Context(), small))
+	testaid.Must(t, log.Close())
 	data := read(t, dir, db)
 	page := bytes.Index(data, []byte("the newest value")) / sqlitefile.PageSize
 	data[page*sqlitefile.PageSize+4]--
@@ -33,7 +34,7 @@ func TestHiddenNewestRow(t *testing.T) {
 // Repairing the source does not change a copy, which would still reuse the lost revisions.
 func TestCopyOfSourceWithMissingFile(t *testing.T) {
 	dir, target := killed(t, 10), t.TempDir()
-	must(t, os.Remove(filepath.Join(dir, journal)))
+	testaid.Must(t, os.Remove(filepath.Join(dir, journal)))
 	warning := succeeds(t, "import", "--from", dir, "--to", target)
 	contains(t, warning, "replace the copy")
 	succeeds(t, advised(t, warning)...)

@@ -19,6 +19,7 @@ import (
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cmd"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -33,13 +34,6 @@ const (
 
 	clusterID = 0x1234
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func contains(t *testing.T, text string, parts ...string) {
 	t.Helper()
@@ -66,7 +60,7 @@ func openLog(t *testing.T, dir string) *sqlite.Log {
 	t.Helper()
 	logger, _ := test.NewNullLogger()
 	log, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir, Logger: logrus.NewEntry(logger)})
-	must(t, err)
+	testaid.Must(t, err)
 	return log
 }
 
@@ -75,11 +69,11 @@ func stopped(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	log := openLog(t, dir)
-	must(t, log.SetClusterID(t.Context(), clusterID))
+	testaid.Must(t, log.SetClusterID(t.Context(), clusterID))
 	for n := range int64(4) {
-		must(t, log.Append(t.Context(), batch(n+1)))
+		testaid.Must(t, log.Append(t.Context(), batch(n+1)))
 	}
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 	return dir
 }
 
@@ -92,13 +86,13 @@ func killed(t *testing.T, last int64) string {
 		log := openLog(t, dir)
 		for n := int64(5); n <= last; n++ {
 			if n <= 8 {
-				must(t, log.Append(t.Context(), batch(n)))
+				testaid.Must(t, log.Append(t.Context(), batch(n)))
 			} else if data, err := log.Journal(t.Context(), batch(n)); data == nil {
 				t.Fatalf("write %d is not in the journal: %v", n, err)
 			}
 		}
 		image := clone(t, dir)
-		must(t, log.Close())
+		testaid.Must(t, log.Close())
 		if !bytes.Contains(read(t, image, db), []byte(mark(5))) && bytes.Contains(read(t, image, wal), []byte(mark(5))) {
 			return image
 		}
@@ -130,7 +124,7 @@ func execSQL(t *testing.T, dir string, reserved int32, script string) {
 	}()
 	text := func(s string) uintptr {
 		p, err := libc.CString(s)
-		must(t, err)
+		testaid.Must(t, err)
 		texts = append(texts, p)
 		return p
 	}
@@ -153,13 +147,13 @@ func execSQL(t *testing.T, dir string, reserved int32, script string) {
 func read(t *testing.T, dir, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join(dir, name))
-	must(t, err)
+	testaid.Must(t, err)
 	return data
 }
 
 func write(t *testing.T, dir, name string, data []byte) {
 	t.Helper()
-	must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 }
 
 // flip inverts the bits of mask in a file, offset bytes after the first occurrence of text.
@@ -180,7 +174,7 @@ func flip(t *testing.T, dir, name, text string, offset int, mask ...byte) {
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
-	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+	testaid.Must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() && name != db+".lock" {
 			all[name] = string(read(t, dir, name))
 		}
@@ -235,7 +229,7 @@ func advised(t *testing.T, message string) []string {
 func start(t *testing.T, cfg embed.Config) (*embed.Server, string, error) {
 	t.Helper()
 	sockets, err := os.MkdirTemp("", "kr") // t.TempDir is too long for a socket
-	must(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(sockets) })
 	logger, hook := test.NewNullLogger()
 	cfg.ListenClientURLs, cfg.Logger = []string{"unix://" + sockets + "/s"}, logrus.NewEntry(logger)
@@ -252,7 +246,7 @@ func refusal(t *testing.T, dir string) string {
 	t.Helper()
 	s, _, err := start(t, embed.Config{DataDir: dir})
 	if err == nil {
-		must(t, s.Close())
+		testaid.Must(t, s.Close())
 		t.Fatal("the server starts")
 	}
 	return err.Error()
@@ -261,7 +255,7 @@ func refusal(t *testing.T, dir string) string {
 func connect(t *testing.T, s *embed.Server) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: s.Endpoints(), Logger: zap.NewNop()})
-	must(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -272,11 +266,11 @@ func serves(t *testing.T, dir string, last int64, raised bool) {
 	t.Helper()
 	succeeds(t, "check", "--data-dir="+dir)
 	s, _, err := start(t, embed.Config{DataDir: dir})
-	must(t, err)
-	defer func() { must(t, s.Close()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, s.Close()) }()
 	c := connect(t, s)
 	got, err := c.Get(t.Context(), "/key/", clientv3.WithPrefix())
-	must(t, err)
+	testaid.Must(t, err)
 	revision := got.Header.Revision
 	if got.Count != last || got.Header.ClusterId != clusterID || raised && revision <= 1e9 || !raised && revision != last+1 {
 		t.Fatalf("%d keys at revision %d in cluster %x, want %d keys; raised: %t", got.Count, revision, got.Header.ClusterId, last, raised)
@@ -291,7 +285,7 @@ func serves(t *testing.T, dir string, last int64, raised bool) {
 		t.Errorf("reading revision %d: %v; raised: %t", last+1, err, raised)
 	}
 	put, err := c.Put(t.Context(), "/next", "")
-	if must(t, err); put.Header.Revision != revision+1 {
+	if testaid.Must(t, err); put.Header.Revision != revision+1 {
 		t.Errorf("revision %d follows %d", put.Header.Revision, revision)
 	}
 }

@@ -19,7 +19,7 @@ func TestCopyOfRunningServer(t *testing.T) {
 	log := openLog(t, dir)
 	image := func(from, to int64, journaled bool) string {
 		for n := from; n <= to; n++ {
-			must(t, log.Append(t.Context(), batch(n)))
+			testaid.Must(t, log.Append(t.Context(), batch(n)))
 		}
 		if journaled {
 			if data, err := log.Journal(t.Context(), batch(to+1)); data == nil {
@@ -29,10 +29,10 @@ func TestCopyOfRunningServer(t *testing.T) {
 		return clone(t, dir)
 	}
 	images := []string{image(5, 6, false), image(7, 8, true), image(9, 12, true)}
-	must(t, log.Close()) // a checkpoint
+	testaid.Must(t, log.Close()) // a checkpoint
 	log = openLog(t, dir)
 	images = append(images, image(14, 15, true))
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 
 	for step, between := range []string{"the journal begins", "commits", "a checkpoint"} {
 		for mask := 1; mask < 15; mask++ {
@@ -58,10 +58,10 @@ func recoverCopy(t *testing.T, dir string) {
 		contains(t, err.Error(), "copied while keelson was running")
 		succeeds(t, advised(t, err.Error())...)
 		s, _, err = start(t, embed.Config{DataDir: dir})
-		must(t, err)
+		testaid.Must(t, err)
 	}
 	got, err := connect(t, s).Get(t.Context(), "/key/", clientv3.WithPrefix())
-	must(t, s.Close())
-	must(t, err)
+	testaid.Must(t, s.Close())
+	testaid.Must(t, err)
 	serves(t, dir, max(got.Count, 4), repaired)
 }

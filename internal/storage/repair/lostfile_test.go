@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
@@ -14,14 +15,14 @@ import (
 func TestRefusedWithoutJournal(t *testing.T) {
 	for file, kept := range map[string]int64{journal: 8, wal: 4} {
 		dir := killed(t, 10)
-		must(t, etcddir.Mark(dir))
-		must(t, os.WriteFile(filepath.Join(dir, db+".lock"), nil, 0o600))
-		must(t, os.Remove(filepath.Join(dir, file)))
+		testaid.Must(t, etcddir.Mark(dir))
+		testaid.Must(t, os.WriteFile(filepath.Join(dir, db+".lock"), nil, 0o600))
+		testaid.Must(t, os.Remove(filepath.Join(dir, file)))
 		var refusal string
 		for range 2 {
 			s, _, err := start(t, embed.Config{DataDir: dir})
 			if err == nil {
-				must(t, s.Close())
+				testaid.Must(t, s.Close())
 				t.Fatalf("the server starts without %s", file)
 			}
 			refusal = err.Error()

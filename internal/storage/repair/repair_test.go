@@ -57,7 +57,7 @@ var damages = []struct {
 		write(t, dir, wal, before)
 	}},
 	{"WAL emptied", 10, 4, false, "lost: revisions 6 to 11\n", func(t *testing.T, dir string) { write(t, dir, wal, nil) }},
-	{"WAL missing", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { must(t, os.Remove(filepath.Join(dir, wal))) }},
+	{"WAL missing", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { testaid.Must(t, os.Remove(filepath.Join(dir, wal))) }},
 	{"WAL zeroed", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { write(t, dir, wal, make([]byte, len(read(t, dir, wal)))) }},
 	{"WAL emptied, no journal entry", 8, 4, true, "unknown: whether revisions after 5,", func(t *testing.T, dir string) { write(t, dir, wal, nil) }},
 	{"journal newest bit", 10, 10, false, "nothing is lost", func(t *testing.T, dir string) { flip(t, dir, journal, mark(10), 0, 1) }},
@@ -65,9 +65,9 @@ var damages = []struct {
 	{"journal middle", 11, 9, false, "lost: revisions 11 to 12\n", func(t *testing.T, dir string) { flip(t, dir, journal, mark(10), 900, garbage...) }},
 	{"journal header", 10, 10, false, "nothing is lost", func(t *testing.T, dir string) { flip(t, dir, journal, "", 18, 1) }},
 	{"journal truncated", 10, 9, false, "unknown: whether revisions after 10,", func(t *testing.T, dir string) {
-		must(t, os.Truncate(filepath.Join(dir, journal), 2*sqlitefile.PageSize))
+		testaid.Must(t, os.Truncate(filepath.Join(dir, journal), 2*sqlitefile.PageSize))
 	}},
-	{"journal missing", 10, 8, true, "unknown: whether revisions after 9,", func(t *testing.T, dir string) { must(t, os.Remove(filepath.Join(dir, journal))) }},
+	{"journal missing", 10, 8, true, "unknown: whether revisions after 9,", func(t *testing.T, dir string) { testaid.Must(t, os.Remove(filepath.Join(dir, journal))) }},
 	{"key bit", 4, 4, false, "corrected: one bit of record 2", func(t *testing.T, dir string) { flip(t, dir, db, key(2), 1, 4) }},
 	{"newest key bit", 4, 4, false, "corrected: one bit of record 4", func(t *testing.T, dir string) { flip(t, dir, db, key(4), 1, 4) }},
 	{"value bit", 4, 4, true, "corrected: one bit of record 2", func(t *testing.T, dir string) { flip(t, dir, db, mark(2), 100, 4) }},
@@ -134,20 +134,20 @@ func TestSoundData(t *testing.T) {
 // TestMissingFile: import and the server warn, and the server's advice works after it has run.
 func TestMissingFile(t *testing.T) {
 	dir := killed(t, 10)
-	must(t, os.Remove(filepath.Join(dir, journal)))
+	testaid.Must(t, os.Remove(filepath.Join(dir, journal)))
 	advised(t, succeeds(t, "import", "--from", dir, "--to", t.TempDir()))
 	s, logged, err := start(t, embed.Config{DataDir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	command := advised(t, logged)
 	contains(t, fails(t, command...), "stop that process first")
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 	contains(t, succeeds(t, command...), "new revision: 1000000009,")
 	serves(t, dir, 8, true)
 }
 
 func TestImportOfTruncatedJournal(t *testing.T) {
 	dir := killed(t, 10)
-	must(t, os.Truncate(filepath.Join(dir, journal), 2*sqlitefile.PageSize))
+	testaid.Must(t, os.Truncate(filepath.Join(dir, journal), 2*sqlitefile.PageSize))
 	args := []string{"import", "--from", dir, "--to", t.TempDir()}
 	succeeds(t, advised(t, fails(t, args...))...)
 	succeeds(t, args...)
@@ -160,7 +160,7 @@ func TestKilled(t *testing.T) {
 	flip(t, dir, wal, mark(7), 100, garbage...)
 	var images []string
 	_, err := repair.Run(t.Context(), repair.WithOnStep(repair.Options{Dir: dir}, func() { images = append(images, clone(t, dir)) }))
-	if must(t, err); len(images) < 10 {
+	if testaid.Must(t, err); len(images) < 10 {
 		t.Fatalf("only %d steps", len(images))
 	}
 	for _, image := range images[:len(images)-1] { // the last step only syncs
@@ -177,7 +177,7 @@ func TestKeepsOwnerNameAndHistory(t *testing.T) {
 	dir := stopped(t)
 	flip(t, dir, db, mark(4), 100, garbage...)
 	others := map[string]string{sqlite.NameFile: "0123456789abcdef\n", "history/segment": "old versions"}
-	must(t, os.Mkdir(filepath.Join(dir, "history"), 0o700))
+	testaid.Must(t, os.Mkdir(filepath.Join(dir, "history"), 0o700))
 	for name, text := range others {
 		write(t, dir, name, []byte(text))
 	}
@@ -185,15 +185,15 @@ func TestKeepsOwnerNameAndHistory(t *testing.T) {
 	if uid == 0 {
 		uid = 4321
 	}
-	must(t, os.Chown(filepath.Join(dir, db), uid, -1))
-	must(t, os.Chmod(filepath.Join(dir, db), 0o640))
+	testaid.Must(t, os.Chown(filepath.Join(dir, db), uid, -1))
+	testaid.Must(t, os.Chmod(filepath.Join(dir, db), 0o640))
 	report, err := repair.Run(t.Context(), repair.Options{Dir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	for path, mode := range map[string]os.FileMode{
 		filepath.Join(dir, db): 0o640, filepath.Join(dir, db+".lock"): 0o600, report.Original: 0o700, filepath.Join(report.Original, "report.txt"): 0o640,
 	} {
 		info, err := os.Stat(path)
-		must(t, err)
+		testaid.Must(t, err)
 		if owner := int(info.Sys().(*syscall.Stat_t).Uid); owner != uid || info.Mode().Perm() != mode {
 			t.Errorf("%s has owner %d and mode %v, want %d and %v", path, owner, info.Mode(), uid, mode)
 		}
@@ -233,10 +233,10 @@ func TestHeader(t *testing.T) {
 func TestUnreadableHistory(t *testing.T) {
 	dir := stopped(t)
 	history := filepath.Join(dir, "history")
-	must(t, os.RemoveAll(history))
-	must(t, os.Symlink(history, history)) // fails for root, too
+	testaid.Must(t, os.RemoveAll(history))
+	testaid.Must(t, os.Symlink(history, history)) // fails for root, too
 	contains(t, fails(t, "check", "--data-dir="+dir), "cannot be read")
-	must(t, os.Remove(history))
+	testaid.Must(t, os.Remove(history))
 	succeeds(t, "check", "--data-dir="+dir)
 }
 
@@ -267,14 +267,14 @@ func TestRewriteDamagedValue(t *testing.T) {
 	flip(t, dir, db, mark(2), 0, garbage...)
 	contains(t, fails(t, "check", "--data-dir="+dir), "write or delete the key if it is the newest one, and then compact")
 	s, _, err := start(t, embed.Config{DataDir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	c := connect(t, s)
 	put, err := c.Put(t.Context(), key(2), "again")
-	must(t, err)
+	testaid.Must(t, err)
 	_, err = c.Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
-	must(t, err)
+	testaid.Must(t, err)
 	succeeds(t, "snapshot", "save", filepath.Join(t.TempDir(), "backup.db"), "--endpoints="+s.Endpoints()[0])
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 	succeeds(t, "check", "--data-dir="+dir)
 }
 
@@ -282,10 +282,10 @@ func TestRewriteDamagedValue(t *testing.T) {
 func TestBeyondRepair(t *testing.T) {
 	dir := stopped(t)
 	s, _, err := start(t, embed.Config{DataDir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	succeeds(t, "snapshot", "save", backup, "--endpoints="+s.Endpoints()[0])
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 	flip(t, dir, db, key(2), 0, garbage...)
 	before := contents(t, dir)
 	out := fails(t, "repair", "--data-dir="+dir)
@@ -295,12 +295,12 @@ func TestBeyondRepair(t *testing.T) {
 	_, command, _ := strings.Cut(out, "\n    keelson ")
 	succeeds(t, strings.Fields(strings.Replace(command, "BACKUP", backup+" --yes", 1))...)
 	s, _, err = start(t, embed.Config{DataDir: dir})
-	must(t, err)
+	testaid.Must(t, err)
 	got, err := connect(t, s).Get(t.Context(), key(2))
 	if err != nil || got.Count != 1 || got.Header.Revision <= 1e9 {
 		t.Errorf("after the restore: %v, %v", got, err)
 	}
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 }
 
 // nodeConfig makes a cluster of one node of dir.
@@ -312,9 +312,9 @@ func nodeConfig(dir string) embed.Config {
 func TestNode(t *testing.T) {
 	dir := stopped(t)
 	s, _, err := start(t, nodeConfig(dir))
-	must(t, err)
+	testaid.Must(t, err)
 	<-s.Ready()
-	must(t, s.Close())
+	testaid.Must(t, s.Close())
 	flip(t, dir, db, mark(2), 100, 4)
 	before := contents(t, dir)
 	out := fails(t, advised(t, fails(t, "check", "--data-dir="+dir))...)
@@ -341,9 +341,9 @@ func TestForeignPages(t *testing.T) {
 		execSQL(t, dir, 0, "PRAGMA journal_mode=DELETE")
 		execSQL(t, dir, reserved, change+"VACUUM; PRAGMA journal_mode=WAL")
 		log := openLog(t, dir)
-		must(t, log.Append(t.Context(), batch(5)))
+		testaid.Must(t, log.Append(t.Context(), batch(5)))
 		image := clone(t, dir)
-		must(t, log.Close())
+		testaid.Must(t, log.Close())
 		if out, ok := keelson(t, "repair", "--dry-run", "--data-dir="+image); !ok {
 			contains(t, out, "start keelson as a single server, stop it")
 		} else {
@@ -358,8 +358,8 @@ func TestForeignPages(t *testing.T) {
 		contains(t, succeeds(t, advised(t, err.Error())...), "nothing is lost")
 		serves(t, dir, 5, false)
 		s, _, err := start(t, nodeConfig(dir))
-		must(t, err)
-		must(t, s.Close())
+		testaid.Must(t, err)
+		testaid.Must(t, s.Close())
 	}
 }
 
@@ -382,18 +382,18 @@ func TestClusterIDPage(t *testing.T) {
 	contains(t, succeeds(t, advised(t, refusal(t, dir))...), "lost: the cluster ID", "kept: 4 keys")
 	log := openLog(t, dir)
 	_, err := log.ClusterID(t.Context(), clusterID) // as a start with the same token does
-	must(t, err)
-	must(t, log.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, log.Close())
 	serves(t, dir, 4, true)
 }
 
 // TestRootsCopy: a database that root has copied into a user's directory becomes that user's.
 func TestRootsCopy(t *testing.T) {
 	dir, uid := stopped(t), cmp.Or(os.Geteuid(), 4321)
-	must(t, os.Chown(dir, uid, -1))
+	testaid.Must(t, os.Chown(dir, uid, -1))
 	succeeds(t, "repair", "--data-dir="+dir, "--bump-revision=1")
 	info, err := os.Stat(filepath.Join(dir, db))
-	must(t, err)
+	testaid.Must(t, err)
 	if got := int(info.Sys().(*syscall.Stat_t).Uid); got != uid {
 		t.Errorf("the database belongs to %d, want %d", got, uid)
 	}
@@ -403,7 +403,7 @@ func TestRootsCopy(t *testing.T) {
 func TestRepairElsewhere(t *testing.T) {
 	dir := killed(t, 10)
 	flip(t, dir, wal, mark(6), 100, 1)
-	must(t, os.Remove(filepath.Join(dir, db+".lock"))) // without it, the files are a copy
+	testaid.Must(t, os.Remove(filepath.Join(dir, db+".lock"))) // without it, the files are a copy
 	contains(t, fails(t, "import", "--from", filepath.Join(dir, db), "--to", t.TempDir()), "put its files into a directory")
 	moved := clone(t, dir) // with cp -a
 	contains(t, succeeds(t, "repair", "--data-dir="+moved), "nothing is lost")

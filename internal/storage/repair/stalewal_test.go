@@ -3,6 +3,7 @@ package repair_test
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -13,16 +14,16 @@ func TestStaleWAL(t *testing.T) {
 	moved := clone(t, dir)
 	log := openLog(t, moved)
 	for n := int64(11); n <= 14; n++ {
-		must(t, log.Append(t.Context(), batch(n)))
+		testaid.Must(t, log.Append(t.Context(), batch(n)))
 	}
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 	write(t, dir, db, read(t, moved, db))
 
 	var refusal string
 	for range 2 {
 		s, _, err := start(t, embed.Config{DataDir: dir})
 		if err == nil {
-			must(t, s.Close())
+			testaid.Must(t, s.Close())
 			t.Fatal("the server starts with a WAL that hides the newest writes")
 		}
 		refusal = err.Error()

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"io"
 	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -48,7 +48,7 @@ func TestLongRowDamage(t *testing.T) {
 			for page := 3; page <= pages; page++ {
 				binary.BigEndian.PutUint32(content[(page-1)*PageSize:], uint32(c.next(page)))
 			}
-			file := &pagesRead{ReaderAt: bytes.NewReader(content)}
+			file := &testaid.CountingReader{ReaderAt: bytes.NewReader(content)}
 			tree, err := OpenTree(file, 2, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -60,8 +60,8 @@ func TestLongRowDamage(t *testing.T) {
 			if !errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%v, want %q", err, c.want)
 			}
-			if took := after.TotalAlloc - before.TotalAlloc; file.n > 3*pages || took > 20*pages*PageSize {
-				t.Errorf("%d reads and %d bytes of memory for %d pages", file.n, took, pages)
+			if took := after.TotalAlloc - before.TotalAlloc; file.Reads > 3*pages || took > 20*pages*PageSize {
+				t.Errorf("%d reads and %d bytes of memory for %d pages", file.Reads, took, pages)
 			}
 		})
 	}
@@ -78,15 +78,4 @@ func sqliteVarint(v int64) []byte {
 		u >>= 7
 	}
 	return b
-}
-
-// pagesRead is a file that counts the bytes read from it.
-type pagesRead struct {
-	io.ReaderAt
-	n int
-}
-
-func (p *pagesRead) ReadAt(b []byte, at int64) (int, error) {
-	p.n++
-	return p.ReaderAt.ReadAt(b, at)
 }

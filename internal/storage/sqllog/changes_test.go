@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -78,7 +79,7 @@ func TestForeignVersion(t *testing.T) {
 		_ = log.Close()
 	}
 	var version int
-	must(t, d.admin.QueryRow(d.expand("SELECT version FROM NAME.version")).Scan(&version))
+	testaid.Must(t, d.admin.QueryRow(d.expand("SELECT version FROM NAME.version")).Scan(&version))
 	if version != 2 || err == nil || !strings.Contains(err.Error(), "use another schema") {
 		t.Errorf("version %d, %v", version, err)
 	}
@@ -106,14 +107,14 @@ func TestForeignRows(t *testing.T) {
 		"CREATE TABLE NAME.history AS SELECT 'trip' AS name, 'Berlin' AS origin, 'x' AS data")
 	at := d.url(d.name)
 	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: sharedtest.Quiet()})
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	sharedtest.Load(t, log)
 	if log.Roster().Publish(t.Context(), []byte("{}")) == nil || postgres.Place(at).History().Put(t.Context(), "a", []byte("b")) == nil {
 		t.Error("a write into another program's table succeeded")
 	}
 	var rows int
-	must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.status, NAME.history WHERE origin = 'Berlin'")).Scan(&rows))
+	testaid.Must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.status, NAME.history WHERE origin = 'Berlin'")).Scan(&rows))
 	if rows != 1 {
 		t.Error("another program's rows were deleted")
 	}

@@ -22,7 +22,7 @@ func (d database) fill(t *testing.T) string {
 	t.Helper()
 	log := d.load(t, d.url(d.name), sharedtest.Quiet())
 	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 	return d.url(d.name)
 }
 
@@ -34,7 +34,7 @@ func (d database) check(ctx context.Context, at string) (*check.Report, error) {
 func (d database) findings(t *testing.T, at string, want int) []check.Finding {
 	t.Helper()
 	report, err := d.check(t.Context(), at)
-	must(t, err)
+	testaid.Must(t, err)
 	if len(report.Findings) != want {
 		t.Fatalf("want %d findings: %+v", want, report.Findings)
 	}
@@ -52,7 +52,7 @@ func TestHiddenRows(t *testing.T) {
 		log, loaded := d.open(at, sharedtest.Quiet())
 		if loaded == nil {
 			_, loaded = log.Load(t.Context(), func(*eventlog.Record) error { return nil })
-			must(t, log.Close())
+			testaid.Must(t, log.Close())
 		}
 		for i, err := range []error{checked, loaded} {
 			if err == nil || errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), "row-level security applies to the table "+table) {
@@ -72,10 +72,10 @@ func TestRewrittenTable(t *testing.T) {
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	rewrite, err := d.admin.Begin()
-	must(t, err)
+	testaid.Must(t, err)
 	defer func() { _ = rewrite.Rollback() }()
 	_, err = rewrite.Exec(d.expand("ALTER TABLE NAME.log SET LOGGED"))
-	must(t, err)
+	testaid.Must(t, err)
 	checking.Go(func() {
 		if report, err := d.check(t.Context(), at); err != nil || !report.Clean() || report.Records != 1 {
 			t.Errorf("%+v, %v", report, err)
@@ -84,7 +84,7 @@ func TestRewrittenTable(t *testing.T) {
 	testaid.Eventually(t, "the check waits", func() bool {
 		return d.admin.QueryRow(d.expand("SELECT 1 FROM pg_locks WHERE NOT granted AND relation = 'NAME.log'::regclass")).Scan(new(int)) == nil
 	})
-	must(t, rewrite.Commit())
+	testaid.Must(t, rewrite.Commit())
 	checking.Wait()
 }
 
@@ -117,8 +117,8 @@ func TestCheckTables(t *testing.T) {
 		d.exec(t, "DROP TABLE "+prefix+"reader")
 		d.findings(t, at, 1)
 		source, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), snapshot.Aside{}, sharedtest.Quiet())
-		must(t, err) // as the advice needs
-		must(t, source.Close())
+		testaid.Must(t, err) // as the advice needs
+		testaid.Must(t, source.Close())
 		d.exec(t, "DELETE FROM "+prefix+"version")
 		if _, err := d.check(t.Context(), at); err == nil {
 			t.Error("the version is not missed")
@@ -191,7 +191,7 @@ func TestEmptyTLSParameter(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		for _, param := range pick(d, []string{"sslmode"}, []string{"ssl-ca", "ssl-mode"}) {
 			at, err := url.Parse(d.url(d.name))
-			must(t, err)
+			testaid.Must(t, err)
 			query := at.Query()
 			query.Set(param, "")
 			at.RawQuery = query.Encode()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -37,16 +38,16 @@ func TestOwnDumpWithoutLastBatch(t *testing.T) {
 	withRecord(t, d, url)
 	reader, writer := d.load(t, url, sharedtest.Quiet()), d.load(t, url, sharedtest.Quiet())
 	sharedtest.AppendPut(t, writer, &eventlog.Head{Position: 1, Seq: 1, Revision: 1}, "a")
-	must(t, writer.Close())
+	testaid.Must(t, writer.Close())
 	d.exec(t, `CREATE TABLE NAME.restored (LIKE NAME.head INCLUDING ALL); INSERT INTO NAME.restored TABLE NAME.head;
 		DROP TABLE NAME.head; ALTER TABLE NAME.restored rename TO head;
 		UPDATE NAME.kept SET floor = 1, deleted = 1; DELETE FROM NAME.log WHERE seq = 1`)
 	if tail, err := reader.Tail(t.Context(), 1, 10); !errors.Is(err, eventlog.ErrCompacted) {
 		t.Errorf("Tail: %d batches, %v, want ErrCompacted", len(tail), err)
 	}
-	must(t, reader.Close())
+	testaid.Must(t, reader.Close())
 	again, err := reader.(*postgres.Log).Reopen(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	defer again.Close()
 	if head, _ := sharedtest.Load(t, again); head.Revision < 1000 {
 		t.Errorf("the revision is %d, want a jump", head.Revision)
@@ -61,25 +62,25 @@ func TestRestoreWithHigherEpoch(t *testing.T) {
 			d := d.fresh()
 			at := d.fill(t)
 			reader, writer := d.load(t, at, sharedtest.Quiet()), d.load(t, at, sharedtest.Quiet())
-			must(t, reader.Close())
+			testaid.Must(t, reader.Close())
 			head := eventlog.Head{Position: 1, Seq: 1, Revision: 1}
 			sharedtest.AppendPut(t, writer, &head, "b")
 			sharedtest.AppendPut(t, writer, &head, "c")
 			if compacted > 0 {
 				b := sharedtest.Put(head, "")
 				b.Records[0] = eventlog.Record{Seq: 4, Position: 4, Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: compacted}}
-				must(t, writer.Append(t.Context(), &b))
+				testaid.Must(t, writer.Append(t.Context(), &b))
 			}
-			must(t, writer.Close())
+			testaid.Must(t, writer.Close())
 			d.exec(t, "UPDATE "+pick(d, "NAME.head", "NAME.keelson_log")+" SET epoch = epoch + 1")
 			again, err := pick(d,
 				func() (eventlog.Log, error) { return reader.(*postgres.Log).Reopen(t.Context()) },
 				func() (eventlog.Log, error) { return reader.(*mysql.Log).Reopen(t.Context()) })()
-			must(t, err)
+			testaid.Must(t, err)
 			if head, _ = sharedtest.Load(t, again); (head.Revision > 1000) != jumps {
 				t.Errorf("compacted at %d: the revision is %d", compacted, head.Revision)
 			}
-			must(t, again.Close())
+			testaid.Must(t, again.Close())
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -21,7 +22,7 @@ func withRecord(t *testing.T, d database, url string) {
 	t.Helper()
 	log := d.load(t, url, sharedtest.Quiet())
 	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 }
 
 // TestMissingIndexes: Check reports each missing index, with the statement that creates it.
@@ -36,7 +37,7 @@ func TestMissingIndexes(t *testing.T) {
 		d.exec(t, drops...)
 		for _, want := range []int{len(drops), 0} {
 			report, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil)
-			must(t, err)
+			testaid.Must(t, err)
 			if len(report.Findings) != want {
 				t.Fatalf("want %d findings: %+v", want, report.Findings)
 			}
@@ -64,8 +65,8 @@ func TestMissingVersion(t *testing.T) {
 		t.Errorf("with only the head: %v", err)
 	}
 	target, err := mysql.Place(at).Target(&driver.Config{}, true)
-	must(t, err)
-	must(t, target.Check(t.Context()))
+	testaid.Must(t, err)
+	testaid.Must(t, target.Check(t.Context()))
 }
 
 // TestMissingLog: the first tables of a MySQL dump are not served as an empty store.
@@ -88,12 +89,12 @@ func TestLogicalSubscriber(t *testing.T) {
 	subscriber, source := shared.fresh(), pgtest.ForTest(t, "wal_level=logical")
 	publisher := subscriber
 	admin, err := sql.Open("pgx", source.URL("postgres"))
-	must(t, err)
+	testaid.Must(t, err)
 	publisher.admin = admin
 	defer publisher.admin.Close()
 	schema := "schema=" + subscriber.name
 	for _, at := range []string{subscriber.url(subscriber.name), source.URL("postgres", schema)} {
-		must(t, subscriber.load(t, at, sharedtest.Quiet()).Close())
+		testaid.Must(t, subscriber.load(t, at, sharedtest.Quiet()).Close())
 	}
 	// No rows are published, so the subscriber has only what is written to it directly.
 	publisher.exec(t, "CREATE PUBLICATION NAME FOR TABLE NAME.log WITH (publish = 'truncate')")
@@ -104,13 +105,13 @@ func TestLogicalSubscriber(t *testing.T) {
 		t.Helper()
 		withRecord(t, d, both)
 		var records int
-		must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.log")).Scan(&records))
+		testaid.Must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.log")).Scan(&records))
 		if records != 1 {
 			t.Fatalf("the expected host has %d records", records)
 		}
 	}
 	writeTo(publisher)
-	must(t, source.Stop())
+	testaid.Must(t, source.Stop())
 	subscriber.exec(t, "ALTER SUBSCRIPTION NAME DISABLE")
 	writeTo(subscriber)
 }

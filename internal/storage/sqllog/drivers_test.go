@@ -123,13 +123,6 @@ func eachDatabase(t *testing.T, test func(*testing.T, database)) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // fresh returns d with an unused name.
 func (d database) fresh() database {
 	d.name = fmt.Sprint("test", names.Add(1))
@@ -142,7 +135,7 @@ func (d database) exec(t *testing.T, statements ...string) {
 	t.Helper()
 	for _, statement := range statements {
 		_, err := d.admin.Exec(d.expand(statement))
-		must(t, err)
+		testaid.Must(t, err)
 	}
 }
 
@@ -155,7 +148,7 @@ func (d database) as(login string) string {
 func (d database) load(t *testing.T, url string, logger *logrus.Entry) eventlog.Log {
 	t.Helper()
 	log, err := d.open(url, logger)
-	must(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = log.Close() })
 	sharedtest.Load(t, log)
 	return log
@@ -165,14 +158,14 @@ func (d database) load(t *testing.T, url string, logger *logrus.Entry) eventlog.
 func (d database) disconnect(t *testing.T) {
 	t.Helper()
 	rows, err := d.admin.Query(d.expand(d.sessions))
-	must(t, err)
+	testaid.Must(t, err)
 	defer rows.Close()
 	for rows.Next() {
 		var id int
-		must(t, rows.Scan(&id))
+		testaid.Must(t, rows.Scan(&id))
 		_, _ = d.admin.Exec(fmt.Sprintf(d.kill, id)) // it may have ended already
 	}
-	must(t, rows.Err())
+	testaid.Must(t, rows.Err())
 }
 
 // TestRenewedPassword: a password changes in the database, and shortly later in its file.
@@ -188,8 +181,8 @@ func TestRenewedPassword(t *testing.T) {
 func testRenewedPassword(t *testing.T, d database, param, format string) {
 	file := filepath.Join(t.TempDir(), "password")
 	write := func(password string) { // atomically, as with mounted secrets
-		must(t, os.WriteFile(file+".new", fmt.Appendf(nil, format, password), 0o600))
-		must(t, os.Rename(file+".new", file))
+		testaid.Must(t, os.WriteFile(file+".new", fmt.Appendf(nil, format, password), 0o600))
+		testaid.Must(t, os.Rename(file+".new", file))
 	}
 	d.exec(t, d.createUser, d.grantAll)
 	write("first")
@@ -205,7 +198,7 @@ func testRenewedPassword(t *testing.T, d database, param, format string) {
 		for deadline := time.Now().Add(time.Minute); !effect(); {
 			select {
 			case err := <-done:
-				must(t, err)
+				testaid.Must(t, err)
 				d.disconnect(t)
 				go func() {
 					_, err := log.Head(context.Background())
@@ -218,20 +211,20 @@ func testRenewedPassword(t *testing.T, d database, param, format string) {
 			}
 		}
 		then()
-		must(t, <-done)
+		testaid.Must(t, <-done)
 	}
 	d.exec(t, d.setPassword)
 	untilReconnected(func() bool {
 		text, err := os.ReadFile(d.logFile)
-		must(t, err)
+		testaid.Must(t, err)
 		return bytes.Contains(text, []byte(d.expand(d.loginFailure)))
 	}, func() { write("second") })
 	if param == "passfile" { // it is optional, so its removal is no error
 		return
 	}
 	_, err := log.Head(context.Background())
-	must(t, err)
-	must(t, os.Remove(file))
+	testaid.Must(t, err)
+	testaid.Must(t, os.Remove(file))
 	untilReconnected(func() bool {
 		return slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "cannot read the files") })
 	}, func() {})
@@ -294,6 +287,6 @@ func sharedServer(t *testing.T, name string) *database {
 	if errors.Is(err, servertest.ErrNotInstalled) {
 		testaid.NoDatabase(t, err)
 	}
-	must(t, err)
+	testaid.Must(t, err)
 	return d
 }

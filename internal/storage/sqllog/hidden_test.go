@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -39,7 +40,7 @@ func TestNoLessorRow(t *testing.T) {
 				ctx, cancel := context.WithCancel(monitor.Context(t.Context()))
 				ended := make(chan error, 1)
 				go func() { ended <- log.Lead(ctx, func(ctx context.Context) error { <-ctx.Done(); return nil }) }()
-				defer func() { cancel(); must(t, <-ended) }()
+				defer func() { cancel(); testaid.Must(t, <-ended) }()
 				retryUntil(t, done)
 			}
 			var cause string

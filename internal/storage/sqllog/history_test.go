@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -19,7 +20,7 @@ func TestHistoryAheadOfData(t *testing.T) {
 		at := p.url(p.name)
 		sharedtest.AppendPut(t, p.load(t, at, sharedtest.Quiet()), &eventlog.Head{}, "a")
 		blobs := p.location(at).History()
-		must(t, blobs.Put(t.Context(), fmt.Sprintf("%012x-0-%x-%x", 1, 9, time.Now().Unix()), []byte("segment")))
+		testaid.Must(t, blobs.Put(t.Context(), fmt.Sprintf("%012x-0-%x-%x", 1, 9, time.Now().Unix()), []byte("segment")))
 		for _, c := range []struct{ head, segments int }{{9, 1}, {8, 0}} {
 			p.exec(t, fmt.Sprintf(pick(d, "UPDATE NAME.head SET revision = %d", "UPDATE NAME.keelson_log SET revision = %d WHERE seq = 0"), c.head))
 			archive.New(blobs, archive.Options{Shared: true, Logger: sharedtest.Quiet()}).Begin(t.Context(), 2, 0, true)
@@ -40,21 +41,21 @@ func TestHistoryOfReplacedDataIsDeleted(t *testing.T) {
 		for name, replace := range map[string]func(){
 			"a restore": func() {
 				target, err := p.location(at).Target(&driver.Config{Logger: sharedtest.Quiet()}, true)
-				must(t, err)
+				testaid.Must(t, err)
 				im, err := target.Begin(t.Context())
-				must(t, err)
+				testaid.Must(t, err)
 				position, seq := im.Base()
-				must(t, im.Finish(t.Context(), eventlog.Head{Position: position, Seq: seq, Revision: 2}))
+				testaid.Must(t, im.Finish(t.Context(), eventlog.Head{Position: position, Seq: seq, Revision: 2}))
 			},
 			"Discard": func() {
 				p.exec(t, pick(d, "UPDATE NAME.history SET origin = 'old'", "UPDATE NAME.keelson_history SET origin = 'old'"))
 				archive.Discard(t.Context(), blobs, sharedtest.Quiet())
 			},
 		} {
-			must(t, blobs.Put(t.Context(), "segment", []byte("secret")))
+			testaid.Must(t, blobs.Put(t.Context(), "segment", []byte("secret")))
 			replace()
 			var rows int
-			must(t, d.admin.QueryRow(d.expand(pick(d, "SELECT count(*) FROM NAME.history", "SELECT count(*) FROM NAME.keelson_history"))).Scan(&rows))
+			testaid.Must(t, d.admin.QueryRow(d.expand(pick(d, "SELECT count(*) FROM NAME.history", "SELECT count(*) FROM NAME.keelson_history"))).Scan(&rows))
 			if rows != 0 {
 				t.Errorf("%s left %d rows of the old history", name, rows)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -17,21 +18,21 @@ import (
 // TestInterruptedCommit: an import that is interrupted during its commit says why it continues.
 func TestInterruptedCommit(t *testing.T) {
 	d := sharedServer(t, "postgres").fresh()
-	must(t, d.load(t, d.url(d.name), sharedtest.Quiet()).Close())
+	testaid.Must(t, d.load(t, d.url(d.name), sharedtest.Quiet()).Close())
 	d.exec(t, "CREATE TABLE NAME.gate ()",
 		"CREATE FUNCTION NAME.pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN LOCK NAME.gate; RETURN NULL; END'",
 		"CREATE CONSTRAINT TRIGGER pass AFTER UPDATE ON NAME.head INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION NAME.pass()")
 	gate, err := d.admin.Begin()
-	must(t, err)
+	testaid.Must(t, err)
 	defer func() { _ = gate.Rollback() }()
 	_, err = gate.Exec(d.expand("LOCK NAME.gate"))
-	must(t, err)
+	testaid.Must(t, err)
 
 	logger, logged := logrustest.NewNullLogger()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	im, err := postgres.NewImporter(ctx, postgres.ImportOptions{URL: d.url(d.name), Replace: true, Logger: logrus.NewEntry(logger)})
-	must(t, err)
+	testaid.Must(t, err)
 	done := make(chan error, 1)
 	go func() { done <- im.Finish(ctx, eventlog.Head{}) }()
 	retryUntil(t, func() error {
@@ -44,6 +45,6 @@ func TestInterruptedCommit(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, gate.Rollback())
-	must(t, <-done)
+	testaid.Must(t, gate.Rollback())
+	testaid.Must(t, <-done)
 }

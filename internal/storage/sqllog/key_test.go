@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -16,7 +17,7 @@ import (
 func TestEncryptedKey(t *testing.T) {
 	cert, key := filepath.Join(t.TempDir(), "cert"), filepath.Join(t.TempDir(), "key")
 	certtest.New(t).Write(t, cert)
-	must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("secret")}), 0o600))
+	testaid.Must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("secret")}), 0o600))
 	d := sharedServer(t, "mysql").fresh()
 	_, my := d.open(d.url(d.name)+"&ssl-cert="+cert+"&ssl-key="+key, sharedtest.Quiet())
 	for _, err := range []error{my, postgres.CheckURL("postgres://u@db.invalid/d?sslpassword=word&sslcert=" + cert + "&sslkey=" + key)} {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -255,7 +256,7 @@ func TestLoadReconnects(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		p, r := newPair(t, d), newRelay(t, d.url(d.name))
 		log, err := d.open(r.url, sharedtest.Quiet())
-		must(t, err)
+		testaid.Must(t, err)
 		defer log.Close()
 		r.breakAt.Store(new("REPEATABLE READ"))
 		if head, records := sharedtest.Load(t, log); head.Position != p.head.Position || len(records) != 1 {
@@ -333,38 +334,38 @@ func (p *pair) inspect(ctx context.Context) (inspector, error) {
 func testStalledDump(t *testing.T, p *pair) {
 	ctx := t.Context()
 	c, err := pgx.Connect(ctx, withParams(p.pg.URL("postgres"), "application_name", "keelson"))
-	must(t, err)
+	testaid.Must(t, err)
 	defer c.Close(ctx)
 	_, err = c.Exec(ctx, p.expand("BEGIN; LOCK NAME.head"))
-	must(t, err)
+	testaid.Must(t, err)
 	written := make(chan error, 1)
 	go func() { written <- p.put(ctx, p.survivor) }()
 	dump := c.PgConn().Exec(ctx, "COPY (SELECT repeat('x', 1000) FROM generate_series(1, 20000)) TO STDOUT; COMMIT")
 	time.Sleep(heartbeat.ReaderLimit() + time.Second)
-	must(t, dump.Close())
-	must(t, <-written)
+	testaid.Must(t, dump.Close())
+	testaid.Must(t, <-written)
 }
 
 // testOtherProgram: keelson waits for a stalled COPY of the same role, as of pg_restore.
 func testOtherProgram(t *testing.T, p *pair) {
 	ctx := t.Context()
 	c, err := pgx.Connect(ctx, p.pg.URL("postgres"))
-	must(t, err)
+	testaid.Must(t, err)
 	defer c.Close(ctx)
 	_, err = c.Exec(ctx, p.expand("BEGIN; LOCK NAME.head"))
-	must(t, err)
+	testaid.Must(t, err)
 	written := make(chan error, 1)
 	go func() { written <- p.put(ctx, p.survivor) }()
 	rows, end := io.Pipe()
 	time.AfterFunc(2*heartbeat.Limit(), func() { _ = end.Close() })
 	_, err = c.PgConn().CopyFrom(ctx, rows, p.expand("COPY NAME.renewal FROM STDIN"))
-	must(t, err)
+	testaid.Must(t, err)
 	_, err = c.Exec(ctx, "COMMIT")
-	must(t, errors.Join(err, <-written))
+	testaid.Must(t, errors.Join(err, <-written))
 }
 
 func (d database) countSessions(t *testing.T) (n int) {
-	must(t, d.admin.QueryRow(d.expand("SELECT COUNT(*) FROM ("+d.sessions+") s")).Scan(&n))
+	testaid.Must(t, d.admin.QueryRow(d.expand("SELECT COUNT(*) FROM ("+d.sessions+") s")).Scan(&n))
 	return n
 }
 
@@ -414,9 +415,9 @@ func TestStaleStatistics(t *testing.T) {
 				sharedtest.AppendPut(t, log, &head, "a")
 				sharedtest.AppendPut(t, log, &head, "a")
 				_, err := log.Tail(ctx, before.Position, 10)
-				must(t, err)
+				testaid.Must(t, err)
 				_, err = log.Values(ctx, []int64{head.Seq - 1, head.Seq}, nil)
-				must(t, errors.Join(err, log.Compact(ctx, []int64{head.Seq - 1})))
+				testaid.Must(t, errors.Join(err, log.Compact(ctx, []int64{head.Seq - 1})))
 			}
 		}
 		d.exec(t, pick(d, "ALTER TABLE NAME.log SET (autovacuum_enabled = off)", "ALTER TABLE NAME.keelson_log STATS_AUTO_RECALC = 0"))
@@ -430,18 +431,18 @@ func TestStaleStatistics(t *testing.T) {
 			r.Revision.Sub++
 			b.Records = append(b.Records, r)
 		}
-		must(t, log.Append(ctx, &b))
+		testaid.Must(t, log.Append(ctx, &b))
 		head = eventlog.Head{Position: head.Position + 1, Seq: head.Seq + rows + 1, Revision: head.Revision + 1}
 		read := func() (n int64) {
 			var name string
-			must(t, d.admin.QueryRow(d.expand(pick(d,
+			testaid.Must(t, d.admin.QueryRow(d.expand(pick(d,
 				"SELECT '', seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relid = 'NAME.log'::regclass",
 				"SHOW GLOBAL STATUS LIKE 'Handler_read_rnd_next'"))).Scan(&name, &n))
 			return n
 		}
 		before := read()
 		work()
-		must(t, log.Close())
+		testaid.Must(t, log.Close())
 		retryUntil(t, func() error { // PostgreSQL publishes a session's statistics when it ends
 			if d.countSessions(t) > 0 {
 				return errors.New("sessions remain")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -25,7 +26,7 @@ func TestInterruptedRestore(t *testing.T) {
 			at := d.url(d.name)
 			log := d.load(t, at, sharedtest.Quiet())
 			sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
-			must(t, log.Close())
+			testaid.Must(t, log.Close())
 			d.exec(t, cut...)
 			log, err := d.open(at, sharedtest.Quiet())
 			if err == nil {
@@ -52,15 +53,15 @@ func TestInterruptedRestore(t *testing.T) {
 func TestMissingName(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		at := d.url(d.name)
-		must(t, d.load(t, at, sharedtest.Quiet()).Close())
+		testaid.Must(t, d.load(t, at, sharedtest.Quiet()).Close())
 		d.exec(t, pick(d, "DELETE FROM NAME.name", "DELETE FROM NAME.keelson_name"))
 		report, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil)
-		must(t, err)
+		testaid.Must(t, err)
 		if len(report.Findings) != 1 {
 			t.Errorf("findings: %+v", report.Findings)
 		}
 		log, err := d.open(at, sharedtest.Quiet())
-		must(t, err)
+		testaid.Must(t, err)
 		defer func() { _ = log.Close() }()
 		if _, err := log.Load(t.Context(), func(*eventlog.Record) error { return nil }); !errors.Is(err, eventlog.ErrCorrupt) {
 			t.Errorf("Load: %v", err)
@@ -84,7 +85,7 @@ func TestMissingTable(t *testing.T) {
 			log, err := d.open(at, sharedtest.Quiet())
 			if err == nil {
 				_, err = log.Load(t.Context(), func(*eventlog.Record) error { return nil })
-				must(t, log.Close())
+				testaid.Must(t, log.Close())
 			}
 			if err == nil || strings.Count(err.Error(), "is missing") != 1 {
 				t.Errorf("%s: Load: %v", tables, err)

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // relay is a proxy whose client dies silently: the server's connections stay open and idle.
@@ -34,9 +36,9 @@ var copyEnd = []byte("from stdin binary;\x00")
 
 func newRelay(t *testing.T, target string) *relay {
 	dir, err := os.MkdirTemp("", "relay") // short enough for a socket
-	must(t, err)
+	testaid.Must(t, err)
 	u, err := url.Parse(target)
-	must(t, err)
+	testaid.Must(t, err)
 	query := u.Query()
 	from, to := filepath.Join(dir, "s"), query.Get("socket")
 	if to != "" {
@@ -49,7 +51,7 @@ func newRelay(t *testing.T, target string) *relay {
 	}
 	u.RawQuery = query.Encode()
 	listener, err := net.Listen("unix", from)
-	must(t, err)
+	testaid.Must(t, err)
 	r := &relay{url: u.String(), cut: make(chan struct{})}
 	var pumps sync.WaitGroup
 	t.Cleanup(func() {

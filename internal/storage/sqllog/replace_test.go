@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -24,7 +25,7 @@ func TestRestoreOverEmptiedTable(t *testing.T) {
 			at := p.url(p.name)
 			log := p.load(t, at, sharedtest.Quiet())
 			sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
-			must(t, log.Close())
+			testaid.Must(t, log.Close())
 			p.exec(t, damage)
 			err := p.restore(t.Context(), at, func() {})
 			if err != nil && strings.HasSuffix(err.Error(), "drop all of keelson's tables and run the command again") {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -21,7 +22,7 @@ func TestWritableReplica(t *testing.T) {
 		port := servertest.FreePort(t)
 		s := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve", "log-bin=b", "sync-binlog=1", "server-id="+id)
 		admin, err := sql.Open("mysql", s.DSN(""))
-		must(t, err)
+		testaid.Must(t, err)
 		t.Cleanup(func() { _ = admin.Close() })
 		return s, database{admin: admin}, port
 	}
@@ -61,7 +62,7 @@ func TestWritableReplica(t *testing.T) {
 	retryUntil(t, func() error {
 		return replica.admin.QueryRow("SELECT 1 FROM d.keelson_log WHERE seq = 1").Scan(new(int))
 	})
-	must(t, primary.Kill())
+	testaid.Must(t, primary.Kill())
 	retryUntil(t, func() error {
 		_, err := log.Head(t.Context())
 		if err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -64,7 +65,7 @@ func TestSemiSyncEndsEarly(t *testing.T) {
 	retryUntil(t, func() error {
 		return d.admin.QueryRow("SELECT 1 FROM performance_schema.processlist WHERE info LIKE 'INSERT INTO keelson_log%' AND state LIKE 'Waiting for %'").Scan(new(int))
 	})
-	must(t, s.Process().Signal(syscall.SIGTERM))
+	testaid.Must(t, s.Process().Signal(syscall.SIGTERM))
 	if err := <-done; !errors.Is(err, eventlog.ErrUnknown) {
 		t.Errorf("Append: %v, want ErrUnknown", err)
 	}
@@ -83,13 +84,13 @@ func TestSemiSyncAfterProxyMoved(t *testing.T) {
 	}
 	d.exec(t, "SET GLOBAL rpl_semi_sync_source_wait_no_replica = OFF", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
 	proxy := filepath.Join(s.Dir(), "proxy")
-	must(t, os.Symlink(filepath.Join(s.Dir(), "s"), proxy))
+	testaid.Must(t, os.Symlink(filepath.Join(s.Dir(), "s"), proxy))
 	log := d.load(t, s.URL("d", "socket="+proxy), sharedtest.Quiet())
 	var head eventlog.Head
 	sharedtest.AppendPut(t, log, &head, "a")
 
-	must(t, os.Remove(proxy))
-	must(t, os.Symlink(filepath.Join(other.Dir(), "s"), proxy))
+	testaid.Must(t, os.Remove(proxy))
+	testaid.Must(t, os.Symlink(filepath.Join(other.Dir(), "s"), proxy))
 	d.exec(t, "SET GLOBAL rpl_semi_sync_source_wait_no_replica = ON", "SET GLOBAL rpl_semi_sync_source_enabled = OFF", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
 	batch := sharedtest.Put(head, "b")
 	if err := log.Append(t.Context(), &batch); !errors.Is(err, eventlog.ErrUnknown) {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -34,7 +35,7 @@ func programsIn(t *testing.T, variable string) string {
 func administer(t *testing.T, driver, dsn string) database {
 	t.Helper()
 	admin, err := sql.Open(driver, dsn)
-	must(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = admin.Close() })
 	return database{admin: admin}
 }
@@ -43,7 +44,7 @@ func administer(t *testing.T, driver, dsn string) database {
 func TestOldServers(t *testing.T) {
 	check := func(t *testing.T, d database, err error, want string) {
 		var tables int
-		must(t, d.admin.QueryRow("SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'keelson'").Scan(&tables))
+		testaid.Must(t, d.admin.QueryRow("SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'keelson'").Scan(&tables))
 		if err == nil || !strings.Contains(err.Error(), "too old") || !strings.Contains(err.Error(), want) || tables > 0 {
 			t.Errorf("%d tables, %v", tables, err)
 		}
@@ -81,12 +82,12 @@ func TestGroupReplication(t *testing.T) {
 		return d.admin.QueryRow("SELECT 1 FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE' HAVING COUNT(*) = 2").Scan(new(int))
 	})
 	log, err := mysql.Open(t.Context(), mysql.Options{URL: primary.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	sharedtest.Load(t, log)
 	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
 
-	must(t, secondary.Process().Signal(syscall.SIGKILL))
+	testaid.Must(t, secondary.Process().Signal(syscall.SIGKILL))
 	retryUntil(t, func() error {
 		return d.admin.QueryRow("SELECT 1 FROM performance_schema.replication_group_members WHERE member_state = 'UNREACHABLE'").Scan(new(int))
 	})
@@ -131,7 +132,7 @@ func TestMemberOutsideGroup(t *testing.T) {
 	}
 	follow("START GROUP_REPLICATION")
 	log, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	sharedtest.Load(t, log)
 	d.exec(t, "STOP GROUP_REPLICATION", "SET GLOBAL read_only = OFF")
@@ -149,7 +150,7 @@ func TestReadOnlySchema(t *testing.T) {
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t)
 	log, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	head, _ := sharedtest.Load(t, log)
 	d := administer(t, "mysql", s.DSN(""))
@@ -179,6 +180,6 @@ func TestRedoLog(t *testing.T) {
 	_, advice, _ := strings.Cut(err.Error(), "server's data: ")
 	d.exec(t, advice)
 	log, err := mysql.Open(t.Context(), opt)
-	must(t, err)
-	must(t, log.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, log.Close())
 }

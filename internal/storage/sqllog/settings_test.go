@@ -14,6 +14,7 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -94,7 +95,7 @@ func TestServerDefaults(t *testing.T) {
 				return log.Close()
 			})
 		}
-		must(t, starts.Wait())
+		testaid.Must(t, starts.Wait())
 
 		log, warnings := openWatched(t, d, at)
 		other, _ := openWatched(t, d, at)
@@ -102,9 +103,9 @@ func TestServerDefaults(t *testing.T) {
 		b := sharedtest.Put(eventlog.Head{}, "\xbf'\xbf\\")
 		b.Records[0].Value = []byte("a\xbf\nz\xbf\x00\x95\\")
 		b.Records = append(b.Records, eventlog.Record{Seq: 2, Position: 1, Kind: eventlog.KindDelete, Revision: eventlog.Revision{Main: 1, Sub: 1}, Key: []byte("gone")})
-		must(t, log.Append(t.Context(), &b))
+		testaid.Must(t, log.Append(t.Context(), &b))
 		tail, err := other.Tail(t.Context(), 0, 1)
-		must(t, err)
+		testaid.Must(t, err)
 		if len(tail) != 1 || !slices.EqualFunc(tail[0].Records, b.Records, func(got, want eventlog.Record) bool {
 			return bytes.Equal(got.Key, want.Key) && bytes.Equal(got.Value, want.Value)
 		}) {
@@ -126,7 +127,7 @@ func checkLeases(t *testing.T, log eventlog.Log) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var left map[int64]time.Duration
-	must(t, lessor.Lead(ctx, func(ctx context.Context) (err error) {
+	testaid.Must(t, lessor.Lead(ctx, func(ctx context.Context) (err error) {
 		if _, err = lessor.RenewLease(ctx, 1, 14000*time.Second); err == nil {
 			left, err = lessor.ExpireLeases(ctx, []int64{1, 2})
 		}
@@ -163,7 +164,7 @@ func TestSettingsChange(t *testing.T) {
 			r.Revision.Sub, r.Value = i, bytes.Repeat([]byte("v"), 400<<10)
 			b.Records = append(b.Records, r)
 		}
-		must(t, log.Append(t.Context(), &b))
+		testaid.Must(t, log.Append(t.Context(), &b))
 
 		if _, advice, ok := strings.Cut(warnings(setting)[0], "too small: "); ok {
 			d.exec(t, strings.TrimSuffix(advice, ", or more"))
@@ -182,13 +183,13 @@ func TestHistoryRights(t *testing.T) {
 		d.exec(t, d.createUser)
 		startAsOwner := func() {
 			log, _ := openWatched(t, d, d.url(d.name))
-			must(t, log.Close())
+			testaid.Must(t, log.Close())
 			d.exec(t, d.grantRows)
 		}
 		ctx, at := t.Context(), d.as("NAME:first")
 		blobs := pick(d, postgres.Place(at).History, mysql.Place(at).History)()
 		startAsOwner()
-		must(t, blobs.Put(ctx, "first", []byte("small")))
+		testaid.Must(t, blobs.Put(ctx, "first", []byte("small")))
 
 		// Earlier releases did not create the table at the start.
 		d.exec(t, pick(d, "DROP TABLE NAME.history", "DROP TABLE NAME.keelson_history"))
@@ -199,16 +200,16 @@ func TestHistoryRights(t *testing.T) {
 
 		large := make([]byte, 5<<20)
 		_, _ = rand.Read(large)
-		must(t, blobs.Put(ctx, "a-1", large))
-		must(t, blobs.Put(ctx, "a-1", make([]byte, 7<<20))) // the first writer of a name wins
-		must(t, blobs.Put(ctx, "a-10", []byte("small")))
+		testaid.Must(t, blobs.Put(ctx, "a-1", large))
+		testaid.Must(t, blobs.Put(ctx, "a-1", make([]byte, 7<<20))) // the first writer of a name wins
+		testaid.Must(t, blobs.Put(ctx, "a-10", []byte("small")))
 		if sizes, err := blobs.List(ctx); err != nil || len(sizes) != 2 || sizes["a-1"] != int64(len(large)) {
 			t.Errorf("List: %v, %v", sizes, err)
 		}
 		if got, err := blobs.Get(ctx, "a-1"); err != nil || !bytes.Equal(got, large) {
 			t.Errorf("Get: %d bytes, %v", len(got), err)
 		}
-		must(t, blobs.Delete(ctx, "a-1"))
+		testaid.Must(t, blobs.Delete(ctx, "a-1"))
 		if _, err := blobs.Get(ctx, "a-1"); !errors.Is(err, archive.ErrDropped) {
 			t.Errorf("Get after Delete: %v", err)
 		}
@@ -216,9 +217,9 @@ func TestHistoryRights(t *testing.T) {
 			t.Errorf("List after Delete: %v, %v", sizes, err)
 		}
 		if d.pg == nil { // in a dump, each byte takes two
-			must(t, blobs.Put(ctx, "b", large[:3<<20]))
+			testaid.Must(t, blobs.Put(ctx, "b", large[:3<<20]))
 			var largest int
-			must(t, d.admin.QueryRow(d.expand("SELECT MAX(OCTET_LENGTH(data)) FROM NAME.keelson_history")).Scan(&largest))
+			testaid.Must(t, d.admin.QueryRow(d.expand("SELECT MAX(OCTET_LENGTH(data)) FROM NAME.keelson_history")).Scan(&largest))
 			if largest >= 2<<20 {
 				t.Errorf("a dump with a row of %d bytes cannot be loaded", largest)
 			}

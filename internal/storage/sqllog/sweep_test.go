@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -19,20 +20,20 @@ func TestSweepFails(t *testing.T) {
 	d.exec(t, d.createUser, d.grantAll, "REVOKE SELECT ON pg_stat_activity FROM PUBLIC")
 	defer d.exec(t, "GRANT SELECT ON pg_stat_activity TO PUBLIC")
 	log, err := d.open(d.as("NAME:first"), sharedtest.Quiet())
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	monitor := jobs.NewMonitor(sharedtest.Quiet())
 	monitor.SetGrace(time.Nanosecond) // two failures
 	_, err = log.Load(monitor.Context(t.Context()), func(*eventlog.Record) error { return nil })
-	must(t, err)
+	testaid.Must(t, err)
 
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	blocker, err := d.admin.Begin()
-	must(t, err)
+	testaid.Must(t, err)
 	defer func() { _ = blocker.Rollback() }()
 	_, err = blocker.Exec(d.expand("SELECT 1 FROM NAME.head FOR UPDATE"))
-	must(t, err)
+	testaid.Must(t, err)
 	writer.Go(func() {
 		b := sharedtest.Put(eventlog.Head{}, "a")
 		_ = log.Append(t.Context(), &b) // it only has to wait

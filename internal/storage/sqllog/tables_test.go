@@ -29,7 +29,7 @@ func TestUnsafeTables(t *testing.T) {
 		}
 		_, alter, _ := strings.Cut(err.Error(), ": run ")
 		report, err := pick(d, postgres.Place(at).Check, mysql.Place(at).Check)(t.Context(), nil)
-		must(t, err)
+		testaid.Must(t, err)
 		if len(report.Findings) != 1 || report.Findings[0].Advice != "run "+alter {
 			t.Errorf("Check: %+v", report.Findings)
 		}
@@ -83,7 +83,7 @@ func TestSearchPath(t *testing.T) {
 		sharedtest.AppendPut(t, other, &eventlog.Head{}, "a")
 		for _, replace := range []bool{false, true} {
 			target, err := postgres.Place(at).Target(&driver.Config{}, replace)
-			must(t, err)
+			testaid.Must(t, err)
 			_, began := target.Begin(t.Context())
 			for _, err := range []error{target.Check(t.Context()), began} {
 				if err == nil || !strings.Contains(err.Error(), "add schema=") {

@@ -41,7 +41,7 @@ func putInTurn(ctx context.Context, log eventlog.Log, after eventlog.Position, k
 func keysOf(t *testing.T, log eventlog.Log) (keys []string) {
 	t.Helper()
 	batches, err := log.Tail(t.Context(), 0, 1000)
-	must(t, err)
+	testaid.Must(t, err)
 	for _, b := range batches {
 		keys = append(keys, string(b.Records[0].Key))
 	}
@@ -96,14 +96,14 @@ func (d database) startDistant(t *testing.T, before func()) *instance {
 	r := newRelay(t, d.url(d.name))
 	r.delay.Store(int64(2 * time.Millisecond))
 	log, err := d.open(r.url, sharedtest.Quiet())
-	must(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = log.Close() })
 	in := &instance{Operations: log.(sqllog.Operations), before: before}
 	in.store, err = store.Open(t.Context(), in, store.Options{Logger: sharedtest.Quiet(), AppendInTurn: in.AppendInTurn})
-	must(t, err)
+	testaid.Must(t, err)
 	done := make(chan error, 1)
 	go func() { done <- in.store.Run(t.Context(), store.Listener{}) }()
-	t.Cleanup(func() { must(t, <-done) })
+	t.Cleanup(func() { testaid.Must(t, <-done) })
 	return in
 }
 
@@ -125,7 +125,7 @@ func TestLoserGetsItsTurn(t *testing.T) {
 		})
 		served := func(_ any, err error) {
 			t.Helper()
-			must(t, err)
+			testaid.Must(t, err)
 			if budget.Swap(calls) < 0 {
 				t.Fatal("the request was served only when the other instance stopped")
 			}
@@ -140,7 +140,7 @@ func TestLoserGetsItsTurn(t *testing.T) {
 		served(nil, s.Fence(ctx))
 		export, err := s.Export(ctx)
 		served(nil, err)
-		must(t, export.Close())
+		testaid.Must(t, export.Close())
 	})
 }
 
@@ -156,21 +156,21 @@ func TestTurnsInOrder(t *testing.T) {
 		for try, ordered := 0, 0; ordered < 10; try++ {
 			after := eventlog.Position(len(keysOf(t, logs[0])))
 			tx, err := d.admin.Begin()
-			must(t, err)
+			testaid.Must(t, err)
 			_, err = tx.Exec(d.expand(pick(d, "SELECT 1 FROM NAME.head FOR UPDATE", "SELECT 1 FROM NAME.keelson_log WHERE seq = 0 FOR UPDATE")))
-			must(t, err)
+			testaid.Must(t, err)
 			var turns sync.WaitGroup
 			began := time.Now()
 			for i, log := range logs {
 				turns.Go(func() { _ = putInTurn(t.Context(), log, after, want[i], nil) }) // the keys show a failure
 				testaid.Eventually(t, "the instance waits", func() bool {
 					var waiting int
-					must(t, d.admin.QueryRow(pick(d, "SELECT count(*) FROM pg_locks WHERE NOT granted",
+					testaid.Must(t, d.admin.QueryRow(pick(d, "SELECT count(*) FROM pg_locks WHERE NOT granted",
 						"SELECT count FROM information_schema.innodb_metrics WHERE name = 'lock_row_lock_current_waits'")).Scan(&waiting))
 					return waiting > i
 				})
 			}
-			must(t, tx.Rollback())
+			testaid.Must(t, tx.Rollback())
 			turns.Wait()
 			got := keysOf(t, logs[0])[after:]
 			if slices.Equal(got, want) {
@@ -194,7 +194,7 @@ func TestRoundTrips(t *testing.T) {
 			sharedtest.AppendPut(t, log, &head, "plain")
 			plain = min(plain, r.messages.Swap(0))
 			sharedtest.AppendPut(t, other, &head, "other")
-			must(t, putInTurn(t.Context(), log, head.Position-1, "turn", nil))
+			testaid.Must(t, putInTurn(t.Context(), log, head.Position-1, "turn", nil))
 			turn, head = min(turn, r.messages.Load()), headAt(head.Position+1)
 		}
 		if plain != 1 || turn != 2 {
@@ -214,7 +214,7 @@ func TestFrozenTurn(t *testing.T) {
 		if !errors.Is(err, eventlog.ErrUnknown) && !errors.Is(err, eventlog.ErrStale) {
 			t.Errorf("the frozen instance: %v", err)
 		}
-		must(t, putInTurn(t.Context(), frozen, 0, "slow", func() { time.Sleep(1500 * time.Millisecond) }))
+		testaid.Must(t, putInTurn(t.Context(), frozen, 0, "slow", func() { time.Sleep(1500 * time.Millisecond) }))
 		if got := keysOf(t, other); !slices.Equal(got, []string{"other", "slow"}) {
 			t.Errorf("the log has %v", got)
 		}
@@ -237,7 +237,7 @@ func TestTurnAfterManyRecords(t *testing.T) {
 					b.Records = append(b.Records, sharedtest.Put(head, "k").Records...)
 					head.Seq, head.Revision = head.Seq+1, head.Revision+1
 				}
-				must(t, other.Append(t.Context(), &b))
+				testaid.Must(t, other.Append(t.Context(), &b))
 				head.Position++
 			}
 			err := log.(sqllog.Operations).AppendInTurn(t.Context(), after, func(missed []eventlog.Batch) (*eventlog.Batch, error) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -16,10 +17,10 @@ import (
 func (d database) beginRestore(t *testing.T, at string) datalog.Import {
 	t.Helper()
 	target, err := mysql.Place(at).Target(&driver.Config{Logger: sharedtest.Quiet()}, false)
-	must(t, err)
-	must(t, target.Check(t.Context()))
+	testaid.Must(t, err)
+	testaid.Must(t, target.Check(t.Context()))
 	im, err := target.Begin(t.Context())
-	must(t, err)
+	testaid.Must(t, err)
 	return im
 }
 
@@ -32,7 +33,7 @@ func TestKilledRestore(t *testing.T) {
 		im := d.beginRestore(t, d.as("NAME:first"))
 		d.exec(t, d.setPassword)
 		d.disconnect(t)
-		must(t, im.Abort())
+		testaid.Must(t, im.Abort())
 
 		log, err := d.open(at, sharedtest.Quiet())
 		if err == nil {
@@ -49,7 +50,7 @@ func TestKilledRestore(t *testing.T) {
 		if next == "advice" {
 			d.exec(t, advice)
 		} else {
-			must(t, d.beginRestore(t, at).Finish(t.Context(), eventlog.Head{}))
+			testaid.Must(t, d.beginRestore(t, at).Finish(t.Context(), eventlog.Head{}))
 		}
 		d.load(t, at, sharedtest.Quiet())
 	}
@@ -63,17 +64,17 @@ func TestServerBesideRestore(t *testing.T) {
 	log := d.load(t, at, sharedtest.Quiet()).(*mysql.Log)
 	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
 	d.exec(t, "DROP TABLE NAME.keelson_"+strings.Join(strings.Fields("deadline history kept lessor log name reader renewal status version"), ", NAME.keelson_"))
-	must(t, d.beginRestore(t, at).Abort())
+	testaid.Must(t, d.beginRestore(t, at).Abort())
 
 	if _, err := log.Head(t.Context()); !errors.Is(err, mysql.ErrLost) {
 		t.Fatalf("Head: %v", err)
 	}
-	must(t, log.Close())
+	testaid.Must(t, log.Close())
 	if again, err := log.Reopen(t.Context()); err == nil {
 		_ = again.Close()
 		t.Fatal("the server reopens on the empty tables")
 	}
 	d.exec(t, "REPLACE INTO NAME.keelson_reader VALUES ('running', 0, UTC_TIMESTAMP(6))")
-	must(t, d.beginRestore(t, at).Abort())
+	testaid.Must(t, d.beginRestore(t, at).Abort())
 	d.load(t, at, sharedtest.Quiet())
 }

@@ -29,26 +29,26 @@ func TestDamagedSmallTables(t *testing.T) {
 	s := pgtest.ForTest(t)
 	at := s.URL("postgres")
 	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: sharedtest.Quiet()})
-	must(t, err)
-	must(t, log.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, log.Close())
 	db, err := sql.Open("pgx", at)
-	must(t, err)
+	testaid.Must(t, err)
 	for _, statement := range []string{"INSERT INTO keelson.renewal VALUES (1, now(), false)", "VACUUM keelson.renewal"} {
 		_, err := db.Exec(statement)
-		must(t, err)
+		testaid.Must(t, err)
 	}
 	tables := []string{"lessor", "renewal", "name"}
 	paths := make([]string, len(tables))
 	for i, table := range tables {
-		must(t, db.QueryRow("SELECT pg_relation_filepath('keelson."+table+"')").Scan(&paths[i]))
+		testaid.Must(t, db.QueryRow("SELECT pg_relation_filepath('keelson."+table+"')").Scan(&paths[i]))
 	}
-	must(t, errors.Join(db.Close(), s.Stop()))
+	testaid.Must(t, errors.Join(db.Close(), s.Stop()))
 	for _, path := range paths {
-		must(t, os.WriteFile(filepath.Join(s.Dir(), "data", path), bytes.Repeat([]byte{0xa5}, 8192), 0o600))
+		testaid.Must(t, os.WriteFile(filepath.Join(s.Dir(), "data", path), bytes.Repeat([]byte{0xa5}, 8192), 0o600))
 	}
-	must(t, s.Start())
+	testaid.Must(t, s.Start())
 	report, err := postgres.Place(at).Check(t.Context(), nil)
-	must(t, err)
+	testaid.Must(t, err)
 	if len(report.Findings) != len(tables) {
 		t.Errorf("findings %+v, notes %q", report.Findings, report.Notes)
 	}
@@ -60,16 +60,16 @@ func TestUnreadableValues(t *testing.T) {
 	at := pgtest.ForTest(t).URL("postgres")
 	logger, hook := test.NewNullLogger()
 	log, err := postgres.Open(t.Context(), postgres.Options{URL: at, Logger: logrus.NewEntry(logger)})
-	must(t, err)
+	testaid.Must(t, err)
 	defer log.Close()
 	sharedtest.Load(t, log)
 	sharedtest.AppendPut(t, log, &eventlog.Head{}, "a")
 	db, err := sql.Open("pgx", at)
-	must(t, err)
+	testaid.Must(t, err)
 	defer db.Close()
 	_, err = db.Exec("ALTER TABLE keelson.log RENAME value TO other")
-	must(t, err)
-	must(t, log.Roster().ReadError())
+	testaid.Must(t, err)
+	testaid.Must(t, log.Roster().ReadError())
 	if _, err := log.Values(t.Context(), []int64{1}, nil); err == nil {
 		t.Fatal("the read succeeded")
 	}
@@ -85,11 +85,13 @@ func TestUnreadableValues(t *testing.T) {
 func TestWrongEncryptionKey(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "keelson-key-") // the server's user cannot enter t.TempDir
-	must(t, err)
+	testaid.Must(t, err)
 	defer os.RemoveAll(dir)
-	must(t, os.Chmod(dir, 0o755))
+	testaid.Must(t, os.Chmod(dir, 0o755))
 	file := filepath.Join(dir, "key")
-	setKey := func(digit string) { must(t, os.WriteFile(file, []byte("1;"+strings.Repeat(digit, 64)+"\n"), 0o644)) }
+	setKey := func(digit string) {
+		testaid.Must(t, os.WriteFile(file, []byte("1;"+strings.Repeat(digit, 64)+"\n"), 0o644))
+	}
 	setKey("a")
 	s := mytest.ForTest(t, "plugin-load-add=file_key_management", "loose-file-key-management-filename="+file, "loose-innodb-buffer-pool-load-at-startup=OFF")
 	if !s.IsMariaDB() {
@@ -104,18 +106,18 @@ func TestWrongEncryptionKey(t *testing.T) {
 		return errors.Join(err, log.Close())
 	}
 	db, err := sql.Open("mysql", s.DSN(""))
-	must(t, err)
+	testaid.Must(t, err)
 	defer db.Close()
 	tables := []string{"keelson_log", "keelson_version", "keelson_reader"} // each in a database of that name
 	for _, table := range tables {
-		must(t, load(table))
+		testaid.Must(t, load(table))
 		_, err := db.Exec("ALTER TABLE " + table + "." + table + " ENCRYPTED=YES")
-		must(t, err)
+		testaid.Must(t, err)
 	}
 	restart := func(digit string) {
-		must(t, s.End(syscall.SIGTERM))
+		testaid.Must(t, s.End(syscall.SIGTERM))
 		setKey(digit)
-		must(t, s.Start())
+		testaid.Must(t, s.Start())
 	}
 	restart("b")
 	for _, table := range tables {
@@ -128,6 +130,6 @@ func TestWrongEncryptionKey(t *testing.T) {
 	}
 	restart("a")
 	for _, table := range tables {
-		must(t, load(table))
+		testaid.Must(t, load(table))
 	}
 }

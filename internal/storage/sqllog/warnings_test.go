@@ -9,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -21,9 +22,9 @@ import (
 func (d database) wantWarning(t *testing.T, at, text string) {
 	t.Helper()
 	report, err := d.check(t.Context(), at)
-	must(t, err)
+	testaid.Must(t, err)
 	shown, err := json.Marshal(report)
-	must(t, err)
+	testaid.Must(t, err)
 	if !report.Clean() || strings.Count(string(shown), text) != 1 {
 		t.Errorf("want one warning with %q: %s", text, shown)
 	}
@@ -43,8 +44,8 @@ func TestURLWarnings(t *testing.T) {
 			d.wantWarning(t, at+params, want)
 			logger, hook := logrustest.NewNullLogger()
 			src, err := pick(d, postgres.Place(at+params).Source, mysql.Place(at+params).Source)(t.Context(), snapshot.Aside{}, logrus.NewEntry(logger))
-			must(t, err)
-			must(t, src.Close())
+			testaid.Must(t, err)
+			testaid.Must(t, src.Close())
 			if all := hook.AllEntries(); len(all) == 0 || !strings.Contains(all[0].Message, want) {
 				t.Errorf("%s: a reader does not warn", params)
 			}
@@ -67,8 +68,8 @@ func (d database) sourceWarnings(t *testing.T, at string) (logged string) {
 	logger, hook := logrustest.NewNullLogger()
 	logger.SetLevel(logrus.WarnLevel)
 	src, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), snapshot.Aside{}, logrus.NewEntry(logger))
-	must(t, err)
-	must(t, src.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, src.Close())
 	for _, e := range hook.AllEntries() {
 		logged += e.Message + "\n"
 	}
@@ -97,10 +98,10 @@ func TestDivergedStandby(t *testing.T) {
 	log, head := d.load(t, old.URL("postgres", schema), sharedtest.Quiet()), eventlog.Head{}
 	sharedtest.AppendPut(t, log, &head, "b")
 	sharedtest.AppendPut(t, log, &head, "c")
-	must(t, log.Close())
-	must(t, old.Stop())
-	must(t, old.Command("touch", filepath.Join(old.Dir(), "data", "standby.signal")).Run()) // as the server's user
-	must(t, old.Start())
+	testaid.Must(t, log.Close())
+	testaid.Must(t, old.Stop())
+	testaid.Must(t, old.Command("touch", filepath.Join(old.Dir(), "data", "standby.signal")).Run()) // as the server's user
+	testaid.Must(t, old.Start())
 
 	if got := d.sourceWarnings(t, old.URL("postgres", schema)); !strings.Contains(got, "may lack the newest writes") {
 		t.Errorf("on the standby: %q", got)

@@ -24,10 +24,10 @@ func TestRefusedWritesAreReported(t *testing.T) {
 		d.exec(t, "ALTER TABLE "+table+" ADD CONSTRAINT refuse CHECK (seq < 1)")
 		b := sharedtest.Put(eventlog.Head{}, "a")
 		testaid.Eventually(t, "the health check fails", func() bool { return log.Append(ctx, &b) != nil && monitor.Check(false) != nil })
-		must(t, monitor.Check(true))
+		testaid.Must(t, monitor.Check(true))
 		d.exec(t, "ALTER TABLE "+table+" DROP CONSTRAINT refuse")
-		must(t, log.Append(ctx, &b))
-		must(t, monitor.Check(false))
+		testaid.Must(t, log.Append(ctx, &b))
+		testaid.Must(t, monitor.Check(false))
 	})
 }
 
@@ -39,7 +39,7 @@ func TestRefusedExpiryIsReported(t *testing.T) {
 		if _, err := log.(lease.Notes).ExpireLeases(monitor.Context(t.Context()), []int64{1}); err == nil {
 			t.Fatal("an instance that is not the lessor expired a lease")
 		}
-		must(t, monitor.Recent(jobs.Write)) // the database has not failed
+		testaid.Must(t, monitor.Recent(jobs.Write)) // the database has not failed
 		d.exec(t, "ALTER TABLE "+pick(d, "NAME.renewal", "NAME.keelson_renewal")+" ADD CONSTRAINT refuse CHECK (lease < 1)")
 		ctx, cancel := context.WithCancel(t.Context())
 		var lessor sync.WaitGroup

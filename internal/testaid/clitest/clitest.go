@@ -75,17 +75,6 @@ func Exec(t *testing.T, dir string, args ...string) (code int, stdout, stderr st
 	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
 }
 
-// ShortDir returns a temporary directory whose path is short enough for a unix socket.
-func ShortDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "kc")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
-
 // Prints runs a command, and checks its exit code and that its output has all texts.
 func Prints(t *testing.T, code int, line string, texts ...string) (output string) {
 	t.Helper()

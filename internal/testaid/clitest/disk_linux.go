@@ -11,7 +11,7 @@ import (
 // SmallDisk mounts a file system of a size such as 32m.
 func SmallDisk(t *testing.T, size string) string {
 	t.Helper()
-	disk := ShortDir(t)
+	disk := testaid.ShortDir(t)
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size="+size); errors.Is(err, syscall.EPERM) {
 		t.Skip("the right to mount a small file system (CAP_SYS_ADMIN) is missing")
 	} else {

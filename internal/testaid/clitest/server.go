@@ -13,8 +13,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -120,12 +121,7 @@ const Ready = "ready to serve client requests"
 // Connect returns a client that is closed when the test ends.
 func Connect(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
+	return etcdtest.Connect(t, clientv3.Config{Endpoints: []string{endpoint}})
 }
 
 // Pair is a cluster of two nodes, so that either one alone has no majority. Node 0 also
@@ -166,7 +162,7 @@ func (p *Pair) Stop(i int) {
 
 // StartPair returns when both nodes are ready.
 func StartPair(t *testing.T) *Pair {
-	p := &Pair{t: t, Dir: ShortDir(t)}
+	p := &Pair{t: t, Dir: testaid.ShortDir(t)}
 	ca := certtest.New(t)
 	ca.Write(t, filepath.Join(p.Dir, "ca.crt"))
 	for _, name := range []string{"localhost", "root", "app"} {
@@ -205,7 +201,7 @@ func (w *Server) Stop(sig syscall.Signal) {
 
 // NewServer returns when the server is ready.
 func NewServer(t *testing.T, args ...string) *Server {
-	dir := ShortDir(t)
+	dir := testaid.ShortDir(t)
 	w := &Server{Dir: dir, Endpoint: "unix://" + dir + "/k.sock"}
 	w.Status = "status --endpoints=" + w.Endpoint
 	w.Restart(t, args...)

@@ -102,7 +102,7 @@ func (s *Store) Save(dir string, revision, hour int) (name string) {
 // NewStore starts a server in this process.
 func NewStore(t *testing.T) *Store {
 	t.Helper()
-	dir := ShortDir(t)
+	dir := testaid.ShortDir(t)
 	s := &Store{T: t, Dir: filepath.Join(dir, "data"), Endpoint: "unix://" + dir + "/k.sock"}
 	cfg := embed.Config{DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}, Logger: testaid.NoLog()}
 	cfg.Now = func() time.Time { return time.Unix(0, 0) } // only the objects have times

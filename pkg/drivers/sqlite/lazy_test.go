@@ -50,12 +50,12 @@ func startLazy(t *testing.T) *lazyServer {
 	s.disk = faultvfs.New(s.dir)
 	var err error
 	s.local, err = sqlite.Open(t.Context(), sqlite.Options{Dir: s.dir, Logger: testaid.NoLog()})
-	noError(t, err)
+	testaid.Must(t, err)
 	s.disk.SyncDir()
 	log := writebehind.NewJournaled(s.local)
-	noError(t, log.SyncLazily(t.Context(), time.Hour))
+	testaid.Must(t, log.SyncLazily(t.Context(), time.Hour))
 	s.Store, err = store.Open(t.Context(), log, store.Options{Logger: testaid.NoLog(), Sync: log.Sync, CacheBytes: 1})
-	noError(t, err)
+	testaid.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = s.Run(ctx, store.Listener{}) }) // the disk may fail
@@ -67,13 +67,6 @@ func startLazy(t *testing.T) *lazyServer {
 	})
 	t.Cleanup(s.stop)
 	return s
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (s *lazyServer) put(ctx context.Context, prefix string, size int) error {
@@ -187,10 +180,10 @@ func TestLazyStallAndPowerCut(t *testing.T) {
 				}
 				outages = append(outages, s.outage())
 			})
-			noError(t, s.work(ctx))
+			testaid.Must(t, s.work(ctx))
 			s.disk.BeforeSync(nil)
 			s.stop()
-			noError(t, s.acked.keptBy(ctx, s.dir, false))
+			testaid.Must(t, s.acked.keptBy(ctx, s.dir, false))
 
 			forEach(t, 10*len(outages), func(t *testing.T, i int, random *rand.Rand) error {
 				o, dir, again := outages[i/10], temp(t), temp(t)
@@ -224,7 +217,7 @@ func TestLazyDiskFailure(t *testing.T) {
 	defer faultvfs.Install()()
 	s := startLazy(t)
 	first := s.disk.Len()
-	noError(t, s.work(t.Context()))
+	testaid.Must(t, s.work(t.Context()))
 	ops := s.disk.Len() - first
 	s.stop()
 	forEach(t, ops, func(t *testing.T, i int, random *rand.Rand) error {
@@ -244,8 +237,8 @@ func TestSpill(t *testing.T) {
 	defer faultvfs.Install()()
 	s := newSession(temp(t))
 	defer s.disk.Remove()
-	noError(t, s.open())
-	noError(t, s.log.BeginSpill(t.Context()))
+	testaid.Must(t, s.open())
+	testaid.Must(t, s.log.BeginSpill(t.Context()))
 	fill := func(want int) {
 		for b := s.model.next(1, 1<<20); len(s.model.batches) <= want && s.log.Spill(b) != nil; b = s.model.next(1, 1<<20) {
 			s.model.take(b)
@@ -255,18 +248,18 @@ func TestSpill(t *testing.T) {
 		}
 	}
 	fill(7)
-	noError(t, s.log.AppendAll(t.Context(), &s.model.batches[0], &s.model.batches[1]))
+	testaid.Must(t, s.log.AppendAll(t.Context(), &s.model.batches[0], &s.model.batches[1]))
 	fill(9)
-	noError(t, s.log.Append(t.Context(), &s.model.batches[2]))
-	noError(t, s.log.Defragment(t.Context()))
+	testaid.Must(t, s.log.Append(t.Context(), &s.model.batches[2]))
+	testaid.Must(t, s.log.Defragment(t.Context()))
 	path := s.log.SpillPath()
 	content, err := os.ReadFile(path)
 	if err != nil || strings.Contains(string(content), string(s.model.batches[2].Records[0].Key)) {
 		t.Errorf("the spill was not erased: %v", err)
 	}
-	noError(t, s.close())
-	noError(t, s.open())
-	noError(t, s.close())
+	testaid.Must(t, s.close())
+	testaid.Must(t, s.open())
+	testaid.Must(t, s.close())
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the spill remains: %v", err)
 	}

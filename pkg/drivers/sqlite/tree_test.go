@@ -3,7 +3,6 @@ package sqlite
 import (
 	"bytes"
 	"errors"
-	"io"
 	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
@@ -84,7 +83,7 @@ func TestTreeWithoutValues(t *testing.T) {
 	if err := errors.Join(l.Append(t.Context(), &b), l.Checkpoint(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	file := &pagesRead{ReaderAt: l.probe}
+	file := &testaid.CountingReader{ReaderAt: l.probe}
 	tree, err := sqlitefile.OpenTree(file, l.pages.Root, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -96,25 +95,14 @@ func TestTreeWithoutValues(t *testing.T) {
 		if want := b.Records[n]; !bytes.Equal(r.Key, want.Key) || r.ValueBytes != len(want.Value) {
 			t.Errorf("record %d has a key of %d bytes and a value of %d", r.Seq, len(r.Key), r.ValueBytes)
 		}
-		if n++; n == shortKeys && file.n > shortKeys/4 {
-			t.Errorf("%d reads for %d rows with short keys", file.n, n)
+		if n++; n == shortKeys && file.Reads > shortKeys/4 {
+			t.Errorf("%d reads for %d rows with short keys", file.Reads, n)
 		}
 		return err
 	})
 	if err != nil || n != rows {
 		t.Errorf("%d rows, %v", n, err)
 	}
-}
-
-// pagesRead is a file that counts the bytes read from it.
-type pagesRead struct {
-	io.ReaderAt
-	n int
-}
-
-func (p *pagesRead) ReadAt(b []byte, at int64) (int, error) {
-	p.n++
-	return p.ReaderAt.ReadAt(b, at)
 }
 
 // TestOtherPages: a file with pages that another program has rebuilt is read by SQLite.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/memsource"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -32,23 +33,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-// memory is a source.
-type memory struct {
-	state   snapshot.State
-	records []eventlog.Record
-}
-
-func (m *memory) State() snapshot.State { return m.state }
-func (m *memory) Close() error          { return nil }
-
-func (m *memory) Records(_ context.Context, fn func(*eventlog.Record) error) error {
-	for i := range m.records {
-		if err := fn(&m.records[i]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+type memory = memsource.Source
 
 // history is a store with random changes, and a list of them.
 type history struct {
@@ -82,9 +67,9 @@ func newHistory(t testing.TB) *history {
 // below its revision, and a tombstone only exactly at that revision.
 func (h *history) source() *memory {
 	current, compacted := h.Revision()
-	m := &memory{state: snapshot.State{Revision: current, Compacted: max(0, compacted), Auth: *h.Auth()}}
+	m := &memory{Summary: snapshot.State{Revision: current, Compacted: max(0, compacted), Auth: *h.Auth()}}
 	for _, l := range h.Leases() {
-		m.state.Leases = append(m.state.Leases, snapshot.Lease{ID: l.ID, TTL: l.TTL})
+		m.Summary.Leases = append(m.Summary.Leases, snapshot.Lease{ID: l.ID, TTL: l.TTL})
 	}
 	sub, last := int64(0), int64(0)
 	for i, e := range h.events {
@@ -103,7 +88,7 @@ func (h *history) source() *memory {
 			r.Kind, r.Value = eventlog.KindPut, e.Kv.Value
 			r.CreateRevision, r.Version, r.Lease = e.Kv.CreateRevision, e.Kv.Version, e.Kv.Lease
 		}
-		m.records = append(m.records, r)
+		m.Log = append(m.Log, r)
 	}
 	return m
 }
@@ -282,16 +267,16 @@ func put(main, sub int64, key, value string) eventlog.Record {
 // many has a revision with a thousand changes among small ones. No record has its newest
 // revision.
 func many() *memory {
-	m := &memory{state: snapshot.State{Revision: 5000, Leases: []snapshot.Lease{{ID: 7, TTL: 60}}}}
+	m := &memory{Summary: snapshot.State{Revision: 5000, Leases: []snapshot.Lease{{ID: 7, TTL: 60}}}}
 	var err error
-	m.state.Auth, err = auth.Load(true, 9, []*authpb.User{{Name: []byte("root"), Roles: []string{"root", "r"}}, {Name: []byte("u")}}, []*authpb.Role{{Name: []byte("r")}})
+	m.Summary.Auth, err = auth.Load(true, 9, []*authpb.User{{Name: []byte("root"), Roles: []string{"root", "r"}}, {Name: []byte("u")}}, []*authpb.Role{{Name: []byte("r")}})
 	if err != nil {
 		panic(err)
 	}
 	for main := int64(2); main < 3000; main++ {
-		m.records = append(m.records, put(main, 0, fmt.Sprint("key", main), "v"))
+		m.Log = append(m.Log, put(main, 0, fmt.Sprint("key", main), "v"))
 		for sub := int64(1); main == 1500 && sub < 1300; sub++ {
-			m.records = append(m.records, put(main, sub, fmt.Sprint("more", sub), "v"))
+			m.Log = append(m.Log, put(main, sub, fmt.Sprint("more", sub), "v"))
 		}
 	}
 	return m
@@ -386,7 +371,7 @@ func TestNothingChanged(t *testing.T) {
 		t.Errorf("over data: %v", err)
 	}
 	bad := many()
-	bad.records = append(bad.records, put(4000, 0, "", ""))
+	bad.Log = append(bad.Log, put(4000, 0, "", ""))
 	if _, err := snapshot.Copy(t.Context(), sink(t, filled, true), bad, nil); !errors.Is(err, snapshot.ErrInvalid) {
 		t.Errorf("what is no history: %v", err)
 	}
@@ -427,7 +412,7 @@ func TestLimits(t *testing.T) {
 	t.Parallel()
 	const most = 1 << 62
 	lease := func(id, ttl int64) *memory {
-		return &memory{state: snapshot.State{Revision: 9, Leases: []snapshot.Lease{{ID: id, TTL: ttl}}}}
+		return &memory{Summary: snapshot.State{Revision: 9, Leases: []snapshot.Lease{{ID: id, TTL: ttl}}}}
 	}
 	old := put(5, 0, "k", "")
 	old.Version = most + 1
@@ -436,10 +421,10 @@ func TestLimits(t *testing.T) {
 		bump int64
 		want string
 	}{
-		"revision":          {&memory{state: snapshot.State{Revision: most + 1}}, 0, "revision 4611686018427387905"},
-		"raised":            {&memory{state: snapshot.State{Revision: 9}}, most - 8, "cannot be raised"},
-		"raised to the end": {&memory{state: snapshot.State{Revision: 9}}, math.MaxInt64 - 9, "cannot be raised"},
-		"version":           {&memory{state: snapshot.State{Revision: 9}, records: []eventlog.Record{old}}, 0, "version 4611686018427387905"},
+		"revision":          {&memory{Summary: snapshot.State{Revision: most + 1}}, 0, "revision 4611686018427387905"},
+		"raised":            {&memory{Summary: snapshot.State{Revision: 9}}, most - 8, "cannot be raised"},
+		"raised to the end": {&memory{Summary: snapshot.State{Revision: 9}}, math.MaxInt64 - 9, "cannot be raised"},
+		"version":           {&memory{Summary: snapshot.State{Revision: 9}, Log: []eventlog.Record{old}}, 0, "version 4611686018427387905"},
 		"lease without id":  {lease(0, 60), 0, "no id"},
 		"lease without TTL": {lease(1, 0), 0, "TTL of 0"},
 		"lease for ever":    {lease(-1, 9_000_000_001), 0, "TTL of 9000000001"},
@@ -468,14 +453,14 @@ func TestLimits(t *testing.T) {
 func TestReplace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	first := &memory{state: snapshot.State{Revision: 9}, records: []eventlog.Record{put(9, 0, "old", "v")}}
+	first := &memory{Summary: snapshot.State{Revision: 9}, Log: []eventlog.Record{put(9, 0, "old", "v")}}
 	for _, src := range []*memory{first, many()} {
 		if _, err := snapshot.Copy(t.Context(), sink(t, dir, true), src, nil); err != nil {
 			t.Fatal(err)
 		}
 		log := openSQLite(t, dir)
-		if current, _ := open(t, log).Revision(); current != src.state.Revision {
-			t.Errorf("revision %d, want %d", current, src.state.Revision)
+		if current, _ := open(t, log).Revision(); current != src.Summary.Revision {
+			t.Errorf("revision %d, want %d", current, src.Summary.Revision)
 		}
 		closeLog(t, log)
 	}
@@ -484,7 +469,7 @@ func TestReplace(t *testing.T) {
 func TestBump(t *testing.T) {
 	t.Parallel()
 	src, dir := many(), t.TempDir()
-	src.state.Alarms = []snapshot.Alarm{{Member: 3, Alarm: int32(pb.AlarmType_NOSPACE)}, {Member: 4, Alarm: int32(pb.AlarmType_CORRUPT)}}
+	src.Summary.Alarms = []snapshot.Alarm{{Member: 3, Alarm: int32(pb.AlarmType_NOSPACE)}, {Member: 4, Alarm: int32(pb.AlarmType_CORRUPT)}}
 	sink := raised(t, dir, 1000)
 	if _, err := snapshot.Copy(t.Context(), sink, src, nil); err != nil {
 		t.Fatal(err)
@@ -495,8 +480,8 @@ func TestBump(t *testing.T) {
 	if current, compacted := s.Revision(); current != 6000 || compacted != 6000 {
 		t.Errorf("revision %d, compacted %d; want 6000 for both", current, compacted)
 	}
-	if n := s.Keys(); n != len(src.records) {
-		t.Errorf("%d keys, want %d", n, len(src.records))
+	if n := s.Keys(); n != len(src.Log) {
+		t.Errorf("%d keys, want %d", n, len(src.Log))
 	}
 	alarms := s.Alarms()
 	if len(alarms) != 1 || alarms[0].MemberID != 4 || len(sink.Dropped()) != 1 || sink.Dropped()[0].Member != 3 {
@@ -588,7 +573,7 @@ func TestPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := h.source()
-	bad.records = append(bad.records, put(bad.state.Revision+1, 0, "k", ""))
+	bad.Log = append(bad.Log, put(bad.Summary.Revision+1, 0, "k", ""))
 	if err := copyTo(bad, true); !errors.Is(err, snapshot.ErrInvalid) {
 		t.Errorf("what is no history: %v", err)
 	}

@@ -2,7 +2,6 @@ package etcdfile_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/keelson-io/keelson/internal/testaid/memsource"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -24,23 +24,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/snapshottest"
 )
 
-// memory is a source.
-type memory struct {
-	state   snapshot.State
-	records []eventlog.Record
-}
-
-func (m *memory) State() snapshot.State { return m.state }
-func (m *memory) Close() error          { return nil }
-
-func (m *memory) Records(_ context.Context, fn func(*eventlog.Record) error) error {
-	for _, r := range m.records {
-		if err := fn(&r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+type memory = memsource.Source
 
 func put(main, sub int64, key, value string) eventlog.Record {
 	return eventlog.Record{
@@ -56,20 +40,20 @@ func del(main, sub int64, key string) eventlog.Record {
 // example has every kind of data.
 func example() *memory {
 	m := &memory{
-		state: snapshot.State{
+		Summary: snapshot.State{
 			Revision: 40, Compacted: 7,
 			Leases: []snapshot.Lease{{ID: 3, TTL: 60}, {ID: 1 << 62, TTL: 5, Remaining: 2}},
 			Alarms: []snapshot.Alarm{{Member: 77, Alarm: 1}},
 		},
-		records: []eventlog.Record{
+		Log: []eventlog.Record{
 			put(2, 0, "empty", ""), put(5, 0, "a", "1"), del(7, 0, "b"),
 			put(8, 0, "a", strings.Repeat("large", 100_000)), put(8, 1, "c", "\x00\xff"), del(8, 2, "d"),
 		},
 	}
-	m.state.Auth = accounts(true)
-	m.records[1].Lease, m.records[1].Version, m.records[1].CreateRevision = 3, 4, 2
+	m.Summary.Auth = accounts(true)
+	m.Log[1].Lease, m.Log[1].Version, m.Log[1].CreateRevision = 3, 4, 2
 	for i := range int64(30) {
-		m.records = append(m.records, put(10+i, 0, fmt.Sprint("k", i), strings.Repeat("v", int(i)*100)))
+		m.Log = append(m.Log, put(10+i, 0, fmt.Sprint("k", i), strings.Repeat("v", int(i)*100)))
 	}
 	return m
 }
@@ -152,8 +136,8 @@ func TestWriteAndRead(t *testing.T) {
 	if !r.HasChecksum() {
 		t.Error("the file has no checksum")
 	}
-	if got := r.State(); got.Records != int64(len(src.records)) || got.Bytes < 500_000 {
-		t.Errorf("%d records and %d bytes, want %d", got.Records, got.Bytes, len(src.records))
+	if got := r.State(); got.Records != int64(len(src.Log)) || got.Bytes < 500_000 {
+		t.Errorf("%d records and %d bytes, want %d", got.Records, got.Bytes, len(src.Log))
 	}
 	equal(t, "what was read", dump(t, r), dump(t, src))
 	equal(t, "what was read again", dump(t, r), dump(t, src))
@@ -213,12 +197,12 @@ put 8.0 "/registry/a" create 7 version 2 lease 0 value true 0
 type sized struct{ memory }
 
 func (m *sized) Sizes() (newest int64, each iter.Seq2[int, int]) {
-	if n := len(m.records); n > 0 {
-		newest = m.records[n-1].Revision.Main
+	if n := len(m.Log); n > 0 {
+		newest = m.Log[n-1].Revision.Main
 	}
 	return newest, func(yield func(int, int) bool) {
-		for i := range m.records {
-			r := &m.records[i]
+		for i := range m.Log {
+			r := &m.Log[i]
 			if !yield(len(snapshot.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)), snapshot.SizeKeyValue(r, len(r.Value))) {
 				return
 			}
@@ -244,7 +228,7 @@ func TestStream(t *testing.T) {
 		if s.Size() != int64(got.Len()) || !bytes.Equal(got.Bytes(), want[:len(want)-32]) {
 			t.Errorf("%d bytes were written of %d, want %d, and equal ones", got.Len(), s.Size(), len(want)-32)
 		}
-		if len(src.records) == 0 {
+		if len(src.Log) == 0 {
 			continue
 		}
 		// The source does not have the announced records.
@@ -253,7 +237,7 @@ func TestStream(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wrong.records = append(slices.Clone(wrong.records), put(1<<40, 0, "more", strings.Repeat("v", 5000)))
+		wrong.Log = append(slices.Clone(wrong.Log), put(1<<40, 0, "more", strings.Repeat("v", 5000)))
 		if err := s.Write(t.Context(), io.Discard); !errors.Is(err, eventlog.ErrCorrupt) {
 			t.Errorf("Write of more than was said: %v, want ErrCorrupt", err)
 		}
@@ -262,22 +246,22 @@ func TestStream(t *testing.T) {
 
 // sources returns sources with all numbers and sizes of records near the limits of pages.
 func sources() []*memory {
-	all := []*memory{{state: snapshot.State{Revision: 1}}, {state: snapshot.State{Revision: 9}}, example()}
+	all := []*memory{{Summary: snapshot.State{Revision: 1}}, {Summary: snapshot.State{Revision: 9}}, example()}
 	for _, size := range []int{900, 980, 1010, 4000, 4060, 64<<10 - 100, 64<<10 - 40, 64 << 10, 300 << 10} {
 		for _, n := range []int64{1, 2, 3, 70} {
-			m := &memory{state: snapshot.State{Revision: n + 1}}
+			m := &memory{Summary: snapshot.State{Revision: n + 1}}
 			for i := range n {
-				m.records = append(m.records, put(i+2, 0, "k", strings.Repeat("v", size+int(i))))
+				m.Log = append(m.Log, put(i+2, 0, "k", strings.Repeat("v", size+int(i))))
 			}
 			all = append(all, m)
 		}
 	}
-	many := &memory{state: snapshot.State{Revision: 200_001, Compacted: 3}}
+	many := &memory{Summary: snapshot.State{Revision: 200_001, Compacted: 3}}
 	for i := range int64(200_000) {
-		many.records = append(many.records, put(i+2, i, "k", strings.Repeat("v", int(i%90*i%9))))
+		many.Log = append(many.Log, put(i+2, i, "k", strings.Repeat("v", int(i%90*i%9))))
 	}
 	for i := range int64(10_000) {
-		many.state.Leases = append(many.state.Leases, snapshot.Lease{ID: i + 1, TTL: 5})
+		many.Summary.Leases = append(many.Summary.Leases, snapshot.Lease{ID: i + 1, TTL: 5})
 	}
 	return append(all, many)
 }
@@ -287,21 +271,21 @@ func TestPages(t *testing.T) {
 	for _, src := range sources() {
 		path := change(t, write(t, src, etcdfile.Options{}), func(tx *bbolt.Tx) error {
 			for err := range tx.Check() {
-				t.Errorf("%d records: %v", len(src.records), err)
+				t.Errorf("%d records: %v", len(src.Log), err)
 			}
 			keys, n := tx.Bucket([]byte("key")), 0
 			if err := keys.ForEach(func(name, value []byte) error {
 				if n++; !bytes.Equal(keys.Get(name), value) {
-					t.Errorf("%d records: %x is not found", len(src.records), name)
+					t.Errorf("%d records: %x is not found", len(src.Log), name)
 				}
 				return nil
 			}); err != nil {
 				return err
 			}
-			if stats := keys.Stats(); stats.KeyN != n || n < len(src.records) || stats.Depth > 3 {
-				t.Errorf("%d records: %d were read, %+v", len(src.records), n, stats)
+			if stats := keys.Stats(); stats.KeyN != n || n < len(src.Log) || stats.Depth > 3 {
+				t.Errorf("%d records: %d were read, %+v", len(src.Log), n, stats)
 			}
-			for i, r := range src.records {
+			for i, r := range src.Log {
 				if i%3 > 0 {
 					if err := keys.Delete(snapshot.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)); err != nil {
 						return err
@@ -312,8 +296,8 @@ func TestPages(t *testing.T) {
 		})
 		// Open makes bbolt check the file again.
 		n, r := 0, open(t, path)
-		if err := r.Records(t.Context(), func(*eventlog.Record) error { n++; return nil }); err != nil || n != (len(src.records)+2)/3 {
-			t.Errorf("%d records: %d are left, %v", len(src.records), n, err)
+		if err := r.Records(t.Context(), func(*eventlog.Record) error { n++; return nil }); err != nil || n != (len(src.Log)+2)/3 {
+			t.Errorf("%d records: %d are left, %v", len(src.Log), n, err)
 		}
 	}
 }
@@ -331,9 +315,9 @@ func TestRevision(t *testing.T) {
 		{snapshot.State{Revision: 90, Compacted: 90}, false},
 		{snapshot.State{Revision: 90, Compacted: 50}, true},
 	} {
-		m := &memory{state: tt.state}
+		m := &memory{Summary: tt.state}
 		if tt.state.Revision > 1 {
-			m.records = []eventlog.Record{put(20, 0, "a", "1")}
+			m.Log = []eventlog.Record{put(20, 0, "a", "1")}
 		}
 		path := write(t, m, etcdfile.Options{})
 		r := open(t, path)
@@ -373,7 +357,7 @@ func TestNothingIsWrittenOver(t *testing.T) {
 	}
 	// An aborted file leaves nothing.
 	broken := example()
-	broken.records[3].Revision.Main = 1
+	broken.Log[3].Revision.Main = 1
 	w, err = etcdfile.Create(filepath.Join(filepath.Dir(later), "y"), etcdfile.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -433,7 +417,7 @@ func meta(name, value string) func(*bbolt.Tx) error {
 // ones are refused.
 func TestAuth(t *testing.T) {
 	off := example()
-	off.state.Auth = accounts(false)
+	off.Summary.Auth = accounts(false)
 	equal(t, "what was read", dump(t, open(t, write(t, off, etcdfile.Options{}))), dump(t, off))
 	for name, damage := range map[string]func(*bbolt.Tx) error{
 		"a user without a name":     func(tx *bbolt.Tx) error { return tx.Bucket([]byte("authUsers")).Put([]byte("root"), nil) },
@@ -452,15 +436,15 @@ func TestAuth(t *testing.T) {
 // TestUnfinishedCompaction: a compaction was scheduled, but not done or only partly done.
 func TestUnfinishedCompaction(t *testing.T) {
 	m := &memory{
-		state: snapshot.State{Revision: 12, Compacted: 2},
-		records: []eventlog.Record{
+		Summary: snapshot.State{Revision: 12, Compacted: 2},
+		Log: []eventlog.Record{
 			put(2, 0, "a", "1"), put(3, 0, "a", "2"), put(3, 1, "a", "3"), put(4, 0, "b", "1"), del(5, 0, "b"), put(6, 0, "c", "1"), del(7, 0, "c"),
 			put(7, 1, "d", "1"), put(8, 0, "a", "4"), del(9, 0, "d"), put(12, 0, "b", "2"),
 		},
 	}
 	done := &memory{
-		state:   snapshot.State{Revision: 12, Compacted: 7},
-		records: []eventlog.Record{m.records[2], m.records[6], m.records[7], m.records[8], m.records[9], m.records[10]},
+		Summary: snapshot.State{Revision: 12, Compacted: 7},
+		Log:     []eventlog.Record{m.Log[2], m.Log[6], m.Log[7], m.Log[8], m.Log[9], m.Log[10]},
 	}
 	file := write(t, m, etcdfile.Options{})
 	path := change(t, file, meta("scheduledCompactRev", "\x00\x00\x00\x00\x00\x00\x00\x07_\x00\x00\x00\x00\x00\x00\x00\x00"))

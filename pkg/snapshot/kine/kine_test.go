@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -29,14 +30,14 @@ func newFile(t *testing.T, statements ...string) string {
 	path := filepath.Join(t.TempDir(), "state.db")
 	db := openWriter(t, path)
 	run(t, db, statements...)
-	check(t, db.Close())
+	testaid.Must(t, db.Close())
 	return path
 }
 
 func openWriter(t *testing.T, path string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("sqlite", path)
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	db.SetMaxOpenConns(1)
 	run(t, db, "PRAGMA journal_mode=WAL")
@@ -52,20 +53,13 @@ func run(t *testing.T, db *sql.DB, statements ...string) {
 	}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // read returns everything in a source as text.
 func read(t *testing.T, src *Source) string {
 	t.Helper()
 	var b strings.Builder
 	state := src.State()
 	fmt.Fprintf(&b, "revision %d compacted %d records %d leases %v\n", state.Revision, state.Compacted, state.Records, state.Leases)
-	check(t, src.Records(t.Context(), func(r *eventlog.Record) error {
+	testaid.Must(t, src.Records(t.Context(), func(r *eventlog.Record) error {
 		if r.Kind == eventlog.KindDelete {
 			fmt.Fprintf(&b, "%v delete %s\n", r.Revision, r.Key)
 			return nil
@@ -79,8 +73,8 @@ func read(t *testing.T, src *Source) string {
 func open(t *testing.T, path string) *Source {
 	t.Helper()
 	src, err := OpenFile(t.Context(), path, snapshot.Aside{})
-	check(t, err)
-	t.Cleanup(func() { check(t, src.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, src.Close()) })
 	return src
 }
 
@@ -171,13 +165,13 @@ func TestCompacted(t *testing.T) {
 // are read, and no file changes.
 func TestLog(t *testing.T) {
 	running := filepath.Join(t.TempDir(), "server", "db", "state.db")
-	check(t, os.MkdirAll(filepath.Dir(running), 0o700))
+	testaid.Must(t, os.MkdirAll(filepath.Dir(running), 0o700))
 	db := openWriter(t, running)
 	run(t, db, createTable, compactRow, "PRAGMA wal_checkpoint(TRUNCATE)", `INSERT INTO kine VALUES (2, 'a', 1, 0, 0, 0, 0, 'in the log', NULL)`)
 
 	k3s := t.TempDir()
 	killed := filepath.Join(k3s, "server", "db")
-	check(t, os.CopyFS(killed, os.DirFS(filepath.Dir(running))))
+	testaid.Must(t, os.CopyFS(killed, os.DirFS(filepath.Dir(running))))
 	before := contents(t, killed)
 	if _, ok := before["state.db-wal"]; !ok {
 		t.Fatalf("there is no log among %d files", len(before))
@@ -185,14 +179,14 @@ func TestLog(t *testing.T) {
 	temporary := t.TempDir()
 	t.Setenv("TMPDIR", temporary)
 	path, err := FindFile(k3s)
-	check(t, err)
+	testaid.Must(t, err)
 	src, err := OpenFile(t.Context(), path, snapshot.Aside{})
-	check(t, err)
+	testaid.Must(t, err)
 	want := "revision 2 compacted 0 records 1 leases []\n2.0 put a=in the log create 2 version 1 lease 0\n"
 	if got := read(t, src); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	check(t, src.Close())
+	testaid.Must(t, src.Close())
 	if after := contents(t, killed); !equalFiles(before, after) {
 		t.Error("the files were changed")
 	}
@@ -201,14 +195,14 @@ func TestLog(t *testing.T) {
 	}
 	// The log is beside the target of a link, and .. is the parent of a link's target.
 	links := t.TempDir()
-	check(t, os.Symlink(path, filepath.Join(links, "file")))
-	check(t, os.Symlink(killed, filepath.Join(links, "dir")))
+	testaid.Must(t, os.Symlink(path, filepath.Join(links, "file")))
+	testaid.Must(t, os.Symlink(killed, filepath.Join(links, "dir")))
 	expect(t, filepath.Join(links, "file"), want)
 	path, err = FindFile(links + "/dir/..")
-	check(t, err)
+	testaid.Must(t, err)
 	expect(t, path, want)
 	// Without the log, as after a clean stop, the file is read in place.
-	check(t, db.Close())
+	testaid.Must(t, db.Close())
 	before = contents(t, filepath.Dir(running))
 	if len(before) != 1 {
 		t.Fatalf("%d files after a clean stop", len(before))
@@ -217,7 +211,7 @@ func TestLog(t *testing.T) {
 	if !equalFiles(before, contents(t, filepath.Dir(running))) {
 		t.Error("the file was changed")
 	}
-	check(t, os.Symlink(filepath.Dir(running), filepath.Join(links, "current")))
+	testaid.Must(t, os.Symlink(filepath.Dir(running), filepath.Join(links, "current")))
 	t.Chdir(filepath.Join(links, "current"))
 	expect(t, "../db/state.db", want)
 }
@@ -225,11 +219,11 @@ func TestLog(t *testing.T) {
 func contents(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	check(t, err)
+	testaid.Must(t, err)
 	all := map[string][]byte{}
 	for _, e := range entries {
 		all[e.Name()], err = os.ReadFile(filepath.Join(dir, e.Name()))
-		check(t, err)
+		testaid.Must(t, err)
 	}
 	return all
 }
@@ -256,10 +250,10 @@ func TestRunning(t *testing.T) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestRunning$")
 	cmd.Env = append(os.Environ(), "KEELSON_TEST_HOLD="+path)
 	stdin, err := cmd.StdinPipe()
-	check(t, err)
+	testaid.Must(t, err)
 	stdout, err := cmd.StdoutPipe()
-	check(t, err)
-	check(t, cmd.Start())
+	testaid.Must(t, err)
+	testaid.Must(t, cmd.Start())
 	if _, err := stdout.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -267,8 +261,8 @@ func TestRunning(t *testing.T) {
 	if want := fmt.Sprint("a database client or kine is running: process ", cmd.Process.Pid); !errors.Is(err, ErrRunning) || !strings.Contains(err.Error(), want) {
 		t.Errorf("opened while another process has it: %v", err)
 	}
-	check(t, stdin.Close())
-	check(t, cmd.Wait())
+	testaid.Must(t, stdin.Close())
+	testaid.Must(t, cmd.Wait())
 	open(t, path)
 }
 
@@ -276,7 +270,7 @@ func TestRunning(t *testing.T) {
 func hold(t *testing.T, path string) {
 	db := openWriter(t, path)
 	var n int
-	check(t, db.QueryRow("SELECT COUNT(*) FROM kine").Scan(&n))
+	testaid.Must(t, db.QueryRow("SELECT COUNT(*) FROM kine").Scan(&n))
 	_, _ = os.Stdout.Write([]byte{'\n'})
 	_, _ = os.Stdin.Read(make([]byte, 1))
 }
@@ -297,12 +291,12 @@ func TestRefuses(t *testing.T) {
 		insert := `WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i+1 FROM n WHERE i < 2000)
 			INSERT INTO kine SELECT i, 'key' || i, 1, 0, 0, 0, 0, randomblob(300), NULL FROM n`
 		data, err := os.ReadFile(newFile(t, createTable, "CREATE INDEX names ON kine (name)", compactRow, insert))
-		check(t, err)
+		testaid.Must(t, err)
 		return data
 	}
 	file := func(t *testing.T, data []byte) string {
 		path := filepath.Join(t.TempDir(), "state.db")
-		check(t, os.WriteFile(path, data, 0o600))
+		testaid.Must(t, os.WriteFile(path, data, 0o600))
 		return path
 	}
 	for _, tt := range []struct {
@@ -371,8 +365,8 @@ func TestCopyWithoutWAL(t *testing.T) {
 			run(t, openWriter(t, original), statements...)
 			copyFile := func(suffix string) {
 				data, err := os.ReadFile(original + suffix)
-				check(t, err)
-				check(t, os.WriteFile(copied+suffix, data, 0o600))
+				testaid.Must(t, err)
+				testaid.Must(t, os.WriteFile(copied+suffix, data, 0o600))
 			}
 			copyFile("")
 			_, err := OpenFile(t.Context(), copied, snapshot.Aside{})
@@ -381,8 +375,8 @@ func TestCopyWithoutWAL(t *testing.T) {
 			}
 			copyFile("-wal")
 			src, err := OpenFile(t.Context(), copied, snapshot.Aside{})
-			check(t, err)
-			check(t, src.Close())
+			testaid.Must(t, err)
+			testaid.Must(t, src.Close())
 		})
 	}
 }
@@ -407,8 +401,8 @@ func TestURLs(t *testing.T) {
 	path := newFile(t, createTable, compactRow)
 	for _, name := range []string{path, "file:" + path, "file://" + strings.ReplaceAll(path, ".", "%2E")} {
 		src, err := OpenURL(t.Context(), "sqlite://"+name+"?_journal_mode=WAL", Options{})
-		check(t, err)
-		check(t, src.Close())
+		testaid.Must(t, err)
+		testaid.Must(t, src.Close())
 	}
 }
 

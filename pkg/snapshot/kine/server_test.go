@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -19,11 +20,11 @@ func TestPostgres(t *testing.T) {
 	run := func(database string, statements ...string) {
 		t.Helper()
 		c, err := pgx.Connect(t.Context(), db.URL(database))
-		check(t, err)
+		testaid.Must(t, err)
 		defer c.Close(context.Background())
 		for _, statement := range statements {
 			_, err := c.Exec(t.Context(), statement)
-			check(t, err)
+			testaid.Must(t, err)
 		}
 	}
 	run("postgres", "CREATE DATABASE kubernetes")
@@ -33,22 +34,22 @@ func TestPostgres(t *testing.T) {
 		"ALTER DATABASE kubernetes SET idle_in_transaction_session_timeout = '100ms'",
 		"ALTER DATABASE kubernetes SET bytea_output = 'escape'", "ALTER DATABASE kubernetes SET default_transaction_read_only = on")
 	kine, err := pgx.Connect(t.Context(), db.URL("kubernetes"))
-	check(t, err)
+	testaid.Must(t, err)
 	defer kine.Close(context.Background())
 	_, err = kine.Exec(t.Context(), "SELECT id FROM kine")
-	check(t, err)
+	testaid.Must(t, err)
 	inUse := func() bool {
 		src, err := OpenURL(t.Context(), db.URL(""), Options{WhileRunning: true})
-		check(t, err)
+		testaid.Must(t, err)
 		defer src.Close()
 		return src.State().InUse
 	}
 	if !inUse() {
 		t.Error("another program uses the table, and the source does not say so")
 	}
-	check(t, kine.Close(t.Context()))
+	testaid.Must(t, kine.Close(t.Context()))
 	for inUse() { // until the server has ended the session
-		check(t, t.Context().Err())
+		testaid.Must(t, t.Context().Err())
 	}
 	if _, err := OpenURL(t.Context(), "postgres://"+pgtest.User+":"+pgtest.Password+"@"+url.PathEscape(db.Dir())+":"+db.Port()+"/?dbname=Kubernetes", Options{}); err == nil {
 		t.Error("the parameter dbname has led to a database with another spelling")
@@ -64,12 +65,12 @@ func TestPostgres(t *testing.T) {
 			t.Parallel()
 			for range 2 {
 				src, err := OpenURL(t.Context(), at, Options{WhileRunning: true})
-				check(t, err)
+				testaid.Must(t, err)
 				time.Sleep(300 * time.Millisecond)
 				if got := read(t, src); got != want {
 					t.Errorf("%q, want %q", got, want)
 				}
-				check(t, src.Close())
+				testaid.Must(t, src.Close())
 			}
 		})
 	}

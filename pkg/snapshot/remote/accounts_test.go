@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/keelson-io/keelson/internal/format/rolemark"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
@@ -16,17 +17,17 @@ func TestRevisionMarks(t *testing.T) {
 		role.KeyPermission = append(role.KeyPermission, &authpb.Permission{Key: []byte(rolemark.Key(name, "9"))})
 	}
 	source, err := auth.Load(false, 2, nil, []*authpb.Role{role})
-	check(t, err)
+	testaid.Must(t, err)
 	to := startServer(t)
 	a, err := newAccounts(t.Context(), to, &source, false)
-	check(t, err)
-	check(t, a.write(t.Context()))
+	testaid.Must(t, err)
+	testaid.Must(t, a.write(t.Context()))
 	copied, err := to.RoleGet(t.Context(), "shop")
-	check(t, err)
+	testaid.Must(t, err)
 	var got rolemark.Limits
 	if got.Add(copied.Perm); got != (rolemark.Limits{Quota: 9}) {
 		t.Errorf("the copy has the marks %+v", got)
 	}
 	_, err = newAccounts(t.Context(), to, &source, true) // the export can be repeated
-	check(t, err)
+	testaid.Must(t, err)
 }

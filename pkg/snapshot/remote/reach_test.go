@@ -45,8 +45,8 @@ func startTLS(t *testing.T) (secure, plain string, f files) {
 	config.TLS.CertFile, config.TLS.KeyFile = f.cert, f.key
 	config.TLS.TrustedCAFile, config.TLS.ClientCertAuth = f.ca, true
 	server, err := embed.Start(t.Context(), config)
-	check(t, err)
-	t.Cleanup(func() { check(t, server.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, server.Close()) })
 	for _, endpoint := range server.Endpoints() {
 		if address, ok := strings.CutPrefix(endpoint, "https://"); ok {
 			secure = address
@@ -63,11 +63,11 @@ func TestUnreachable(t *testing.T) {
 	testaid.Slow(t)
 	secure, plain, right := startTLS(t)
 	_, port, err := net.SplitHostPort(secure)
-	check(t, err)
+	testaid.Must(t, err)
 	other := issue(t, certtest.New(t))
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	defer func() { check(t, silent.Close()) }()
+	testaid.Must(t, err)
+	defer func() { testaid.Must(t, silent.Close()) }()
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
 	for name, c := range map[string]struct {
@@ -114,8 +114,8 @@ func TestUnreachable(t *testing.T) {
 		})
 	}
 	client, err := Dial(t.Context(), Config{Endpoints: []string{"https://" + secure}, CACert: right.ca, Cert: right.cert, Key: right.key})
-	check(t, err)
-	check(t, client.Close())
+	testaid.Must(t, err)
+	testaid.Must(t, client.Close())
 }
 
 // TestDialWaits: Dial waits for a server that is starting.
@@ -137,7 +137,7 @@ func TestDialWaits(t *testing.T) {
 	case <-time.After(200 * time.Millisecond):
 	}
 	serveAt(t, alone{}, socket)
-	check(t, <-dialed)
+	testaid.Must(t, <-dialed)
 }
 
 func TestDialEnds(t *testing.T) {

@@ -24,24 +24,18 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // startServer starts a keelson and returns a client of it.
 func startServer(t *testing.T) *clientv3.Client {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "kr") // short enough for the path of a unix socket
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	config := embed.DefaultConfig()
 	logger := logrus.New()
@@ -49,12 +43,12 @@ func startServer(t *testing.T) *clientv3.Client {
 	config.DataDir, config.Logger = dir+"/data", logrus.NewEntry(logger)
 	config.ListenClientURLs = []string{"unix://" + dir + "/k.sock"}
 	server, err := embed.Start(t.Context(), config)
-	check(t, err)
+	testaid.Must(t, err)
 	client, err := Dial(t.Context(), Config{Endpoints: server.Endpoints()})
-	check(t, err)
+	testaid.Must(t, err)
 	t.Cleanup(func() {
 		_ = client.Close()
-		check(t, server.Close())
+		testaid.Must(t, server.Close())
 	})
 	return client
 }
@@ -62,14 +56,14 @@ func startServer(t *testing.T) *clientv3.Client {
 func put(t *testing.T, c *clientv3.Client, key, value string, opts ...clientv3.OpOption) int64 {
 	t.Helper()
 	resp, err := c.Put(t.Context(), key, value, opts...)
-	check(t, err)
+	testaid.Must(t, err)
 	return resp.Header.Revision
 }
 
 func grant(t *testing.T, c *clientv3.Client, id, ttl int64) {
 	t.Helper()
 	_, err := clientv3.RetryLeaseClient(c).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: ttl})
-	check(t, err)
+	testaid.Must(t, err)
 }
 
 // render returns everything in a source as text.
@@ -80,7 +74,7 @@ func render(t *testing.T, src snapshot.Source) string {
 	for _, l := range src.State().Leases {
 		fmt.Fprintf(&b, "lease %d ttl %d remaining %v\n", l.ID, l.TTL, l.Remaining > 0)
 	}
-	check(t, src.Records(t.Context(), func(r *eventlog.Record) error {
+	testaid.Must(t, src.Records(t.Context(), func(r *eventlog.Record) error {
 		fmt.Fprintf(&b, "%v %s=%s create %d version %d lease %d\n", r.Revision, r.Key, r.Value, r.CreateRevision, r.Version, r.Lease)
 		return nil
 	}))
@@ -90,8 +84,8 @@ func render(t *testing.T, src snapshot.Source) string {
 func open(t *testing.T, c *clientv3.Client) *Source {
 	t.Helper()
 	src, err := Open(t.Context(), c, snapshot.Aside{}, nil)
-	check(t, err)
-	t.Cleanup(func() { check(t, src.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, src.Close()) })
 	return src
 }
 
@@ -104,11 +98,11 @@ func fill(t *testing.T, c *clientv3.Client) {
 	put(t, c, "gone", "")
 	put(t, c, "z", "again")
 	_, err := c.Txn(t.Context()).Then(clientv3.OpPut("m2", ""), clientv3.OpPut("m1", "x"), clientv3.OpDelete("gone")).Commit()
-	check(t, err)
+	testaid.Must(t, err)
 	put(t, c, "\xff\xfe not text", "\x00\xff")
 	put(t, c, "late", "")
 	_, err = c.Delete(t.Context(), "late")
-	check(t, err)
+	testaid.Must(t, err)
 }
 
 func TestOpen(t *testing.T) {
@@ -143,10 +137,10 @@ func TestPages(t *testing.T) {
 		put(t, c, fmt.Sprintf("key%04d", i), value)
 	}
 	r, err := NewReader(t.Context(), c)
-	check(t, err)
+	testaid.Must(t, err)
 	var keys []string
 	limits := map[int64]bool{}
-	check(t, r.Each(t.Context(), "", "", func(kv *mvccpb.KeyValue) error {
+	testaid.Must(t, r.Each(t.Context(), "", "", func(kv *mvccpb.KeyValue) error {
 		if len(keys) == 10 {
 			put(t, c, "key0449", "changed")
 			put(t, c, "key0005a", "new")
@@ -166,7 +160,7 @@ func TestPages(t *testing.T) {
 		t.Errorf("an error of the caller's: %v", err)
 	}
 	_, err = c.Compact(t.Context(), put(t, c, "x", ""))
-	check(t, err)
+	testaid.Must(t, err)
 	if err := r.Each(t.Context(), "", "", func(*mvccpb.KeyValue) error { return nil }); !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Errorf("a revision that is compacted: %v", err)
 	}
@@ -178,7 +172,7 @@ func TestSink(t *testing.T) {
 	var last, total snapshot.Progress
 	opt := SinkOptions{Report: func(a, b snapshot.Progress) { last, total = a, b }}
 	_, err := snapshot.Copy(t.Context(), NewSink(to, opt), open(t, from), nil)
-	check(t, err)
+	testaid.Must(t, err)
 	if last != total || total.Records != 5 {
 		t.Errorf("reported %v of %v", last, total)
 	}
@@ -208,9 +202,9 @@ func TestSinkExisting(t *testing.T) {
 		_, err := snapshot.Copy(t.Context(), NewSink(to, SinkOptions{Existing: true}), open(t, from), nil)
 		return err
 	}
-	check(t, resume())
+	testaid.Must(t, resume())
 	resp, err := to.Get(t.Context(), "a")
-	check(t, err)
+	testaid.Must(t, err)
 	if resp.Kvs[0].ModRevision != skipped {
 		t.Error("an equal key was written again")
 	}
@@ -218,7 +212,7 @@ func TestSinkExisting(t *testing.T) {
 	if resp, err := to.Get(t.Context(), "m1"); err != nil || resp.Kvs[0].Lease != 0 {
 		t.Errorf("a key that is attached to a lease only there: %v, %v", resp, err)
 	}
-	check(t, resume())
+	testaid.Must(t, resume())
 	if after := put(t, to, "mine", ""); after != before+1 {
 		t.Errorf("the second time %d keys were written", after-before-1)
 	}
@@ -242,16 +236,16 @@ func TestSinkLeases(t *testing.T) {
 		}
 	}
 	_, err := to.Revoke(t.Context(), 77)
-	check(t, err)
+	testaid.Must(t, err)
 	grant(t, to, 77, 300)
 	sink := NewSink(to, SinkOptions{})
 	_, err = snapshot.Copy(t.Context(), sink, open(t, from), nil)
-	check(t, err)
+	testaid.Must(t, err)
 	if got := render(t, open(t, to)); !strings.Contains(got, "lease -5 ttl 400") || !strings.Contains(got, "negative= create 7 version 1 lease -5\n") {
 		t.Errorf("got\n%s", got)
 	}
 	_, err = to.Revoke(t.Context(), 78)
-	check(t, err)
+	testaid.Must(t, err)
 	if err := sink.compareLease(t.Context(), snapshot.Lease{ID: 78, TTL: 600}); !errors.Is(err, ErrDifferent) {
 		t.Errorf("a lease that is gone: %v", err)
 	}
@@ -319,7 +313,7 @@ func TestSinkInterrupted(t *testing.T) {
 		t.Fatalf("interrupted: %v", err)
 	}
 	_, err = snapshot.Copy(t.Context(), NewSink(to, SinkOptions{Existing: true}), src, nil)
-	check(t, err)
+	testaid.Must(t, err)
 	if rev := put(t, to, "after", ""); rev != 1+n+1 {
 		t.Errorf("%d keys were written in %d revisions", n, rev-2)
 	}
@@ -329,14 +323,14 @@ func TestSinkInterrupted(t *testing.T) {
 func TestSinkFails(t *testing.T) {
 	to := startServer(t)
 	sink := NewSink(to, SinkOptions{})
-	check(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
-	check(t, sink.Add(t.Context(), &eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: 2}, Key: []byte("k"), Lease: 5}))
+	testaid.Must(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
+	testaid.Must(t, sink.Add(t.Context(), &eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: 2}, Key: []byte("k"), Lease: 5}))
 	if err := sink.Finish(t.Context()); !errors.Is(err, rpctypes.ErrLeaseNotFound) || !strings.Contains(err.Error(), `"k"`) {
 		t.Errorf("a key of a lease that is not there: %v", err)
 	}
 	sink = NewSink(to, SinkOptions{})
-	check(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
-	check(t, sink.Abort())
+	testaid.Must(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
+	testaid.Must(t, sink.Abort())
 }
 
 // TestSnapshotHasNoName: the temporary file vanishes with the process, however that ends.
@@ -346,7 +340,7 @@ func TestSnapshotHasNoName(t *testing.T) {
 	fill(t, c)
 	list := func() {
 		files, err := os.ReadDir(dir)
-		check(t, err)
+		testaid.Must(t, err)
 		if len(files) > 0 {
 			t.Errorf("there are %v", files)
 		}
@@ -355,7 +349,7 @@ func TestSnapshotHasNoName(t *testing.T) {
 		list()
 		return etcdfile.OpenFile(t.Context(), file, etcdfile.OpenOptions{})
 	}, nil)
-	check(t, err)
+	testaid.Must(t, err)
 	if got := src.State().Revision; got != 9 {
 		t.Errorf("revision %d", got)
 	}
@@ -364,7 +358,7 @@ func TestSnapshotHasNoName(t *testing.T) {
 	if got := pages.State().Records; got != 5 {
 		t.Errorf("%d records by pages", got)
 	}
-	check(t, src.Close())
+	testaid.Must(t, src.Close())
 }
 
 // TestFetchReports: the reported total is exact from the beginning. It is not the size of
@@ -375,10 +369,10 @@ func TestFetchReports(t *testing.T) {
 		put(t, c, fmt.Sprint("key", i%4), strings.Repeat("large", 20_000))
 	}
 	_, err := c.Compact(t.Context(), put(t, c, "last", ""))
-	check(t, err)
+	testaid.Must(t, err)
 	var file bytes.Buffer
 	var done, total, first int64
-	check(t, Fetch(t.Context(), c, func(int64) (io.Writer, error) { return &file, nil }, func(d, all int64) {
+	testaid.Must(t, Fetch(t.Context(), c, func(int64) (io.Writer, error) { return &file, nil }, func(d, all int64) {
 		if d <= done || all < d || total > 0 && all > total+sha256.Size {
 			t.Errorf("%d of %d bytes after %d of %d", d, all, done, total)
 		}
@@ -423,8 +417,8 @@ func serve(t *testing.T, kv pb.KVServer) *clientv3.Client {
 	socket := filepath.Join(t.TempDir(), "s")
 	serveAt(t, kv, socket)
 	client, err := Dial(t.Context(), Config{Endpoints: []string{"unix://" + socket}, DialTimeout: 5 * time.Second})
-	check(t, err)
-	t.Cleanup(func() { check(t, client.Close()) })
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, client.Close()) })
 	return client
 }
 
@@ -432,13 +426,13 @@ func serve(t *testing.T, kv pb.KVServer) *clientv3.Client {
 func serveAt(t *testing.T, kv pb.KVServer, socket string) {
 	t.Helper()
 	l, err := net.Listen("unix", socket)
-	check(t, err)
+	testaid.Must(t, err)
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, kv)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	t.Cleanup(func() {
 		server.Stop()
-		check(t, <-served)
+		testaid.Must(t, <-served)
 	})
 }

@@ -5,15 +5,19 @@ package faults
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -122,4 +126,22 @@ func Serves(t testing.TB, s *harness.Server, c *clientv3.Client, name, after str
 		}
 		return err
 	})
+}
+
+// Get retries while the client reconnects to the server.
+func Get(t *testing.T, c *clientv3.Client, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	for {
+		resp, err := c.Get(ctx, key, opts...)
+		if err == nil || ctx.Err() != nil || status.Code(err) != codes.Unavailable {
+			return resp, err
+		}
+	}
+}
+
+// Value returns the value of key n, which a test can find in a file and damage.
+func Value(n int) string {
+	return strings.Repeat(fmt.Sprintf("%d is the value of key %d; ", n*7919, n), 40)
 }
