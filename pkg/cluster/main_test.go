@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
+	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cluster"
@@ -19,6 +20,7 @@ func TestMain(m *testing.M) {
 	wal.SegmentSizeBytes = 1 << 20 // each start writes the files whole
 	drivers.All[0] = spyDriver{}
 	testaid.Quiet()
+	liveness.Enable()
 	m.Run()
 }
 

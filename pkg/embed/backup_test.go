@@ -22,7 +22,6 @@ func TestBackupsOfCluster(t *testing.T) {
 	hooks := make(map[*Server]*test.Hook)
 	for i := range 3 {
 		cfg := nodeConfig(dir, i, ClusterStateNew, 0, 1, 2)
-		cfg.Cluster.ElectionTimeout = stableElection
 		cfg.Backup = everySecond
 		cfg.Backup.Dir = place
 		s, hook := start(t, cfg)

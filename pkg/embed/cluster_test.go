@@ -27,9 +27,6 @@ type clusterNode struct {
 	client *clientv3.Client
 }
 
-// stableElection is the election timeout for tests whose leader must survive a pause on a busy machine.
-const stableElection = 3 * time.Second
-
 // nodeConfig is that of node number i of those whose numbers are in initial.
 func nodeConfig(dir string, i int, state string, initial ...int) Config {
 	var nodes []string

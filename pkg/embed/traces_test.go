@@ -214,7 +214,6 @@ func TestTracesThroughLeader(t *testing.T) {
 	var nodes []clusterNode
 	for i := 1; i <= 3; i++ {
 		cfg := nodeConfig(dir, i, ClusterStateNew, 1, 2, 3)
-		cfg.Cluster.ElectionTimeout = stableElection
 		cfg.Tracing = tracedConfig(collector, 0)
 		cfg.Tracing.InstanceID = cfg.Name
 		nodes = append(nodes, startNode(t, cfg))

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -146,6 +147,7 @@ func (n *node) loop(ctx context.Context) (err error) {
 			err = broken
 		}
 	}()
+	defer liveness.Join(n.status.Load().ID, n.view)()
 	n.begin()
 	ticker := time.NewTicker(n.tick)
 	defer ticker.Stop()
