@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "49be52a4f520eacc8312339b56c0f04a8286fd1b"
+const released = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
@@ -142,7 +142,7 @@ func renameInternal(old, now []*types.Package) {
 // load returns the packages of a module that other modules can import.
 func load(t *testing.T, dir string) (importable []*types.Package) {
 	t.Helper()
-	env := append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false") // as make build, whose cache is then reused
+	env := append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false") // as make build, whose cache is then reused
 	all, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: dir, Env: env}, "./...")
 	check(t, err)
 	for _, p := range all {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -43,9 +44,10 @@ func TestReleasedWitness(t *testing.T) {
 	outdated, alone := p.nodes[0], p.nodes[1]
 	harness.KillEither(t, p.records, outdated.Server, alone.Server)
 	harness.Eventually(t, "one node runs alone", func() bool { return alone.serves(t.Context()) })
-	if _, err := alone.client.Put(t.Context(), "alone", "1"); err != nil {
-		t.Fatal(err)
-	}
+	faults.Retry(t, "a put", func(ctx context.Context) error {
+		_, err := alone.client.Put(ctx, "alone", "1")
+		return err
+	})
 	alone.Kill()
 	for _, x := range p.nodes {
 		x.Program = wrap(t, "KEELSON_WITNESS="+p.records, harness.KeelsonBinary(t))
@@ -67,15 +69,18 @@ func TestReleasedWitness(t *testing.T) {
 	}
 }
 
+// datastores start a database, and return the value of --datastore.
+var datastores = map[string]func(*testing.T) string{
+	"SQLite":     func(*testing.T) string { return "sqlite" },
+	"PostgreSQL": func(t *testing.T) string { return harness.StartPostgres(t).URL("keelson") },
+	"MariaDB":    func(t *testing.T) string { return harness.StartMySQL(t).URL("keelson") },
+}
+
 // TestReleasedStores kills the previous release on each datastore. The checkout must open its keys, leases,
 // users and history, and continue its continuous backup; and so must the previous release after a rollback.
 func TestReleasedStores(t *testing.T) {
 	t.Parallel()
-	for name, datastore := range map[string]func(*testing.T) string{
-		"SQLite":     func(*testing.T) string { return "sqlite" },
-		"PostgreSQL": func(t *testing.T) string { return harness.StartPostgres(t).URL("keelson") },
-		"MariaDB":    func(t *testing.T) string { return harness.StartMySQL(t).URL("keelson") },
-	} {
+	for name, datastore := range datastores {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testReleasedStore(t, datastore(t))

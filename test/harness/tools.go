@@ -213,23 +213,38 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "49be52a4f520eacc8312339b56c0f04a8286fd1b"
+const released = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
-// KEELSON_PREVIOUS_COMMIT, which is built once. KEELSON_PREVIOUS names a program instead.
+// KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
 func PreviousBinary(t testing.TB) string {
 	t.Helper()
-	path, err := previous()
+	program := os.Getenv("KEELSON_PREVIOUS")
+	if program == "" {
+		return ReleasedBinary(t, cmp.Or(os.Getenv("KEELSON_PREVIOUS_COMMIT"), released))
+	}
+	path, err := filepath.Abs(program)
 	if err != nil {
-		t.Fatalf("building the previous keelson: %v", err)
+		t.Fatal(err)
 	}
 	return path
 }
 
-var previous = sync.OnceValues(func() (string, error) {
-	if path := os.Getenv("KEELSON_PREVIOUS"); path != "" {
-		return filepath.Abs(path)
+// ReleasedBinary returns the path of the keelson of a tag or commit, which is built once.
+func ReleasedBinary(t testing.TB, commit string) string {
+	t.Helper()
+	path, err := buildRelease(commit)
+	if err != nil {
+		t.Fatalf("building keelson %s: %v", commit, err)
 	}
+	return path
+}
+
+var buildingRelease sync.Mutex
+
+func buildRelease(commit string) (string, error) {
+	buildingRelease.Lock()
+	defer buildingRelease.Unlock()
 	const build = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
 		program="$1/keelson-$(git rev-parse "$0^{commit}")"
 		printf %s "$program"
@@ -237,17 +252,17 @@ var previous = sync.OnceValues(func() (string, error) {
 		source=$(mktemp -d "$program.XXXXXX")
 		trap 'rm -rf "$source"' EXIT
 		git archive "$0" | tar x -C "$source"
-		CGO_ENABLED=0 GOWORK=off go build -C "$source" -trimpath -buildvcs=false -o keelson .
+		CGO_ENABLED=0 GOWORK=off go build -C "$source" -trimpath -buildvcs=false -ldflags=-s -o keelson .
 		mv "$source/keelson" "$program"`
 	bin, err := binDir()
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.Command("sh", "-ec", build, cmp.Or(os.Getenv("KEELSON_PREVIOUS_COMMIT"), released), bin)
+	cmd := exec.Command("sh", "-ec", build, commit, bin)
 	cmd.Stderr = os.Stderr
 	if cmd.Dir, err = Root(); err != nil {
 		return "", err
 	}
 	path, err := cmd.Output()
 	return string(path), err
-})
+}

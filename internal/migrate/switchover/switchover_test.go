@@ -246,3 +246,24 @@ func TestSecondMigration(t *testing.T) {
 		t.Errorf("the replaced data, with its history, is gone: %v", err)
 	}
 }
+
+// TestReleasedJournal reads format 1 of the journal, as release 44e60f4 writes it.
+func TestReleasedJournal(t *testing.T) {
+	const journal = `{"Kubeadm":true,"Etcd":true,"Old":"%s/var/lib/etcd","UID":"u",` +
+		`"EtcdFlags":["--etcd-cafile=/released/ca.crt","--etcd-servers=https://127.0.0.1:2379"],"EtcdYAML":"{local: {dataDir: /released}}\n",` +
+		`"OnKeelson":true,"Unfinished":%t,"Abandoned":0,"StoreID":""}`
+	snapshot := newSnapshot(t)
+	for _, unfinished := range []bool{false, true} {
+		m := newMachine(t, kubeadm, snapshot)
+		m.uid = "u"
+		m.migrate(true)
+		m.write("/var/lib/keelson-migrate/journal.json", fmt.Sprintf(journal, m.Root, unfinished))
+		if steps := m.plan(true).Steps(); (steps != nil) != unfinished {
+			t.Errorf("unfinished: %t, and the steps are %v", unfinished, steps)
+		}
+		m.migrate(false)
+		if !strings.Contains(m.read(apiManifest), "/released/ca.crt") || !strings.Contains(m.config, "/released") {
+			t.Errorf("the original settings are lost:\n%s\n%s", m.read(apiManifest), m.config)
+		}
+	}
+}
