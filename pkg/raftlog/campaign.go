@@ -74,8 +74,7 @@ func (n *node) tickOnce() {
 
 // keepLeader replaces a tick while package liveness confirms the leader, which happens only in tests.
 func (n *node) keepLeader() bool {
-	voters := n.voters()
-	if !liveness.Confirms(n.view(), voters) || len(voters) == 1 || n.witness.link.Load() != nil {
+	if !liveness.Confirms(n.view(), n.voters) || len(n.voters()) == 1 || n.witness.link.Load() != nil {
 		return false
 	}
 	s := n.raw.BasicStatus()

@@ -21,6 +21,16 @@ func TestPausedLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.serve("the start", c.nodes...) // so that the nodes are connected
+	// An election may come before the requests. Such a round is valid, but shows nothing.
+	for round := 0; pauseLeader(t, c, fmt.Sprint("paused/", round, "/")) == 0; round++ {
+		if round == 5 {
+			t.Fatal("no request was passed on")
+		}
+	}
+}
+
+// pauseLeader returns how many requests were passed on to the paused leader.
+func pauseLeader(t *testing.T, c *cluster, prefix string) int32 {
 	old := c.leader()
 	through := c.others(old)[0]
 	raw := pb.NewKVClient(through.client.ActiveConnection())
@@ -33,7 +43,7 @@ func TestPausedLeader(t *testing.T) {
 	const n = 20
 	for i := range n {
 		requests.Go(func() {
-			_, err := raw.Put(t.Context(), &pb.PutRequest{Key: fmt.Append(nil, "paused", i)})
+			_, err := raw.Put(t.Context(), &pb.PutRequest{Key: fmt.Append(nil, prefix, i)})
 			switch got := status.Convert(err); {
 			case err == nil: // sent when the old leader was known to be gone
 			case got.Code() == unknown.Code() && got.Message() == unknown.Message():
@@ -49,9 +59,6 @@ func TestPausedLeader(t *testing.T) {
 	requests.Wait()
 	t.Logf("another node leads after %v; the last of %d requests that were passed on was answered after %v",
 		served.Round(time.Millisecond), passedOn.Load(), time.Duration(took.Load()).Round(time.Millisecond))
-	if passedOn.Load() == 0 {
-		t.Error("no request was passed on")
-	}
 	// They time out after 7 seconds. On a machine so slow that an election takes nearly
 	// as long, the test cannot tell the difference.
 	if served < 3*time.Second && took.Load() > int64(6*time.Second) {
@@ -60,9 +67,10 @@ func TestPausedLeader(t *testing.T) {
 	faults.Signal(t, old.Server, syscall.SIGCONT)
 	c.serve("the leader goes on", c.nodes...)
 	for i := range n {
-		resp, err := through.client.Get(t.Context(), fmt.Sprint("paused", i))
+		resp, err := faults.Get(t, through.client, fmt.Sprint(prefix, i))
 		if err != nil || len(resp.Kvs) > 0 && resp.Kvs[0].Version != 1 {
 			t.Errorf("key %d: %v, %v", i, resp, err)
 		}
 	}
+	return passedOn.Load()
 }

@@ -42,12 +42,12 @@ func Join(id uint64, view func() View) (leave func()) {
 }
 
 // Confirms reports whether the leader and a majority of the voters run and share the view.
-func Confirms(view View, voters []uint64) bool {
+func Confirms(view View, voters func() []uint64) bool {
 	var agree []uint64
 	for key := range running.Range {
-		if n := key.(*node); slices.Contains(voters, n.id) && n.view() == view {
+		if n := key.(*node); n.view() == view && slices.Contains(voters(), n.id) {
 			agree = append(agree, n.id)
 		}
 	}
-	return slices.Contains(agree, view.Leader) && len(agree) > len(voters)/2
+	return slices.Contains(agree, view.Leader) && len(agree) > len(voters())/2
 }
