@@ -1,4 +1,6 @@
-# make help lists the targets. These variables change what they test:
+# make NAME runs the suite in the directory NAME, and make help lists the other targets. In the root, use make test-NAME.
+# These variables change what they test:
+#   KEELSON_TIER=gate                        only the tests of the gate
 #   KEELSON_TEST_BACKEND=etcd or =keelson    only this server
 #   KEELSON_RACE=1                           a keelson with the race detector
 #   KEELSON_BINARY=path                      this keelson program
@@ -6,190 +8,157 @@
 #   KEELSON_TEST_DATASTORE=cluster           a cluster of three keelsons
 #   KEELSON_TEST_KUBERNETES=1.36, =1.37      the programs of this Kubernetes instead of the newest
 
-export KEELSON_CACHE ?= $(HOME)/.cache/keelson
+include ../common.mk
 
-# The number of random sequences in the differential test. KEELSON_CRASH_ROUNDS sets how
-# often the crash test kills the server; the default is 10.
-SEQUENCES ?= 300
+# $(call marked,JOB) selects the tests with the mark tier.Scheduled(t, "JOB").
+marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | paste -s -d '|' -))$$"
 
-# The tests are compiled as keelson is, so they share its packages.
-AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
+PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
+MODULES := api dashboard harness
+JOBS := galera helm image kine managed minio node packages servers upstream
+.PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
+	databases exhaustive on-postgres on-mysql in-cluster
 
-# The tests mostly wait: for restarts, elections, timeouts and the ends of leases.
-GOTEST := $(AS_BUILT) go test -vet=off -count=1 -parallel 4
+$(JOBS): export KEELSON_TIER = $@
 
-.DEFAULT_GOAL := help
+help: list
+list:
+	@echo "Suites (see README.md):" $(sort $(PLAIN) $(MODULES) apiserver crash differential etcdctl) | fold -s -w 100
+	@echo "Scheduled suites:" $(JOBS) storage
+	@echo "Other targets:"
 
-.PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+all: harness suites apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
 
-.PHONY: all
-all: harness contract gateway etcdctl upstream storage differential crash sqlite transfer kine docs monitoring image packages hostile apiserver postgres managed cluster restore snapshot ## run everything below
+suites: ## run all suites of this module
+	$(GOTEST) -p 2 ./...
 
-.PHONY: tools
-tools: ## build etcd, etcdctl, kine and the programs of Kubernetes into the cache (6 to 20 minutes the first time)
+tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
 	cd harness && $(AS_BUILT) go run ./cmd/tools
 
-.PHONY: harness
-harness: ## test the harness
-	cd harness && $(GOTEST) .
+$(PLAIN):
+	$(GOTEST) ./$@
 
-.PHONY: contract
-contract: ## test each statement of the etcd contract on etcd and on keelson (2 minutes)
-	$(GOTEST) -timeout 30m ./contract
+$(MODULES):
+	cd $@ && $(GOTEST) ./...
 
-.PHONY: gateway
-gateway: ## compare the JSON gateways of both, and test clientv3/concurrency (10 seconds)
-	$(GOTEST) -timeout 30m ./gateway
+image packages upstream:
+	$(GOTEST) -timeout 90m -v ./$@
 
-.PHONY: etcdctl
-etcdctl: ## compare the output of etcdctl with etcd and with keelson (1 minute)
-	$(GOTEST) -timeout 30m $(if $(filter cluster,$(KEELSON_TEST_DATASTORE)),-skip 'Mirror|Check|Interactive') ./etcdctl
+etcdctl:
+	$(GOTEST) $(if $(filter cluster,$(KEELSON_TEST_DATASTORE)),-skip 'Mirror|Check|Interactive') ./etcdctl
 
-.PHONY: upstream
-upstream: ## run etcd's own client-level and end-to-end tests against keelson (10 minutes)
-	$(GOTEST) -timeout 40m -skip KubernetesStorage -v ./upstream
+differential:
+	$(GOTEST) -timeout 0 ./differential $(if $(SEQUENCES),-sequences=$(SEQUENCES))
 
-.PHONY: storage
-storage: ## run Kubernetes' storage correctness test against keelson (2 minutes; the first time also the build)
-	$(GOTEST) -timeout 60m -run KubernetesStorage -v ./upstream
+crash:
+	$(GOTEST) ./crash ./internal/...
 
-.PHONY: differential
-differential: ## send random requests and watches to etcd and to keelson, and compare the answers (2 minutes)
-	$(GOTEST) -timeout 0 ./differential -rapid.checks=$$((($(SEQUENCES) + 3) / 4)) -rapid.nofailfile
+# etcd also passes this: KEELSON_TEST_BACKEND=etcd make apiserver.
+apiserver: export KEELSON_TEST_BACKEND ?= keelson
+apiserver:
+	cd apiserver && $(GOTEST) -parallel 3 $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
 
-.PHONY: soak-differential
-soak-differential: SEQUENCES = 5000
-soak-differential: differential ## the same with thousands of sequences (half an hour), or SEQUENCES=…
+deb: ## build the deb and the archive, unpack them, and run their program
+	$(GOTEST) ./packages
 
-.PHONY: crash
-crash: ## test kill -9 and pauses under load, and check linearizability (1 minute)
-	$(GOTEST) -timeout 60m -v ./crash ./internal/...
+object: ## compare the output for all kinds of Kubernetes objects with kubectl's own code
+	cd ../pkg/object/generate && $(GOTEST) .
 
-.PHONY: transfer
-transfer: ## test moving data between kine, etcd and keelson (1 minute)
-	$(GOTEST) -timeout 20m -v -skip 'TestStartLines|TestK3s' ./transfer
+bench: ## test the code of the benchmarks
+	cd ../bench && $(GOTEST) ./...
 
-.PHONY: kine
-kine: ## test keelson in kine's place, also with other projects' arguments and a real kube-apiserver, and keelson migrate in k3s's layout (4 minutes)
-	$(GOTEST) -timeout 30m -v -run 'TestDropIn|TestStartLines|TestK3s' ./transfer
-	cd embedding && go test -count=1 . # kine needs cgo
+databases: ## run the full tier of the root module, with PostgreSQL and MariaDB
+	$(MAKE) -C .. test KEELSON_TIER=full
 
-.PHONY: docs
-docs: ## run the commands of README.md and of docs/, and check the flags that they name (1 minute)
-	$(GOTEST) -timeout 30m ./docs
+exhaustive: ## run the full tier of SQLite and Raft, with all cases of their fault tests and simulations
+	cd .. && KEELSON_TIER=full $(GOTEST) ./pkg/drivers/sqlite/... ./pkg/raftlog/...
 
-.PHONY: monitoring
-monitoring: ## check that a Prometheus which scrapes keelsons under load has results for the alerts and the dashboard (20 seconds)
-	$(GOTEST) -timeout 10m ./monitoring
-
-.PHONY: image
-image: ## test that the programs of the container image need no other files, and that its build is reproducible (1 minute; the first time 5 more for arm64)
-	$(GOTEST) -timeout 30m -v ./image
-
-.PHONY: deb
-deb: ## build the deb and the archive, unpack them, and run their program (20 seconds; the first time 1 more minute for nfpm)
-	$(GOTEST) -timeout 30m -run 'TestDeb|TestUpgradeScript' ./packages
-
-.PHONY: packages
-packages: ## test the deb, rpm and apk packages in a separate Debian with systemd or OpenRC, and make the release twice; as root (8 minutes; the first time 20 more for the tools)
-	$(GOTEST) -timeout 90m -v ./packages
-
-.PHONY: soak-transfer
-soak-transfer: export KEELSON_TRANSFER_ROUNDS ?= 300
-soak-transfer: ## test hundreds of random histories of kine (5 minutes), or KEELSON_TRANSFER_ROUNDS=…
-	$(GOTEST) -timeout 1h -v -run Kine ./transfer
-
-.PHONY: sqlite
-sqlite: ## test full and damaged disks under SQLite (20 seconds)
-	$(GOTEST) -timeout 30m -v ./sqlite
-
-.PHONY: soak-crash
-soak-crash: export KEELSON_CRASH_ROUNDS ?= 300
-soak-crash: ## kill keelson hundreds of times (an hour), or KEELSON_CRASH_ROUNDS=…
-	KEELSON_TEST_BACKEND=keelson $(GOTEST) -timeout 3h -v ./crash
-
-.PHONY: hostile
-hostile: ## test malicious clients next to a healthy one (6 minutes)
-	$(GOTEST) -timeout 30m -v ./hostile
-
-.PHONY: soak-hostile
-soak-hostile: export KEELSON_HOSTILE_SCALE ?= 4
-soak-hostile: ## the same with loads of KEELSON_HOSTILE_SCALE (default 4) times the size; needs 16 GB of memory
-	$(GOTEST) -timeout 3h -v ./hostile
-
-# These suites also pass on PostgreSQL. The comparison with etcd was made on SQLite, so only
-# the suites that compare each answer start an etcd again.
-.PHONY: on-postgres
-on-postgres: export KEELSON_TEST_DATASTORE = postgres
-on-postgres: export KEELSON_TEST_BACKEND = keelson
-on-postgres: export KEELSON_CRASH_ROUNDS ?= 5
-on-postgres: SUITES ?= contract etcdctl differential crash apiserver
-on-postgres: ## run contract, etcdctl, differential, crash and apiserver with keelson on PostgreSQL, 2 ms away behind PgBouncer (5 minutes)
-	$(MAKE) $(SUITES) SEQUENCES=60
-
-# The same on MariaDB, or on the MySQL in KEELSON_MYSQL_BIN.
-.PHONY: on-mysql
-on-mysql: export KEELSON_TEST_DATASTORE = mysql
-on-mysql: export KEELSON_TEST_BACKEND = keelson
-on-mysql: export KEELSON_CRASH_ROUNDS ?= 5
-on-mysql: SUITES ?= contract etcdctl differential crash apiserver
-on-mysql: ## run contract, etcdctl, differential, crash and apiserver with keelson on MariaDB (20 minutes)
-	$(MAKE) $(SUITES) SEQUENCES=60
-
-# The same in a cluster of three, where tests mostly wait for elections. Three etcds pass the
-# contract suite as well: KEELSON_TEST_BACKEND=etcd.
-.PHONY: in-cluster
-in-cluster: export KEELSON_TEST_DATASTORE = cluster
-in-cluster: export KEELSON_TEST_BACKEND ?= keelson
-in-cluster: SUITES ?= contract etcdctl differential apiserver
-in-cluster: ## run contract, etcdctl, differential and apiserver with keelson in a cluster of three (4 minutes)
-	$(MAKE) $(SUITES) SEQUENCES=40
-
-.PHONY: cluster
-cluster: ## test clusters of three and five nodes under faults of nodes, networks, disks and clocks, and with changing members (3 minutes)
-	$(GOTEST) -timeout 5h -v ./cluster
-
-.PHONY: soak-cluster
-soak-cluster: export KEELSON_CRASH_ROUNDS ?= 100
-soak-cluster: cluster ## repeat these faults a hundred times (hours), or KEELSON_CRASH_ROUNDS=…
-
-.PHONY: snapshot
-snapshot: ## take snapshots of keelson with etcdctl, and start etcd from them (1 minute)
-	$(GOTEST) -timeout 30m -v ./snapshot
-
-.PHONY: restore
-restore: ## restore etcd's snapshots with keelson, and check that invalid files change nothing (1 minute)
-	$(GOTEST) -timeout 30m -v ./restore
-
-.PHONY: postgres
-postgres: ## test several instances on one PostgreSQL or MariaDB, with faults of both and failover to a standby (2 minutes)
-	$(GOTEST) -timeout 60m -parallel 6 -skip Galera -v ./postgres
-
-.PHONY: galera
-galera: ## test several instances on a Galera Cluster of three MariaDBs that are killed, paused and cut off (4 minutes)
-	$(GOTEST) -parallel 2 -timeout 5h -run Galera -v ./postgres
-
-.PHONY: soak-galera
-soak-galera: export KEELSON_CRASH_ROUNDS ?= 20
-soak-galera: galera ## repeat these faults twenty times (an hour), or KEELSON_CRASH_ROUNDS=…
-
-.PHONY: soak-postgres
-soak-postgres: export KEELSON_CRASH_ROUNDS ?= 20
-soak-postgres: ## repeat the faults of several instances (10 minutes), or KEELSON_CRASH_ROUNDS=…
-	$(GOTEST) -timeout 3h -v ./postgres -run Instances
-
-.PHONY: upgrade
 upgrade: ## open the stores of the latest release, or of PREVIOUS=tag-or-commit, and upgrade its servers one by one
 	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster -run 'RollingUpgrade|Released'
 
-# etcd also passes this: KEELSON_TEST_BACKEND=etcd make apiserver.
-.PHONY: apiserver
-apiserver: export KEELSON_TEST_BACKEND ?= keelson
-apiserver: ## test a real kube-apiserver on keelson, and kubeadm's static pods (4 minutes; the first time also the build)
-	cd apiserver && $(GOTEST) -parallel 3 -timeout 30m -v -skip ManagedPostgres $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
+# The comparison with etcd was made on SQLite, so only the suites that compare each answer start an etcd again.
+on-postgres: ## run SUITES with keelson on PostgreSQL, 2 ms away behind PgBouncer
+on-mysql: ## run SUITES with keelson on MariaDB, or on the MySQL in KEELSON_MYSQL_BIN
+on-postgres on-mysql: export KEELSON_CRASH_ROUNDS ?= 5
+on-postgres on-mysql: SUITES ?= contract etcdctl differential crash apiserver
+on-postgres on-mysql:
+	KEELSON_TEST_DATASTORE=$(@:on-%=%) KEELSON_TEST_BACKEND=keelson $(MAKE) $(SUITES) SEQUENCES=60
 
-.PHONY: managed
-managed: ## test two kube-apiservers and a controller manager on a distant PostgreSQL pair, under load and through a failover (3 minutes)
-	cd apiserver && $(GOTEST) -timeout 60m -v -run ManagedPostgres .
+# Three etcds pass the contract suite as well: KEELSON_TEST_BACKEND=etcd.
+in-cluster: export KEELSON_TEST_BACKEND ?= keelson
+in-cluster: SUITES ?= contract etcdctl differential apiserver
+in-cluster: ## run SUITES with keelson in a cluster of three
+	KEELSON_TEST_DATASTORE=cluster $(MAKE) $(SUITES) SEQUENCES=40
+
+storage:
+	KEELSON_TIER=kubernetes $(GOTEST) -timeout 60m -v ./upstream
+
+kine:
+	$(GOTEST) -v ./transfer
+	cd embedding && go test $(TEST_FLAGS) . # kine needs cgo
+
+galera:
+	$(GOTEST) -parallel 2 -timeout 5h $(call marked,$@) ./postgres
+
+managed:
+	cd apiserver && $(GOTEST) -timeout 60m $(call marked,$@) .
+
+# Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
+# MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
+servers:
+	cd .. && $(GOTEST) ./internal/storage/sqllog
+
+minio: $(KEELSON_MINIO)
+	cd .. && KEELSON_MINIO=$< $(GOTEST) $(call marked,$@) ./internal/backup/continuous
+	KEELSON_MINIO=$< $(GOTEST) $(call marked,$@) ./cluster
+
+HELM_VERSION = 4.2.0
+KEELSON_HELM ?= $(KEELSON_CACHE)/helm-$(HELM_VERSION)/bin/helm
+
+helm: $(KEELSON_HELM) $(KEELSON_MINIO)
+	$(MAKE) -C .. build
+	KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< KEELSON_MINIO=$(KEELSON_MINIO) $(GOTEST) -timeout 60m -v ./helm
+
+$(KEELSON_CACHE)/helm-%/bin/helm:
+	$(call conda,helm-$*,kubernetes-helm=$*,KEELSON_HELM)
+
+NODE_KUBERNETES_VERSION = 1.34.3
+KEELSON_NODE_BIN ?= $(KEELSON_CACHE)/kubernetes-node-$(NODE_KUBERNETES_VERSION)/bin
+
+# RUN selects tests. KEELSON_DEB names a package to test instead of a new one.
+node: $(call path,$(KEELSON_NODE_BIN))
+	$(if $(KEELSON_DEB),,$(MAKE) -C .. packages)
+	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< $(GOTEST) -timeout 4h -v -run '$(RUN)' ./node
+
+$(KEELSON_CACHE)/kubernetes-node-%/bin:
+	$(call conda,kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
+
+SOAK := KEELSON_TIER=soak $(GOTEST) -timeout 5h -v
+.PHONY: $(addprefix soak-,differential transfer crash hostile cluster galera postgres)
+
+soak-differential: SEQUENCES ?= 5000
+soak-differential: differential ## compare thousands of random sequences with etcd (half an hour), or SEQUENCES=…
+
+soak-transfer: export KEELSON_TRANSFER_ROUNDS ?= 300
+soak-transfer: ## import hundreds of random histories of kine (5 minutes)
+	$(SOAK) -run Kine ./transfer
+
+soak-crash: export KEELSON_CRASH_ROUNDS ?= 300
+soak-crash: ## try every disk fault and power cut, and kill keelson hundreds of times (an hour)
+	cd .. && $(SOAK) -run 'Fault|PowerCut|Kill|Damage' ./pkg/drivers/sqlite
+	KEELSON_TEST_BACKEND=keelson $(SOAK) ./crash
+
+soak-hostile: export KEELSON_HOSTILE_SCALE ?= 4
+soak-hostile: ## run hostile with four times the load; needs 16 GB of memory
+	$(SOAK) ./hostile
+
+soak-cluster: export KEELSON_CRASH_ROUNDS ?= 100
+soak-cluster: ## repeat the faults of clusters a hundred times (hours)
+	$(SOAK) ./cluster
+
+soak-galera soak-postgres: export KEELSON_CRASH_ROUNDS ?= 20
+soak-galera: galera ## repeat the faults of Galera twenty times (an hour)
+
+soak-postgres: ## repeat the faults of several instances, and check the tables after an hour of updates
+	$(SOAK) -run Instances ./postgres
+	cd .. && $(SOAK) $(call marked,soak) ./internal/cli/serve ./pkg/drivers/postgres

@@ -23,9 +23,11 @@ jobs:
         with:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
-      - uses: mamba-org/setup-micromamba@v2 # for MinIO, helm and older releases of Kubernetes
-        if: matrix.job == 'minio' || matrix.job == 'helm' || matrix.job == 'node' || matrix.job == 'kubernetes'
+      - uses: mamba-org/setup-micromamba@v2 # for the linter, MinIO, helm and older releases of Kubernetes
         with: {init-shell: none}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:
           JOB: ${{ matrix.job }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: {name: "logs-${{ matrix.job }}", path: bin/ci/*.log}

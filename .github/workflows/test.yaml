@@ -4,10 +4,10 @@ on:
   pull_request:
 permissions: {contents: read}
 jobs:
-  test:
+  test: # the jobs of .ci/run full
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["unit", "lint", "race", "databases", "suites", "clusters", "long"]'
+      jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long"]'
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:

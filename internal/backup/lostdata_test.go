@@ -21,12 +21,13 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestLostDataBesideBackups loses a server's data, and runs the restore command that it prints.
 func TestLostDataBesideBackups(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	t.Run("directory", func(t *testing.T) {
 		t.Parallel()
@@ -111,7 +112,7 @@ func loseAndRestore(t *testing.T, env []string, lose func(), args ...string) {
 
 // TestLostDataBesideBothBackups: the logged command restores whichever backup has the later write.
 func TestLostDataBesideBothBackups(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for _, newer := range []string{"continuous", "snapshots"} {
 		t.Run(newer, func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -88,7 +89,7 @@ func (p *backupPage) fetch(as string) {
 // TestBackupPage runs the commands of docs/backup.md and damage.md in order, except those
 // for copies by hand, which package test/docs runs.
 func TestBackupPage(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	var page []byte
 	for _, name := range []string{"backup.md", "damage.md"} {
@@ -147,7 +148,7 @@ func checkInPostgres(t *testing.T, file string, args []string) {
 }
 
 func TestContinuousBackupPage(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	const bucket = "s3://backups/site-17"
 	p := newSiteWithS3(t)
 	var commands [][]string // those that are left

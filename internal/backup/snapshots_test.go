@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
@@ -18,7 +19,7 @@ import (
 // TestKilledInABackup kills the server while it writes a backup: no incomplete file may
 // have the name of a backup, and the next start must delete the remains.
 func TestKilledInABackup(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
@@ -93,7 +94,7 @@ func whole(t *testing.T, place string) int {
 // TestSaveOfNode: snapshot save reads the directory of a node only if its database has
 // everything that is in its Raft log. After a crash, it may lack some.
 func TestSaveOfNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "snapshot.db")

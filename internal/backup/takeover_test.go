@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // stopped is a server with both kinds of backup.
@@ -38,7 +39,7 @@ func stoppedWithBoth(p *site, key string) stopped {
 }
 
 func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p := newSite(t)
 	a, b := stoppedWithBoth(p, "a"), stoppedWithBoth(p, "b")
@@ -61,7 +62,7 @@ func TestOnlyOwnDataTakesOverBackup(t *testing.T) {
 }
 
 func TestDrillLeavesBackupAlone(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p := newSite(t)
 	location, data := p.dir+"/log", "--data-dir="+p.dir+"/data"
@@ -124,7 +125,7 @@ func TestRestoredDataIsProtectedBeforeFullCopy(t *testing.T) {
 }
 
 func TestBackupHasWhatRepairLost(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p, location := stoppedBackup(t)
 	ship, short := "--continuous-backup="+location, "--data-dir="+p.dir+"/short"

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // unmount leaves what an unmount does, and returns the function that mounts the volume again.
@@ -26,7 +27,7 @@ func (p *site) logs(text string, args ...string) {
 }
 
 func TestStatusOfUnmountedBackupVolume(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t) + "/backup"
 	flags := []string{"--continuous-backup=" + dir, "--continuous-backup-interval=10ms"}
@@ -77,7 +78,7 @@ func TestRestoreIfEmptyWaitsForDataVolume(t *testing.T) {
 }
 
 func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p := newSite(t)
 	location, dir := t.TempDir(), p.dir+"/data"

@@ -65,28 +65,11 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 	}
 }
 
-// NoDatabase skips a test whose database server or pooler is missing. Under make test-databases, the test fails.
-func NoDatabase(t testing.TB, reason any) {
-	t.Helper()
-	if os.Getenv("KEELSON_NEED_DATABASES") != "" {
-		t.Fatal(reason)
-	}
-	t.Skip(reason)
-}
-
 // Must ends the test if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// Slow leaves a test out of make test. make race and make test-databases run it.
-func Slow(t testing.TB) {
-	t.Helper()
-	if testing.Short() && os.Getenv("KEELSON_SLOW") == "" {
-		t.Skip("a slow scenario: run without -short, or with KEELSON_SLOW=1")
 	}
 }
 

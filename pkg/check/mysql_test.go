@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -35,6 +36,7 @@ var mysqlDamages = []damage{
 }
 
 func TestMySQL(t *testing.T) {
+	tier.Full(t)
 	server := mytest.ForTest(t)
 	checked := func(database string) *check.Report {
 		t.Helper()

@@ -14,6 +14,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib" // for database/sql
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -118,6 +119,7 @@ func copySchema(t *testing.T, db *sql.DB, from, to string) {
 // TestDamagedPostgresFile overwrites a page of the table. The check must read the other
 // pages while an instance runs.
 func TestDamagedPostgresFile(t *testing.T) {
+	tier.Full(t)
 	server := pgtest.ForTest(t)
 	url := server.URL("postgres")
 	makePostgres(t, url, 3, 400)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -28,7 +29,7 @@ import (
 // TestClusterFindsDifference: a node whose database has got something else than
 // the others have is found, and nobody serves until that is settled.
 func TestClusterFindsDifference(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
@@ -213,7 +214,7 @@ func changeBehind(t *testing.T, dir string) {
 // TestCorruptAdvice follows the advice for the alarm CORRUPT in its order: remove the node,
 // add it again with an empty data directory, and disarm the alarm.
 func TestCorruptAdvice(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	configs := configsOf(dir)
@@ -420,7 +421,7 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 // TestInitialCorruptCheck: a node that has other data than most ends once it has
 // started, and the others do not.
 func TestInitialCorruptCheck(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
@@ -525,7 +526,7 @@ func TestCheckRaftLog(t *testing.T) {
 
 // TestNotReadyWithOtherData: a node that fails its initial corruption check was never ready.
 func TestNotReadyWithOtherData(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)

@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -54,7 +55,7 @@ func TestForceRefused(t *testing.T) {
 
 // TestForceLeftOn goes through two disasters and a power cut with the flag set all along.
 func TestForceLeftOn(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -96,7 +97,7 @@ func TestForceLeftOn(t *testing.T) {
 
 // TestForceBesideStartingNode: a node that listens and does not answer yet may be forced too.
 func TestForceBesideStartingNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -121,7 +122,7 @@ func TestForceBesideStartingNode(t *testing.T) {
 // TestForceBesideEarlierNode: a node that was forced a moment earlier sees this one, refuses
 // and exits while this one still listens for callers. This one must not be the last one left.
 func TestForceBesideEarlierNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -150,7 +151,7 @@ func TestForceBesideEarlierNode(t *testing.T) {
 
 // TestForceWithBadCertificate: members that refuse the handshake are not down.
 func TestForceWithBadCertificate(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
@@ -172,7 +173,7 @@ func TestForceWithBadCertificate(t *testing.T) {
 
 // TestForceRejectedNode: members that deny access are running, and the flag is disarmed.
 func TestForceRejectedNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2), ca, dir)
@@ -202,7 +203,7 @@ func TestForceRejectedNode(t *testing.T) {
 // TestForcedTooEarly: a node with more writes comes back after another was forced. check shows
 // which of them to continue from. An old node serves old data until it is stopped and replaced.
 func TestForcedTooEarly(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -246,7 +247,7 @@ func TestForcedTooEarly(t *testing.T) {
 // TestRemovedByForce: a node with the only copy of a write meets the forced node, and is removed.
 // check says how to find that out, and its directory still has the write.
 func TestRemovedByForce(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -277,7 +278,7 @@ func TestRemovedByForce(t *testing.T) {
 // TestForceStopsUnknownLearner: a learner sends no messages, and this one joined while the
 // forced node was down.
 func TestForceStopsUnknownLearner(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)

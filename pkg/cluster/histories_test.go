@@ -21,13 +21,14 @@ import (
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestRefoundedCluster: two of three nodes start empty and found a cluster with the old IDs.
 // The survivor stays out of it, whichever side starts last, and can continue alone.
 func TestRefoundedCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -145,7 +146,7 @@ func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Rep
 
 // TestStatusOfOtherHistory: the only node with the data must not look like one that lags.
 func TestStatusOfOtherHistory(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -165,7 +166,7 @@ func TestStatusOfOtherHistory(t *testing.T) {
 
 // TestStatusOfForcedBesideOld: the old nodes cannot reach the forced one, and elect a leader.
 func TestStatusOfForcedBesideOld(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -213,7 +214,7 @@ func TestStranger(t *testing.T) {
 // takes no writes from other nodes, and stops when it hears of one. With its data back, the
 // cluster works again.
 func TestWipedFirstNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	first, second := nodeConfig(dir, 1, embed.ClusterStateNew, 1), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -249,7 +250,7 @@ func (m *machine) enableUsers() {
 
 // TestJoin: a single server with users grows to three nodes, rotates the token, and loses disks.
 func TestJoin(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	cluster.SetFirstNodePause(t, time.Hour) // only a call from its cluster ends the wait of an empty first node
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -339,7 +340,7 @@ func TestJoinChecksAddress(t *testing.T) {
 // TestJoinResumes: a node that stops after it was added holds up the next one, until it is removed
 // or continues.
 func TestJoinResumes(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -388,7 +389,7 @@ func TestLeftoverClusterSize(t *testing.T) {
 
 // TestClusterSize: nodes with identical settings, behind a name whose answer is late and partial.
 func TestClusterSize(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	var answer atomic.Pointer[[]*machine]
 	resolves := func(machines ...*machine) { answer.Store(&machines) }
 	cluster.SetHosts(t, func(string) (ips []string, err error) {
@@ -445,7 +446,7 @@ func TestClusterSize(t *testing.T) {
 
 // TestJoinWithCertificates: with users, a certificate of the nodes' CA is not enough to join.
 func TestJoinWithCertificates(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca, all := t.TempDir(), certtest.New(t), newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -476,7 +477,7 @@ func TestJoinWithCertificates(t *testing.T) {
 // TestJoinAfterMemberAdd: member add without --learner leaves a cluster of one without a leader
 // until the new node votes. A member that has been up must not get its ID back in that way.
 func TestJoinAfterMemberAdd(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -525,7 +526,7 @@ func TestTokenKeepsClientsOut(t *testing.T) {
 
 // TestBadTokenFile: a start fails with the cause, and a running node keeps its token.
 func TestBadTokenFile(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -543,7 +544,7 @@ func TestBadTokenFile(t *testing.T) {
 
 // Nothing here runs keelson status on a member, which would test the witness itself.
 func TestWitnessIsTestedRegularly(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	cluster.SetWitnessInterval(t, 50*time.Millisecond)
 	share := filepath.Join(t.TempDir(), "share")
 	testaid.Must(t, os.Mkdir(share, 0o700))

@@ -17,13 +17,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestHandOver: when the leader is stopped, another node leads before it
 // exits, and writes continue within less than an election timeout.
 func TestHandOver(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	const election = 10 * time.Second
 	dir := testaid.ShortDir(t)
@@ -87,7 +88,7 @@ func TestHandOver(t *testing.T) {
 // leader get no answer at once, and their streams end after three election
 // timeouts, though the node votes again and again.
 func TestLeaderIsMissed(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, left := leaderAmong(t, nodes)

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -52,7 +53,7 @@ func TestClusterRefusesEmptyMember(t *testing.T) {
 
 // TestCheckNotesLostIncarnation: the note names the file, and replacing the node clears it.
 func TestCheckNotesLostIncarnation(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -172,7 +173,7 @@ func TestLostStateDoesNotVote(t *testing.T) {
 // TestEmptiedDuringFirstStart: a node that has met nobody may start empty again. Once it has
 // met a peer it may not, and a cluster that was never ready begins again on all nodes.
 func TestEmptiedDuringFirstStart(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	var configs []embed.Config
@@ -295,7 +296,7 @@ func TestLostRaftDirectory(t *testing.T) {
 // TestEmptyFounder: a node that has lost its disk is refused if it can ask the others. If its
 // settings name no others, it stops when they call, and stays down until it is replaced.
 func TestEmptyFounder(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)

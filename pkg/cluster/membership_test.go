@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -205,7 +206,7 @@ func TestClusterRemovesLeader(t *testing.T) {
 // TestSteadyNodes: as in etcd, members change once a majority has been connected for
 // 5 s, unless somebody says that this does not matter.
 func TestSteadyNodes(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
@@ -288,7 +289,7 @@ func TestJoinWaits(t *testing.T) {
 // TestJoinWithoutQuorum: a node that joins a cluster without a leader logs that,
 // and can be stopped.
 func TestJoinWithoutQuorum(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2))
@@ -305,7 +306,7 @@ func TestJoinWithoutQuorum(t *testing.T) {
 
 // TestJoinRefused: a node that nobody has added does not wait for ever.
 func TestJoinRefused(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))

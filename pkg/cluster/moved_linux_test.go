@@ -11,10 +11,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 func TestCopiedAndMovedNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 4)
 	a, b, c, other := all[0], all[1], all[2], all[3]
@@ -58,7 +59,7 @@ func TestCopiedAndMovedNode(t *testing.T) {
 
 // TestCopiedAndMovedFirstNode: the log of a cluster's first node begins with one member.
 func TestCopiedAndMovedFirstNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, other := all[0], all[1], all[2]
@@ -82,7 +83,7 @@ func TestCopiedAndMovedFirstNode(t *testing.T) {
 
 // TestCopyInPlaceOfOtherNode: with a witness, the copy would take over while its original is down.
 func TestCopyInPlaceOfOtherNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.halt()

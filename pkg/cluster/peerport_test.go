@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -119,7 +120,7 @@ func TestPeerLimits(t *testing.T) {
 // TestPeerPortDuringReset: nodes that serve clients only on local sockets, as for a password
 // reset, do not serve them on the peer port instead, although authentication is off.
 func TestPeerPortDuringReset(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
@@ -229,7 +230,7 @@ func TestClientOnPeerPort(t *testing.T) {
 // TestRemovedNodeAtGate: a removed node's certificate fits no member, and the node must still
 // learn that it was removed. With the advised flag, named nodes pass whatever their addresses.
 func TestRemovedNodeAtGate(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	var configs []embed.Config
@@ -315,7 +316,7 @@ func TestCertificateOfMember(t *testing.T) {
 // TestUnknownLeaderAtGate: a node that was down while the leader was added learns its
 // certificate through the members that it knows.
 func TestUnknownLeaderAtGate(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	configs := configsOf(dir)
@@ -361,7 +362,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 // TestClusterChangesToTLS: nodes that were all stopped continue with TLS, and then
 // say so in their peer URLs.
 func TestClusterChangesToTLS(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 // TestRestoreOneNodeOfJoinedCluster follows the advice for a cluster without --initial-cluster:
 // restore one node, and let the others join it with empty data directories.
 func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
 	keelson := func(args ...string) {

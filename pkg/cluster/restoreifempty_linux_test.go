@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 func TestRestoreIfEmpty(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for name, size := range map[string]int{"witness": 2, "three nodes": 3} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -36,7 +37,7 @@ func (m *machine) shows(texts ...string) (status string) {
 
 // TestWipedFirstNodeWithWitness: a node without --join loses its disk while its peer is down.
 func TestWipedFirstNodeWithWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	share, empty := filepath.Join(t.TempDir(), "share"), t.TempDir() // first, so that they outlive the nodes
 	all := newMachines(t, 2)
@@ -74,7 +75,7 @@ func TestWipedFirstNodeWithWitness(t *testing.T) {
 // TestWipedFirstNodeGivesWay: without a witness, the node learns of its cluster only when that is back.
 // It then stops for good, however long it has served, and whether or not it has its old IDs.
 func TestWipedFirstNodeGivesWay(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for founder, name := range []string{"old IDs", "other IDs"} {
 		t.Run(name, func(t *testing.T) {
@@ -101,7 +102,7 @@ func TestWipedFirstNodeGivesWay(t *testing.T) {
 }
 
 func TestStatusOfRivalAndMissingNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 2)
 	a, b := all[0], all[1]
@@ -125,7 +126,7 @@ func TestStatusOfRivalAndMissingNode(t *testing.T) {
 
 // TestStatusOfEmptyRivalOfGrownCluster: the first two nodes start empty, and their --join omits the third.
 func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
@@ -146,7 +147,7 @@ func TestStatusOfEmptyRivalOfGrownCluster(t *testing.T) {
 }
 
 func TestStatusOfFailedWitnessMove(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	old, next := t.TempDir(), filepath.Join(t.TempDir(), "share") // first, so that they outlive the nodes
 	all := newMachines(t, 2)
@@ -181,7 +182,7 @@ func newPair(t *testing.T) (a, b *machine) {
 
 // TestWipedPairWithWitness: both nodes start before their disks are mounted.
 func TestWipedPairWithWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.halt()
@@ -228,7 +229,7 @@ func TestEmptyPairWithHiddenWitness(t *testing.T) {
 
 // TestMemberReturnsDuringWitnessCheck: a cluster's only member gets its disk back while its empty partner waits for the witness.
 func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	asked, answer := make(chan struct{}), make(chan struct{})
 	ask := sync.OnceFunc(func() { close(asked) })
 	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -268,7 +269,7 @@ func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
 
 // TestStatusOfSplitPair: each node has dropped the other, so neither calls the other as a member.
 func TestStatusOfSplitPair(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.halt()

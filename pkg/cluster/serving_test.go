@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -130,7 +131,7 @@ func TestPhysicalCompaction(t *testing.T) {
 // TestClusterWithoutLeader: writes wait for the next leader, and what a lease
 // or a watch needs continues with it; the old one comes back and catches up.
 func TestClusterWithoutLeader(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	nodes := startNodes(t, dir)
@@ -187,7 +188,7 @@ func TestClusterFailedNode(t *testing.T) {
 // TestClusterStopsWithoutMajority: a write that waits for nodes that do not
 // come does not make the stop a failure.
 func TestClusterStopsWithoutMajority(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	nodes := startNodes(t, testaid.ShortDir(t))
 	leader, _ := leaderAmong(t, nodes)

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -27,7 +28,7 @@ const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
 
 // TestForceLostEndOfLog: forcing must not hide the damage, or remove the nodes that are intact.
 func TestForceLostEndOfLog(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
@@ -77,7 +78,7 @@ func TestForceTruncatedLog(t *testing.T) {
 
 // TestForceAtAddressOfLostNode: the node's own listener is no sign that another member is alive.
 func TestForceAtAddressOfLostNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -90,7 +91,7 @@ func TestForceAtAddressOfLostNode(t *testing.T) {
 
 // TestForceStaleSurvivor: of two survivors among five, only the one with the newer log can be forced.
 func TestForceStaleSurvivor(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	var configs []embed.Config
@@ -111,7 +112,7 @@ func TestForceStaleSurvivor(t *testing.T) {
 // TestRescueDamagedNodeThatIsAhead follows the advice for a lost majority whose only undamaged
 // node lags: the revisions show which node has the writes, and the rescue keeps them.
 func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	configs := configsOf(dir)
@@ -150,7 +151,7 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 
 // TestForceKeepsRevisions: forcing compacts nothing, so earlier versions can still be read.
 func TestForceKeepsRevisions(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
@@ -167,7 +168,7 @@ func TestForceKeepsRevisions(t *testing.T) {
 // TestForceBesideOtherHistory: empty nodes that found the cluster again are no majority of the
 // survivor's cluster, and do not get the ID of its backups.
 func TestForceBesideOtherHistory(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	backupID := func(nodes []clusterNode) (id string) {
@@ -204,7 +205,7 @@ func TestForceBesideOtherHistory(t *testing.T) {
 }
 
 func TestForceAtNewAddress(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	old := nodeConfig(dir, 1, embed.ClusterStateNew, 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -58,6 +59,7 @@ func TestBackupsOfInstances(t *testing.T) {
 
 // TestBackupsWhileDatabaseIsDown: they fail, and are made once it is back.
 func TestBackupsWhileDatabaseIsDown(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	db := pgtest.ForTest(t)
 	logger, hook := logrustest.NewNullLogger()

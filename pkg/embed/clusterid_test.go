@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
@@ -62,6 +63,7 @@ func restoreWithToken(t *testing.T, s *sqlStore, from, token string) {
 }
 
 func TestClusterID(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, s *sqlStore) {
 		shared := s.modestURL != ""
@@ -99,7 +101,7 @@ func TestClusterID(t *testing.T) {
 // TestClusterIDOfGrownCluster: a single server keeps its ID when it becomes a cluster, and
 // a node that joins reports the same.
 func TestClusterIDOfGrownCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for _, want := range []uint64{idOfPod1, idReleased} {
 		dir := testaid.ShortDir(t)

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 const deletedValue = "TOPSECRET"
@@ -66,7 +67,7 @@ func TestDeletedValuesLeaveDirectory(t *testing.T) {
 // TestDeletedValuesLeaveNode: defragmentation erases them from a node's database, and the
 // Raft log drops them as docs/sql.md says.
 func TestDeletedValuesLeaveNode(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	wal.SegmentSizeBytes = realSegment
 	t.Cleanup(func() { wal.SegmentSizeBytes = smallSegment })
 	cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)

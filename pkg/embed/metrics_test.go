@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -93,6 +94,7 @@ func TestDashboardMetrics(t *testing.T) {
 // TestSameMetrics: whatever keeps the data, a server shows the same metrics but for
 // those that are about that alone. Who adds one to a datastore decides here for whom.
 func TestSameMetrics(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	names := func(s *Server) map[string]bool {
 		all := make(map[string]bool)
@@ -187,6 +189,7 @@ func TestStoppedBeforeServing(t *testing.T) {
 
 // TestSlowWritesAreExplained: the log says once what slow writes wait for.
 func TestSlowWritesAreExplained(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for want, config := range map[string]func(*testing.T) Config{
 		"the disk is slow":                func(*testing.T) Config { return Config{} },

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -174,6 +175,7 @@ func increment(ctx context.Context, c *clientv3.Client, key string) error {
 // TestPostgresWatchIsFast: an event from another instance comes by
 // notification, not when it is looked for.
 func TestPostgresWatchIsFast(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	db := pgtest.ForTest(t)
 	a, b := startInstance(t, db, "a"), startInstance(t, db, "b")

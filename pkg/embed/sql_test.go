@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -171,6 +172,7 @@ func advisedSQL(hook *test.Hook) string {
 }
 
 func TestLiveView(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, s *sqlStore) {
 		s.cfg.BcryptCost = 4
@@ -218,6 +220,7 @@ func TestLiveView(t *testing.T) {
 // TestLiveViewHidesOldValues: PostgreSQL must not evaluate a reader's conditions on rows that
 // the view leaves out, because its errors quote the values.
 func TestLiveViewHidesOldValues(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := postgresStore(t)
 	server, _ := start(t, s.cfg)

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -300,7 +301,7 @@ func TestTracesWithTLS(t *testing.T) {
 // never answers. Requests are served, one line says why there are no traces, and the server
 // stops.
 func TestTracesWithoutCollector(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "1")
 	for _, c := range []struct {
 		name, timeout string

@@ -11,13 +11,13 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // TestReminders: what is said over a certificate's life, and when.
 func TestReminders(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	for _, tt := range []struct {
 		lifetime time.Duration
 		want     []time.Duration // what is left when something is said

@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -195,6 +196,7 @@ func TestHistoryOfNodes(t *testing.T) {
 
 // TestHistoryInDatabase: servers on one database have one history, which has nothing twice.
 func TestHistoryInDatabase(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, url := range map[string]func(*testing.T) string{
 		"postgres": func(t *testing.T) string { return pgtest.ForTest(t).URL("postgres") },

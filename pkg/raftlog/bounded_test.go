@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // TestMarksOfSmallWrites: the Raft log is bounded also by writes that are slower
 // than the checkpoints of the database, which starts its WAL over by itself then.
 func TestMarksOfSmallWrites(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -240,7 +241,7 @@ func TestReplay(t *testing.T) {
 // TestMarks: what the database has made durable is not kept in the WAL, nor
 // read at a restart.
 func TestMarks(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	value := make([]byte, 200<<10)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -106,7 +107,7 @@ func TestHandshakes(t *testing.T) {
 // TestNoCertificate: who shows no certificate is not let in, whatever else it
 // does.
 func TestNoCertificate(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	ca := certtest.New(t)
 	files := nodeFiles(t, ca, ca, func(*x509.Certificate) {})

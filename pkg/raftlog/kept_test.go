@@ -4,14 +4,14 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // TestKept: memory holds a few megabytes of the Raft log, and the leader's what
 // a node lacks that is cut off, too.
 func TestKept(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	net, dir := newNetwork(), t.TempDir()
 	net.marks = 1000 // what is before two marks is forgotten, whoever lacks it

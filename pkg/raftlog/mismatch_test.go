@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -35,7 +35,7 @@ func TestDatabaseOfAnotherStore(t *testing.T) {
 }
 
 func TestWALRemovedWhileRunning(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	opt := oneNode(t.TempDir(), t.TempDir())
 	n, err := raftlog.Open(t.Context(), opt)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -40,7 +41,7 @@ func seeds(t *testing.T, n int) []uint64 {
 // acknowledged before it, and all nodes end with the same. Between processes
 // only the last of it happens: TCP has no such messages.
 func TestBadNetwork(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	for _, seed := range seeds(t, 2) { // three nodes if it is even, otherwise five
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			b := &badNetwork{t: t, network: briskNetwork(), dir: t.TempDir(), size: 3 + 2*int(seed%2)}

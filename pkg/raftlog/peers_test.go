@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -105,7 +106,7 @@ func headOf(t *testing.T, log *raftlog.Log) (head eventlog.Position, err error) 
 // TestPeers: three nodes over gRPC go on without one, and bring it up to date
 // when it is back, with entries larger than gRPC's usual limit.
 func TestPeers(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	var all []*remote

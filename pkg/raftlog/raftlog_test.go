@@ -21,6 +21,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -34,11 +35,9 @@ func TestMain(m *testing.M) {
 	wal.SegmentSizeBytes = 1 << 20
 	testaid.Quiet()
 	logrus.SetLevel(logrus.ErrorLevel) // nodes warn of what the tests do to them
-	if flag.Parse(); testing.Short() {
-		raftlog.Sparse = 15
-	}
+	raftlog.Sparse = tier.Cases(1, 15)
 	if flag.Lookup("rapid.checks").Value.String() == "100" {
-		_ = flag.Set("rapid.checks", strconv.Itoa(max(1, 34/raftlog.Sparse)))
+		_ = flag.Set("rapid.checks", strconv.Itoa(tier.Cases(34, 5))) // -short divides it by five
 	}
 	m.Run()
 }
@@ -254,7 +253,7 @@ func TestLog(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			if size > 1 {
-				raftlog.SkipLarge(t)
+				tier.Full(t)
 			}
 			t.Parallel()
 			logtest.Run(t, logtest.Harness{

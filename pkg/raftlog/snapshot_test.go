@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -106,7 +107,7 @@ func startNode(t *testing.T, net *network, dir string, id uint64, members []raft
 // TestSnapshot: a follower that is so far behind that memory has not what it
 // lacks gets the whole, while the leader goes on, and then follows.
 func TestSnapshot(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	net, dir := newNetwork(), t.TempDir()
 	nodes := nodesOf(t, net, dir, 3)

@@ -12,7 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -278,7 +278,7 @@ func TestWALInUse(t *testing.T) {
 // TestSnapshotCutOff: a received snapshot is taken after a crash in any step of that,
 // wherever the Raft log is.
 func TestSnapshotCutOff(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for _, fast := range []string{"", elsewhere(t)} {
 		net, dir := newNetwork(), t.TempDir()

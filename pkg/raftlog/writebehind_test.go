@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -27,7 +28,7 @@ func behindNetwork() *network {
 
 // TestLogWriteBehind: a log whose database is behind is one as any other.
 func TestLogWriteBehind(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	logtest.Run(t, logtest.Harness{
 		Open: func(t testing.TB, dir string) eventlog.Log { return openCluster(t, behindNetwork(), dir, 1) },
@@ -52,7 +53,7 @@ func sizedBatch(head eventlog.Head, key string, n int) *eventlog.Batch {
 // TestTailOfFollowers: what a follower has in memory of the newest batches is
 // what its database has, each part of it, and bounded.
 func TestTailOfFollowers(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	nodes := nodesOf(t, newNetwork(), t.TempDir(), 3)
 	leader := leaderOf(t, nodes...)
@@ -257,7 +258,7 @@ func TestCrashPending(t *testing.T) {
 // TestPendingBound: more than some megabytes are never pending, although nobody
 // asks for them to be written.
 func TestPendingBound(t *testing.T) {
-	raftlog.SkipLarge(t)
+	tier.Full(t)
 	t.Parallel()
 	n := leaderOf(t, nodesOf(t, behindNetwork(), t.TempDir(), 1)...)
 	var head eventlog.Head

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
 )
@@ -99,7 +100,7 @@ func isRefusal(err error) bool {
 // has lost its rights. It must refuse exactly as a member that knows, unless it answers
 // without catching up.
 func TestStaleRights(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	losses := map[string]loss{
 		"enabled": enabled, "user deleted": userDeleted, "role revoked": roleRevoked("root"),
 		"password changed": {false, func(root context.Context, c pb.AuthClient) (any, error) {

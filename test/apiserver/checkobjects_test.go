@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -46,6 +47,7 @@ type verdicts struct {
 
 // TestCheckObjects: check --objects fails exactly when kube-apiserver cannot list a resource.
 func TestCheckObjects(t *testing.T) {
+	tier.Full(t)
 	if release(t).Minor() < 32 {
 		t.Skip("it needs CBOR, which Kubernetes 1.32 added")
 	}

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -24,6 +25,7 @@ import (
 // keelson comes back from the continuous backup. kube-apiserver and the controllers are not
 // restarted, so they must notice by themselves that their caches have objects that are gone.
 func TestRestoreIfEmpty(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	backup := harness.TempDir(t)
 	c := startOn(t, harness.StartServer(t, harness.Keelson, "--continuous-backup="+backup, "--restore-if-empty"))

@@ -11,11 +11,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestEnvtest follows docs/clients.md.
 func TestEnvtest(t *testing.T) {
+	tier.Full(t)
 	keelson := harness.KeelsonBinary(t)
 	t.Setenv("TEST_ASSET_ETCD", keelson)
 	t.Setenv("TEST_ASSET_KUBE_APISERVER", harness.Tool(t, "kube-apiserver"))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -54,6 +55,7 @@ func (c *cluster) restoreBehavior(t *testing.T) {
 // TestUndeleteThenKubectlApply: after any kind of restore, applying the original file keeps an entry
 // that another program had added, and a later apply still removes the file's own entry.
 func TestUndeleteThenKubectlApply(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := startCluster(t, harness.Keelson)
 	for name, tt := range map[string]struct{ restore, mode string }{

@@ -25,6 +25,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -33,6 +34,7 @@ import (
 // kube-apiserver. No acknowledged write is lost, and a watch misses nothing. The log says
 // how long the kube-apiserver had no store.
 func TestKubeadmMigration(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

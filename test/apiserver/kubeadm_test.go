@@ -22,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -29,6 +30,7 @@ import (
 // program etcd, and no other change. Their probes succeed, kube-apiserver runs on
 // keelson, and kubeadm's client can add, promote and remove a node.
 func TestKubeadm(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -18,6 +19,7 @@ import (
 // one address. While one creates objects as fast as it can, a controller manager on the other
 // keeps its lease. The database then fails over, and loses nothing.
 func TestManagedPostgres(t *testing.T) {
+	tier.Scheduled(t, "managed")
 	t.Run("direct", func(t *testing.T) { testManaged(t, func(db *harness.Postgres) string { return db.Dir }) })
 	t.Run("PgBouncer", func(t *testing.T) { testManaged(t, func(db *harness.Postgres) string { return db.StartPgBouncer(t) }) })
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -23,6 +24,7 @@ import (
 // keelson, and it starts again on keelson. Clients keep their resource versions, watches
 // and partly read lists.
 func TestMigrate(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if !slices.Contains(harness.Backends(t), harness.Keelson) {
 		t.Skip("KEELSON_TEST_BACKEND leaves keelson out")

@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/discovery"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -47,6 +48,7 @@ var storedVersions = strings.NewReplacer(
 // TestObjects: keelson get prints objects of all kinds exactly like kubectl get, which
 // reads them from kube-apiserver.
 func TestObjects(t *testing.T) {
+	tier.Full(t)
 	if release(t).Minor() < 36 {
 		t.Skip("it needs the source of Kubernetes, and the kubectl of 1.36 or later, whose output keelson follows")
 	}

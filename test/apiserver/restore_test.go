@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -31,6 +32,7 @@ import (
 // namespaced kind is deleted and restored by runs that keep losing their connection. The
 // result may differ from the original only in the fields that docs/undelete.md lists.
 func TestUndeleteApply(t *testing.T) {
+	tier.Full(t)
 	if release(t).Minor() < 34 {
 		t.Skip("it needs kinds that Kubernetes 1.34 added; TestUndeleteAgain covers --apply")
 	}

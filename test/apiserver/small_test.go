@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -22,6 +23,7 @@ import (
 // backend's. By default each node reports once. With KEELSON_SMALL_TIME=5m they report
 // for this long, at their normal pace.
 func TestSmallMachine(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	backend := harness.Backends(t)[0]
 	c := startOn(t, harness.StartWithin(t, backend, 128), "--disable-admission-plugins=ServiceAccount", "--etcd-compaction-interval=1m")

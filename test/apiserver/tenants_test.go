@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -26,6 +27,7 @@ import (
 // is restored, and then moves in from a server with a much higher revision. Neither
 // kube-apiserver restarts, and the other tenant's watch stays open.
 func TestTenants(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	dir := harness.TempDir(t)
 	pki := harness.NewPKI(t, dir, "root", "a", "ab")

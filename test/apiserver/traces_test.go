@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -62,6 +63,7 @@ func (c *collector) ways(name string) (all []string) {
 // TestTraces: the trace of a request to kube-apiserver goes on to keelson's log, with the
 // settings that docs/monitoring.md has.
 func TestTraces(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testaid.Must(t, err)

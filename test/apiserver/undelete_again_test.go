@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestUndeleteAgain runs undelete --apply on objects that an earlier restore has created or left out.
 func TestUndeleteAgain(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	second := harness.StartServer(t, harness.Keelson)
 	c := startCluster(t, harness.Keelson, "--etcd-servers-overrides=/podtemplates#"+second.Endpoint)

@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -80,6 +81,7 @@ spec: {hard: {count/configmaps: "5"}}
 // a deleted namespace from the data that the server still has, from a backup, and from both
 // after a compaction. The advice for a retained volume and for a damaged object works.
 func TestUndelete(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, backend := range harness.Backends(t) {
 		t.Run(string(backend), func(t *testing.T) {
@@ -200,6 +202,7 @@ func (c *cluster) createShop(t *testing.T) {
 // TestUndeleteAfterCompaction: with --history-retention, a namespace can be restored after the
 // API server has compacted its deletion.
 func TestUndeleteAfterCompaction(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if os.Getenv("KEELSON_TEST_DATASTORE") == "memory" {
 		t.Skip("data in memory has no history")

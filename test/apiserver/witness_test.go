@@ -11,12 +11,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestTwoNodes runs a kube-apiserver on each of two nodes with a witness. Each keeps serving, with
 // every object, while the other machine's keelson is dead.
 func TestTwoNodes(t *testing.T) {
+	tier.Full(t)
 	dir, share := harness.TempDir(t), harness.TempDir(t)
 	var nodes []*harness.Server
 	var starting sync.WaitGroup

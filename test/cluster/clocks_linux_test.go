@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -18,6 +19,7 @@ import (
 // and their times since boot differ by years, and leases still expire on time after
 // another node has taken over their expiry.
 func TestClocks(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	if out, err := exec.Command("unshare", "--time", "--monotonic", "1", "true").CombinedOutput(); err != nil {
 		t.Skipf("only root may give processes other clocks, where the kernel can: %v: %s", err, out)

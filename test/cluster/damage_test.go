@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -141,6 +142,7 @@ var damages = []damaged{
 // on. A node that did not start must start once its old files are back; for another one,
 // a new node joins.
 func TestDamage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	rnd := faults.NewRandom(t)
 	c := startCluster(t, 3)

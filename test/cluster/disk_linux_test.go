@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -37,6 +38,7 @@ var failures = []failure{
 // space lags behind; with any other failure it ends and says why. Once the disk works
 // again, the node serves again.
 func TestDiskFails(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	rnd := faults.NewRandom(t)
 	var disks []*faultdisk.Disk

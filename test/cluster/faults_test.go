@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -67,6 +68,9 @@ func TestFaults(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			if n == 5 {
+				tier.Full(t)
+			}
 			t.Parallel() // mostly waiting
 			testFaults(t, n, faults.NewRandom(t))
 		})

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -88,6 +89,7 @@ func (d *smallDisk) free() {
 // nodes. With one full disk the cluster still takes writes; with two it takes deletes.
 // Once there is space, the nodes catch up without a restart.
 func TestFullDisk(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	var disks []*smallDisk
 	c := startClusterWith(t, 3, func(_ int, x *node) {

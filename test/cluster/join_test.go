@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -113,6 +114,7 @@ func (c *cluster) formed(all []*joiner) {
 // TestJoinUnderFaults forms a cluster across a partition while its nodes are killed, and then
 // replaces the leader's and another node's disk while clients write.
 func TestJoinUnderFaults(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	rnd := faults.NewRandom(t)
 	c, all := newJoiners(t, 3)

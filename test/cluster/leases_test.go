@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 	"github.com/keelson-io/keelson/test/internal/linearizable"
 )
@@ -26,6 +27,7 @@ const (
 // over. No lease expires early, whichever node renewed it; each lease that is not renewed
 // expires exactly once, also when the old leader is back.
 func TestLessor(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, h := range []struct {
 		name        string
@@ -90,6 +92,7 @@ func testLessor(c *cluster, begin, over func(*cluster, *node)) {
 // TestLeasesLinearizable: requests through all nodes take effect in one order, and each
 // answer names its revision in this order.
 func TestLeasesLinearizable(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	var clients []*clientv3.Client
 	for _, x := range startCluster(t, 3).nodes {

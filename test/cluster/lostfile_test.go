@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -19,6 +20,7 @@ import (
 // TestLostFile: a server that has lost one file of its data directory either has every
 // acknowledged write, or refuses to start. It then starts with the file put back, as it advises.
 func TestLostFile(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	type loss struct {
 		glob   string

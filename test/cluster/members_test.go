@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -25,6 +26,7 @@ import (
 // clients race through all of them. Each joining node is disturbed in another way while
 // it receives its first snapshot.
 func TestMembers(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	rnd := faults.NewRandom(t)
 	c := startCluster(t, 1)

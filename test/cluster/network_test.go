@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -145,6 +146,9 @@ func TestPartitions(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			if n == 5 {
+				tier.Full(t)
+			}
 			t.Parallel() // mostly waiting
 			rnd := faults.NewRandom(t)
 			c := startCluster(t, n)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -31,6 +32,7 @@ exec "$@"`
 // TestStatefulSet runs the manual's command for identical settings on nodes that differ only in
 // their host names, and get a new address at each start.
 func TestStatefulSet(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	if out, err := exec.Command("unshare", "--net", "--mount", "--uts", "ip", "link", "add", "br0", "type", "bridge").CombinedOutput(); err != nil {
 		t.Skipf("only root may create network namespaces: %v: %s", err, out)

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -12,6 +13,7 @@ import (
 // TestWitnessFullDisk: a follower whose disk is full still answers heartbeats, and must not stop
 // the leader.
 func TestWitnessFullDisk(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	disks := []*faultdisk.Disk{faultdisk.New(t, harness.KeelsonBinary(t)), faultdisk.New(t, harness.KeelsonBinary(t))}
 	p := startPair(t, nil, disks[0].Program, disks[1].Program)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -49,6 +50,7 @@ func witnessesIn(dir string) []string {
 // TestWitnessFollowsMembers grows a cluster from one node to three and back, and replaces a node,
 // under load. All nodes have the same flag throughout.
 func TestWitnessFollowsMembers(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c, share := &cluster{t: t, dir: harness.TempDir(t)}, harness.TempDir(t)
 	start := func(join ...string) *node {
@@ -112,6 +114,7 @@ func TestWitnessFollowsMembers(t *testing.T) {
 // TestWitnessFlags: the witness changes only when both nodes ask for the same change, and a lost
 // record is replaced.
 func TestWitnessFlags(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	first, second := harness.TempDir(t), harness.TempDir(t)
 	c := startCluster(t, 2)

@@ -1,5 +1,3 @@
-//go:build minio
-
 package cluster
 
 import (
@@ -12,12 +10,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
 // TestWitnessOnMinIO runs all faults with the witness on the program in KEELSON_MINIO.
 func TestWitnessOnMinIO(t *testing.T) {
+	tier.Scheduled(t, "minio")
 	program := os.Getenv("KEELSON_MINIO")
 	if program == "" {
 		t.Fatal("KEELSON_MINIO is not set: run make test-minio")

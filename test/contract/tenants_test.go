@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -58,9 +59,9 @@ const intrusions = `
 // tokens replace the certificates.
 func TestTenants(t *testing.T) {
 	t.Parallel()
-	tenants := 100
+	tenants := tier.Cases(100, 10)
 	if os.Getenv("KEELSON_TEST_DATASTORE") == "postgres" {
-		tenants = 40 // each pair of tenants costs a round trip to the distant database
+		tenants = min(tenants, 40) // each pair of tenants costs a round trip to the distant database
 	}
 	names := make([]string, tenants)
 	for i := range names {
@@ -105,7 +106,7 @@ func TestTenants(t *testing.T) {
 				}
 				tenant.transcript(own("OWN", name).Replace("- get /OWN/ /OWN0 → /OWN/key\n- txn =/OWN/key +/OWN/other\n- del /OWN/other"))
 				for n, way := range ways {
-					other := (i + 1 + n) % tenants
+					other := (i + 1 + n%(tenants-1)) % tenants
 					tenant.transcript(own("OTHER", names[other], "LEASE", fmt.Sprint(1000+other), "OWN", name).Replace(way))
 				}
 				for _, other := range names {

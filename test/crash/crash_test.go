@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -38,7 +39,7 @@ func rounds(t *testing.T) int {
 	t.Helper()
 	env := os.Getenv("KEELSON_CRASH_ROUNDS")
 	if env == "" {
-		return 10
+		return tier.Cases(10, 4)
 	}
 	n, err := strconv.Atoi(env)
 	if err != nil || n < 1 {

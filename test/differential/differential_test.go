@@ -14,6 +14,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"regexp"
@@ -33,6 +34,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -99,7 +102,12 @@ func newPair(t *testing.T) *pair {
 // serves new watchers ten times a second.
 const workers = 4
 
+var sequences = flag.Int("sequences", 0, "the number of random sequences; the default depends on the tier")
+
 func TestDifferential(t *testing.T) {
+	total := cmp.Or(*sequences, tier.Cases(300, 40))
+	testaid.Must(t, flag.Set("rapid.checks", strconv.Itoa((total+workers-1)/workers)))
+	testaid.Must(t, flag.Set("rapid.nofailfile", "true"))
 	for worker := range workers {
 		t.Run(strconv.Itoa(worker), func(t *testing.T) {
 			t.Parallel()

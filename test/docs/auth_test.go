@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -23,10 +24,12 @@ const (
 // TestAuthPage runs every command of docs/auth.md on one keelson. It is restarted with
 // JWTs, with TLS, and after its password is lost.
 func TestAuthPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/auth.md")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", address, " /app/", " app/")
+	m.Setenv("KEELSON_BCRYPT_COST", "4") // at the default cost, a login races etcdctl's deadline on a busy machine
 	m.Mkdir("/etc/keelson", "/var/lib", "/run/keelson", "/backup")
 	for name, password := range map[string]string{"root": `correct "horse" battery\staple`, "app": "secret of app"} {
 		testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/"+name+"-password"), []byte("\ufeff"+password+"\r\n"), 0o600)) // as Notepad saves it

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -24,6 +25,7 @@ const (
 
 // TestClusterPage runs every command of docs/cluster.md and docs/cluster-recovery.md.
 func TestClusterPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page, recovery := docspage.Open(t, "docs/cluster.md"), docspage.Open(t, "docs/cluster-recovery.md")
 	start := page.Take(t, clusterStart, "keelson --name=a")

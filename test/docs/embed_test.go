@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestEmbedProgram runs the example program of pkg/embed as often as its documentation
 // gives an output.
 func TestEmbedProgram(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	root, err := harness.Root()
 	testaid.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -23,6 +24,7 @@ func TestKineHostPages(t *testing.T) {
 
 // TestKinePage runs the commands of docs/kine.md, and starts a real kine afterwards.
 func TestKinePage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/kine.md")
 	m := docspage.NewMachine(t, []string{"etcdctl", "kine"})

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -17,6 +18,7 @@ var k3sSettings = []string{"datastore-endpoint", "datastore-cafile", "datastore-
 // TestK3sPage checks the settings for k3s in docs/kubernetes/k3s.md: kine, with which k3s
 // parses its endpoint, recognizes an etcd, and keelson answers there.
 func TestK3sPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const other = "Several servers, or an older k3s"
 	page := docspage.Open(t, "docs/kubernetes/k3s.md")

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -23,6 +24,7 @@ const (
 // TestMySQLPage runs every command of docs/mysql.md: in an empty server, the page's SQL
 // creates the database and the user for keelson.
 func TestMySQLPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/mysql.md")
 	addresses := docspage.Addresses(t, 1)

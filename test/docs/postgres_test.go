@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -22,6 +23,7 @@ const (
 // TestPostgresPage runs every command of docs/postgres.md: in an empty server, the page's
 // SQL creates the role and the database for keelson.
 func TestPostgresPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/postgres.md")
 	addresses := docspage.Addresses(t, 3)
@@ -109,6 +111,7 @@ func TestPostgresPage(t *testing.T) {
 // TestManagedPostgresPage: after the SQL for IAM, keelson's role has rds_iam, and the
 // administrator, whose password RDS would then refuse, does not.
 func TestManagedPostgresPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	db := harness.StartPostgres(t)
 	rights := docspage.Open(t, "docs/postgres.md", postgresRights)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -20,6 +21,7 @@ const (
 
 // TestSQLPage runs every command of docs/sql.md.
 func TestSQLPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/sql.md")
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "<revision>", "4")

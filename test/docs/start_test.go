@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
 // TestStartEdge follows docs/start/edge.md, sets up a second site while the first is off, and then loses the disk.
 func TestStartEdge(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	g := newGuide(t, "docs/start/edge.md", 2)
 	m, start := g.machines[0], g.page.File(t, "Start keelson")
@@ -44,6 +46,7 @@ func TestStartEdge(t *testing.T) {
 
 // TestStartHA follows docs/start/ha.md.
 func TestStartHA(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	g := newGuide(t, "docs/start/ha.md", 3)
 	cp1, cp3 := g.machines[0], g.machines[2]
@@ -69,6 +72,7 @@ func TestStartHA(t *testing.T) {
 
 // TestStartPostgres follows docs/start/postgres.md, on a server that requires keelson's password.
 func TestStartPostgres(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	g, ca := newGuide(t, "docs/start/postgres.md", 2), docspage.NewAuthority(t)
 	cp1, db := g.machines[0], docspage.StartDatabase(t, ca, g.database)

@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
 // TestTenantsPage runs the commands of docs/tenants.md on two servers, each of them twice.
 func TestTenantsPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/tenants.md")
 	addresses := docspage.Addresses(t, 2)

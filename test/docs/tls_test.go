@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
 // TestTLSPage serves with the certificates of docs/tls.md: a client without a certificate
 // is refused.
 func TestTLSPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	p := docspage.Open(t, "docs/tls.md")
 	address := docspage.Addresses(t, 1)[0]

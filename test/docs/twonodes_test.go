@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -15,6 +16,7 @@ import (
 // TestTwoNodesPage sets up the page's two machines, with a directory for its bucket, and replaces
 // each of them.
 func TestTwoNodesPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page, share, addresses := docspage.Open(t, "docs/two-nodes.md"), harness.TempDir(t), docspage.Addresses(t, 2)
 	settings, status := page.File(t, "Set up keelson"), page.Take(t, "", "keelson status")

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -42,6 +43,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestSwitchFromKine(t *testing.T) {
+	tier.Scheduled(t, "kine")
 	t.Chdir(t.TempDir())
 	withKine := func() ([]byte, error) {
 		previous := exec.CommandContext(t.Context(), must(os.Executable()))
@@ -82,6 +84,7 @@ func hasMetrics() bool {
 
 // kine imports the profiler itself, so this program's default mux cannot show it.
 func TestDefaultMuxGetsNoProfiler(t *testing.T) {
+	tier.Scheduled(t, "kine")
 	packages := must(exec.CommandContext(t.Context(), "go", "list", "-deps", "github.com/keelson-io/keelson/pkg/embed").Output())
 	if slices.Contains(strings.Fields(string(packages)), "net/http/pprof") {
 		t.Error("pkg/embed imports net/http/pprof")

@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestNoAuth runs `auth`, `user` and `role` while authentication is disabled and there
 // are no users or roles.
 func TestNoAuth(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("auth status", "auth disable", "user list", "role list", "user get nobody", "role get nothing",
 			"auth status x", "user add", "role add", "role grant-permission a", "role grant-permission a none k",
@@ -20,6 +22,7 @@ func TestNoAuth(t *testing.T) {
 // TestAuth runs all of `auth`, `user` and `role`, before and after authentication is
 // enabled.
 func TestAuth(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("auth enable", "user add root:secret", "user add root:secret", "user add u --no-password", "user add w --interactive=false",
 			"role add r", "role add r", "role grant-permission r readwrite a", "role grant-permission r read b --prefix",
@@ -39,12 +42,13 @@ func TestAuth(t *testing.T) {
 			s.do(command + " --user x:y")
 		}
 		s.do("role delete r --user root:secret", "get a --user x:y", "user delete x --user root:secret", "auth disable --user root:secret", "auth status", "get a")
-	})
+	}, "--bcrypt-cost=4") // at the default cost, a login races etcdctl's deadline on a busy machine
 }
 
 // TestNoDowngrade runs `downgrade` while there is none, and with versions to which etcd
 // cannot downgrade.
 func TestNoDowngrade(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("downgrade cancel", "downgrade cancel -w json", "downgrade validate 3.5", "downgrade validate 3.7.0", "downgrade validate 3.8.1",
 			"downgrade validate 2.6", "downgrade validate x", "downgrade enable 3.5.0", "downgrade enable 3", "downgrade enable", "downgrade")
@@ -54,6 +58,7 @@ func TestNoDowngrade(t *testing.T) {
 // TestUnsupported runs the commands that keelson does not have yet. Each must fail and
 // say what is missing.
 func TestUnsupported(t *testing.T) {
+	tier.Full(t)
 	s := newSession(t, harness.Keelson)
 	id, _, _ := strings.Cut(string(s.stdout("member", "list")), ",")
 	type command struct{ args, says string }

@@ -3,12 +3,15 @@ package etcdctl
 import (
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 var formats = []string{"", "-w simple", "-w json", "-w fields", "-w table", "-w protobuf", "-w json --hex", "-w fields --hex"}
 
 // TestEndpoint runs `etcdctl endpoint`, `member list` and `move-leader` in every format.
 func TestEndpoint(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("endpoint hashkv", "endpoint hashkv --rev 1", "endpoint hashkv --rev 2")
 		s.fill()
@@ -34,6 +37,7 @@ func TestEndpoint(t *testing.T) {
 
 // TestAlarm fills the quota and frees it again.
 func TestAlarm(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("alarm list", "alarm disarm")
 		big := step{argv: []string{"put", "big"}, stdin: strings.Repeat("x", 500_000)}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -123,6 +124,7 @@ var script = []step{
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestEtcdctl(t *testing.T) {
+	tier.Full(t)
 	outputs := map[harness.Backend][]string{}
 	var mu sync.Mutex
 	t.Run("run", func(t *testing.T) {
@@ -242,6 +244,7 @@ func (c ctl) normalize(s string) string {
 // TestLease follows one lease through its life. It takes the lease's id from the output
 // of grant.
 func TestLease(t *testing.T) {
+	tier.Full(t)
 	outputs := map[harness.Backend]string{}
 	for _, backend := range []harness.Backend{harness.Etcd, harness.Keelson} {
 		c := newCtl(t, backend)
@@ -286,6 +289,7 @@ func (c ctl) grant(t *testing.T) string {
 
 // TestWatch compares what `etcdctl watch` prints for past and new events.
 func TestWatch(t *testing.T) {
+	tier.Full(t)
 	for _, args := range []string{
 		"watch a --rev 2 --prev-kv",
 		"watch --prefix d --rev 2",

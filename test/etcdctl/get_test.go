@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // fill writes keys whose orders by key, version, creation, modification and value all
@@ -23,6 +25,7 @@ func (s *session) fill() {
 
 // TestGet runs `etcdctl get` with every flag, alone and combined.
 func TestGet(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		for _, target := range []string{"CREATE", "KEY", "MODIFY", "VALUE", "VERSION", "version"} {
@@ -68,6 +71,7 @@ func TestGet(t *testing.T) {
 
 // TestFormats compares the output of -w fields, json and hex.
 func TestFormats(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		for _, format := range []string{"-w fields", "-w json", "-w simple", "-w table", "-w fields --hex", "-w json --hex", "--hex"} {
@@ -85,6 +89,7 @@ func TestFormats(t *testing.T) {
 
 // TestProtobuf compares the bytes of -w protobuf, except the identities in them.
 func TestProtobuf(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		for _, c := range []struct {

@@ -5,11 +5,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestLock runs `etcdctl lock`: one client holds the lock, one waits, and one runs a
 // command.
 func TestLock(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		first := s.start([]string{"lock", "door"})
 		first.wait("door/")
@@ -58,6 +61,7 @@ func (s *session) waitKeys(prefix string, count int) {
 
 // TestElect runs `etcdctl elect`: a leader, a candidate and an observer.
 func TestElect(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("elect", "elect office", "elect -l office one")
 		one := s.start([]string{"elect", "office", "one"})
@@ -81,6 +85,7 @@ func TestElect(t *testing.T) {
 // TestWatchInteractive runs `etcdctl watch -i` with progress requests, several watches on
 // one stream, and lines that are not watches.
 func TestWatchInteractive(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		w := s.start([]string{"watch", "-i"})
@@ -120,6 +125,7 @@ func TestWatchInteractive(t *testing.T) {
 
 // TestWatchCommand runs the other forms of `etcdctl watch`.
 func TestWatchCommand(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		ended := func(until string, argv []string, env ...string) {
@@ -163,6 +169,7 @@ func TestWatchCommand(t *testing.T) {
 // TestKeepAlive runs `lease keep-alive` with a lease that lives, one that is revoked, and
 // one that never existed.
 func TestKeepAlive(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		lines := strings.Fields(string(s.stdout("lease", "grant", "6")))
 		id := lines[1]
@@ -187,6 +194,7 @@ func TestKeepAlive(t *testing.T) {
 
 // TestTxn runs `etcdctl txn` in both modes with every compare and operation.
 func TestTxn(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		for _, compare := range []string{

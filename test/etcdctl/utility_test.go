@@ -10,12 +10,14 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestMirror runs `etcdctl make-mirror` in all directions between etcd and keelson: the
 // result must be the same.
 func TestMirror(t *testing.T) {
+	tier.Full(t)
 	for _, flags := range []string{"", "--prefix k/", "--prefix k/ --dest-prefix copy/", "--prefix k/ --no-dest-prefix", "--rev 12", "--max-txn-ops 2"} {
 		t.Run("make-mirror "+flags, func(t *testing.T) {
 			t.Parallel()
@@ -69,6 +71,7 @@ func waitValue(s *session, value string) {
 
 // TestMirrorErrors runs `etcdctl make-mirror` where it must fail.
 func TestMirrorErrors(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.fill()
 		s.quiet("compaction 9")
@@ -120,6 +123,7 @@ var (
 // TestCheckPerf runs `etcdctl check perf` and interrupts it after some hundred writes.
 // Their speed does not matter.
 func TestCheckPerf(t *testing.T) {
+	tier.Full(t)
 	compare(t, func(s *session) {
 		s.do("check perf --load=none", "check")
 		s.noStderr = true // where the progress bar is printed
@@ -138,6 +142,7 @@ func TestCheckPerf(t *testing.T) {
 // TestCheckDatascale runs `etcdctl check datascale`, which reads the memory of the
 // process from /metrics.
 func TestCheckDatascale(t *testing.T) {
+	tier.Full(t)
 	var printed [2]string
 	for i, backend := range []harness.Backend{harness.Etcd, harness.Keelson} {
 		s := newSession(t, backend)

@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -34,7 +35,7 @@ import (
 // private and end with them. Programs are built before, while there is a network.
 func TestMain(m *testing.M) {
 	const inside = "KEELSON_TEST_IN_NAMESPACES"
-	if os.Getenv(inside) != "" {
+	if os.Getenv(inside) != "" || !tier.Runs("helm") {
 		harness.Main(m)
 	}
 	if os.Geteuid() != 0 || os.Getenv("KEELSON_BINARY") == "" || os.Getenv("KEELSON_HELM") == "" || os.Getenv("KEELSON_MINIO") == "" {

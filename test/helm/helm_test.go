@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -45,6 +46,7 @@ func replaced(before, after map[string]pod) (n int) {
 
 // TestHelmPage installs, upgrades, scales and heals a Raft cluster while a client writes.
 func TestHelmPage(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	const section = "A Raft cluster"
 	page, k := docspage.Open(t, pageName, section), startCluster(t)
 	if set := page.Take(t, section, "IMAGE="); set != "IMAGE="+image {
@@ -94,6 +96,7 @@ func TestHelmPage(t *testing.T) {
 
 // TestPostgres runs the page's release on PostgreSQL, with TLS and a password.
 func TestPostgres(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	const section = "On a database"
 	page, k := docspage.Open(t, pageName, section), startCluster(t)
 	ca := docspage.NewAuthority(t)
@@ -130,6 +133,7 @@ func TestPostgres(t *testing.T) {
 }
 
 func TestMySQL(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	k := startCluster(t)
 	db := harness.StartMySQL(t, "bind-address="+hostAddress, "port=13306", "skip-name-resolve=on")
 	_, err := db.Query("CREATE USER pods@'%' IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO pods@'%'")
@@ -142,6 +146,7 @@ func TestMySQL(t *testing.T) {
 
 // TestBucket replaces the pod of the page's release, and with it the only copy outside MinIO.
 func TestBucket(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	const section, address = "On a bucket", hostAddress + ":19000"
 	page, k := docspage.Open(t, pageName, section), startCluster(t)
 	testaid.Must(t, os.MkdirAll(k.dir+"/minio/backups", 0o700))
@@ -168,6 +173,7 @@ func TestBucket(t *testing.T) {
 
 // TestValues checks the refusals, and that a packaged chart has the alerts and the dashboard.
 func TestValues(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	k := startCluster(t)
 	k.run("helm lint --strict packaging/helm --set image=$IMAGE; helm package packaging/helm")
 	const render = "helm template keelson keelson-*.tgz --set image=$IMAGE "
@@ -234,6 +240,7 @@ func TestValues(t *testing.T) {
 
 // TestLeftoverData: neither a new bucket nor a reinstallation silently leaves the data behind.
 func TestLeftoverData(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	k := startCluster(t)
 	// No pod is needed, and none can be created without its service account.
 	const chart = " packaging/helm --set image=$IMAGE,serviceAccountName=missing"
@@ -258,6 +265,7 @@ func TestLeftoverData(t *testing.T) {
 
 // TestChangedValues: an upgrade neither ignores a change nor silently loses the data or the token.
 func TestChangedValues(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	k := startCluster(t)
 	const chart = " packaging/helm --set image=$IMAGE,serviceAccountName=missing" // as in TestLeftoverData
 	const upgrade = "helm upgrade keelson packaging/helm --reuse-values "
@@ -311,6 +319,7 @@ func TestChangedValues(t *testing.T) {
 }
 
 func TestProtect(t *testing.T) {
+	tier.Scheduled(t, "helm")
 	k := startCluster(t)
 	const chart = " keelson packaging/helm --set image=$IMAGE,serviceAccountName=missing" // as in TestLeftoverData
 	for _, step := range []struct{ command, want string }{

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestMemoryAdvice: the limit that keelson status asks for is enough.
 func TestMemoryAdvice(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := harness.StartServer(t, harness.Keelson)
 	(&server{s}).fill(t, "k", 80_000, nil, 100)

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // packed is a codec and a compressor for requests that were compressed in advance:
@@ -51,6 +53,7 @@ func pack(t *testing.T, m proto.Message) []byte {
 // TestCompressed sends requests that are a thousand times as large as their compressed
 // bytes.
 func TestCompressed(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	conns := make([]*grpc.ClientConn, 8)
 	for i := range conns {

@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -60,6 +61,7 @@ const clientHello = "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" // of 512 byt
 // TestHalfOpen opens connections that begin something and do not continue, a thousand of
 // each kind. The server must close those that no normal client would keep open for long.
 func TestHalfOpen(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	s := start(t)
 	var headers bytes.Buffer
@@ -171,6 +173,7 @@ const (
 // TestFloods sends frames of one kind as fast as possible, on connections whose answers
 // are read or not. The server may close these connections.
 func TestFloods(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	get := message(&pb.RangeRequest{Key: []byte("a")})
 	list := message(everything())
@@ -245,6 +248,7 @@ func TestFloods(t *testing.T) {
 // TestManyStreams opens tens of thousands of streams on one connection, and also streams
 // with the largest headers that the server accepts.
 func TestManyStreams(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	t.Run("watch", func(t *testing.T) {
 		n := scaled(t, 10_000)
@@ -305,6 +309,7 @@ func (s *server) streams(t testing.TB, n int) {
 // TestHalfMessages sends requests without their ends. The server may keep only the
 // received part of each in memory, not more than the client has sent.
 func TestHalfMessages(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 200)
 	s.under(t, 700, func(t *testing.T) {
@@ -379,6 +384,7 @@ func startShell(t *testing.T, line string, listen func(dir string) []string) *se
 // TestTLSHandshakes begins TLS handshakes and does not finish them, or sends nothing
 // after them.
 func TestTLSHandshakes(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	s := startShell(t, `exec "$0" "$@"`, func(dir string) []string {
 		cert, key := certificate(t, dir)
@@ -432,6 +438,7 @@ func certificate(t *testing.T, dir string) (cert, key string) {
 // must keep serving its existing connections, read its data from disk, and accept new
 // connections once others are closed.
 func TestOutOfFiles(t *testing.T) {
+	tier.Full(t)
 	s := startShell(t, `ulimit -n 400 && exec "$0" "$@"`, func(dir string) []string {
 		return []string{"--listen-client-urls", "unix://" + filepath.Join(dir, "client.sock"), "--cache-bytes", "1"}
 	})

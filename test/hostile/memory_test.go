@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -18,6 +19,7 @@ import (
 // objects; then 20 clients list at the same time, and the objects are a fifth of the
 // data. KEELSON_HOSTILE_MEMORY sets another number of MiB.
 func TestSmallMachine(t *testing.T) {
+	tier.Full(t)
 	limit := 192
 	if env := os.Getenv("KEELSON_HOSTILE_MEMORY"); env != "" {
 		var err error

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // millionKeys starts a server with a million keys of 50 bytes each.
@@ -49,6 +50,7 @@ func refused(err error) bool { return status.Code(err) == codes.ResourceExhauste
 // TestRanges lists a million keys completely: once, by 20 clients at once, by clients
 // that do not read the answer, and 128 times in one transaction.
 func TestRanges(t *testing.T) {
+	tier.Full(t)
 	s, n := millionKeys(t)
 	for _, load := range []struct {
 		name  string
@@ -148,6 +150,7 @@ func TestRanges(t *testing.T) {
 // TestLargeValues sends requests that must read large values but return almost nothing:
 // hashes, sorting by value, comparisons of values.
 func TestLargeValues(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 300)
 	s.fill(t, "large/", n, make([]byte, maxRequest-4096), 1)

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -33,6 +34,7 @@ const attempts = 5
 // them takes as much as it can of everything; every request of the others must be
 // answered. The server has little memory, so that a small client can ask for all of it.
 func TestTenants(t *testing.T) {
+	tier.Full(t)
 	const tenants = 100
 	names := make([]string, tenants)
 	for i := range names {

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 func watchStream(ctx context.Context, t *testing.T, c pb.WatchClient) pb.Watch_WatchClient {
@@ -34,6 +36,7 @@ func cancelWatch(id int64) *pb.WatchRequest {
 // TestManyWatchers has 100,000 watchers of keys and ranges on one stream, and some of
 // them watch the same. All must get their events, and all are canceled.
 func TestManyWatchers(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 100_000)
 	s.under(t, 250, func(t *testing.T) {
@@ -105,6 +108,7 @@ func TestManyWatchers(t *testing.T) {
 // TestUnreadAnswers creates watchers on a stream and never reads the answers: the server
 // must not keep all of them.
 func TestUnreadAnswers(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 200_000)
 	s.under(t, 150, func(t *testing.T) {
@@ -141,6 +145,7 @@ func TestUnreadAnswers(t *testing.T) {
 // the past and want previous values, while large values are written. At the end, one
 // stream is read: nothing may be missing.
 func TestUnreadStreams(t *testing.T) {
+	tier.Full(t)
 	for _, load := range []struct {
 		name              string
 		streams, watchers int

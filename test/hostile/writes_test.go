@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // fitting is the largest value that a put of a short key may have.
@@ -30,6 +31,7 @@ const fitting = maxRequest - 64
 // TestRequestsAtTheLimit puts hundreds of values of the largest allowed size at once, and
 // thousands of larger ones.
 func TestRequestsAtTheLimit(t *testing.T) {
+	tier.Full(t)
 	clients := func(t *testing.T, s *server) []pb.KVClient {
 		conns := make([]pb.KVClient, 8)
 		for i := range conns {
@@ -90,6 +92,7 @@ func TestRequestsAtTheLimit(t *testing.T) {
 // TestMaxConcurrentStreams sends a thousand large requests at once on connections that
 // may have eight streams each: no more of them may be in memory.
 func TestMaxConcurrentStreams(t *testing.T) {
+	tier.Full(t)
 	s := start(t, "--max-concurrent-streams", "8")
 	conns := make([]pb.KVClient, 8)
 	for i := range conns {
@@ -112,6 +115,7 @@ func TestMaxConcurrentStreams(t *testing.T) {
 
 // TestTransactions sends transactions that are deep, wide, or both.
 func TestTransactions(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	s.fill(t, "some/", 20_000, []byte("a value"), 128)
 	nested := func(depth int) *pb.TxnRequest {
@@ -178,6 +182,7 @@ func TestTransactions(t *testing.T) {
 // TestLargeDelete deletes many large values with one request. The server must not hold
 // all of them in memory, and a watcher without previous values must see the deletes.
 func TestLargeDelete(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 400)
 	s.fill(t, "large/", n, make([]byte, maxRequest-4096), 1)
@@ -202,6 +207,7 @@ func TestLargeDelete(t *testing.T) {
 // TestLeases grants 100,000 leases, keeps them alive on one stream, lets some expire at
 // the same time and revokes the others.
 func TestLeases(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 100_000)
 	expiring := scaled(t, 5_000)
@@ -282,6 +288,7 @@ func keepAliveAll(t *testing.T, leases pb.LeaseClient, first, last int) {
 
 // TestKeepAliveFlood sends keep-alives and never reads the answers.
 func TestKeepAliveFlood(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	s.under(t, 150, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(patient(t))
@@ -313,6 +320,7 @@ func TestKeepAliveFlood(t *testing.T) {
 // TestWaiters lets thousands of clients wait for one lock. The lock must pass from one to
 // the next, and clients that give up must leave nothing behind.
 func TestWaiters(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	n := scaled(t, 2_000)
 	s.under(t, 250, func(t *testing.T) {
@@ -384,6 +392,7 @@ func lockOnce(ctx context.Context, conn *grpc.ClientConn, got chan<- string) err
 
 // TestGateway sends JSON that is large, deeply nested or endless.
 func TestGateway(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	post := func(body io.Reader) (int, error) {
 		transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -438,6 +447,7 @@ func TestGateway(t *testing.T) {
 
 // TestHalfBodies sends only half of JSON requests.
 func TestHalfBodies(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // mostly waiting
 	s := start(t)
 	s.under(t, 500, func(t *testing.T) {
@@ -465,6 +475,7 @@ func (e endless) Read(p []byte) (int, error) {
 
 // TestSnapshots requests many snapshots at once, and reads only the beginning of each.
 func TestSnapshots(t *testing.T) {
+	tier.Full(t)
 	s := start(t)
 	s.fill(t, "snapshot/", 500, make([]byte, 20_000), 20)
 	s.under(t, 150, func(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -43,6 +44,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // TestImage: the image has static programs for both architectures. Those for this machine
 // run, as root and as another user. Building the same checkout again gives the same file.
 func TestImage(t *testing.T) {
+	tier.Scheduled(t, "image")
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	dir := harness.TempDir(t)

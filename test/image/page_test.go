@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -15,6 +16,7 @@ import (
 // TestImagePage skips the commands of docs/image.md: TestImage runs make image, and the
 // others need a container runtime.
 func TestImagePage(t *testing.T) {
+	tier.Scheduled(t, "image")
 	t.Parallel()
 	page := docspage.Open(t, "docs/image.md")
 	page.Leave(t, "TestImage does", "The container image", "make image")
@@ -24,6 +26,7 @@ func TestImagePage(t *testing.T) {
 // TestKubeadmImage: with the configuration in docs/kubernetes/kubeadm.md, kubeadm
 // computes the name of the image.
 func TestKubeadmImage(t *testing.T) {
+	tier.Scheduled(t, "image")
 	t.Parallel()
 	const section = "In place of etcd's pod"
 	config := docspage.Open(t, "docs/kubernetes/kubeadm.md", section).File(t, section)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -18,6 +19,7 @@ import (
 // TestMetricsOfEtcd: keelson has every metric of a real etcd, except those that
 // docs/monitoring.md lists.
 func TestMetricsOfEtcd(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, page, ok := strings.Cut(docspage.Read(t, "docs/monitoring.md"), "\n| metrics of etcd that are missing | |\n|---|---|\n")
 	if !ok {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -40,6 +41,7 @@ func file(t testing.TB, name string) string {
 
 // TestAlerts: each alert fires when it should, says what to do, and has a test.
 func TestAlerts(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if out, err := exec.Command(program(t, "promtool"), "test", "rules", "alerts.yaml").CombinedOutput(); err != nil {
 		t.Errorf("promtool: %v\n%s", err, out)
@@ -83,6 +85,7 @@ grpc_server_handling_seconds_bucket process_resident_memory_bytes`
 // TestPrometheus: Prometheus has results for the queries of the dashboard and of the
 // alerts.
 func TestPrometheus(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	program(t, "prometheus")
 	p := startPrometheus(t, startServers(t))

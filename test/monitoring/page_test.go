@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -14,6 +15,7 @@ import (
 // package installs them. A Prometheus without other configuration takes prometheus.yaml
 // unchanged.
 func TestMonitoringPage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	page := docspage.Open(t, "docs/monitoring.md")
 	page.Leave(t, "TestPrometheus starts one", "Prometheus", "systemctl reload prometheus")

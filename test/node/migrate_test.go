@@ -4,11 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestMigrate moves a cluster from etcd to keelson, upgrades it, and moves it back. A client writes
 // throughout, and a pod keeps running.
 func TestMigrate(t *testing.T) {
+	tier.Scheduled(t, "node")
 	v := resume(t, "etcd", "", func(v *vm) {
 		v.initCluster("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n", "kubeadm init --config=/etc/kubernetes/kubeadm.yaml")
 	})

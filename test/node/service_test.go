@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -28,6 +29,7 @@ func onKeelson(t *testing.T) *vm {
 // TestReboot checks that keelson stops after the pods, and that a second server, which waits for
 // its majority, does not keep them from starting.
 func TestReboot(t *testing.T) {
+	tier.Scheduled(t, "node")
 	v := onKeelson(t)
 	v.write("/etc/keelson/b.yaml", `name: b
 data-dir: /var/lib/keelson-b
@@ -56,6 +58,7 @@ initial-cluster: b=http://127.0.0.1:3001,c=http://127.0.0.1:3002,d=http://127.0.
 }
 
 func TestPowerCut(t *testing.T) {
+	tier.Scheduled(t, "node")
 	v := onKeelson(t)
 	written := v.duringWrites(0, v.cutPower)
 	v.start()
@@ -63,6 +66,7 @@ func TestPowerCut(t *testing.T) {
 }
 
 func TestLazyPowerCut(t *testing.T) {
+	tier.Scheduled(t, "node")
 	v := onKeelson(t)
 	v.configure("lazy-sync", "1m")
 	v.run("systemctl restart keelson; sync")
@@ -73,6 +77,7 @@ func TestLazyPowerCut(t *testing.T) {
 
 // TestLostDisk boots with an empty data disk. The cluster comes back from its backup unaided.
 func TestLostDisk(t *testing.T) {
+	tier.Scheduled(t, "node")
 	v := onKeelson(t)
 	v.configure("continuous-backup", "/backup")
 	v.configure("restore-if-empty", "true")

@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestDeb builds the packages, unpacks the deb and the archive, and runs the deb's program
 // with the deb's settings. It needs neither root nor systemd, so CI runs it.
 func TestDeb(t *testing.T) {
+	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	command(t, root, "make", "packages")
@@ -48,6 +50,7 @@ func TestDeb(t *testing.T) {
 
 // TestUpgradeScript: the upgrade neither waits for keelson's restart nor fails with it.
 func TestUpgradeScript(t *testing.T) {
+	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	dir := harness.TempDir(t)
@@ -63,6 +66,7 @@ func TestUpgradeScript(t *testing.T) {
 
 // TestUpgradeKeepsProtectionOff replaces the config file between the scripts, as a package manager does.
 func TestUpgradeKeepsProtectionOff(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	for before, want := range map[string]string{

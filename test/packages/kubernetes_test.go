@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/kind/pkg/apis/config/v1alpha4"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -19,6 +20,7 @@ import (
 // docs/kubernetes/systemd.md describes. Its log has the time that this takes without the
 // downloads.
 func TestKubernetesPage(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	const section = "kube-apiserver with systemd"
 	page := docspage.Open(t, "docs/kubernetes/systemd.md")
 	d := boot(t)
@@ -53,6 +55,7 @@ func TestKubernetesPage(t *testing.T) {
 // kubeadm's checks must find keelson, and kube-apiserver must run with the flags of the
 // resulting manifest, both through the socket and through an address with certificates.
 func TestKubeadmPage(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	const service, others = "As a service of the machine", "On other machines"
 	const reset = "What `kubeadm reset` leaves behind"
 	page := docspage.Open(t, "docs/kubernetes/kubeadm.md", service, others, reset)
@@ -99,6 +102,7 @@ func TestKubeadmPage(t *testing.T) {
 // TestKindPage reads the files of docs/kubernetes/kind.md as kind does, and runs kubeadm
 // with its part.
 func TestKindPage(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	const image, program = "kind", "Without a registry"
 	page := docspage.Open(t, "docs/kubernetes/kind.md")
 	page.Leave(t, "there is no Docker", image, "kind create cluster")
@@ -133,6 +137,7 @@ func TestKindPage(t *testing.T) {
 // with the flags that kubeadm derives from minikube's configuration and the page's
 // --extra-config.
 func TestMinikubePage(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	const section = "minikube"
 	page := docspage.Open(t, "docs/kubernetes/minikube.md")
 	d := boot(t)

@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // All of this happens in a Debian. rpm knows of no other packages there, and apk.sh
 // replaces apk, which Debian does not have.
 func TestPackages(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	page := docspage.Open(t, "docs/install.md")
 	page.Leave(t, "test/apiserver has one", "The service", "kube-apiserver --etcd-servers=")
 	systemd := page.Take(t, "The service", "systemctl enable --now keelson")

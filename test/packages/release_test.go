@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -15,6 +16,7 @@ import (
 // with another umask and time zone. All of its files are the same. Those for other processors run
 // by emulation.
 func TestRelease(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	dir := harness.TempDir(t)

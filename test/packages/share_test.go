@@ -2,11 +2,14 @@ package packages
 
 import (
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestServiceStartsWithoutShare has a witness on a share. systemd fails the
 // start if one of ReadWritePaths gives any error but ENOENT. A link to itself stands in for a stale mount.
 func TestServiceStartsWithoutShare(t *testing.T) {
+	tier.Scheduled(t, "packages")
 	d := boot(t)
 	d.installFiles(t)
 	d.shell(t, "mkdir /mnt/witness")

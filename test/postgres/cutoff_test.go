@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -20,6 +21,7 @@ import (
 // instance. It still answers serializable reads, and serves again when the database is
 // back.
 func TestCutOff(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, how := range []struct {
 		name  string

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -70,6 +71,7 @@ func (s *galeraPair) failOver() {
 
 // TestGaleraFailover: one node of two is lost, and the other goes on with all its data.
 func TestGaleraFailover(t *testing.T) {
+	tier.Scheduled(t, "galera")
 	t.Parallel()
 	testFailover(t, startFailover(t, startGaleraPair(t)))
 }
@@ -77,6 +79,7 @@ func TestGaleraFailover(t *testing.T) {
 // TestGaleraThatLoses: a cluster is restarted from a node that had ended before the
 // others. Their later acknowledged writes are lost, and keelson must notice it.
 func TestGaleraThatLoses(t *testing.T) {
+	tier.Scheduled(t, "galera")
 	t.Parallel()
 	testFailoverThatLoses(t, startFailover(t, startGaleraPair(t)))
 }
@@ -86,6 +89,7 @@ func TestGaleraThatLoses(t *testing.T) {
 // lost, and the history must be linearizable, both with all instances on one node and
 // with each on its own.
 func TestGalera(t *testing.T) {
+	tier.Scheduled(t, "galera")
 	for name, first := range map[string]func(instance int) int{
 		"one node":    func(int) int { return 0 },
 		"a node each": func(instance int) int { return instance },

@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -120,6 +121,7 @@ func refusedStart(t *testing.T, url, message string) *harness.Server {
 // TestOldPrimaryComesBack: after a failover the old primary, which is first in the URL, starts
 // again and accepts writes. Neither a running nor a starting instance uses it.
 func TestOldPrimaryComesBack(t *testing.T) {
+	tier.Full(t)
 	for name, start := range map[string]func(*testing.T) twoHosts{"PostgreSQL": twoPostgres, "MariaDB": twoMariaDBs} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -169,6 +171,7 @@ func testOldPrimary(t *testing.T, h twoHosts) {
 
 // TestGaleraBlockedNode: a backup blocks the node in use, and the instance moves to another.
 func TestGaleraBlockedNode(t *testing.T) {
+	tier.Scheduled(t, "galera")
 	t.Parallel()
 	g := harness.StartGalera(t, 2)
 	s := startInstance(t, "a", g.URL(0, schema))
@@ -189,6 +192,7 @@ func TestGaleraBlockedNode(t *testing.T) {
 // TestGaleraFirstStarts: instances start together on a new database, each through another
 // node. All start, and every node still applies writes.
 func TestGaleraFirstStarts(t *testing.T) {
+	tier.Scheduled(t, "galera")
 	t.Parallel()
 	g := harness.StartGalera(t, 3)
 	for round := range 8 {

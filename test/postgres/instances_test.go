@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -33,10 +34,12 @@ func TestInstances(t *testing.T) {
 		})
 	}
 	t.Run("MariaDB", func(t *testing.T) {
+		tier.Full(t)
 		t.Parallel()
 		testInstances(t, startOnMariaDB(t, 3), faults.NewRandom(t))
 	})
 	t.Run("without a pooler", func(t *testing.T) {
+		tier.Full(t)
 		t.Parallel()
 		testInstances(t, startDirect(t, 3), faults.NewRandom(t))
 	})

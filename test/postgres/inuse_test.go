@@ -1,10 +1,15 @@
 package postgres
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
 
 // TestStartAfterFailover: no instance saw the failover, and nothing was written since. The old
 // primary comes back with equal data, and a second instance must not split the cluster.
 func TestStartAfterFailover(t *testing.T) {
+	tier.Full(t)
 	for name, start := range map[string]func(*testing.T) twoHosts{"PostgreSQL": twoPostgres, "MariaDB": twoMariaDBs} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 	"github.com/keelson-io/keelson/test/internal/linearizable"
@@ -46,6 +47,7 @@ func (c *cluster) lessor() *instance {
 // lease expires early, whichever instance renewed it, and those that are not renewed do
 // expire, also when the first instance comes back.
 func TestLessor(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, h := range []struct {
 		name        string
@@ -102,6 +104,7 @@ func testLessor(t *testing.T, begin, over func(*testing.T, *instance)) {
 // TestLeasesLinearizable: requests through all instances take effect in one order, and
 // each answer names its revision in this order.
 func TestLeasesLinearizable(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	var clients []*clientv3.Client
 	for _, i := range startCluster(t, 2).instances {

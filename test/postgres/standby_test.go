@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -247,7 +248,10 @@ func (f *failover) progress(n int64) {
 
 // TestFailover: a standby with all the data takes over. No instance is restarted, nothing
 // is lost, and no watch is interrupted.
-func TestFailover(t *testing.T) { eachPair(t, testFailover) }
+func TestFailover(t *testing.T) {
+	tier.Full(t)
+	eachPair(t, testFailover)
+}
 
 // eachPair runs a test on each kind of pair.
 func eachPair(t *testing.T, test func(*testing.T, *failover)) {
@@ -334,7 +338,10 @@ func (f *failover) compare(t *testing.T, log []faults.Event) (lost int) {
 // TestFailoverThatLoses: a standby without the newest commits takes over, while clients
 // write, read and watch. No revision is used twice, every watch is told that it missed
 // something, and keelson serves again without a restart.
-func TestFailoverThatLoses(t *testing.T) { eachPair(t, testFailoverThatLoses) }
+func TestFailoverThatLoses(t *testing.T) {
+	tier.Full(t)
+	eachPair(t, testFailoverThatLoses)
+}
 
 func testFailoverThatLoses(t *testing.T, f *failover) {
 	f.progress(200)

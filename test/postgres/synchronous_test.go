@@ -3,6 +3,7 @@ package postgres
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -10,6 +11,7 @@ import (
 // was ever shown. Before it, the standby is disconnected, and somebody cancels a write
 // that waits for it. This leaves the write on the primary only.
 func TestSynchronousStandby(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	f := startFailover(t, startPair(t))
 	db := f.replication.(*streaming)
@@ -31,6 +33,7 @@ func TestSynchronousStandby(t *testing.T) {
 
 // TestSemiSynchronousReplica: the same for a MariaDB that is killed while clients write.
 func TestSemiSynchronousReplica(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	f := startFailover(t, startSemiSync(t))
 	f.progress(200)

@@ -8,11 +8,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestUsers changes permissions through one instance, and asks another one at once. Both
 // accept the same token.
 func TestUsers(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := startCluster(t, 2)
 	ctx := t.Context()

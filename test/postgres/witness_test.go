@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
@@ -23,6 +24,7 @@ const jump = 1_000_000
 // only data that exists, its watches do not continue with different events for revisions
 // that they have passed, and the revision is raised for all.
 func TestLateWitness(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	p := startPairVia(t, true)
 	witness, other := p.instances[0], p.instances[1]

@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/bbolt"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -62,6 +63,7 @@ func refused(t *testing.T, dir, want string, args ...string) {
 
 // TestBadFiles: a file that is no snapshot is refused before anything is changed.
 func TestBadFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, _, file := etcdWithHistory(t)
 	whole, err := os.ReadFile(file)
@@ -129,6 +131,7 @@ func newer(t *testing.T, file []byte) []byte {
 // TestRunning: restore never changes the data of a running server, whatever its flags
 // are.
 func TestRunning(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, _, file := etcdWithHistory(t)
 	srv := newKeelson(t, onSQLite...)
@@ -148,6 +151,7 @@ func TestRunning(t *testing.T) {
 // TestFullDisk restores with a limit on the size of files, which has the effect of a full
 // disk.
 func TestFullDisk(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	etcd := harness.StartServer(t, harness.Etcd)
 	c := connect(t, etcd)
@@ -180,6 +184,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestNoPermission runs as a user with few permissions.
 func TestNoPermission(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, _, file := etcdWithHistory(t)
 	dir := t.TempDir()
@@ -227,6 +232,7 @@ func TestNoPermission(t *testing.T) {
 // TestInterrupted repeatedly interrupts or kills a restore. The old data must stay until
 // a restore completes.
 func TestInterrupted(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	etcd := harness.StartServer(t, harness.Etcd)
 	c := connect(t, etcd)

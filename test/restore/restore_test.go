@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -41,6 +42,7 @@ func newKeelson(t *testing.T, args ...string) *harness.Server {
 }
 
 func TestSQLite(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, h, file := etcdWithHistory(t)
 	out := keelson(t, "snapshot", "restore", file, "--dry-run", "--data-dir", t.TempDir())
@@ -75,6 +77,7 @@ func TestSQLite(t *testing.T) {
 
 // TestDatabaseFile restores the database file from the data directory of a stopped etcd.
 func TestDatabaseFile(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	etcd, h, _ := etcdWithHistory(t)
 	if err := etcd.Stop(); err != nil {
@@ -93,6 +96,7 @@ func TestDatabaseFile(t *testing.T) {
 }
 
 func TestPostgres(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, h, file := etcdWithHistory(t)
 	db := harness.StartPostgres(t)
@@ -153,6 +157,7 @@ func clusterFlags(t *testing.T, name string, names []string) []string {
 
 // TestFirstNode makes a restored directory the first node of a cluster.
 func TestFirstNode(t *testing.T) {
+	tier.Full(t)
 	_, h, file := etcdWithHistory(t)
 	nodes := cluster(t, "a")
 	keelson(t, "snapshot", "restore", file, "--data-dir", dataDir(nodes[0]))
@@ -187,6 +192,7 @@ func TestFirstNode(t *testing.T) {
 
 // TestThreeNodes restores the same snapshot on each node of a new cluster.
 func TestThreeNodes(t *testing.T) {
+	tier.Full(t)
 	_, h, file := etcdWithHistory(t)
 	names := []string{"a", "b", "c"}
 	nodes := cluster(t, names...)
@@ -243,6 +249,7 @@ func startAll(t *testing.T, nodes []*harness.Server) {
 // etcdutl. The hashes differ, since etcd's includes a key without a name, which etcdutl
 // leaves at the raised revision.
 func TestBump(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, h, file := etcdWithHistory(t)
 	want, err := h.client.Get(t.Context(), "", clientv3.WithPrefix())
@@ -300,6 +307,7 @@ func TestBump(t *testing.T) {
 
 // TestStatus: etcdutl and keelson print the same about a file.
 func TestStatus(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, _, file := etcdWithHistory(t)
 	for _, format := range []string{"simple", "fields", "json"} {

@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestSave: keelson saves the same snapshot as etcdctl, from etcd and from keelson.
 func TestSave(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, backend := range []harness.Backend{harness.Etcd, harness.Keelson} {
 		t.Run(string(backend), func(t *testing.T) {
@@ -44,6 +46,7 @@ func TestSave(t *testing.T) {
 
 // TestSaveTLS saves from servers that require a client certificate.
 func TestSaveTLS(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	pki := harness.NewPKI(t, t.TempDir())
 	for _, program := range []string{harness.Tool(t, "etcd"), harness.KeelsonBinary(t)} {
@@ -79,6 +82,7 @@ func TestSaveTLS(t *testing.T) {
 
 // TestSaveCutOff: no file has the snapshot's name before the snapshot is complete.
 func TestSaveCutOff(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	srv := harness.StartServer(t, harness.Etcd)
 	c := connect(t, srv)

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -228,6 +229,7 @@ func (n *node) fill(random *rand.Rand, requests int) {
 
 // TestToEtcd: an etcd that starts from a snapshot has everything that keelson had.
 func TestToEtcd(t *testing.T) {
+	tier.Full(t)
 	for _, tt := range []struct {
 		name string
 		fill func(*node)

@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -22,6 +23,7 @@ const damagedKeys = 300
 // requests that need the damaged data, or answer with what was written; it must never
 // answer anything else.
 func TestDamage(t *testing.T) {
+	tier.Full(t)
 	srv := harness.StartServer(t, harness.Keelson, onSQLite...)
 	c := newClient(t, srv)
 	for n := range damagedKeys {

@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -61,6 +62,7 @@ func (d *disk) command(name string, args ...string) {
 // TestDiskReadOnly: an ext4 that has found an error on the disk becomes read-only under
 // the running server.
 func TestDiskReadOnly(t *testing.T) {
+	tier.Full(t)
 	d := newDisk(t)
 	testDisk(t, d, "stopped after a storage failure", func(_ *harness.Server, n int) {
 		if n == 50 {

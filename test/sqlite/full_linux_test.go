@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -160,6 +161,7 @@ func (w *writers) free() {
 // the file of another program. The alarm comes and goes, the process keeps running, and
 // all acknowledged writes stay.
 func TestDiskFull(t *testing.T) {
+	tier.Full(t)
 	d := newDisk(t)
 	srv := harness.StartServer(t, harness.Keelson, append(onSQLite, "--data-dir", filepath.Join(d.Path, "data"),
 		"--snapshot-schedule", "@every 1s", "--snapshot-retention", "1")...)
@@ -246,6 +248,7 @@ func TestDiskFull(t *testing.T) {
 // TestLargerThanDisk: a write that does not fit is refused, and smaller ones still
 // succeed.
 func TestLargerThanDisk(t *testing.T) {
+	tier.Full(t)
 	d := newDisk(t)
 	srv := harness.StartServer(t, harness.Keelson, append(onSQLite, "--data-dir", filepath.Join(d.Path, "data"), "--max-request-bytes", "67108864")...)
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{srv.Endpoint}, MaxCallSendMsgSize: 64 << 20, Logger: zap.NewNop()})
@@ -265,6 +268,7 @@ func TestLargerThanDisk(t *testing.T) {
 // system shows free space; or fsync fails for lack of space, as on a network file system.
 // If needed, the server reopens its data while it runs.
 func TestDiskFullInPlace(t *testing.T) {
+	tier.Full(t)
 	for _, tt := range []struct {
 		name  string
 		err   syscall.Errno

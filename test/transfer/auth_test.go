@@ -11,12 +11,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestAuth: users, passwords and roles move from an etcd to keelson, on to a running etcd
 // and, by a snapshot, to a third one.
 func TestAuth(t *testing.T) {
+	tier.Full(t)
 	first := harness.StartServer(t, harness.Etcd)
 	c := connect(t, first.Endpoint)
 	fillEtcd(t, c, 4)
@@ -61,6 +63,7 @@ func TestAuth(t *testing.T) {
 
 // TestWithoutAuth: protected data becomes open only with an explicit flag.
 func TestWithoutAuth(t *testing.T) {
+	tier.Full(t)
 	first := harness.StartServer(t, harness.Etcd)
 	c := connect(t, first.Endpoint)
 	fillEtcd(t, c, 4)

@@ -8,11 +8,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestDropInAlteredColumn: the export accepts the keys that the table's own column holds, and no others.
 func TestDropInAlteredColumn(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n := mysqlTenant(t)
 	k := n.launch(t, harness.Tool(t, "kine"))
@@ -50,6 +52,7 @@ func TestDropInAlteredColumn(t *testing.T) {
 
 // TestDropInTrigger: the export names a trigger as the cause of its failure, and works without it.
 func TestDropInTrigger(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n := postgresTenant(t)
 	n.takenOver(t, func() {})
@@ -62,6 +65,7 @@ func TestDropInTrigger(t *testing.T) {
 
 // TestDropInOnlyTheMarker: keelson does not offer kine's old file if that is missing as well.
 func TestDropInOnlyTheMarker(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n := sqliteTenant(t)
 	n.takenOver(t, func() {})

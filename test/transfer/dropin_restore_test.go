@@ -10,11 +10,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestDropInRestoreWhileRunning: keelson exits with an error when kine can use its data again.
 func TestDropInRestoreWhileRunning(t *testing.T) {
+	tier.Full(t)
 	forTenants(t, func(t *testing.T, n tenant) {
 		k := n.launch(t, harness.KeelsonBinary(t))
 		k.await(t)
@@ -33,6 +35,7 @@ func TestDropInRestoreWhileRunning(t *testing.T) {
 // TestDropInMySQLDefaults: server defaults that kine tolerates lose no keys and stop no step, and
 // keys that kine has changed under another spelling arrive as kine had them.
 func TestDropInMySQLDefaults(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n := mysqlTenant(t)
 	n.run(t, "SET GLOBAL sql_select_limit = 5, GLOBAL sql_safe_updates = 1")
@@ -67,6 +70,7 @@ func TestDropInMySQLDefaults(t *testing.T) {
 // TestDropInFailedStart: a keelson that cannot serve leaves kine working. Once kine has freed the
 // address, keelson takes over, and accepts values as large as kine did.
 func TestDropInFailedStart(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n, self := postgresTenant(t), harness.KeelsonBinary(t)
 	old := n.launch(t, harness.Tool(t, "kine"))
@@ -95,6 +99,7 @@ func TestDropInFailedStart(t *testing.T) {
 
 // TestDropInDryRun: export --dry-run refuses what the export would, and changes nothing.
 func TestDropInDryRun(t *testing.T) {
+	tier.Full(t)
 	forTenants(t, func(t *testing.T, n tenant) {
 		l := n.takenOver(t, func() {})
 		n.exportSays(t, true, "would give kine 3 keys", "--dry-run")

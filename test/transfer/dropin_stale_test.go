@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -53,6 +54,7 @@ func (n tenant) run(t *testing.T, sql string) {
 // TestDropInStaleTable: Kamaji's move fails, and a restored kine table or lost data stops keelson
 // until the operator follows its advice.
 func TestDropInStaleTable(t *testing.T) {
+	tier.Full(t)
 	for name, create := range map[string]func(*testing.T) tenant{"postgres": postgresTenant, "mysql": mysqlTenant} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,6 +110,7 @@ func TestDropInStaleTable(t *testing.T) {
 // TestDropInStaleFile: a restored or deleted file stops keelson until
 // the operator follows its advice.
 func TestDropInStaleFile(t *testing.T) {
+	tier.Full(t)
 	n := sqliteTenant(t)
 	backup := n.file + ".backup"
 	shell := func(line string) {
@@ -137,6 +140,7 @@ func TestDropInStaleFile(t *testing.T) {
 
 // TestDropInMove: export moves a tenant to another database, and replaces data only with --force.
 func TestDropInMove(t *testing.T) {
+	tier.Full(t)
 	from, to := sqliteTenant(t), postgresTenant(t)
 	l := from.takenOver(t, func() {})
 	source := "--from=" + from.file + ".keelson"
@@ -154,6 +158,7 @@ func TestDropInMove(t *testing.T) {
 
 // TestDropInSearchPath: clusters that share a database stay apart, and the database is created.
 func TestDropInSearchPath(t *testing.T) {
+	tier.Full(t)
 	p := harness.StartPostgres(t)
 	public := tenant{endpoint: "postgres://keelson@/?host=" + p.Dir} // its user has the name of keelson's default schema
 	public.serves(t, 0)

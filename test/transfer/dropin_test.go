@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -184,6 +185,7 @@ func (l *ledger) verify(t *testing.T, c *clientv3.Client) {
 // TestDropInRollingUpdate: keelson replicas start at once while kine is under load. No
 // acknowledged write of either is lost, there, on the way back to kine, or at the next takeover.
 func TestDropInRollingUpdate(t *testing.T) {
+	tier.Full(t)
 	forTenants(t, func(t *testing.T, n tenant) {
 		realKine, self := harness.Tool(t, "kine"), harness.KeelsonBinary(t)
 		l := &ledger{revisions: map[string]int64{}}
@@ -242,6 +244,7 @@ func TestDropInRollingUpdate(t *testing.T) {
 
 // TestDropInWayBack: kine continues on keelson's data with revisions, leases, compaction and watches.
 func TestDropInWayBack(t *testing.T) {
+	tier.Full(t)
 	forTenants(t, func(t *testing.T, n tenant) {
 		first := n.launch(t, harness.KeelsonBinary(t)) // kine has never run here
 		c := first.await(t)

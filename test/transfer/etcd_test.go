@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -81,6 +82,7 @@ func all(t *testing.T, c *clientv3.Client) string {
 // TestEtcd moves data from a running etcd to keelson, to another running etcd, and by a
 // snapshot to a third one.
 func TestEtcd(t *testing.T) {
+	tier.Full(t)
 	first := harness.StartServer(t, harness.Etcd)
 	from := connect(t, first.Endpoint)
 	fillEtcd(t, from, 1)
@@ -126,6 +128,7 @@ func TestEtcd(t *testing.T) {
 // TestKilled: the data directory of a killed etcd is refused while its log has more data
 // than its database, and accepted after a clean stop.
 func TestKilled(t *testing.T) {
+	tier.Full(t)
 	s := harness.StartServer(t, harness.Etcd, "--backend-batch-interval=1h", "--backend-batch-limit=1000000") // so that its database lags behind
 	c := connect(t, s.Endpoint)
 	fillEtcd(t, c, 6)
@@ -168,6 +171,7 @@ func restoreEtcd(t *testing.T, file string) *harness.Server {
 // TestPages: without a snapshot, the keys are copied with their current revisions, from
 // etcd and from a running kine.
 func TestPages(t *testing.T) {
+	tier.Full(t)
 	etcd := harness.StartServer(t, harness.Etcd)
 	c := connect(t, etcd.Endpoint)
 	fillEtcd(t, c, 2)
@@ -193,6 +197,7 @@ func TestPages(t *testing.T) {
 
 // TestVerify: a difference is printed, and sets the exit code.
 func TestVerify(t *testing.T) {
+	tier.Full(t)
 	a, b := harness.StartServer(t, harness.Etcd), harness.StartServer(t, harness.Keelson)
 	x, y := connect(t, a.Endpoint), connect(t, b.Endpoint)
 	fillEtcd(t, x, 3)

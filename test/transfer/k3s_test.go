@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -36,6 +37,7 @@ type k3s struct {
 
 // TestK3s runs keelson migrate with the packaged settings.
 func TestK3s(t *testing.T) {
+	tier.Scheduled(t, "kine")
 	const there, back = "One control plane node", "The way back"
 	page := docspage.Open(t, "docs/migration.md", there, back)
 	dryRun, migrate, undo := page.Take(t, there, "keelson migrate --dry-run"), page.Take(t, there, "keelson migrate"), page.Take(t, back, "keelson migrate --back")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -15,6 +16,7 @@ import (
 // each revision, watches from old revisions, and leases. Clients continue with the
 // revisions that they know.
 func TestKine(t *testing.T) {
+	tier.Full(t)
 	for seed := range uint64(rounds(t)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			k := startKine(t, "", "")
@@ -39,6 +41,7 @@ func TestKine(t *testing.T) {
 
 // TestKineOnServers is TestKine for the databases that kine reaches by a URL.
 func TestKineOnServers(t *testing.T) {
+	tier.Full(t)
 	for name, start := range map[string]func(*testing.T) string{"postgres": startPostgres, "mysql": startMariaDB} {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
@@ -64,6 +67,7 @@ func TestKineOnServers(t *testing.T) {
 
 // TestKinePasswords: MariaDB's password comes from a variable, and is never shown.
 func TestKinePasswords(t *testing.T) {
+	tier.Full(t)
 	url := startMariaDB(t)
 	k := startKine(t, "", url)
 	testaid.Must(t, k.Stop())
@@ -81,6 +85,7 @@ func TestKinePasswords(t *testing.T) {
 
 // TestKineRefuses: the PostgreSQL database has no table of kine, or an incomplete one.
 func TestKineRefuses(t *testing.T) {
+	tier.Full(t)
 	p := harness.StartPostgres(t)
 	place := func(host string) string { return "kine:postgres://keelson@/postgres?host=" + host }
 	dir := filepath.Join(t.TempDir(), "data")

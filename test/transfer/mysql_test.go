@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -28,6 +29,7 @@ func startMariaDB(t *testing.T) string {
 // TestMySQLOverTLS connects to MariaDB in the same ways as kine: with kine's flags for
 // certificates, and with the values of tls in a URL.
 func TestMySQLOverTLS(t *testing.T) {
+	tier.Full(t)
 	dir := harness.TempDir(t)
 	testaid.Must(t, os.Chmod(dir, 0o755))
 	pki := harness.NewPKI(t, dir)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -91,6 +92,7 @@ var elsewhere = map[string]string{"One control plane node": "TestK3s", "In kubea
 
 // TestMigrationPage runs every command of docs/migration.md, section by section.
 func TestMigrationPage(t *testing.T) {
+	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
@@ -134,6 +136,7 @@ func TestMigrationPage(t *testing.T) {
 // TestMigrationStopsAtRefusal: a block that is pasted into a shell does not continue with
 // older data after keelson has refused to replace it.
 func TestMigrationStopsAtRefusal(t *testing.T) {
+	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))

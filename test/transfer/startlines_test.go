@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -24,6 +25,7 @@ import (
 // runs on kine, then on keelson, and after an export on kine again. Objects keep their
 // resource versions.
 func TestStartLines(t *testing.T) {
+	tier.Scheduled(t, "kine")
 	lines, err := os.ReadFile("testdata/kine-start-lines")
 	testaid.Must(t, err)
 	for line := range strings.Lines(string(lines)) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -17,6 +18,7 @@ import (
 // etcd, or with data that etcd's tools have restored from a snapshot; also on each node
 // of a cluster.
 func TestInEtcdsPlace(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	etcd := harness.StartServer(t, harness.Etcd)
 	client := connect(t, etcd.Endpoint)

@@ -1,9 +1,14 @@
 package upstream
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
 
 // TestCommon runs all of etcd's client-level tests.
 func TestCommon(t *testing.T) {
+	tier.Scheduled(t, "upstream")
 	suite{
 		pkg: "common",
 		different: []exception{

@@ -1,9 +1,14 @@
 package upstream
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
 
 // TestE2E runs etcd's end-to-end tests, except those about etcd's internals.
 func TestE2E(t *testing.T) {
+	tier.Scheduled(t, "upstream")
 	suite{
 		pkg: "e2e",
 		different: []exception{

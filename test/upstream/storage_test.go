@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -13,6 +14,7 @@ import (
 // clients use kube-apiserver's storage layer, with and without its cache, and every response
 // and watch event is compared with a model. The test starts the program etcd, which is keelson.
 func TestKubernetesStorage(t *testing.T) {
+	tier.Scheduled(t, "kubernetes")
 	bin := t.TempDir()
 	installAsEtcd(t, bin)
 	program := filepath.Join(bin, "tests")

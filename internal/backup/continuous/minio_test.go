@@ -1,5 +1,3 @@
-//go:build minio
-
 package continuous
 
 import (
@@ -18,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // startMinIO runs the program in KEELSON_MINIO, with the bucket "backups", and returns its URL.
@@ -47,6 +46,7 @@ func startMinIO(t *testing.T) string {
 }
 
 func TestMinIO(t *testing.T) {
+	tier.Scheduled(t, "minio")
 	endpoint, prefixes := startMinIO(t), 0
 	open := func(bucket, sse string) Bucket {
 		prefixes++

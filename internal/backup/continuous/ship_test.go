@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -113,7 +114,7 @@ func TestNoiseWaits(t *testing.T) {
 // Each write of shipping, copying, merging and removal fails in turn: without effect and with its
 // answer lost, once and as a crash. Whatever was shipped stays restorable, and shipping recovers.
 func TestFailureAtEveryStep(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	failAtEveryStep(t, func() Bucket { return newMemBucket() })
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -170,7 +171,7 @@ func awaitFile(t *testing.T, pattern string) {
 }
 
 func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	cfg := embed.Config{Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), RestoreIfEmpty: true}}
 	production, _ := start(t, cfg)

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -33,7 +34,7 @@ var everySecond = embed.BackupConfig{Schedule: "@every 1s", Retention: "2"}
 
 // TestBackups: of a server that is stopped and started again.
 func TestBackups(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
@@ -80,7 +81,7 @@ func TestBackups(t *testing.T) {
 // TestBackupsOfOtherData: backups of what was there before a restore, or before
 // the database was taken away, are left alone.
 func TestBackupsOfOtherData(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	place := filepath.Join(dir, "snapshots")
@@ -234,7 +235,7 @@ func TestForgottenEncryptionIsRefused(t *testing.T) {
 }
 
 func TestNoPlainSnapshotBesideEncryptedContinuousBackup(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	key, err := age.GenerateX25519Identity()
 	testaid.Must(t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -37,7 +38,7 @@ func each(fns ...func()) {
 }
 
 func TestWithoutMajority(t *testing.T) {
-	testaid.Slow(t)
+	tier.Full(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
 	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
@@ -92,7 +93,7 @@ func TestWithoutMajority(t *testing.T) {
 }
 
 func TestUserWithPrefix(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
 	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
@@ -159,7 +160,7 @@ func TestUserWithPrefix(t *testing.T) {
 // TestSilentPlaces: each command says what it waits for if the other side accepts the
 // connection and never answers.
 func TestSilentPlaces(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	testaid.Must(t, err)
@@ -193,7 +194,7 @@ func TestSilentPlaces(t *testing.T) {
 // TestServerPausedMidway: a command also explains a server that stops answering after the
 // connection was made.
 func TestServerPausedMidway(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"

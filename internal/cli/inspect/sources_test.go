@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -79,6 +80,7 @@ func undeleteInUse(t *testing.T, environ []string) {
 // TestObjectsInDatabases: the commands print the same for a database as for its server,
 // with and without backups.
 func TestObjectsInDatabases(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s, dir := clitest.NewStore(t), t.TempDir()
 	const a, b = "/registry/configmaps/shop/a", "/registry/configmaps/shop/b"

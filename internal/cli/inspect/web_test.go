@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
@@ -105,7 +106,7 @@ func TestWebBetweenBackups(t *testing.T) {
 
 // TestWebAfterCompaction: the page keeps the changes that it has seen, but offers nothing that is gone.
 func TestWebAfterCompaction(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	s := clitest.NewStore(t)
 	const namespace = "/registry/namespaces/shop"

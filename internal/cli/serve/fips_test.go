@@ -5,10 +5,12 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
 func TestNativePasswordInFIPSMode(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	db, dir := mytest.ForTest(t), testaid.ShortDir(t)
 	want := clitest.Ready

@@ -11,11 +11,12 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestHistoryWithoutFlag follows both pieces of advice of a start without --history-retention.
 func TestHistoryWithoutFlag(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"

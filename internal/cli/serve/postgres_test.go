@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -52,9 +53,6 @@ func TestPasswordIsNotShown(t *testing.T) {
 	}
 }
 
-// slowEnv enables the tests that wait until another instance replaces a lost one.
-const slowEnv = "KEELSON_POSTGRES"
-
 // The longest delay after the loss of the instance that expires leases: its term, the
 // next look at the row, and some slack. Then the full TTL of every lease starts again.
 const takeOver = 15*time.Second + 2*time.Second + 2*time.Second
@@ -68,9 +66,6 @@ type instance struct {
 // twoInstances starts two instances on one database. The first expires leases.
 func twoInstances(t *testing.T) (lessor, second instance) {
 	t.Helper()
-	if os.Getenv(slowEnv) != "all" {
-		t.Skipf("takes half a minute: set %s=all", slowEnv)
-	}
 	env := []string{"KEELSON_DATASTORE=" + pgtest.ForTest(t).URL("postgres")}
 	start := func(name, line string) instance {
 		dir := testaid.ShortDir(t)
@@ -111,6 +106,7 @@ func waitGone(ctx context.Context, t *testing.T, c *clientv3.Client, key string)
 // TestLessorKilled kills the instance that expires leases. Another one must take over in
 // time. No lease may end early, and one that is kept alive must not end.
 func TestLessorKilled(t *testing.T) {
+	tier.Scheduled(t, "soak")
 	lessor, second := twoInstances(t)
 	c := second.client
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -153,6 +149,7 @@ func TestLessorKilled(t *testing.T) {
 // it continues, some leases look expired to it. It must not revoke them: they were
 // renewed, or the other instance has started their TTL again.
 func TestLessorPaused(t *testing.T) {
+	tier.Scheduled(t, "soak")
 	lessor, second := twoInstances(t)
 	c := second.client
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // startSystemd listens on systemd's socket. told returns the next message.
@@ -55,7 +56,7 @@ func healthOf(t *testing.T, socket string) int {
 // TestReadyInCluster: a node is ready once there is a leader. Until then it says what it
 // waits for, both at the first start and after all nodes were stopped.
 func TestReadyInCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	const nodes = 2
@@ -109,7 +110,7 @@ func TestReadyInCluster(t *testing.T) {
 // TestJoiningAsksForPatience: a node that joins a cluster which is not running waits, and
 // asks systemd for more time.
 func TestJoiningAsksForPatience(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	told := startSystemd(t, filepath.Join(dir, "notify"))

@@ -7,12 +7,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestStatusOfSmallPacket: status names a packet limit that fails only large writes, until it is raised.
 func TestStatusOfSmallPacket(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	my := mytest.ForTest(t)
 	admin, err := sql.Open("mysql", my.DSN(""))
@@ -30,6 +32,7 @@ func TestStatusOfSmallPacket(t *testing.T) {
 
 // TestSaveFromReadOnlyDatabase: the server cannot make a snapshot, but the advised command can.
 func TestSaveFromReadOnlyDatabase(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url := pgtest.ForTest(t).URL("postgres")
 	admin, err := sql.Open("pgx", url)

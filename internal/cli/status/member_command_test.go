@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // trio is a cluster whose nodes advertise the same socket, as on separate machines. So only the
@@ -56,7 +57,7 @@ func (c *trio) exitsRemoved(name string) {
 }
 
 func TestStatusOfCluster(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c := startTrio(t)
 	status, list := "status"+c.at("a"), "member list"+c.at("a")
@@ -94,7 +95,7 @@ func TestStatusOfCluster(t *testing.T) {
 }
 
 func TestStatusOfLearner(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c := startTrio(t)
 	status, client := "status"+c.at("a"), clitest.Connect(t, c.endpoint("a"))

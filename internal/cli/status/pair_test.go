@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // newPair is a trio without c. Its nodes are not started.
@@ -20,7 +21,7 @@ func newPair(t *testing.T, scheme string) *trio {
 
 // The old node and the witness would otherwise be a majority beside the forced node.
 func TestForceFencesWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c, share := newPair(t, "unix"), t.TempDir()
 	c.start("a", "--witness="+share)
@@ -37,7 +38,7 @@ func TestForceFencesWitness(t *testing.T) {
 
 // A forced copy revokes the vote of a witness whose cluster lives on.
 func TestForcedCopyFencesWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c, witness := newPair(t, "unix"), "--witness="+t.TempDir()
 	c.start("a", witness)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestRefusedRemovalKeepsLeader: a paused node keeps its connections, so it looks steady.
@@ -81,7 +82,7 @@ func TestOnlyMemberNeedsNoWitness(t *testing.T) {
 
 // TestRemovalWithSilentWitness: the removal must not spend etcdctl's 5 s on the witness.
 func TestRemovalWithSilentWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	storage := s3mem.New()
 	testaid.Must(t, storage.CreateBucket("bucket"))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 func TestStatusOfLoneNodeWithWitness(t *testing.T) {
@@ -26,7 +27,7 @@ func TestStatusOfLoneNodeWithWitness(t *testing.T) {
 
 // TestStatusAdviceForWitness follows the next step of each problem of two nodes and a witness.
 func TestStatusAdviceForWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c, share := newPair(t, "unix"), filepath.Join(t.TempDir(), "share")
 	status := "status" + c.at("a")

@@ -12,12 +12,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestStatusOfStaleHost: a second writable host is a problem while it runs, and a warning once it is down.
 func TestStatusOfStaleHost(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	primary, stale := pgtest.ForTest(t), pgtest.ForTest(t)
 	alone := clitest.NewServer(t, "--datastore="+primary.URL("postgres"))
@@ -36,6 +38,7 @@ func TestStatusOfStaleHost(t *testing.T) {
 
 // TestStatusOfUnsafeSetting: status and /readyz name the setting until it is corrected, without any write.
 func TestStatusOfUnsafeSetting(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	pg, my := pgtest.ForTest(t), mytest.ForTest(t)
 	for _, tt := range []struct{ url, driver, dsn, set, name, unsafe, safe string }{
@@ -77,6 +80,7 @@ func TestStatusOfUnsafeSetting(t *testing.T) {
 
 // TestStatusOfReadOnlyDatabase: status names the error that reads keep getting.
 func TestStatusOfReadOnlyDatabase(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	pg := pgtest.ForTest(t)
 	w := clitest.NewServer(t, "--datastore="+pg.URL("postgres"))

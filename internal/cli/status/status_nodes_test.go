@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 func TestStatusAtPeerPort(t *testing.T) {
@@ -26,7 +27,7 @@ func TestStatusAtPeerPort(t *testing.T) {
 
 // TestStatusOfLearnerBesideWitness follows the advice for a learner that waits for a dead voter.
 func TestStatusOfLearnerBesideWitness(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	c, flag := newPair(t, "unix"), "--witness="+t.TempDir()
 	status := "status" + c.at("a")

@@ -8,11 +8,12 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestStatusPage runs the commands of docs/status.md, and then shrinks the cluster to one node.
 func TestStatusPage(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	text, err := os.ReadFile("../../../docs/status.md")
 	testaid.Must(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -120,7 +121,7 @@ func TestStatusOfCertificates(t *testing.T) {
 }
 
 func TestStatusOfBackups(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := filepath.Join(testaid.ShortDir(t), "backups")
 	testaid.Must(t, os.WriteFile(dir, nil, 0o600)) // in the way
@@ -185,7 +186,7 @@ func TestStatusChecksRights(t *testing.T) {
 
 // TestStatusWithUsersWithoutMajority: a login needs a majority, but status does not.
 func TestStatusWithUsersWithoutMajority(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
 	clitest.AddUsers(t, clitest.Connect(t, p.Endpoint(0)))
@@ -204,6 +205,7 @@ func TestStatusWithUsersWithoutMajority(t *testing.T) {
 }
 
 func TestStatusOfInstances(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	type database interface {
 		URL(string, ...string) string

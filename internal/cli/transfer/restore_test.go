@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -96,8 +97,8 @@ func TestRestoreAndUndo(t *testing.T) {
 		"mysql":    func(t *testing.T) string { return mytest.ForTest(t).URL("keelson") },
 	} {
 		t.Run(name, func(t *testing.T) {
+			tier.Gate(t)
 			t.Parallel()
-			testaid.Slow(t)
 			s := newSite(t, "datastore: "+datastore(t), "snapshot-dir: DIR/data/snapshots", `snapshot-schedule: "@daily"`)
 			s.start("--snapshot-dir=elsewhere")
 			s.swap("", "saved")
@@ -124,8 +125,8 @@ func TestRestoreAndUndo(t *testing.T) {
 }
 
 func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
-	testaid.Slow(t)
 	key, err := age.GenerateX25519Identity()
 	testaid.Must(t, err)
 	s := newSite(t, "continuous-backup: DIR/log", "backup-identity-file: DIR/key", "backup-encrypt-to: "+key.Recipient().String())
@@ -165,8 +166,8 @@ func TestRestoreCluster(t *testing.T) {
 		"listed":  {2, "initial-cluster: n0=unix://ALL/0,n1=unix://ALL/1\ncontinuous-backup: ALL/log"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			tier.Gate(t)
 			t.Parallel()
-			testaid.Slow(t)
 			shared, nodes := testaid.ShortDir(t), make([]*site, c.nodes)
 			testaid.Must(t, os.Mkdir(shared+"/witness", 0o700))
 			for i := range nodes {
@@ -310,8 +311,8 @@ func TestRestoreKeepsHistoryInCopy(t *testing.T) {
 }
 
 func TestRestoreOverDamagedDatabase(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
-	testaid.Slow(t)
 	url := pgtest.ForTest(t).URL("postgres")
 	s := newSite(t, "datastore: "+url)
 	s.start()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // TestSourcesAfterTakeover: the notice leads to keelson's data, which may be named for the way back.
@@ -22,7 +23,7 @@ func TestSourcesAfterTakeover(t *testing.T) {
 
 // TestTenantBackupOverServer: one tenant's backup must not replace the other tenants.
 func TestTenantBackupOverServer(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	at, here := " --endpoints="+clitest.StartPair(t).Endpoint(0), t.TempDir()
 	shop, whole := filepath.Join(here, "shop.db"), filepath.Join(here, "whole.db")

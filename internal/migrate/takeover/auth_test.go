@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -32,6 +33,7 @@ func (p protected) State() snapshot.State {
 // TestUsersSurviveExport: wherever an export is killed, the next start requires a login. The
 // users are those of the last export, until keelson's old data is removed.
 func TestUsersSurviveExport(t *testing.T) {
+	tier.Full(t)
 	for name, start := range map[string]func(*testing.T) (s subject, removeOld func()){
 		"sqlite": func(t *testing.T) (subject, func()) {
 			path := filepath.Join(t.TempDir(), "state.db")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -19,6 +20,7 @@ func (s subject) start() error {
 
 // TestOnlyKinesTableRestored: a backup of that table alone is stale, and is used only with --force.
 func TestOnlyKinesTableRestored(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for url, lose := range map[string][]string{
 		pgtest.ForTest(t, "fsync=off").URL("kine"): {`DROP TABLE "keelson-kine"`, "DROP SCHEMA keelson_public CASCADE"},
@@ -41,6 +43,7 @@ func TestOnlyKinesTableRestored(t *testing.T) {
 
 // TestExportLiftsTimeout: the table may be too large for the database's statement_timeout.
 func TestExportLiftsTimeout(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off", "statement_timeout=1h").URL("kine")}
 	s.write(keys{"a"})
@@ -50,6 +53,7 @@ func TestExportLiftsTimeout(t *testing.T) {
 
 // TestMySQLLiftsTimeout: that applies to every statement, since ALTER TABLE may copy the table.
 func TestMySQLLiftsTimeout(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	server := mytest.ForTest(t)
 	s, limit := subject{t, "mysql://" + server.DSN("kine")}, "max_execution_time"
@@ -64,6 +68,7 @@ func TestMySQLLiftsTimeout(t *testing.T) {
 
 // TestViewOnKinesTable: only a view that uses the added column is in the way, and a dry run names it.
 func TestViewOnKinesTable(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	var s subject
 	for _, url := range []string{"mysql://" + mytest.ForTest(t).DSN("kine"), pgtest.ForTest(t, "fsync=off").URL("kine")} {

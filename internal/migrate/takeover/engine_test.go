@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
 // TestMarkAfterCommit: MyISAM would keep a mark whose transaction fails, and the stale rows would count as current.
 func TestMarkAfterCommit(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.write(keys{"a"})

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestExportWithoutTakeover: after keelson import, the newer data is elsewhere, so an export needs a source.
 func TestExportWithoutTakeover(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, url := range map[string]func(*testing.T) string{
 		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state.db") },
@@ -39,6 +41,7 @@ func TestExportWithoutTakeover(t *testing.T) {
 
 // TestKeyTooLongForIndex: kine could not start on such a key, because it could not create its indexes.
 func TestKeyTooLongForIndex(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	for _, dryRun := range []bool{true, false} {

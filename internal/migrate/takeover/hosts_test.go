@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestOldPrimaryIsBack: the first host of the URL accepts writes, but has stale data.
 func TestOldPrimaryIsBack(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	old, current := pgtest.ForTest(t, "fsync=off"), pgtest.ForTest(t, "fsync=off")
 	testaid.Must(t, subject{t, old.URL("kine")}.handBack(Export{Source: keys{"old"}}))

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -14,6 +15,7 @@ import (
 // TestTableInLaterSchema: kine would not use that table, which may be another cluster's. Both
 // pieces of advice work.
 func TestTableInLaterSchema(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))
@@ -62,6 +64,7 @@ func TestParentOfLink(t *testing.T) {
 }
 
 func TestColumnsWithAlias(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine") + "?columnsWithAlias=true"}
 	testaid.Must(t, s.handBack(Export{Source: keys{"a"}}))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -34,6 +35,7 @@ func (s subject) openLog() (log eventlog.Log) {
 // TestReplicaMissedByExport: after an export, keelson's data serves no write, read or start until
 // the next takeover.
 func TestReplicaMissedByExport(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for readers, url := range map[string]string{
 		"keelson_public.reader": pgtest.ForTest(t, "fsync=off").URL("kine"),
@@ -106,6 +108,7 @@ func TestHandedBackData(t *testing.T) {
 
 // TestFailedExport: the next start must not replace keelson's data with the exported rows.
 func TestFailedExport(t *testing.T) {
+	tier.Full(t)
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	fails := func(opt Export, want string) {
 		t.Helper()

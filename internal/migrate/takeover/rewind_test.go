@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -29,6 +30,7 @@ func (s subject) keelsonState() snapshot.State {
 
 // TestReplacedRevisions: a watcher of replaced data resumes at the next revision, which must be compacted.
 func TestReplacedRevisions(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, url := range map[string]func(*testing.T) string{
 		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state.db") },

@@ -9,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -20,6 +21,7 @@ import (
 // TestKineURLAsDatastore: with kine's URL, a plain start or restore does not silently use
 // another schema than keelson kine, or hide kine's table.
 func TestKineURLAsDatastore(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})
@@ -58,6 +60,7 @@ func TestKineURLAsDatastore(t *testing.T) {
 // TestHiddenTable: a schema with the name of kine's user hides public.kine, even if another user
 // exports, or kine has created a second table there.
 func TestHiddenTable(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})
@@ -90,6 +93,7 @@ func TestHiddenTable(t *testing.T) {
 // TestRestoreIntoNewDatabase: a restore that names no schema is not followed by an empty store,
 // and both pieces of advice work.
 func TestRestoreIntoNewDatabase(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	restore := func(url string) {
@@ -123,6 +127,7 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 
 // TestRestoreWithSearchPath: a restore with kine's URL is told the schema that keelson kine serves.
 func TestRestoreWithSearchPath(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.exec("CREATE SCHEMA k3s")
@@ -147,6 +152,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 
 // TestSearchPathOfServer: a search_path that is not in the URL does not lead to a neighbor's data either.
 func TestSearchPathOfServer(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	server := pgtest.ForTest(t, "fsync=off")
 	for _, c := range []struct{ name, setup, own string }{
@@ -202,6 +208,7 @@ func useEveryWay(t *testing.T, url string) []error {
 
 // TestSearchPathAdviceIsQuoted: the advice works for a schema with capital letters.
 func TestSearchPathAdviceIsQuoted(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.exec(`CREATE SCHEMA "Prod"`)

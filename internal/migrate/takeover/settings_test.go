@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -32,6 +33,7 @@ func (s subject) run(statements ...string) (value string) {
 }
 
 func TestPostgresAsKineSeesIt(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	server := pgtest.ForTest(t, "fsync=off")
 
@@ -122,6 +124,7 @@ func TestFenceWarnsOfLeak(t *testing.T) {
 
 // TestMySQLLeavesNoGap: kine's watches stall while it fills a gap, one revision at a time.
 func TestMySQLLeavesNoGap(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, "mysql://" + mytest.ForTest(t).DSN("kine")}
 	s.run(`SET @unused = 0 /*M! , GLOBAL alter_algorithm = INSTANT */`, `SELECT 1`) // too strict to reset the counter

@@ -13,6 +13,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -137,7 +138,7 @@ func crashes(n int, fn func()) (crashed bool) {
 // TestCrashAtEachStep: after a crash, both a start and an export continue with the current data,
 // and kine never sees stale data.
 func TestCrashAtEachStep(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	for name, start := range map[string]func(*testing.T) func(database string) string{
 		"sqlite": func(t *testing.T) func(string) string {
 			dir := t.TempDir()
@@ -185,6 +186,7 @@ func TestCrashAtEachStep(t *testing.T) {
 
 // TestStartDuringExport: of a start and an export that overlap, at most one succeeds.
 func TestStartDuringExport(t *testing.T) {
+	tier.Full(t)
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.write(keys{"a"})
 	testaid.Must(t, s.with(func(e Endpoint) error {
@@ -231,6 +233,7 @@ func TestOutsiders(t *testing.T) {
 
 // TestRefusedKeepsKine: kine's table stays usable if the takeover or an export is refused.
 func TestRefusedKeepsKine(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	server := mytest.ForTest(t)
 	s := subject{t, "mysql://" + server.DSN("kine")}
@@ -276,6 +279,7 @@ func (s subject) exec(statement string) {
 // TestTableLostAfterExport: keelson's data is then the last copy. It is neither erased nor
 // used without --force.
 func TestTableLostAfterExport(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, url := range []string{pgtest.ForTest(t, "fsync=off").URL("kine"), "mysql://" + mytest.ForTest(t).DSN("kine")} {
 		s := subject{t, url}
@@ -299,6 +303,7 @@ func TestTableLostAfterExport(t *testing.T) {
 
 // TestUserNamedKeelson: other users find the schema of this one.
 func TestUserNamedKeelson(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	s.write(keys{"a"})

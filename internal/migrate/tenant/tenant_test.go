@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -244,7 +245,7 @@ func TestMove(t *testing.T) {
 
 // TestKilled kills each command after each of its changes, and runs it again.
 func TestKilled(t *testing.T) {
-	testaid.Slow(t)
+	tier.Full(t)
 	t.Parallel()
 	const keys = "j=1 k=1"
 	type run func(from, to Server) error

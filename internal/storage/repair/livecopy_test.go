@@ -8,13 +8,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestCopyOfRunningServer takes each file from before or after some writes, as tar does in one
 // order or another. The copy starts, or the advised command makes it start.
 func TestCopyOfRunningServer(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	dir := stopped(t)
 	log := openLog(t, dir)
 	image := func(from, to int64, journaled bool) string {

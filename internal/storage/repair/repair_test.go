@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -76,7 +77,7 @@ var damages = []struct {
 
 // TestDamage follows the advice for each kind of damage, up to a server that serves.
 func TestDamage(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	images := map[int64]string{4: stopped(t), 8: killed(t, 8), 10: killed(t, 10), 11: killed(t, 11)}
 	for _, tt := range damages {
 		t.Run(tt.name, func(t *testing.T) {
@@ -155,7 +156,7 @@ func TestImportOfTruncatedJournal(t *testing.T) {
 
 // TestKilled continues from the files as they are before each step of the installation.
 func TestKilled(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	dir := killed(t, 10)
 	flip(t, dir, wal, mark(7), 100, garbage...)
 	var images []string

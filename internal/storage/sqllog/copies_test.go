@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -85,6 +86,7 @@ func TestMissingLog(t *testing.T) {
 
 // TestLogicalSubscriber: a host is not written to until its subscription is disabled.
 func TestLogicalSubscriber(t *testing.T) {
+	tier.Full(t)
 	shared := sharedServer(t, "postgres")
 	subscriber, source := shared.fresh(), pgtest.ForTest(t, "wal_level=logical")
 	publisher := subscriber

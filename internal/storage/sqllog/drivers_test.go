@@ -20,6 +20,7 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -285,7 +286,7 @@ func sharedServer(t *testing.T, name string) *database {
 	t.Helper()
 	d, err := databases[name]()
 	if errors.Is(err, servertest.ErrNotInstalled) {
-		testaid.NoDatabase(t, err)
+		tier.NoDatabase(t, err)
 	}
 	testaid.Must(t, err)
 	return d

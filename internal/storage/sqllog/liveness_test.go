@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -218,6 +219,7 @@ func runDeaths(t *testing.T, d database, setUp func(*testing.T, database) databa
 
 // TestDeadInstance: whatever an instance holds when it dies silently is released.
 func TestDeadInstance(t *testing.T) {
+	tier.Full(t)
 	shortenLimit(t)
 	eachDatabase(t, func(t *testing.T, d database) {
 		t.Parallel()
@@ -271,6 +273,7 @@ func TestLoadReconnects(t *testing.T) {
 // TestSlowClient: a live client may pause for longer than a dead one is given. The cases are
 // retried, because a busy machine may delay the heartbeats too.
 func TestSlowClient(t *testing.T) {
+	tier.Full(t)
 	shortenLimit(t)
 	outlast := func(limit time.Duration) { time.Sleep(limit + time.Second) }
 	cases := map[string]func(ctx context.Context, p *pair) error{
@@ -404,6 +407,7 @@ func TestIdleConnections(t *testing.T) {
 
 // TestStaleStatistics: statements use their indexes although the log was analyzed while small.
 func TestStaleStatistics(t *testing.T) {
+	tier.Full(t)
 	const rows, rounds = 10_000, 30
 	eachDatabase(t, func(t *testing.T, d database) {
 		d.exec(t, d.createUser, d.grantAll)

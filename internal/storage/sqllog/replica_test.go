@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -17,6 +18,7 @@ import (
 // TestWritableReplica: a replica without read_only is first in the URL, but its source is used.
 // While the source is down, the replica is not used until it is promoted.
 func TestWritableReplica(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	start := func(id string) (*mytest.Server, database, string) {
 		port := servertest.FreePort(t)

@@ -1,5 +1,3 @@
-//go:build servers
-
 package sqllog_test
 
 import (
@@ -14,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -22,6 +21,7 @@ import (
 
 // TestSemiSync: a batch that no replica has, as after crash recovery, is not shown to readers.
 func TestSemiSync(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=86400000")
 	d := administer(t, "mysql", s.DSN(""))
@@ -44,6 +44,7 @@ func TestSemiSync(t *testing.T) {
 // TestSemiSyncEndsEarly: a commit without a replica counts after the configured timeout, but not
 // if a shutdown has ended its wait.
 func TestSemiSyncEndsEarly(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=1")
 	d := administer(t, "mysql", s.DSN(""))
@@ -74,6 +75,7 @@ func TestSemiSyncEndsEarly(t *testing.T) {
 // TestSemiSyncAfterProxyMoved: a new connection that reaches another server does not prove that
 // the one with the commit still runs.
 func TestSemiSyncAfterProxyMoved(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=1")
 	other := mytest.ForTest(t)
@@ -100,6 +102,7 @@ func TestSemiSyncAfterProxyMoved(t *testing.T) {
 
 // TestSemiSyncInstalledLater: a connection that is older than the plugin notices it.
 func TestSemiSyncInstalledLater(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog")
 	d := administer(t, "mysql", s.DSN(""))

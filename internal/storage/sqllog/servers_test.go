@@ -1,5 +1,3 @@
-//go:build servers
-
 // These tests need servers that Debian does not package: see make test-servers.
 
 package sqllog_test
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -42,6 +41,7 @@ func administer(t *testing.T, driver, dsn string) database {
 
 // TestOldServers: a server that is too old is refused before any table is created.
 func TestOldServers(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	check := func(t *testing.T, d database, err error, want string) {
 		var tables int
 		testaid.Must(t, d.admin.QueryRow("SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'keelson'").Scan(&tables))
@@ -65,6 +65,7 @@ func TestOldServers(t *testing.T) {
 
 // TestGroupReplication: a primary that cannot reach its group answers no read.
 func TestGroupReplication(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	seed := "127.0.0.1:" + servertest.FreePort(t)
 	join := func(id, address, bootstrap string) (*mytest.Server, database) {
@@ -102,6 +103,7 @@ func TestGroupReplication(t *testing.T) {
 // TestMemberOutsideGroup: a writable member is refused until it joins its group or gives up the
 // plugin. The check needs no global privilege.
 func TestMemberOutsideGroup(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t, "server-id=1", "gtid-mode=ON", "enforce-gtid-consistency=ON", "plugin-load-add=group_replication.so",
 		"group-replication-start-on-boot=OFF", "group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa",
@@ -147,6 +149,7 @@ func TestMemberOutsideGroup(t *testing.T) {
 
 // TestReadOnlySchema: MySQL's READ ONLY database refuses writes for certain, and fails Head.
 func TestReadOnlySchema(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t)
 	log, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
@@ -168,6 +171,7 @@ func TestReadOnlySchema(t *testing.T) {
 
 // TestRedoLog: MySQL without a redo log is refused until the advice is followed.
 func TestRedoLog(t *testing.T) {
+	tier.Scheduled(t, "servers")
 	programsIn(t, mytest.BinEnv)
 	s := mytest.ForTest(t)
 	d := administer(t, "mysql", s.DSN(""))

@@ -15,6 +15,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -83,6 +84,7 @@ func TestUnreadableValues(t *testing.T) {
 
 // TestWrongEncryptionKey: a table that MariaDB cannot decrypt is neither damaged nor sound.
 func TestWrongEncryptionKey(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "keelson-key-") // the server's user cannot enter t.TempDir
 	testaid.Must(t, err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 )
@@ -12,6 +13,7 @@ import (
 // TestTransactionLimit: a compaction succeeds although its records exceed the server's limit
 // for a transaction. Group Replication has such a limit by default.
 func TestTransactionLimit(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=1", "binlog-format=ROW", "max-binlog-cache-size=12M")
 	log, err := suite.Open(s.URL("d"), time.Minute, sharedtest.Quiet())
@@ -40,6 +42,7 @@ func TestTransactionLimit(t *testing.T) {
 
 // TestBlockedBinaryLog: a log can connect and read while commits hold the binary log.
 func TestBlockedBinaryLog(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	if !server.IsMariaDB() {

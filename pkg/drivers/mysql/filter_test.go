@@ -10,6 +10,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -18,6 +19,7 @@ import (
 // TestBinaryLogFilter: a filter that excludes the database is refused on Galera, and causes a
 // warning elsewhere.
 func TestBinaryLogFilter(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	open := func(s *mytest.Server, database string) (warnings string, err error) {
 		logger, hook := logrustest.NewNullLogger()

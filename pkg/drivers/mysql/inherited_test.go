@@ -12,6 +12,7 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -36,6 +37,7 @@ func TestGarbledDatabaseName(t *testing.T) {
 
 // TestClosedBinaryLog: keelson warns when commits bypass semi-synchronous replication.
 func TestClosedBinaryLog(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	if url(t, t.Name()); !server.IsMariaDB() {
 		t.Skip("semi-synchronous replication is built into MariaDB only")

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -62,7 +62,7 @@ func BenchmarkRead(b *testing.B) { suite.BenchmarkRead(b) }
 func url(t testing.TB, name string, params ...string) string {
 	t.Helper()
 	if server == nil {
-		testaid.NoDatabase(t, absent)
+		tier.NoDatabase(t, absent)
 	}
 	d := database(name)
 	if _, known := databases.LoadOrStore(d, true); !known {
@@ -106,6 +106,7 @@ func harness(params ...string) logtest.Harness {
 }
 
 func TestLog(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // most of these tests wait for the server, and do not disturb others
 	logtest.Run(t, harness())
 }

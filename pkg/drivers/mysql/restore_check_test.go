@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -18,6 +19,7 @@ import (
 
 // TestDryRunChecksSettings: a dry run refuses the server settings that an import refuses.
 func TestDryRunChecksSettings(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := mytest.ForTest(t)
 	admin, err := sql.Open("mysql", s.DSN(""))

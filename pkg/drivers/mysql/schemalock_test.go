@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -11,6 +12,7 @@ import (
 // TestAbandonedSchemaLock: an instance that died while it created the tables does not block
 // the next one, which leaves no lock behind.
 func TestAbandonedSchemaLock(t *testing.T) {
+	tier.Full(t)
 	t.Parallel() // it waits for the lock to expire
 	url(t, t.Name())
 	table := database(t.Name()) + ".keelson_version"

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -22,6 +23,7 @@ import (
 // TestHosts: keelson uses a host that accepts writes. It gives up newer data only when no
 // host has it.
 func TestHosts(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	servers, ports := [2]*sql.DB{}, [2]string{}
 	var last *mytest.Server
@@ -88,6 +90,7 @@ func TestHosts(t *testing.T) {
 
 // TestBinaryLog: a server with a binary log must sync it, and must log rows.
 func TestBinaryLog(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := mytest.ForTest(t, "log-bin=b", "server-id=1", "sync-binlog=0")
 	db, err := sql.Open("mysql", s.DSN(""))
@@ -128,6 +131,7 @@ func TestBinaryLog(t *testing.T) {
 // TestGalera: a node of a Galera Cluster can keep a log, unless it would go on without a
 // majority. test/postgres has a cluster of three nodes.
 func TestGalera(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const provider = "/usr/lib/galera/libgalera_smm.so"
 	if _, err := os.Stat(provider); err != nil {

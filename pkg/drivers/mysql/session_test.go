@@ -19,6 +19,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -29,6 +30,7 @@ import (
 // TestServerOptions: an old MariaDB is refused. A session variable that the server overrides
 // and a risky replication mode draw warnings, whose advice works.
 func TestServerOptions(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	if !server.IsMariaDB() {
@@ -285,6 +287,7 @@ func TestTokens(t *testing.T) {
 
 // TestStatementTimeLimit: the limit is lifted before the first query, which reads the server's variables.
 func TestStatementTimeLimit(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s, limit := mytest.ForTest(t), "max_execution_time = 1"
 	if s.IsMariaDB() {

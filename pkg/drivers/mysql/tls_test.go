@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -20,6 +21,7 @@ import (
 // TestTLS connects with the usual parameters. It refuses a server with the wrong
 // certificate.
 func TestTLS(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	ca, other, dir := certtest.New(t), certtest.New(t), t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

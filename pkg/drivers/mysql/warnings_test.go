@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -20,6 +21,7 @@ import (
 // TestForcedRecovery: a check does not vouch for a database that may have skipped its recovery,
 // or whose next recovery would discard commits.
 func TestForcedRecovery(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := mytest.ForTest(t, "innodb-force-recovery=1", "log-bin=b", "sync-binlog=1", "server-id=1", "loose-init-rpl-role=SLAVE")
 	if !s.IsMariaDB() {
@@ -57,6 +59,7 @@ func TestCheckWithoutSettings(t *testing.T) {
 
 // TestHiddenTroubleIsLogged: health checks show neither a lost replica nor a failing read of values.
 func TestHiddenTroubleIsLogged(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := mytest.ForTest(t, "log-bin=b", "sync-binlog=1", "server-id=1")
 	admin, err := sql.Open("mysql", s.DSN(""))

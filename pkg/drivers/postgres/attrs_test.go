@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -13,6 +14,7 @@ import (
 
 // TestReadersObeySessionAttrs: backups and checks accept a standby unless the URL says otherwise.
 func TestReadersObeySessionAttrs(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	sharedtest.AppendPut(t, suite.Opened(t, t.Name()), &eventlog.Head{}, "a")
 	stale := pgtest.ForTest(t) // has no batch

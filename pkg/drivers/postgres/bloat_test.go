@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -10,11 +11,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// bloatEnv says how long TestBloat writes, such as 10m.
+// bloatEnv says how long TestBloat writes, at least 3m.
 const bloatEnv = "KEELSON_BLOAT"
 
 // The load of TestBloat is like that of a kube-apiserver: updates of a fixed number of
@@ -30,10 +33,9 @@ const (
 // default settings. The size must stop growing, and updates of the head row must stay on
 // its page.
 func TestBloat(t *testing.T) {
-	length, err := time.ParseDuration(os.Getenv(bloatEnv))
-	if err != nil {
-		t.Skipf("takes long: set %s to how long it may write, at least 3m", bloatEnv)
-	}
+	tier.Scheduled(t, "soak")
+	length, err := time.ParseDuration(cmp.Or(os.Getenv(bloatEnv), "1h"))
+	testaid.Must(t, err)
 	log := suite.Opened(t, t.Name())
 	c, err := pgx.Connect(context.Background(), server.URL("postgres"))
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -130,6 +131,7 @@ func settled(t *testing.T, log *postgres.Log, position eventlog.Position) []even
 // TestStandby: a batch that a failover would lose is neither acknowledged nor shown,
 // however the wait for a synchronous standby ends.
 func TestStandby(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	s := newReplicated(t)

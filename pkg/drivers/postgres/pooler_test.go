@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -22,6 +23,7 @@ import (
 // TestPgBouncer runs the suite through PgBouncer in transaction mode, in which each
 // transaction of a connection may use another session of the server.
 func TestPgBouncer(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url(t, "") // skips without a server
 	dir := pgtest.PgBouncer(t, server, "discard")

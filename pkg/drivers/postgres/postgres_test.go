@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -63,7 +63,7 @@ func BenchmarkRead(b *testing.B) { suite.BenchmarkRead(b) }
 func url(t testing.TB, name string, params ...string) string {
 	t.Helper()
 	if server == nil {
-		testaid.NoDatabase(t, absent)
+		tier.NoDatabase(t, absent)
 	}
 	s := schema(name)
 	if _, known := schemas.LoadOrStore(s, true); !known {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -54,6 +55,7 @@ func TestGatewayRefusal(t *testing.T) {
 
 // TestStorageService: fsync=off draws a warning, except where commits do not depend on local files.
 func TestStorageService(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	s := pgtest.ForTest(t, "fsync=off", "full_page_writes=off", "synchronous_standby_names=walproposer", "synchronous_commit=local")
 	log, err := suite.Open(s.URL("postgres"), time.Minute, sharedtest.Quiet())

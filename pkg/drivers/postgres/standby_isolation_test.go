@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -15,6 +16,7 @@ import (
 
 // TestSerializableStandby: a hot standby's data counts although it refuses the default isolation level.
 func TestSerializableStandby(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	must := func(err error) {
 		t.Helper()

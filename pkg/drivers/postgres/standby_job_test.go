@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -16,6 +17,7 @@ import (
 // TestLookupFailsWriteJob: the store appends nothing while it looks up a commit that waits
 // for a standby, so the lookup must fail the health check, and its error must name the standby.
 func TestLookupFailsWriteJob(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	url(t, t.Name()) // skips without a server
 	s := newReplicated(t)

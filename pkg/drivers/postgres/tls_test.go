@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
@@ -50,6 +51,7 @@ func startTLS(t *testing.T, ca *certtest.Authority) (db *pgtest.Server, port str
 // TestTLS connects with the usual parameters and a password that is not in the URL. It
 // refuses a server with the wrong certificate.
 func TestTLS(t *testing.T) {
+	tier.Full(t)
 	ca, other, dir := certtest.New(t), certtest.New(t), t.TempDir()
 	_, port := startTLS(t, ca)
 	file := func(name string) string { return filepath.Join(dir, name) }

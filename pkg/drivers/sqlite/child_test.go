@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -140,10 +141,7 @@ func childAppend(dir string) error {
 func TestKill(t *testing.T) {
 	t.Parallel()
 	ctx, rnd := context.Background(), testaid.NewRandom(t)
-	rounds, dir := 10, ""
-	if testing.Short() {
-		rounds = 1
-	}
+	rounds, dir := tier.Cases(10, 1), ""
 	if env := os.Getenv("KEELSON_CRASH_ROUNDS"); env != "" {
 		var err error
 		if rounds, err = strconv.Atoi(env); err != nil || rounds < 1 {

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -82,7 +83,7 @@ func copyTo(t *testing.T, c *Copy, dir string, between, frozen func()) (eventlog
 
 // TestCopy copies a database while appends, compactions and checkpoints change it.
 func TestCopy(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

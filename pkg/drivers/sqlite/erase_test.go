@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/defrag"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -163,7 +163,7 @@ func TestEraseJournal(t *testing.T) {
 // TestEraseBesideReader: Defragment does not claim success while a reader keeps old pages,
 // and its advice works.
 func TestEraseBesideReader(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	t.Parallel()
 	dir := t.TempDir()
 	l := mustOpen(t, dir)

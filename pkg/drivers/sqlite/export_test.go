@@ -59,9 +59,6 @@ func (l *Log) ShrinkCache() error {
 	return l.writer.exec("PRAGMA cache_size=10; PRAGMA cache_spill=10")
 }
 
-// Sample is sample.
-var Sample = sample
-
 // SpillToDisk hides the shared memory from a test that is not parallel.
 func SpillToDisk(t *testing.T) {
 	was := memoryLasts

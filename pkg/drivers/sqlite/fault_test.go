@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite/internal/faultvfs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -23,7 +24,7 @@ import (
 )
 
 // The tests in this file run a script on a disk that fails, or loses power, at each
-// operation of SQLite in turn. KEELSON_FAULTS=all runs all cases. Otherwise a sample is
+// operation of SQLite in turn. KEELSON_TIER=soak runs all cases. Otherwise a sample is
 // run, which depends on KEELSON_FAULT_SEED or the time.
 
 // step is one call of the script.
@@ -215,10 +216,10 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 	}
 	order := rand.New(rand.NewPCG(seed, 0)).Perm(n)
 	end := time.Now().Add(3 * time.Second)
-	if os.Getenv("KEELSON_FAULTS") == "all" {
+	if tier.Runs("soak") {
 		end = end.Add(time.Hour)
 	}
-	if testing.Short() {
+	if !tier.Exhaustive() {
 		order = order[:min(n, 5)]
 	}
 	var workers sync.WaitGroup

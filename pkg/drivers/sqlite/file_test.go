@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -165,10 +166,10 @@ func TestDamage(t *testing.T) {
 			_ = os.Remove(path + suffix)
 		}
 	}
-	for at := range sqlite.Sample(50, 5) { // the keys of the inner page; only searches use them
+	for at := range tier.Cases(50, 5) { // the keys of the inner page; only searches use them
 		flip(12288-50+at, 1<<rnd.IntN(8))
 	}
-	for at := 0; at < 24; at += sqlite.Sample(1, 23) { // the row of kept
+	for at := 0; at < 24; at += tier.Cases(1, 23) { // the row of kept
 		for bit := range 8 {
 			flip(16384-24+at, 1<<bit)
 		}
@@ -178,7 +179,7 @@ func TestDamage(t *testing.T) {
 			flip(bytes.Index(whole, []byte("table"+table+table))+len("table"+table+table), 1<<bit)
 		}
 	}
-	for range sqlite.Sample(150, 40) {
+	for range tier.Cases(150, 40) {
 		flip(rnd.IntN(len(whole)), 1<<rnd.IntN(8))
 	}
 	t.Logf("found by %v", seen)
@@ -204,7 +205,7 @@ func TestDamagedHeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for bit := 0; bit < 100*8; bit += sqlite.Sample(1, 29) {
+	for bit := 0; bit < 100*8; bit += tier.Cases(1, 29) {
 		damaged := bytes.Clone(whole)
 		damaged[bit/8] ^= 1 << (bit % 8)
 		if err := os.WriteFile(path, damaged, 0o600); err != nil {

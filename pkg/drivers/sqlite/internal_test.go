@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -101,9 +102,7 @@ func TestAppendAll(t *testing.T) {
 
 // TestWALBounded writes as fast as possible beside readers that never pause.
 func TestWALBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs more than 64 MiB of writes to reach the bound")
-	}
+	tier.Full(t)
 	l := mustOpen(t, t.TempDir())
 	defer l.Close()
 	appendPuts(t, l, 30, 100_000)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -24,7 +25,7 @@ func TestPages(t *testing.T) {
 	l := mustOpen(t, t.TempDir())
 	defer l.Close()
 	const each = 50
-	batches := int64(sample(60, 12))
+	batches := int64(tier.Cases(60, 12))
 	appendOne := func(position int64) {
 		b := eventlog.Batch{ID: eventlog.NewBatchID(), Base: eventlog.Position(position)}
 		for i := range int64(each) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -24,7 +25,7 @@ func TestTree(t *testing.T) {
 		appendRandom(t, l, 1, size)
 	}
 	for pages := range 3 {
-		for size := 3960; size <= 4100; size += sample(1, 7) {
+		for size := 3960; size <= 4100; size += tier.Cases(1, 7) {
 			appendRandom(t, l, 1, size+pages*(pageSize-4))
 		}
 	}
@@ -154,7 +155,7 @@ func TestVerifyDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	random, refused := mathrand.New(mathrand.NewPCG(1, 2)), 0
-	flips := sample(400, 24)
+	flips := tier.Cases(400, 24)
 	for i := range flips {
 		at, bit := random.IntN(len(whole)), byte(1)<<random.IntN(8)
 		if i%2 == 0 { // bytes that describe the content of the page

@@ -15,20 +15,13 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const frameHeader, sectorSize = sqlitefile.FrameHeader, sqlitefile.SectorSize
 
 func allZeros(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
-
-// sample returns all, or short under -short.
-func sample(all, short int) int {
-	if testing.Short() {
-		return short
-	}
-	return all
-}
 
 // image has what a crash leaves: the database, its WAL, and the number of acknowledged
 // batches.
@@ -223,9 +216,9 @@ func TestWALFlips(t *testing.T) {
 			}
 			tried, unseen := 0, 0
 			wal := bytes.Clone(im.wal)
-			for at := 0; at < len(wal); at += sample(1, 101) {
+			for at := 0; at < len(wal); at += tier.Cases(1, 101) {
 				for bit := range 8 {
-					if at < begin && (at+bit)%(8*sparse) != 0 || at >= begin && (at+bit)%(3*sparse) != 0 {
+					if at < begin && (at+bit)%8 != 0 || at >= begin && (at+bit)%3 != 0 {
 						continue // enough others are left
 					}
 					if at >= begin && at < end {
@@ -267,7 +260,7 @@ func TestWALFlips(t *testing.T) {
 				}
 			}
 			t.Logf("%d bytes, %d in the last transaction, where %d of %d flips are not seen", end, end-begin, unseen, tried)
-			if !testing.Short() && unseen > tried*10/32 { // a sample is too small for a ratio
+			if tier.Exhaustive() && unseen > tried*10/32 { // a sample is too small for a ratio
 				t.Error("too many are not seen")
 			}
 		})
@@ -402,21 +395,21 @@ func TestWALTorn(t *testing.T) {
 				if what, _ := damageOf(t, wal); what != "" {
 					t.Fatalf("%s (the last transaction is at %d to %d)", what, begin, end)
 				}
-				if seen++; seen%sample(500, 100) == 0 {
+				if seen++; seen%tier.Cases(500, 100) == 0 {
 					n, err := torn.before.open(t, wal)
 					if err != nil || n < torn.before.batches || n > torn.after.batches {
 						t.Fatalf("%d batches of %d, %v", n, torn.after.batches, err)
 					}
 				}
 			}
-			for sector := first; sector <= last; sector += sample(1, 7) {
+			for sector := first; sector <= last; sector += tier.Cases(1, 7) {
 				for image := 1; image < len(images); image++ {
 					set(sector, image) // this sector is lost
 					check()
 					set(sector, 0)
 				}
 			}
-			for range sample(600/sparse, 20) {
+			for range tier.Cases(600, 20) {
 				lost := r.Float64()
 				for sector := first; sector <= last; sector++ {
 					set(sector, 0)
@@ -426,7 +419,7 @@ func TestWALTorn(t *testing.T) {
 				}
 				check()
 			}
-			for size := len(after); size >= begin; size -= sample(sparse, 16) * (1 + r.IntN(200)) {
+			for size := len(after); size >= begin; size -= tier.Cases(1, 16) * (1 + r.IntN(200)) {
 				wal = after[:size]
 				check()
 			}

@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/randfill"
 
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -32,6 +33,7 @@ import (
 // the printers of kubectl, over objects of every kind: full ones, empty ones,
 // and those in between.
 func TestLikeKubectl(t *testing.T) {
+	tier.Full(t)
 	for _, gvk := range storedKinds() {
 		t.Run(gvk.GroupVersion().String()+" "+gvk.Kind, func(t *testing.T) {
 			for seed, nilChance := range []float64{0, 0.2, 0.4, 0.5, 0.6, 0.7, 0.8, 1} {

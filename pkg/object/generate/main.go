@@ -12,8 +12,8 @@
 //  3. Add a module next to the newest test/tools/kubernetes-*, and move storage.go there.
 //     Set KubeVersion and KubeReleases in test/harness, and run make -C test apiserver
 //     storage.
-//  4. Drop the oldest release: move test/apiserver/go.mod to the next release. Update the
-//     versions in .ci/run, the Makefile and docs/compatibility.md.
+//  4. Drop the oldest module in test/tools, and move test/apiserver/go.mod to the next
+//     release. Update the versions in .ci/run, the Makefiles and docs/compatibility.md.
 package main
 
 import (

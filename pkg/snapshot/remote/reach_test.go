@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
@@ -60,7 +61,7 @@ func startTLS(t *testing.T) (secure, plain string, f files) {
 // TestUnreachable: one error says why a client cannot reach the server, and what to do.
 // It comes at once if waiting would not help.
 func TestUnreachable(t *testing.T) {
-	testaid.Slow(t)
+	tier.Gate(t)
 	secure, plain, right := startTLS(t)
 	_, port, err := net.SplitHostPort(secure)
 	testaid.Must(t, err)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // PgBouncer starts PgBouncer in front of server, for all its databases, and returns the
@@ -22,7 +22,7 @@ func PgBouncer(t testing.TB, server *Server, mode string) string {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
-		testaid.NoDatabase(t, "PgBouncer is not installed: install pgbouncer")
+		tier.NoDatabase(t, "PgBouncer is not installed: install pgbouncer")
 	}
 	dir, err := os.MkdirTemp("", "keelson-pgb-")
 	if err != nil {

@@ -4,7 +4,6 @@ package servertest
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -16,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // ErrNotInstalled means that this machine has no such server.
@@ -39,7 +38,7 @@ type Server struct {
 // tests, the directory belongs to the first existing user in users, since database
 // servers refuse to run as root.
 func New(prefix string, users ...string) (*Server, error) {
-	if testing.Testing() && flag.Parsed() && testing.Short() {
+	if !tier.Runs("gate") {
 		return nil, shortError{}
 	}
 	me, err := user.Current()
@@ -68,22 +67,22 @@ func New(prefix string, users ...string) (*Server, error) {
 	return s, s.Own(s.dir)
 }
 
-// shortError makes tests skip with -short as they do without an installed server.
+// shortError makes tests skip in the quick tier as they do without an installed server.
 type shortError struct{}
 
 func (shortError) Error() string {
-	return "-short starts no database server: run make test-databases"
+	return "a database server needs KEELSON_TIER=gate"
 }
 
 func (shortError) Unwrap() error { return ErrNotInstalled }
 
 // ForTest starts a server with start, and stops it at the end of the test. It skips the
-// test if no server is installed, and with -short.
+// test if no server is installed, and in the quick tier (-short).
 func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	t.Helper()
 	s, err := start()
 	if errors.Is(err, ErrNotInstalled) {
-		testaid.NoDatabase(t, err)
+		tier.NoDatabase(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,133 @@
+# make help lists the benchmarks. In the root, make bench-NAME runs one.
+
+include ../common.mk
+
+# The workloads of make bench.
+BENCH_QUICK ?= put1,put200,create200,update1,update200,get200,list,list-pages,count,watch100,keepalive200
+# The workloads of the published tables: one server, its start, three nodes, and a database server.
+BENCH_SINGLE ?= list-pages,create200,update1,update200,watch100
+BENCH_START ?= start@100k
+BENCH_CLUSTER ?= create200,update1
+BENCH_POSTGRES ?= list-pages,update200
+BENCH_KUBERNETES ?= 1.38,1.34
+# The store of make bench-large: 20 GiB of values, and 3 GiB of memory.
+BENCH_LARGE ?= -keys 5242880 -memory 3072
+# A directory on the disk to be measured; PostgreSQL's user must have access to it.
+BENCH_DIR ?= /var/tmp/keelson-bench
+BENCH_ROUNDS ?= -rounds 5 -duration 5s
+BENCH_FLAGS ?= -dir $(BENCH_DIR) $(BENCH_ROUNDS)
+
+EDGE_KUBERNETES_VERSION = 1.34.3
+KEELSON_KUBERNETES_BIN ?= $(KEELSON_CACHE)/kubernetes-server-$(EDGE_KUBERNETES_VERSION)/bin
+
+BENCH_RUN = mkdir -p $(BENCH_DIR) && go run -trimpath $(if $(BENCH_LIMIT),-exec 'timeout --foreground -k 20 $(BENCH_LIMIT)')
+# Ends the command of the target NAME. The table NAME also shows failed systems, so it is written in any case.
+BENCH_PUBLISH = -out results-$@.json; status=$$?; go run -trimpath . report $@ && exit $$status
+
+.PHONY: quick
+quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
+
+# The steps of make all, each with the time after which it is stopped.
+BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
+
+.PHONY: all
+all: prepare ## measure the published tables, and write them into README.md; needs root (45 minutes)
+	@for step in $(BENCH_STEPS); do \
+		name=$${step%:*}; echo "$$(date +%T) $$name"; \
+		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
+	done; echo "$$(date +%T) failed:$${failed:- none}"; test -z "$$failed"
+
+BENCH_BINARY = KEELSON_BINARY=$(call path,$(or $(KEELSON_BINARY),bin/keelson))
+
+.PHONY: prepare
+prepare: $(call path,$(KEELSON_KUBERNETES_BIN)) ## build the systems and load the data for make all; the machine may be busy
+	$(if $(KEELSON_BINARY),,$(MAKE) -C .. build)
+	$(BENCH_RUN) ./kube -versions $(BENCH_KUBERNETES) prepare
+	export $(BENCH_BINARY); $(BENCH_RUN) . prepare -dir $(BENCH_DIR) -systems etcd,kine,keelson -workloads '$(BENCH_SINGLE),$(BENCH_START)'
+	$(BENCH_RUN) . prepare -dir $(BENCH_DIR) -systems kine-pg -workloads '$(BENCH_POSTGRES)'
+
+.PHONY: single
+single: ## compare one server with etcd and kine (10 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems etcd,etcd-slack,kine,keelson -workloads '$(BENCH_SINGLE)' $(BENCH_PUBLISH)
+
+.PHONY: start
+start: ## compare the start on a large store with etcd and kine (1 minute)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -duration 1s -systems etcd,kine,kine-novacuum,keelson -workloads '$(BENCH_START)' $(BENCH_PUBLISH)
+
+.PHONY: memory
+memory: ## compare memory under load and after two idle minutes (3 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems 'etcd,keelson,*-cluster,*-pg' -workloads rest -out results-memory.json
+
+.PHONY: scale
+scale: ## find the largest Kubernetes cluster that keelson and etcd serve with a p99 of 100 ms (2 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -duration 3s -systems etcd,etcd-slack,keelson -workloads cluster-scale -out results-scale.json
+
+.PHONY: large
+large: ## measure 20 GiB within 3 GiB of memory; needs root and 35 GB of disk (25 minutes)
+	go run . grow -dir $(BENCH_DIR) -size 4096 -random $(BENCH_LARGE)
+
+.PHONY: apiserver
+apiserver: ## compare the CPU time below a real kube-apiserver with etcd's (3 minutes)
+	cd ../test/apiserver && go test -run '^$$' -bench Backend -benchtime 3x .
+
+.PHONY: kube reads tasks
+kube: reads tasks ## compare consistent reads and kubectl commands through real kube-apiservers (8 minutes)
+reads tasks:
+	$(BENCH_RUN) ./kube $(BENCH_FLAGS) -readme README.md -versions $(BENCH_KUBERNETES) $@
+
+.PHONY: hosted
+hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes)
+	$(BENCH_RUN) ./hosted -dir $(BENCH_DIR)
+
+BENCH_EDGE ?= -readme README.md
+
+.PHONY: edge
+edge: $(call path,$(KEELSON_KUBERNETES_BIN)) ## compare disk wear, memory and a stalled disk below idle control planes; needs root and strace (13 minutes)
+	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -programs $< $(BENCH_EDGE) edge
+
+$(KEELSON_CACHE)/kubernetes-server-%/bin:
+	$(call conda,kubernetes-server-$*,kubernetes-server=$*,KEELSON_KUBERNETES_BIN)
+
+LITESTREAM_VERSION = 0.5.10
+KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/litestream
+BENCH_BACKUP = $(BENCH_RUN) ./backup -dir $(BENCH_DIR) -minio $(KEELSON_MINIO) -litestream $(KEELSON_LITESTREAM)
+
+.PHONY: backup-cost
+backup-cost: ## measure the throughput with and without the continuous backup (3 minutes)
+	$(BENCH_RUN) ./backup $(BENCH_FLAGS) -rounds 15 -readme README.md cost
+
+.PHONY: backup
+backup: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## measure the cost, loss and restore of the continuous backup, beside Litestream (6 minutes)
+	$(BENCH_BACKUP) cost loss restore
+
+.PHONY: backup-traffic
+backup-traffic: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## count the continuous backup's requests and bytes for an idle cluster (16 minutes)
+	$(BENCH_BACKUP) traffic
+
+$(KEELSON_CACHE)/litestream-%/bin/litestream:
+	$(call conda,litestream-$*,litestream=$*,KEELSON_LITESTREAM)
+
+.PHONY: postgres
+postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-pg' -workloads '$(BENCH_POSTGRES)' $(BENCH_PUBLISH)
+
+.PHONY: distant
+distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (4 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md
+
+.PHONY: idle
+idle: ## the same with one idle server beside two busy ones (3 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -idle
+
+.PHONY: mysql
+mysql: ## compare keelson with kine on MariaDB (5 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json
+
+.PHONY: cluster
+cluster: ## compare three nodes with three nodes of etcd (3 minutes)
+	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-cluster*' -workloads '$(BENCH_CLUSTER)' $(BENCH_PUBLISH)
+
+.PHONY: witness
+witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)
+	cd ../test && go test -run '^$$' -bench Witness -benchtime 5x -timeout 30m ./cluster

@@ -1,0 +1,90 @@
+package internal
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// filesNamed returns the content of the repository's files whose names end with suffix.
+func filesNamed(t *testing.T, suffix string) map[string]string {
+	root, found := os.DirFS(testaid.Path(".")), map[string]string{}
+	testaid.Must(t, fs.WalkDir(root, ".", func(path string, e fs.DirEntry, err error) error {
+		if slices.Contains([]string{".git", ".cache", "bin"}, path) && e.IsDir() {
+			return fs.SkipDir
+		}
+		if err != nil || !strings.HasSuffix(path, suffix) {
+			return err
+		}
+		text, err := fs.ReadFile(root, path)
+		found[path] = string(text)
+		return err
+	}))
+	if len(found) == 0 {
+		t.Fatalf("no file is named *%s", suffix)
+	}
+	return found
+}
+
+// TestSameDependencyVersions: a second version of a module compiles it again, with all that imports it.
+func TestSameDependencyVersions(t *testing.T) {
+	// Kubernetes and kine are tested with the dependencies of their releases, such as their etcd client.
+	exempt := regexp.MustCompile(`^(test/tools/kubernetes-|bench/tools/kine/|test/embedding/)`)
+	requirement := regexp.MustCompile(`(?m)^(?:require |\t)(\S+) (v\S+)(?: // indirect)?$`)
+	users := map[string]map[string][]string{} // by module and version
+	for path, text := range filesNamed(t, "go.mod") {
+		if exempt.MatchString(path) {
+			continue
+		}
+		for _, match := range requirement.FindAllStringSubmatch(text, -1) {
+			module, version := match[1], match[2]
+			if users[module] == nil {
+				users[module] = map[string][]string{}
+			}
+			users[module][version] = append(users[module][version], path)
+		}
+	}
+	if users["google.golang.org/grpc"] == nil {
+		t.Fatal("the requirements were not understood")
+	}
+	for module, versions := range users {
+		if len(versions) > 1 {
+			t.Errorf("run go get %s@VERSION with one version for all of %v", module, versions)
+		}
+	}
+}
+
+// TestTiersAreVisible: a test's first statement says when it runs, where readers and .ci/tests look.
+func TestTiersAreVisible(t *testing.T) {
+	otherWay := regexp.MustCompile(`(?m)testing\.Short\(|^//go:build .*`)
+	mark := regexp.MustCompile(`(?m)^(.*)\n\ttier\.(Gate|Full|Scheduled)\(`)
+	for path, text := range filesNamed(t, "_test.go") {
+		if found := otherWay.FindString(text); found != "" {
+			t.Errorf("%s has %q: use package tier, or name the platform in the file's name", path, found)
+		}
+		for _, match := range mark.FindAllStringSubmatch(text, -1) {
+			if !strings.HasPrefix(match[1], "func Test") && !strings.HasPrefix(match[1], "func Fuzz") {
+				t.Errorf("%s: tier.%s must be the first statement of a test", path, match[2])
+			}
+		}
+	}
+}
+
+// TestWorkflowsRunAllJobs compares the workflows with the lists in .ci/run.
+func TestWorkflowsRunAllJobs(t *testing.T) {
+	script, workflows := filesNamed(t, ".ci/run")[".ci/run"], filesNamed(t, ".yaml")
+	for list, workflow := range map[string]string{"gate": "test", "full": "test", "scheduled": "scheduled"} {
+		jobs := regexp.MustCompile(`(?m)^` + list + `=\((.+)\)$`).FindStringSubmatch(script)[1]
+		for job := range strings.FieldsSeq(strings.ReplaceAll(jobs, `"${gate[@]}"`, "")) {
+			if !strings.Contains(workflows[".github/workflows/"+workflow+".yaml"], strconv.Quote(job)) {
+				t.Errorf("the workflow %s does not run the job %s", workflow, job)
+			}
+		}
+	}
+}
