@@ -33,7 +33,9 @@ func TestForwardTogether(t *testing.T) {
 	for i := range n {
 		calls.Go(func() {
 			resp := new(pb.PutResponse)
-			err := l.call(testaid.Context(t), Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a distant deadline is not sent
+			defer cancel()
+			err := l.call(ctx, Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
 			if err != nil || resp.Header.Revision != int64(1000+i) {
 				t.Errorf("call %d: %v, %v", i, resp, err)
 			}
