@@ -35,8 +35,8 @@ type Storage struct {
 // settingsOnlyKey requests a report that costs nothing. Older releases send a full one.
 const settingsOnlyKey = "keelson-settings-only"
 
-// PeerProtection returns the settings of the other members that answer.
-func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting) {
+// PeerProtection returns the settings of the other members that answer, and whether these form a majority with this one.
+func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting, majority bool) {
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(WithoutWitness(ctx), settingsOnlyKey, "true"), 2*time.Second)
 	defer cancel()
 	members := p.Members()
@@ -51,7 +51,17 @@ func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting
 	if seen := p.peersHad.Swap(nil); seen != nil {
 		all = *seen
 	}
-	return append(all, settingsOf(peers)...)
+	voters, heard := 0, 0
+	for _, peer := range peers {
+		if !peer.Votes() {
+			continue
+		}
+		voters++
+		if peer.ID == p.Self.ID || peer.State != Down && peer.State != Unknown {
+			heard++
+		}
+	}
+	return append(all, settingsOf(peers)...), heard > voters/2
 }
 
 func settingsOf(nodes []Node) (all []protection.Setting) {

@@ -37,7 +37,7 @@ func (b *Backup) encrypted(ctx context.Context, newest Timeline) (bool, error) {
 	return manifest.Keys != "", err
 }
 
-// guarded is a Bucket that asks RefusePlain before each upload, until the answer is sure.
+// guarded is a Bucket that asks before each upload whether it may be unencrypted.
 type guarded struct {
 	Bucket
 	s *Shipper
@@ -45,15 +45,25 @@ type guarded struct {
 
 // Create implements Bucket.
 func (g guarded) Create(ctx context.Context, name string, data []byte) error {
+	switch err := g.check(ctx); {
+	case errors.Is(err, ErrEncrypted):
+		return fmt.Errorf("%w: %w", errConflict, err)
+	case err != nil:
+		return err
+	}
+	return g.Bucket.Create(ctx, name, data)
+}
+
+func (g guarded) check(ctx context.Context) error {
 	if !g.s.mayShipPlain.Load() {
 		sure, err := g.s.RefusePlain(ctx)
-		if errors.Is(err, ErrEncrypted) {
-			return fmt.Errorf("%w: %w", errConflict, err)
-		}
 		if err != nil {
 			return err
 		}
 		g.s.mayShipPlain.Store(sure)
 	}
-	return g.Bucket.Create(ctx, name, data)
+	if g.s.CheckPeers == nil {
+		return nil
+	}
+	return g.s.CheckPeers(ctx)
 }

@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -30,4 +31,25 @@ func TestUnsureCheckForEncryptionIsRepeated(t *testing.T) {
 	refusal = errInjected // no longer asked for
 	s.put("c", "")
 	s.sync()
+}
+
+// Another server can begin to encrypt at any time.
+func TestPeersAreCheckedForEachUpload(t *testing.T) {
+	m := newMemBucket()
+	s := newServer(t, m, "a")
+	var refusal error
+	opt := s.Options
+	opt.Bucket = m
+	opt.RefusePlain = func(context.Context) (bool, error) { return true, nil }
+	opt.CheckPeers = func(context.Context) error { return refusal }
+	s.restart(opt)
+	s.put("a", "")
+	testaid.Must(t, s.flush())
+
+	refusal = ErrEncrypted
+	objects := len(m.objects)
+	s.put("b", "")
+	if err := s.flush(); !errors.Is(err, ErrEncrypted) || len(m.objects) != objects {
+		t.Errorf("%v, and the objects are %v", err, m.names(""))
+	}
 }

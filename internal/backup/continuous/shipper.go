@@ -47,6 +47,9 @@ type Options struct {
 	// it is called before each upload until it is sure. Calls may overlap.
 	RefusePlain func(context.Context) (sure bool, err error)
 
+	// CheckPeers, if set beside RefusePlain, can refuse in the same way. It is called before every upload.
+	CheckPeers func(context.Context) error
+
 	KeepAll func() bool // if set and true, nothing expires
 
 	Seed Seed // set if this process has restored the data

@@ -7,6 +7,7 @@ package protection
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -77,28 +78,36 @@ func (o Own) lacks(expected []Setting) []Setting {
 }
 
 // Record exchanges settings with the other servers, and returns all that are expected. After an
-// error it returns what it knew before.
+// error it returns what it knew before. The error is ErrUnknown if the others' settings could not be read.
 type Record func(ctx context.Context, own Own) ([]Setting, error)
 
+// The errors of Monitor.Check.
+var (
+	ErrLacking = errors.New("another server has a setting that this one lacks")
+	ErrUnknown = errors.New("the settings of the other servers are unknown")
+)
+
 const (
-	interval = 2 * time.Second
-	timeout  = 10 * time.Second
+	firstPause = 100 * time.Millisecond // doubles up to interval
+	interval   = 2 * time.Second
+	timeout    = 10 * time.Second
 )
 
 // Monitor compares a server's settings with a Record. It is safe for concurrent use.
 type Monitor struct {
 	Own
 	log     *logrus.Entry
-	checked chan struct{} // closed after the first comparison
+	known   chan struct{} // closed once the others' settings have been read
 	Missing *prometheus.GaugeVec
 
 	mu      sync.Mutex
 	lacking []Setting // mu
+	unknown error     // mu; why known is still open
 }
 
 // NewMonitor returns a Monitor, which must be run.
 func NewMonitor(own Own, log *logrus.Entry) *Monitor {
-	m := &Monitor{Own: own, log: log, checked: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	m := &Monitor{Own: own, log: log, unknown: ErrUnknown, known: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "keelson_protection_missing", Help: "1 if this server lacks a backup, encryption or history setting that a server on the same data has had.",
 	}, []string{"setting"})}
 	m.update(nil)
@@ -107,18 +116,31 @@ func NewMonitor(own Own, log *logrus.Entry) *Monitor {
 
 // Run compares until ctx ends. record is nil if no other server shares the data.
 func (m *Monitor) Run(ctx context.Context, record Record) {
-	checked := sync.OnceFunc(func() { close(m.checked) })
-	defer checked()
+	known := sync.OnceFunc(func() { close(m.known) })
+	if record == nil {
+		known()
+		return
+	}
 	var limit jobs.Limiter
-	for running := record != nil; running; running = jobs.Sleep(ctx, interval) {
+	for pause := firstPause; ; pause = min(2*pause, interval) {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		expected, err := record(bounded, m.Own)
 		cancel()
-		if err != nil && ctx.Err() == nil && limit.Allow("", time.Hour) {
+		m.update(m.lacks(expected))
+		if errors.Is(err, ErrUnknown) {
+			m.mu.Lock()
+			m.unknown = err
+			m.mu.Unlock()
+		} else {
+			known()
+			pause = interval
+		}
+		if err != nil && pause == interval && ctx.Err() == nil && limit.Allow("", time.Hour) {
 			m.log.WithError(err).Info("cannot compare the backup and history settings with those of other servers; trying again")
 		}
-		m.update(m.lacks(expected))
-		checked()
+		if !jobs.Sleep(ctx, pause) {
+			return
+		}
 	}
 }
 
@@ -137,14 +159,32 @@ func (m *Monitor) update(lacking []Setting) {
 	m.lacking = lacking
 }
 
-// Lacks reports whether the server should have s, but does not. It waits for the first comparison.
-func (m *Monitor) Lacks(s Setting) bool {
-	if m == nil {
-		return false
+// Check returns nil only if the server is known not to lack s, and otherwise ErrLacking or ErrUnknown.
+// If the answer depends on the other servers, it waits a few seconds for their settings.
+func (m *Monitor) Check(ctx context.Context, s Setting) error {
+	if m == nil || len(m.lacks([]Setting{s})) == 0 {
+		return nil
 	}
-	<-m.checked
-	return slices.Contains(m.Lacking(), s)
+	select {
+	case <-m.known:
+	case <-ctx.Done():
+	case <-time.After(timeout):
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Contains(m.lacking, s) {
+		return ErrLacking
+	}
+	select {
+	case <-m.known:
+		return nil
+	default:
+		return m.unknown
+	}
 }
+
+// MayLack reports whether Check fails.
+func (m *Monitor) MayLack(s Setting) bool { return m.Check(context.Background(), s) != nil }
 
 // Lacking returns the settings that the server is known to lack.
 func (m *Monitor) Lacking() []Setting {

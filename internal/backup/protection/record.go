@@ -15,24 +15,30 @@ import (
 )
 
 // OfPeers is the Record of a cluster node. It keeps the settings that its peers report in a file, one per line.
-func OfPeers(path string, ask func(context.Context) []Setting) Record {
+// The file exists once a majority has answered, so that a later start need not wait for one.
+func OfPeers(path string, ask func(context.Context) (all []Setting, majority bool)) Record {
 	var expected []Setting
 	return func(ctx context.Context, own Own) ([]Setting, error) {
 		stored, err := os.ReadFile(path)
 		for name := range strings.FieldsSeq(string(stored)) {
 			expected = append(expected, Setting(name))
 		}
-		expected = slices.DeleteFunc(append(expected, ask(ctx)...), own.waives)
+		reported, majority := ask(ctx)
+		expected = slices.DeleteFunc(append(expected, reported...), own.waives)
 		slices.Sort(expected)
 		expected = slices.Compact(expected)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return expected, err
+		missing := errors.Is(err, fs.ErrNotExist)
+		if missing && !majority {
+			return expected, fmt.Errorf("%w: most members have not answered yet", ErrUnknown)
+		}
+		if err != nil && !missing {
+			return expected, fmt.Errorf("%w: %w", ErrUnknown, err)
 		}
 		var text []byte
 		for _, s := range expected {
 			text = fmt.Appendln(text, s)
 		}
-		if slices.Equal(text, stored) {
+		if !missing && slices.Equal(text, stored) {
 			return expected, nil
 		}
 		return expected, durable.Write(path, text)
@@ -55,11 +61,11 @@ func InDatabase[T comparable](blobs archive.Blobs, situation func() T) Record {
 		if now == last && time.Now().Before(due) {
 			return expected, nil
 		}
-		last, due = now, time.Now().Add(time.Minute)
 		names, err := blobs.List(ctx)
 		if err != nil {
-			return expected, err
+			return expected, fmt.Errorf("%w: %w", ErrUnknown, err)
 		}
+		last, due = now, time.Now().Add(time.Minute)
 		expected = nil
 		for s := range settings {
 			name := BlobPrefix + string(s)

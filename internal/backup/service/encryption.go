@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -182,10 +183,15 @@ func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, 
 	return sure && failed == nil, failed
 }
 
-// refusePlain also refuses if another server encrypts: its backups may be in a location that this one cannot see.
-func (s *Service) refusePlain(ctx context.Context, target string) (sure bool, err error) {
-	if sure, err = s.guard.refusePlain(ctx, target); err == nil && s.Protection.Lacks(protection.Encryption) {
-		return false, fmt.Errorf("%w: set --backup-encrypt-to as on the other servers, or to none to back up unencrypted", continuous.ErrEncrypted)
+// checkPeers refuses unencrypted uploads unless the other servers are known not to encrypt: their
+// backups may be in a location that this one cannot see. The answer can change at any time.
+func (s *Service) checkPeers(ctx context.Context) error {
+	const hint = ": set --backup-encrypt-to as on the other servers, or to none to back up unencrypted"
+	switch err := s.Protection.Check(ctx, protection.Encryption); {
+	case errors.Is(err, protection.ErrLacking):
+		return advice.Hint(continuous.ErrEncrypted, hint)
+	case err != nil:
+		return advice.Hint(fmt.Errorf("unencrypted uploads wait, because %w", err), hint)
 	}
-	return sure, err
+	return nil
 }

@@ -51,8 +51,9 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Interval: s.ContinuousInterval, LazyInterval: s.ContinuousLazyInterval, Retention: s.ContinuousRetention,
 		Store: st, Tap: s.tap, Name: data.Name, Leads: data.Leads, Shared: s.server.IsNode || sharedDatabase,
 		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.seed,
-		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
-		KeepAll:     func() bool { return s.Protection.Lacks(protection.ContinuousRetention) },
+		RefusePlain: func(ctx context.Context) (bool, error) { return s.guard.refusePlain(ctx, continuousFlag) },
+		CheckPeers:  s.checkPeers,
+		KeepAll:     func() bool { return s.Protection.MayLack(protection.ContinuousRetention) },
 		Session:     s.session, Patience: continuous.Patience(s.logStore),
 	}
 	if s.server.IsNode {

@@ -107,8 +107,8 @@ func (s *Service) isDrill() bool { return s.metrics != nil && s.metrics.Drill.Lo
 
 // retentionHold returns a reason to keep older backups regardless of the retention, if any.
 func (s *Service) retentionHold() string {
-	if s.Protection.Lacks(protection.SnapshotRetention) {
-		return "this server lacks the --snapshot-retention that they were made with"
+	if s.Protection.MayLack(protection.SnapshotRetention) {
+		return "this server may lack the --snapshot-retention that they were made with"
 	}
 	for _, a := range s.server.Newest().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
@@ -120,7 +120,10 @@ func (s *Service) retentionHold() string {
 
 // writeSnapshot writes the current data to a new file.
 func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
-	if _, err := s.refusePlain(ctx, snapshotDirFlag); err != nil {
+	if _, err := s.guard.refusePlain(ctx, snapshotDirFlag); err != nil {
+		return c, err
+	}
+	if err := s.checkPeers(ctx); err != nil {
 		return c, err
 	}
 	st, err := s.server.Serving(ctx)

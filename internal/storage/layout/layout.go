@@ -79,7 +79,7 @@ var Restored = []string{Rehearsal, Database, Lock, BackupID, RestoredFrom, NodeM
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
-	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, EtcdImport}, Restored...)
+	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, PeerProtection, EtcdImport}, Restored...)
 	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 
