@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const (
@@ -49,7 +50,7 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	}
 	return &switchover.Machine{
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
-		Timeout: timeout, Exec: execute, API: request,
+		Timeout: timeout, Exec: execute, API: request, OldState: oldState,
 		Revision: func(ctx context.Context) (int64, error) {
 			from := data
 			if !layout.Inspect(dir).Database {
@@ -57,13 +58,28 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 			} else if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
 				from = cli.ServerLocation(cli.PackagedServer)
 			}
-			src, err := cli.AddAccessFlags(new(cobra.Command), false).Open(ctx, cmd, from, false)
-			if err != nil {
-				return 0, err
-			}
-			return src.State().Revision, src.Close()
+			state, err := stateOf(ctx, cmd, from)
+			return state.Revision, err
 		},
 	}, nil
+}
+
+func oldState(ctx context.Context, path string) (snapshot.State, error) {
+	from, err := cli.ParseLocation(path)
+	if err != nil {
+		return snapshot.State{}, err
+	}
+	quiet := new(cobra.Command) // the warnings of a source are about importing it
+	quiet.SetErr(io.Discard)
+	return stateOf(ctx, quiet, from)
+}
+
+func stateOf(ctx context.Context, cmd *cobra.Command, from cli.Location) (snapshot.State, error) {
+	src, err := cli.AddAccessFlags(new(cobra.Command), false).Open(ctx, cmd, from, false)
+	if err != nil {
+		return snapshot.State{}, err
+	}
+	return src.State(), src.Close()
 }
 
 // execute runs keelson's own commands in this process, so that none outlives a killed migration.

@@ -121,6 +121,13 @@ func explain(p *switchover.Plan, err error) error {
 		err = advice.Hint(err, "\nNothing was changed.")
 	}
 	switch {
+	case errors.Is(err, switchover.ErrOldUsed):
+		return advice.Hint(err, "\nIf the cluster has run on %s since, delete %s. keelson migrate then starts over from that data.\n"+
+			"To continue with keelson's data instead, stop the control plane, run the following, and then this command again:\n  %s",
+			p.Datastore(false), switchover.JournalFile, p.SetAside())
+	case errors.Is(err, switchover.ErrSwitched):
+		return advice.Hint(err, "\nIf you have finished the interrupted migration by hand, delete %s. "+
+			"To continue with the data in %s instead, undo that setting, and run this command again.", switchover.JournalFile, p.Datastore(false))
 	case errors.Is(err, switchover.ErrSeveral):
 		return advice.Hint(err, " For several control planes, follow docs/migration.md#other-setups")
 	case errors.Is(err, switchover.ErrLayout):

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -121,7 +123,11 @@ func newStatus(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		packaged := slices.Contains(f.endpoints, cli.PackagedServer) || slices.Contains(f.endpoints, defaultEndpoint)
 		r, _ := p.Report(cmd.Context()) // the report includes the error
+		if packaged {
+			addMigration(r, installed.Root)
+		}
 		if err := f.print(cmd, r, r.Text()); err != nil || r.Verdict == health.OK {
 			return err
 		}

@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
 
@@ -17,6 +19,7 @@ const (
 	k3sDropIn     = k3sConfig + ".d/keelson.yaml"
 	k3sUnit       = "/etc/systemd/system/k3s.service"
 	k3sUnitDropIn = k3sUnit + ".d/keelson.conf"
+	k3sHold       = "AssertPathExists=/run-keelson-migrate-again-to-finish"
 )
 
 // k3sCustom matches the flags, keys and variables that move k3s's files, or that compete with the
@@ -28,8 +31,8 @@ var k3sCustom = regexp.MustCompile(`(?m)^(?:[^#\n]*?[\s'"={,])?(` +
 // k3sDefault matches such settings with their default values, which installers spell out.
 var k3sDefault = regexp.MustCompile(`[\w-]+['"]?[ =:]+(""|''|['"]?(/var/lib/rancher/k3s/?|` + k3sConfig + `)(['"\s]|$))`)
 
-// k3sOnKeelson matches a setting that names keelson's socket.
-var k3sOnKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
+// namesKeelson matches a setting that names keelson's socket.
+var namesKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
 
 type k3s struct{ *Plan }
 
@@ -66,7 +69,7 @@ func (k k3s) checkSettings(ctx context.Context) error {
 		delete(settings, k.Root+k3sDropIn)
 	}
 	for file, text := range settings {
-		if k3sOnKeelson.MatchString(text) {
+		if namesKeelson.MatchString(text) {
 			return ErrEndpoint.Errorf("%s points k3s at keelson", file)
 		}
 		if found := k3sCustom.FindStringSubmatch(k3sDefault.ReplaceAllString(text, " $3")); found != nil {
@@ -76,6 +79,18 @@ func (k k3s) checkSettings(ctx context.Context) error {
 	return nil
 }
 
+func (k k3s) checkUnswitched(ctx context.Context) error {
+	unit, _ := os.ReadFile(k.Root + k3sUnitDropIn) // without it, nothing holds k3s
+	if strings.Contains(string(unit), k3sHold) {
+		return nil
+	}
+	err := k.checkSettings(ctx)
+	if errors.Is(err, ErrEndpoint) {
+		return advice.Tag(err, ErrSwitched)
+	}
+	return err
+}
+
 // extendUnit writes a drop-in file for k3s.service. systemd warns of private ones.
 func (k k3s) extendUnit(lines string) error {
 	return errors.Join(write(k.Root+k3sUnitDropIn, "[Unit]\n"+lines+"\n"), os.Chmod(k.Root+k3sUnitDropIn, 0o644))
@@ -83,7 +98,7 @@ func (k k3s) extendUnit(lines string) error {
 
 // stop leaves the pods running, because k3s's unit has KillMode=process.
 func (k k3s) stop(ctx context.Context) error {
-	if err := k.extendUnit("AssertPathExists=/run-keelson-migrate-again-to-finish"); err != nil {
+	if err := k.extendUnit(k3sHold); err != nil {
 		return err
 	}
 	return k.systemctl(ctx, "daemon-reload", "stop k3s")

@@ -58,6 +58,17 @@ func (k kubeadm) inspect(ctx context.Context) error {
 	return err
 }
 
+func (k kubeadm) checkUnswitched(context.Context) error {
+	manifest, err := os.ReadFile(k.Root + apiManifest)
+	if namesKeelson.Match(manifest) {
+		return ErrSwitched.Errorf("%s points kube-apiserver at keelson", apiManifest)
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // stop removes kube-apiserver first, which cannot shut down without its datastore.
 func (k kubeadm) stop(ctx context.Context) error {
 	if err := rename(k.Root+apiManifest, k.Root+stoppedAPI); err != nil {

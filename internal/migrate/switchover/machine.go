@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const (
@@ -32,6 +33,8 @@ type Machine struct {
 	API func(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error)
 	// Revision returns the revision of keelson's data, or 0 if there is none.
 	Revision func(ctx context.Context) (int64, error)
+	// OldState returns the revisions of the old datastore at path.
+	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }
 
 func (m *Machine) exec(ctx context.Context, commands ...[]string) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const (
@@ -62,6 +63,8 @@ type machine struct {
 	nodes                             int
 }
 
+type snapshotState = snapshot.State
+
 func newSnapshot(t *testing.T) []byte {
 	dir, _ := clitest.NewData(t)
 	file := filepath.Join(t.TempDir(), "snapshot.db")
@@ -84,6 +87,9 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 	t.Cleanup(func() { _ = os.RemoveAll(root) })
 	m.Machine = switchover.Machine{Root: root, DataDir: root + keelson, Exec: m.exec, API: m.api,
 		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
+	m.OldState = func(context.Context, string) (snapshotState, error) {
+		return snapshotState{Revision: int64(len(m.load(old)))}, nil
+	}
 	m.store(keelson, "1")
 	if old != sqlite {
 		m.write(old+"/member/wal/0.wal", "")

@@ -3,10 +3,8 @@ package switchover
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -25,6 +23,8 @@ const (
 	ErrEndpoint   advice.Code = "endpoint-set-by-hand"
 	ErrOccupied   advice.Code = "target-has-data"
 	ErrQuota      advice.Code = "quota-too-small"
+	ErrOldUsed    advice.Code = "old-datastore-used"
+	ErrSwitched   advice.Code = "switched-by-hand"
 	ErrRolledBack advice.Code = "rolled-back"
 	ErrUnfinished advice.Code = "unfinished"
 )
@@ -38,27 +38,29 @@ type Plan struct {
 	Bytes     int64  // the size of the current data
 	Kept      string // a copy of the data that Run has replaced in keelson, if any
 	toKeelson bool
-	detached  bool // keelson has the data, but k3s's drop-in file is gone
+	detached  bool // keelson has the data, but the API is set up for the old datastore
 }
 
 // NewPlan inspects the machine, and changes nothing.
 func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
-	p := &Plan{Machine: m, toKeelson: toKeelson}
-	text, err := os.ReadFile(m.Root + journalFile)
-	if err == nil {
-		err = json.Unmarshal(text, &p.journal)
+	stored, err := readJournal(os.DirFS(m.Root + "/"))
+	if err != nil {
+		return nil, err
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", journalFile, err)
-	}
+	p := &Plan{Machine: m, journal: stored, toKeelson: toKeelson}
 	if p.OnKeelson && !p.Unfinished && !p.retired() { // the cluster was reinstalled, or moved back by hand
 		p.journal = journal{}
 	}
-	p.detached = p.OnKeelson && !p.Kubeadm && !exists(m.Root+k3sDropIn)
+	p.detached = p.OnKeelson && !exists(m.Root+k3sDropIn)
+	if p.Kubeadm {
+		p.detached = p.OnKeelson && p.Unfinished && exists(m.Root+etcdManifest)
+	}
 	switch p.measure(); {
 	case !toKeelson && p.Old == "":
 		return p, ErrLayout.Errorf("there is no migration to undo on this machine")
-	case p.Unfinished || p.OnKeelson == toKeelson:
+	case p.Unfinished:
+		return p, p.checkResume(ctx)
+	case p.OnKeelson == toKeelson:
 		return p, nil
 	case toKeelson:
 		return p, p.checkForward(ctx)

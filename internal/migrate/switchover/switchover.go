@@ -7,8 +7,8 @@
 //
 // Invariant: the API runs only on the datastore that the journal names. To keep that true across a
 // reboot, a stopped API stays stopped until the last step. Every step is idempotent, so an
-// interrupted run is simply repeated. A rollback is a run in the other direction, and therefore
-// keeps any writes that the new datastore has accepted.
+// interrupted run is repeated, unless the machine contradicts the journal (resume.go).
+// A rollback is a run in the other direction, and therefore keeps any writes that the new datastore has accepted.
 package switchover
 
 import (
@@ -20,6 +20,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
@@ -29,7 +30,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
-const journalFile = "/var/lib/keelson-migrate/journal.json"
+// JournalFile is where a migration records its progress.
+const JournalFile = "/var/lib/keelson-migrate/journal.json"
 
 // journal is the stored state of a migration.
 type journal struct {
@@ -44,12 +46,17 @@ type journal struct {
 	Unfinished bool   // the API may be stopped
 	Abandoned  int64  // the revision of the copy left in keelson, which a new migration may replace
 	StoreID    string // the content of layout.BackupID, once keelson has had this cluster's data
+
+	// Copied has the revision of the import, and that of each export since. See checkResume.
+	Copied []int64 `json:",omitempty"`
 }
 
 // distribution controls Kubernetes. Its methods are idempotent, and their changes are durable.
 type distribution interface {
 	// inspect describes the old datastore in the journal, or returns ErrLayout.
 	inspect(ctx context.Context) error
+	// checkUnswitched fails if the API can run on another datastore than the old one.
+	checkUnswitched(ctx context.Context) error
 	// stop stops the API and the old datastore until start, even across a reboot.
 	stop(ctx context.Context) error
 	// start returns when the API runs on the datastore that the journal names.
@@ -126,7 +133,7 @@ func (p *Plan) record(onKeelson, unfinished bool) error {
 	if err != nil {
 		return err
 	}
-	return write(p.Root+journalFile, string(text))
+	return write(p.Root+JournalFile, string(text))
 }
 
 func (p *Plan) stop(ctx context.Context) error {
@@ -142,6 +149,11 @@ func (p *Plan) importData(ctx context.Context) error {
 	if err := p.checkMembers(ctx); err != nil {
 		return err
 	}
+	old, err := p.OldState(ctx, p.Old)
+	if err != nil {
+		return err
+	}
+	p.Copied = []int64{old.Revision}
 	if err := p.replaceData(ctx); err != nil {
 		return err
 	}
@@ -186,7 +198,15 @@ func (p *Plan) noteStoreID() {
 }
 
 func (p *Plan) exportData(ctx context.Context) error {
-	err := p.restoreOld()
+	revision, err := p.Revision(ctx)
+	if err != nil {
+		return err
+	}
+	p.Copied = append(p.Copied, revision)
+	if err := p.record(true, true); err != nil {
+		return err
+	}
+	err = p.restoreOld()
 	if err == nil && p.Etcd {
 		err = p.exportToEtcd(ctx)
 	} else if err == nil {
@@ -248,7 +268,7 @@ func (p *Plan) restoreOld() (err error) {
 	if p.retired() {
 		err = remove(p.oldFiles()[0])
 	}
-	for _, file := range p.oldFiles() {
+	for _, file := range slices.Backward(p.oldFiles()) { // without its WAL, the database would show an older revision
 		err = errors.Join(err, rename(file+aside, file))
 	}
 	return err

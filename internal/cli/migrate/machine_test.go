@@ -1,0 +1,34 @@
+package migrate
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// TestResumeAfterExport uses a real export, whose revision differs from that of its source.
+func TestResumeAfterExport(t *testing.T) {
+	root := t.TempDir()
+	old, journal := root+"/state.db", root+switchover.JournalFile
+	_, err := execute(t.Context(), "keelson", "export", "--without-auth", "--from="+testaid.Path("pkg/snapshot/etcdfile/testdata/etcd-3.7.3.db"), "--to=kine:"+old)
+	testaid.Must(t, err)
+	testaid.Must(t, os.MkdirAll(filepath.Dir(journal), 0o700))
+	testaid.Must(t, os.WriteFile(journal, fmt.Appendf(nil, `{"Old":%q,"OnKeelson":true,"Unfinished":true,"Copied":[1,2]}`, old), 0o600))
+	m := &switchover.Machine{Root: root, OldState: oldState}
+	_, err = switchover.NewPlan(t.Context(), m, false)
+	testaid.Must(t, err)
+
+	db, err := sql.Open("sqlite", old)
+	testaid.Must(t, err)
+	_, err = db.ExecContext(t.Context(), `INSERT INTO kine (name, created, deleted, create_revision, prev_revision, lease, value) VALUES ('/later', 1, 0, 0, 0, 0, x'31')`)
+	testaid.Must(t, errors.Join(err, db.Close()))
+	if _, err := switchover.NewPlan(t.Context(), m, false); !errors.Is(err, switchover.ErrOldUsed) {
+		t.Errorf("after a write to the export: %v", err)
+	}
+}
