@@ -1,6 +1,7 @@
 package raftlog_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -304,4 +305,28 @@ func TestLeaderEnds(t *testing.T) {
 	appendTo(t, next, head, "after")
 	all[0].stop(t)
 	all[2].stop(t)
+}
+
+// TestSilentNodeLearnsOfRemoval: a node that misses the entry of its removal stops, although it
+// sends nothing that could be refused. A learner never campaigns, so it would run forever.
+func TestSilentNodeLearnsOfRemoval(t *testing.T) {
+	t.Parallel()
+	dir := testaid.ShortDir(t)
+	var nodes []*remote
+	for id := uint64(1); id <= 3; id++ {
+		r := startPatient(t, dir, 7, id, time.Hour)
+		defer r.stop(t)
+		r.log.StartQuietly()
+		nodes = append(nodes, r)
+	}
+	leader, removed := nodes[0], nodes[2]
+	elect(t, leader.log, nodes[0].log, nodes[1].log, nodes[2].log)
+	for _, r := range nodes {
+		_, err := headOf(t, r.log)
+		testaid.Must(t, err)
+	}
+	leader.peers.Remove(3) // from now on, no entry reaches it
+	testaid.Eventually(t, "the leader's streams have ended", func() bool { return removed.peers.HeardSince(1).IsZero() })
+	testaid.Must(t, leader.log.RemoveMember(t.Context(), 3))
+	testaid.Eventually(t, "the node stops", func() bool { return errors.Is(removed.log.Err(), raftlog.ErrRemoved) })
 }

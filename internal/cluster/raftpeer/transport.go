@@ -294,7 +294,7 @@ func (ps *Peers) outgoing(ctx context.Context, to uint64) context.Context {
 		headerCluster, formatID(ps.opt.Cluster), headerFrom, formatID(ps.opt.ID), headerTo, formatID(to))
 }
 
-// receive passes the messages of one stream to the Node.
+// receive serves one stream of messages for as long as its sender is admitted.
 func (ps *Peers) receive(s grpc.ServerStream) error {
 	from, err := ps.check(s.Context())
 	if err != nil {
@@ -315,8 +315,29 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 			ps.checkGone(context.WithoutCancel(s.Context()), from)
 		}
 	}()
+	// Only the return of this handler interrupts a read, so it cannot always wait for relay.
+	ended := make(chan error, 1)
+	go func() { ended <- ps.relay(s, from, md) }()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-time.After(admitInterval):
+			if err := admit(ps.local(), from, origin); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// admitInterval is how often the sender of an open stream is checked again. A removed learner may
+// miss its removal, and then sends no message that could be refused.
+const admitInterval = 2 * time.Second
+
+// relay passes the messages of an admitted stream to the Node.
+func (ps *Peers) relay(s grpc.ServerStream, from uint64, md metadata.MD) error {
 	traffic := ps.trafficOf(from)
-	addresses := md.Get(headerAddress)
+	origin, addresses := md.Get(headerOrigin), md.Get(headerAddress)
 	ps.learn(from, addresses)
 	asked := len(md.Get(headerCredit)) > 0
 	for received, credit := uint64(0), uint64(0); ; {

@@ -67,7 +67,11 @@ func (p *Process) Signal(s syscall.Signal) {
 // Ends waits for the end of the process and returns its exit code, or -1 after a signal.
 func (p *Process) Ends() int {
 	p.t.Helper()
-	for range p.lines { // the pipe must be empty before Wait
+	overdue := time.AfterFunc(2*time.Minute, func() { _ = p.Process.Signal(syscall.SIGQUIT) }) // it then logs its goroutines
+	for range p.lines {                                                                        // the pipe must be empty before Wait
+	}
+	if !overdue.Stop() {
+		p.t.Error("the process does not exit")
 	}
 	_ = p.Wait()
 	return p.ProcessState.ExitCode()
