@@ -97,6 +97,7 @@ const (
 type Monitor struct {
 	Own
 	log     *logrus.Entry
+	tried   chan struct{} // closed after the first comparison, which also records this server's settings
 	known   chan struct{} // closed once the others' settings have been read
 	Missing *prometheus.GaugeVec
 
@@ -107,7 +108,7 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor, which must be run.
 func NewMonitor(own Own, log *logrus.Entry) *Monitor {
-	m := &Monitor{Own: own, log: log, unknown: ErrUnknown, known: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	m := &Monitor{Own: own, log: log, unknown: ErrUnknown, tried: make(chan struct{}), known: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "keelson_protection_missing", Help: "1 if this server lacks a backup, encryption or history setting that a server on the same data has had.",
 	}, []string{"setting"})}
 	m.update(nil)
@@ -117,6 +118,8 @@ func NewMonitor(own Own, log *logrus.Entry) *Monitor {
 // Run compares until ctx ends. record is nil if no other server shares the data.
 func (m *Monitor) Run(ctx context.Context, record Record) {
 	known := sync.OnceFunc(func() { close(m.known) })
+	tried := sync.OnceFunc(func() { close(m.tried) })
+	defer tried()
 	if record == nil {
 		known()
 		return
@@ -135,6 +138,7 @@ func (m *Monitor) Run(ctx context.Context, record Record) {
 			known()
 			pause = interval
 		}
+		tried()
 		if err != nil && pause == interval && ctx.Err() == nil && limit.Allow("", time.Hour) {
 			m.log.WithError(err).Info("cannot compare the backup and history settings with those of other servers; trying again")
 		}
@@ -160,9 +164,13 @@ func (m *Monitor) update(lacking []Setting) {
 }
 
 // Check returns nil only if the server is known not to lack s, and otherwise ErrLacking or ErrUnknown.
-// If the answer depends on the other servers, it waits a few seconds for their settings.
+// It waits for the first comparison, and a few seconds more if it needs the settings of other servers.
 func (m *Monitor) Check(ctx context.Context, s Setting) error {
-	if m == nil || len(m.lacks([]Setting{s})) == 0 {
+	if m == nil {
+		return nil
+	}
+	<-m.tried
+	if len(m.lacks([]Setting{s})) == 0 {
 		return nil
 	}
 	select {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
@@ -90,4 +91,19 @@ func TestSilentPeersAreUnknown(t *testing.T) {
 			expect(t, monitor(t, OfPeers(filepath.Dir(file), ask)), ErrUnknown) // an unreadable file
 		})
 	}
+}
+
+// A server that has made a backup has also told the others its settings.
+func TestCheckWaitsForOwnRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var recorded atomic.Bool
+		m := monitor(t, func(ctx context.Context, _ Own) ([]Setting, error) {
+			recorded.Store(jobs.Sleep(ctx, time.Second))
+			return nil, nil
+		}, Encryption)
+		expect(t, m, nil)
+		if !recorded.Load() {
+			t.Error("a backup can come before the record")
+		}
+	})
 }
