@@ -1,6 +1,7 @@
 package serve_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -68,7 +70,7 @@ func TestRemovedNode(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	run := func(i int) *clitest.Process {
 		return clitest.StartProcess(t, dir, nil, fmt.Sprint("--name=n", i), fmt.Sprint("--data-dir=d", i), fmt.Sprintf("--listen-client-urls=unix://%s/c%d", dir, i),
-			fmt.Sprintf("--initial-cluster=n0=unix://%[1]s/p0,n1=unix://%[1]s/p1,n2=unix://%[1]s/p2", dir), "--heartbeat-interval=20", "--election-timeout=1000", "--strict-reconfig-check=false") // so that a busy machine keeps its leader
+			fmt.Sprintf("--initial-cluster=n0=unix://%[1]s/p0,n1=unix://%[1]s/p1,n2=unix://%[1]s/p2", dir), "--heartbeat-interval=20", "--election-timeout=1000", "--strict-reconfig-check=false")
 	}
 	var nodes [3]*clitest.Process
 	for i := range nodes {
@@ -90,9 +92,10 @@ func TestRemovedNode(t *testing.T) {
 			}
 		}
 	}
-	if _, err := client.MemberRemove(t.Context(), ids["n2"]); err != nil {
-		t.Fatal(err)
-	}
+	testaid.Eventually(t, "n2 is removed", func() bool { // an election leaves the outcome unknown
+		_, err := client.MemberRemove(t.Context(), ids["n2"])
+		return err == nil || errors.Is(err, rpctypes.ErrMemberNotFound)
+	})
 	for range 2 {
 		nodes[2].Says("keelson has ended, since the cluster has removed this node")
 		if code := nodes[2].Ends(); code != clitest.ExitRemoved {
