@@ -112,7 +112,7 @@ func startMySQL() (*database, error) {
 		grantAll:      "GRANT ALL ON NAME.* TO NAME",
 		grantRows:     "GRANT SELECT, INSERT, UPDATE, DELETE ON NAME.* TO NAME",
 		setNewer:      "UPDATE NAME.keelson_version SET version = 99",
-		sessions:      "SELECT id FROM information_schema.processlist WHERE user = 'NAME'",
+		sessions:      "SELECT id FROM information_schema.processlist WHERE user = 'NAME' AND command IN ('Sleep', 'Query', 'Prepare', 'Execute')",
 		kill:          "KILL %d",
 	}, err
 }
@@ -155,8 +155,8 @@ func (d database) load(t *testing.T, url string, logger *logrus.Entry) eventlog.
 	return log
 }
 
-// disconnect ends the sessions that the test's user has now.
-func (d database) disconnect(t *testing.T) {
+// sessionIDs returns the sessions of the test's user that have logged in.
+func (d database) sessionIDs(t *testing.T) (ids []int) {
 	t.Helper()
 	rows, err := d.admin.Query(d.expand(d.sessions))
 	testaid.Must(t, err)
@@ -164,9 +164,18 @@ func (d database) disconnect(t *testing.T) {
 	for rows.Next() {
 		var id int
 		testaid.Must(t, rows.Scan(&id))
-		_, _ = d.admin.Exec(fmt.Sprintf(d.kill, id)) // it may have ended already
+		ids = append(ids, id)
 	}
 	testaid.Must(t, rows.Err())
+	return ids
+}
+
+// disconnect ends the sessions that the test's user has now.
+func (d database) disconnect(t *testing.T) {
+	t.Helper()
+	for _, id := range d.sessionIDs(t) {
+		_, _ = d.admin.Exec(fmt.Sprintf(d.kill, id)) // it may have ended already
+	}
 }
 
 // TestRenewedPassword: a password changes in the database, and shortly later in its file.
@@ -200,6 +209,10 @@ func testRenewedPassword(t *testing.T, d database, param, format string) {
 			select {
 			case err := <-done:
 				testaid.Must(t, err)
+				if effect() { // before its connection is cut
+					then()
+					return
+				}
 				d.disconnect(t)
 				go func() {
 					_, err := log.Head(context.Background())
@@ -223,8 +236,11 @@ func testRenewedPassword(t *testing.T, d database, param, format string) {
 	if param == "passfile" { // it is optional, so its removal is no error
 		return
 	}
-	_, err := log.Head(context.Background())
-	testaid.Must(t, err)
+	// A connection that was logging in may have survived. Only a new one has read the file.
+	old := d.sessionIDs(t)
+	untilReconnected(func() bool {
+		return slices.ContainsFunc(d.sessionIDs(t), func(id int) bool { return !slices.Contains(old, id) })
+	}, func() {})
 	testaid.Must(t, os.Remove(file))
 	untilReconnected(func() bool {
 		return slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "cannot read the files") })
