@@ -27,10 +27,10 @@ list:
 	@echo "Scheduled suites:" $(JOBS) storage
 	@echo "Other targets:"
 
-all: harness suites apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
+all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
 
-suites: ## run all suites of this module
-	$(GOTEST) -p 2 ./...
+suites: ## run all suites of this module except hostile, which needs the machine to itself
+	$(GOTEST) -p 2 $$(go list ./... | grep -v /hostile$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
 	cd harness && $(AS_BUILT) go run ./cmd/tools

@@ -7,7 +7,7 @@ jobs:
   test: # the jobs of .ci/run full
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long"]'
+      jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long", "hostile"]'
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
