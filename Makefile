@@ -92,7 +92,9 @@ stress: ## repeat the tests changed since BASE (HEAD) COUNT (20) times under CPU
 LINT_MODULES ?= . test test/harness test/api test/apiserver pkg/object/generate bench image
 
 # In one workspace, the dependencies that the modules share are analyzed once.
+# The linter's cache has absolute paths, so another checkout's entries can raise false findings.
 .PHONY: lint
+lint: export GOLANGCI_LINT_CACHE = $(KEELSON_CACHE)/lint$(CURDIR)
 lint: $(GOLANGCI) ## check formatting, and run go vet and the other linters
 	go mod tidy -diff
 	work=$$(mktemp -d) && trap 'rm -r "$$work"' EXIT && export GOWORK=$$work/go.work && go work init $(abspath $(LINT_MODULES)) && \
