@@ -238,7 +238,7 @@ func TestFollowerMissedItsLeader(t *testing.T) {
 	}
 	nodes[2] = startNode(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4))
 	etcdtest.AwaitNames(ctx, t, leader.client, 4)
-	for !raftOf(nodes[2].testServer).Status().Leads {
+	for ; !raftOf(nodes[2].testServer).Status().Leads; time.Sleep(20 * time.Millisecond) {
 		leader, _ = leaderAmong(t, nodes)
 		_, promoted := leader.client.MemberPromote(ctx, added.Member.ID) // refused until it has caught up
 		if _, moved := leader.client.MoveLeader(ctx, added.Member.ID); ctx.Err() != nil {

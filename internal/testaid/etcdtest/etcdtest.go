@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -58,7 +59,7 @@ func EnableUsers(t *testing.T, c *clientv3.Client, users ...string) {
 // AwaitNames waits until all of so many nodes have made themselves known.
 func AwaitNames(ctx context.Context, t *testing.T, c *clientv3.Client, size int) {
 	t.Helper()
-	for known := 0; known != size; {
+	for known := 0; known != size; time.Sleep(20 * time.Millisecond) { // without a pause, the polls starve the nodes
 		list, err := c.MemberList(ctx)
 		if err != nil || len(list.Members) != size {
 			t.Fatalf("MemberList: %v, %v, want %d members", list, err, size)

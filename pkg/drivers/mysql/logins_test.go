@@ -167,8 +167,10 @@ func TestDelayedRefusal(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var l logins
 			s := &slowServer{
-				delay: func(login int64) time.Duration { return time.Duration(earlier+login) * time.Second },
-				err:   &mysql.MySQLError{Number: codeAccessDenied},
+				delay: func(login int64) time.Duration { // never at the instant of a timeout, where either could win
+					return time.Duration(earlier+login)*time.Second - time.Duration(login)*time.Microsecond
+				},
+				err: &mysql.MySQLError{Number: codeAccessDenied},
 			}
 			for began := time.Now(); time.Since(began) < 20*time.Minute; time.Sleep(time.Second) {
 				if err := s.login(t.Context(), &l, connectTimeout); !isCode(err, codeAccessDenied) && time.Since(began) > time.Minute {
