@@ -116,6 +116,39 @@ func (d Existing) Create(ctx context.Context, name string, data []byte) error {
 	return err
 }
 
+// Put implements Store. The file is readable by the server even if root writes it.
+func (d Directory) Put(ctx context.Context, name string, data []byte) error {
+	file, err := os.CreateTemp(string(d), fmt.Sprintf(tempName, time.Now().Unix()))
+	if err != nil {
+		return durable.Explain(err, string(d))
+	}
+	defer func() { _ = os.Remove(file.Name()) }() // unless it was renamed
+	_ = file.Chmod(0o644)                         // some shares have fixed modes
+	_, err = file.Write(data)
+	if err := errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	return d.Keep(ctx, file.Name(), name)
+}
+
+// Walk implements Store. It continues after a directory that cannot be read.
+func (d Directory) Walk(ctx context.Context, visit func(Object)) (failed error) {
+	err := fs.WalkDir(os.DirFS(string(d)), ".", func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil && (name == "." || !errors.Is(err, fs.ErrNotExist)):
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", d, err))
+		case e.Name() == "lost+found" && e.IsDir():
+			return fs.SkipDir
+		case e.Type().IsRegular():
+			if info, err := e.Info(); err == nil { // otherwise it has just expired
+				visit(Object{name, info.ModTime()})
+			}
+		}
+		return ctx.Err()
+	})
+	return errors.Join(err, failed)
+}
+
 // explainLink adds advice to the errors of file systems without hard links, such as exFAT and rclone.
 func explainLink(err error) error {
 	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EIO) || errors.Is(err, errors.ErrUnsupported) {

@@ -37,6 +37,11 @@ type Bucket interface {
 // which documents them. Unlike Sizes, List treats a missing directory as empty.
 type Store interface {
 	Bucket
+	// Put stores a small object without secrets, whole and durably. It needs neither conditional writes
+	// nor hard links, creates no directory, and is safe for concurrent use.
+	Put(ctx context.Context, name string, data []byte) error
+	// Walk lists all objects, including those in subdirectories.
+	Walk(ctx context.Context, visit func(Object)) error
 	Try(ctx context.Context) error
 	List(ctx context.Context, prefix string) ([]string, error)
 	Keep(ctx context.Context, path, name string) error

@@ -114,6 +114,19 @@ func (s *S3) Sizes(ctx context.Context) (map[string]int64, error) {
 	})
 }
 
+// Walk implements Store. After a retry, it visits objects again.
+func (s *S3) Walk(ctx context.Context, visit func(Object)) error {
+	return s.call(ctx, "list", func(c *minio.Client) error {
+		for object := range c.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.start(""), Recursive: true}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			visit(Object{strings.TrimPrefix(object.Key, s.start("")), object.LastModified})
+		}
+		return ctx.Err()
+	})
+}
+
 // List implements Store.
 func (s *S3) List(ctx context.Context, prefix string) (names []string, _ error) {
 	found, err := s.objects(ctx, prefix)

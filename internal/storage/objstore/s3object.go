@@ -85,6 +85,16 @@ func (s *S3) Create(ctx context.Context, name string, data []byte) error {
 	})
 }
 
+// Put implements Store.
+func (s *S3) Put(ctx context.Context, name string, data []byte) error {
+	return s.call(ctx, "store "+name, func(c *minio.Client) error {
+		opt := s.putOptions()
+		opt.DisableMultipart = true
+		_, err := c.PutObject(ctx, s.bucket, s.object(name), bytes.NewReader(data), int64(len(data)), opt)
+		return err
+	})
+}
+
 // Get returns an object. The error is fs.ErrNotExist if the bucket exists and the object does not.
 // It is also fs.ErrPermission if only a listing says so, since the server denies all such requests.
 func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
