@@ -20,8 +20,10 @@ history-retention: 24h
 # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY into s3.env, beside this file.
 snapshot-schedule: "@daily"
 snapshot-dir: /var/backups/keelson
-# If the data is lost, restore the newest backup at the next start.
+# If the data is lost, restore this machine's newest backup at the next start. On a replacement
+# machine, run keelson restore. To start over, run keelson reset.
 restore-if-empty: true
+restore-origin: own
 
 # Also back up every change within about a second, so that you can restore any moment of the last week.
 #continuous-backup: /mnt/backup/keelson

@@ -9,6 +9,7 @@ import (
 	"time"
 	_ "time/tzdata"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -84,7 +85,7 @@ func whole(t *testing.T, place string) int {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if e.Type().IsRegular() && !strings.HasSuffix(e.Name(), ".db") {
+		if e.Type().IsRegular() && !strings.HasSuffix(e.Name(), ".db") && !lineage.IsRecord(e.Name()) {
 			t.Errorf("%s is there", e.Name())
 		}
 	}

@@ -80,7 +80,7 @@ func TestSnapshotCommands(t *testing.T) {
 var (
 	progress     = regexp.MustCompile(`^keelson: (waiting for|saving:|reading:|checking:|restoring:|verifying) `) // only on a busy machine
 	localTime    = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:]{8}[-+][\d:]{5}`)
-	varying      = regexp.MustCompile(`\b[1-9]\d{10,}|(?m)[\d.]+m?s$|t\d{8}-full-[\w-]+`) // bumps, durations, names of full copies
+	varying      = regexp.MustCompile(`\b[1-9]\d{10,}|(?m)[\d.]+m?s$|t\d{8}-full-[\w-]+|\S+ \([^()]+, lineage \w+\)`) // bumps, durations, full copies, origins
 	timelineSize = regexp.MustCompile(`[\d.]+ kB true`)
 )
 

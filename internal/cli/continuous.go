@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,6 +26,8 @@ import (
 type Backups struct {
 	inventory.Inventory
 	Continuous *continuous.Backup
+	Store      objstore.Store // nil unless the location was listed
+	Names      []string
 }
 
 type s3Key struct{}
@@ -91,6 +94,7 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 	case err != nil:
 		return found, fmt.Errorf("the location cannot be listed: %w", err)
 	}
+	found.Store, found.Names = bucket, slices.Collect(maps.Keys(sizes))
 	found.Inventory = inventory.Parse(maps.Keys(sizes))
 	keys, err := Keys(cmd)
 	if err != nil {

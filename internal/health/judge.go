@@ -45,6 +45,7 @@ func (r *Report) Judge() {
 	}
 	r.judgeSpace()
 	r.judgeProtection()
+	r.judgeOrigin()
 	r.judgeBackups()
 	r.judgeContinuous()
 	r.addNotes()
@@ -174,7 +175,7 @@ func (r *Report) judgeState(n *Node) {
 	switch {
 	case n.State == Unknown && r.shared():
 		r.add("unchecked", n, fmt.Sprintf("%s: %s.", name, n.Error),
-			"Run keelson status again in 15 seconds. If this lasts, upgrade that instance, or see \"Instances\" in docs/status.md.").Unknown = true
+			"Run keelson status again in 15 seconds. If this lasts, upgrade that instance, or check its log.").Unknown = true
 	case n.State == Unknown:
 		r.add("unchecked", n, fmt.Sprintf("%s could not be checked: %s.", name, n.Error),
 			"Run keelson status on that node, or add its client URL to --endpoints.").Unknown = true

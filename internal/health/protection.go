@@ -97,7 +97,8 @@ func (r *Report) judgeProtection() {
 
 // hideLocations removes what a tenant must not learn.
 func (r *Report) hideLocations() {
-	for _, n := range r.Nodes {
+	for i, n := range r.Nodes {
+		r.Nodes[i].Origin = nil
 		if n.Backup != nil {
 			n.Backup.Location = ""
 		}
@@ -156,6 +157,8 @@ func (r *Report) restorable() (all []restorable) {
 	if b := r.lastBackup(); b != nil && !b.Last.IsZero() {
 		reach := "to a snapshot up to " + span(r.Time.Sub(cmp.Or(b.Oldest, b.Last))) + " old"
 		all = append(all, restorable{b.Storage, reach, r.Time.Sub(b.Last)})
+	} else if via := r.Node(r.Via); b != nil && via != nil && via.Origin != nil && !via.Origin.Inherited.IsZero() {
+		all = append(all, restorable{b.Storage, "to a snapshot from before the last restore or move", r.Time.Sub(via.Origin.Inherited)})
 	}
 	slices.SortStableFunc(all, func(a, b restorable) int { return cmp.Compare(a.lag, b.lag) })
 	return all

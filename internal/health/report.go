@@ -126,6 +126,7 @@ type Node struct {
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`
 	Archive      *Archive             `json:"object_history,omitempty"` // nil if it is off, or if Protection is nil
 	Protection   *Protection          `json:"protection,omitempty"`     // nil for an older release
+	Origin       *Origin              `json:"origin,omitempty"`         // nil without backups, and for tenants
 	Witness      *Witness             `json:"witness,omitempty"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size

@@ -83,6 +83,8 @@ type Reporter struct {
 	Describe   func(*Node) // adds Protection, Archive and the backups' locations; may be nil
 	Dirs       []string    // that hold its data; may be empty strings
 
+	Acknowledge func(context.Context) // clears the notices of Origin
+
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
 	Members    func() []*pb.Member
 	Conn       func(id uint64) *grpc.ClientConn
@@ -113,6 +115,10 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	if len(metadata.ValueFromIncomingContext(ctx, settingsOnlyKey)) > 0 {
 		r.Nodes = []Node{self}
 		return json.Marshal(r)
+	}
+	ctx, err := p.acknowledge(ctx, user)
+	if err != nil {
+		return nil, err
 	}
 	noWitness := len(metadata.ValueFromIncomingContext(ctx, noWitnessKey)) > 0
 	if noWitness {

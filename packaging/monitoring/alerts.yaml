@@ -152,6 +152,13 @@ groups:
           summary: "keelson on {{ $labels.instance }} started with new, empty data, but backups of earlier data exist"
           runbook: "Do not delete any backup. If a volume is not mounted or a setting is wrong, stop keelson, fix that, and start it again. If other nodes still have the data, replace this node. If all data is lost, stop the clients and all servers, and run the restore command from the warning `started with new, empty data`; it discards what was written since. To keep the new data instead, move the earlier backups out of --snapshot-dir. See docs/backup.md."
 
+      - alert: KeelsonRestoreUnacknowledged
+        expr: keelson_restore_unacknowledged > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The data of keelson on {{ $labels.instance }} may lack writes because of an automatic restore"
+          runbook: "`keelson status` names the backup and its origin. If the original data still exists, stop keelson and put it back. To accept the current data, run `keelson status --acknowledge`. See docs/restore-at-startup.md."
+
       - alert: KeelsonContinuousBackupLags
         expr: keelson_continuous_backup_lag_seconds > 300
         for: 1m

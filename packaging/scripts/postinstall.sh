@@ -2,7 +2,7 @@
 # A history and backups retain deleted Secrets, so an upgrade does not turn them on.
 if [ -e /etc/keelson/.unprotected ]; then
 	if grep -q '^history-retention:' /etc/keelson/keelson.yaml; then
-		sed -E -i 's/^(history-retention|snapshot-schedule|snapshot-dir|restore-if-empty):/#&/' /etc/keelson/keelson.yaml || exit
+		sed -E -i 's/^(history-retention|snapshot-schedule|snapshot-dir|restore-if-empty|restore-origin):/#&/' /etc/keelson/keelson.yaml || exit
 		echo "keelson: the history and daily snapshots stay off. To turn them on, edit /etc/keelson/keelson.yaml."
 	fi
 	rm /etc/keelson/.unprotected

@@ -74,14 +74,14 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Standby, Origin, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but Standby, Origin, ExpireEarlier, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
 	Place     Place
 
 	// ID names the data in the names of its backups, with 16 hexadecimal digits. It
-	// changes when the data is replaced. Backups of another ID are never removed.
+	// changes when the data is replaced. Only ExpireEarlier removes backups of another ID.
 	ID func(ctx context.Context) (string, error)
 
 	// Dir is a directory for snapshots that are being made. Processes share it.
@@ -110,6 +110,10 @@ type Options struct {
 
 	// Origin, if set, protects the backups of data that the server has lost.
 	Origin *Origin
+
+	// ExpireEarlier, if set, applies the retention to the backups that the data had under earlier IDs.
+	// It returns how many it has removed.
+	ExpireEarlier func(ctx context.Context) (int, error)
 
 	// FileName, if set, returns the name that Place has really given to a backup, for the log.
 	FileName func(name string) string
@@ -418,7 +422,7 @@ func (b *Backups) identify(ctx context.Context) error {
 		return fmt.Errorf("cannot read the name for the backups: %w", err)
 	}
 	if b.id != "" && id != b.id {
-		b.log.WithFields(logrus.Fields{"id": id, "before": b.id}).Warn("the data was replaced, as by a restore: new backups get another name, and earlier ones are not removed")
+		b.log.WithFields(logrus.Fields{"id": id, "before": b.id}).Warn("the data was replaced, as by a restore: new backups get another name")
 	}
 	b.id = id
 	return nil

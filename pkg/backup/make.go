@@ -133,6 +133,13 @@ func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (remove
 		found = slices.DeleteFunc(found, func(s inventory.Snapshot) bool { return s == n })
 		b.opt.Metrics.setOldest(found)
 	}
+	if b.opt.ExpireEarlier != nil && !b.origin.unconfirmed() {
+		earlier, err := b.opt.ExpireEarlier(ctx)
+		removed += earlier
+		if err != nil {
+			b.removalFailed(ctx, "backups from before a restore could not be removed; trying again after the next backup", err)
+		}
+	}
 	if err := b.opt.Place.Tidy(ctx, b.prefix()); err != nil {
 		b.removalFailed(ctx, "the remains of interrupted backups could not be removed", err)
 	}

@@ -38,6 +38,9 @@ type Origin struct {
 	// Newer, if not nil, returns the location of another backup that has the data with this ID at
 	// this revision or a later one, or "" if there is none.
 	Newer func(ctx context.Context, id string, revision int64) string
+
+	// Describe, if not nil, says who has made the backups with this ID.
+	Describe func(ctx context.Context, id string) string
 }
 
 const (
@@ -136,8 +139,12 @@ func (b *Backups) warnOfNewData(ctx context.Context) {
 	pathOf := func(name string) string {
 		return strings.TrimSuffix(b.opt.Place.String(), "/") + "/" + b.opt.FileName(name)
 	}
+	log := b.log
+	if b.opt.Origin.Describe != nil {
+		log = log.WithField("origin", b.opt.Origin.Describe(ctx, v.Lost.ID))
+	}
 	warn := func(path, text string) {
-		b.log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(text)
+		log.WithFields(logrus.Fields{"backup": path, "restore": b.opt.Origin.Restore(path)}).Warn(text)
 	}
 	if b.opt.Origin.Newer != nil {
 		newer = b.opt.Origin.Newer(ctx, v.Lost.ID, v.Lost.Revision)

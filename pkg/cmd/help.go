@@ -13,6 +13,7 @@ Run a server or a cluster:
   kine       run as a replacement for kine, with its flags and data
 
 Back up, move and repair data:
+  reset      set the data aside, and start over with an empty store
   restore    restore a backup, go back to a moment, or rehearse that
   snapshot   save, list and inspect backups
   tenant     create, back up, restore and move the tenants of a shared server

@@ -34,7 +34,7 @@ func TestRestoreIfEmpty(t *testing.T) {
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
 		settings := BackupConfig{Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond, RestoreIfEmpty: true}
-		first, _ := start(t, Config{Backup: settings})
+		first, _ := start(t, onMachine("first", settings))
 		c := clientOf(t, first)
 		lease, err := c.Grant(testaid.Context(t), 3600)
 		testaid.Must(t, err)
@@ -52,7 +52,7 @@ func TestRestoreIfEmpty(t *testing.T) {
 		nodetest.AwaitShipped(t, settings.Continuous, revision)
 		testaid.Must(t, second.Close())
 
-		third, _ := start(t, Config{Backup: settings})
+		third, _ := start(t, onMachine("third", settings))
 		c = clientOf(t, third)
 		expectKeys(t, c, revision, "/registry/leases/a", "b", "c")
 		_, err = c.UserGet(testaid.Context(t), "alice")
@@ -98,7 +98,7 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 	for _, node := range nodes { // after a takeover, the last one would wait for a majority to ship its rest
 		testaid.Must(t, node.Close())
 	}
-	restored, _ := start(t, Config{Backup: BackupConfig{Continuous: place, RestoreIfEmpty: true}})
+	restored, _ := start(t, Config{Backup: BackupConfig{Continuous: place, RestoreIfEmpty: true, MachineName: "replacement"}})
 	expectKeys(t, clientOf(t, restored), revision, "/registry/leases/a", "a", "b")
 }
 
@@ -106,7 +106,7 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 func TestRestoredClusterTakesOverItsBackup(t *testing.T) {
 	t.Parallel()
 	dir, settings := testaid.ShortDir(t), BackupConfig{Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond}
-	s, _ := start(t, Config{Backup: settings})
+	s, _ := start(t, onMachine("single", settings))
 	nodetest.AwaitShipped(t, settings.Continuous, etcdtest.PutSome(t, clientOf(t, s), "a"))
 	testaid.Must(t, s.Close())
 
@@ -133,7 +133,7 @@ func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
 		dir := t.TempDir()
 		db.cfg.Backup = BackupConfig{Continuous: dir, RestoreIfEmpty: true}
-		first, _ := start(t, Config{Backup: db.cfg.Backup})
+		first, _ := start(t, onMachine("first", db.cfg.Backup))
 		nodetest.AwaitShipped(t, dir, 1)
 		etcdtest.PutSome(t, clientOf(t, first), "a")
 		testaid.Must(t, first.Close())
@@ -149,7 +149,7 @@ func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
 		}
 		testaid.Must(t, os.WriteFile(dir+"/pending-00000002", nil, 0o600))
 
-		third, _ := start(t, Config{Backup: db.cfg.Backup})
+		third, _ := start(t, onMachine("third", db.cfg.Backup))
 		expectKeys(t, clientOf(t, third), revision, "a", "b")
 	})
 }
@@ -158,7 +158,7 @@ func TestInstancesRestoreAtOnce(t *testing.T) {
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
 		db.cfg.Backup = BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
-		first, _ := start(t, Config{Backup: db.cfg.Backup})
+		first, _ := start(t, onMachine("first", db.cfg.Backup))
 		nodetest.AwaitShipped(t, db.cfg.Backup.Continuous, etcdtest.PutSome(t, clientOf(t, first), "a"))
 		testaid.Must(t, first.Close())
 		var starting sync.WaitGroup
@@ -176,4 +176,10 @@ func TestInstancesRestoreAtOnce(t *testing.T) {
 		}
 		starting.Wait()
 	})
+}
+
+// onMachine returns the settings of a server on another machine than the test's.
+func onMachine(name string, backups BackupConfig) Config {
+	backups.MachineName = name
+	return Config{Backup: backups}
 }

@@ -51,6 +51,7 @@ func (s *Server) protectionRecord() protection.Record {
 // describeProtection adds the facts that no metric has.
 func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
+	n.Origin = s.set.backups.Origin()
 	if h := s.backend.history; h != nil && h.Active() {
 		n.Archive = &health.Archive{RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: h.Stats().Oldest}
 	}

@@ -89,3 +89,26 @@ func TestReleasedProtection(t *testing.T) {
 		warns(t, s)
 	})
 }
+
+// TestReleasedSnapshots: that release records no origin. Each version restores the other's snapshots at startup.
+func TestReleasedSnapshots(t *testing.T) {
+	t.Parallel()
+	released, dir := harness.ReleasedBinary(t, withLazySync), harness.TempDir(t)
+	current := wrap(t, "KEELSON_RESTORE_ORIGIN=own", harness.KeelsonBinary(t))
+	s := harness.StartProgram(t, harness.Keelson, released, "--datastore", "sqlite", "--snapshot-schedule=@every 1s", "--snapshot-dir="+dir, "--restore-if-empty")
+	c := faults.NewClient(t, s.Endpoint)
+	for i, next := range []string{current, released, current} {
+		revision := etcdtest.PutSome(t, c, fmt.Sprint("/", i))
+		harness.Eventually(t, "a snapshot", func() bool {
+			files, _ := filepath.Glob(fmt.Sprintf("%s/keelson-*-%d-*", dir, revision))
+			return len(files) > 0
+		})
+		s.Kill()
+		testaid.Must(t, os.RemoveAll(filepath.Join(s.Dir, "data")))
+		s.Program = next
+		s.Restart()
+		if got, err := faults.Get(t, c, "/", clientv3.WithPrefix()); err != nil || got.Count != int64(i+1) {
+			t.Fatalf("after loss %d: %v, %v", i+1, got, err)
+		}
+	}
+}

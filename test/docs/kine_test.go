@@ -16,6 +16,7 @@ import (
 func TestKineHostPages(t *testing.T) {
 	t.Parallel()
 	k0s := docspage.Open(t, "docs/kubernetes/k0s.md")
+	k0s.Leave(t, "TestStartEdge runs it", "k0s", "keelson reset")
 	testaid.Must(t, yaml.Unmarshal([]byte(k0s.File(t, "k0s")), new(map[string]any)))
 	if file := docspage.Open(t, "docs/kubernetes/vcluster.md").File(t, "vcluster"); !strings.HasSuffix(file, "/kine\n") {
 		t.Errorf("the image is built by\n%s", file)

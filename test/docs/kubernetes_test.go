@@ -22,6 +22,7 @@ func TestK3sPage(t *testing.T) {
 	t.Parallel()
 	const other = "Several servers, or an older k3s"
 	page := docspage.Open(t, "docs/kubernetes/k3s.md")
+	page.Leave(t, "TestStartEdge runs it", "Reinstall k3s", "keelson reset")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl", "kine"}, "10.0.0.5", address)
 	m.Mkdir("/run/keelson", "/etc/rancher/k3s/keelson")

@@ -37,10 +37,20 @@ func TestStartEdge(t *testing.T) {
 	}
 
 	m.Run("rm -r /var/lib/keelson /var/backups/keelson && mkdir /var/backups/keelson")
+	m.Export("export KEELSON_MACHINE_NAME=replacement")
+	m.Run(g.page.Take(t, "Rehearse a restore", "keelson restore") + " --yes")
 	m.service(start)
 	m.has("/registry/namespaces/default")
 	if out := m.Run(g.page.Take(t, "Rehearse a restore", "keelson ls")); !strings.Contains(out, "namespace/default") {
 		t.Errorf("after the loss of the disk:\n%s", out)
+	}
+
+	m.server.Kill()
+	m.Run(g.page.Take(t, "Rehearse a restore", "keelson reset") + " --yes")
+	m.service(start)
+	m.Ready(m.server)
+	if keys := m.Run("etcdctl get '' --prefix --keys-only"); keys != "" {
+		t.Errorf("after the reset:\n%s", keys)
 	}
 }
 

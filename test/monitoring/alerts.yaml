@@ -180,6 +180,17 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonBackupUnconfirmed", alertstate="firing", severity="critical", instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
 
+  - name: a restore at startup, until it is acknowledged
+    interval: 1m
+    input_series:
+      - {series: 'keelson_restore_unacknowledged{instance="a"}', values: '1x5 0x5'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonRestoreUnacknowledged", alertstate="firing", severity="critical", instance="a"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+
   - name: a server that lacks a setting for longer than a rolling restart
     interval: 1m
     input_series:

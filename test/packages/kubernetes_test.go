@@ -90,13 +90,13 @@ func TestKubeadmPage(t *testing.T) {
 	if !stored() {
 		t.Error("kubeadm reset has removed keelson's data")
 	}
-	for _, prefix := range []string{"systemctl stop keelson", "mv", "systemctl start keelson"} {
+	for _, prefix := range []string{"systemctl stop keelson", "keelson reset", "systemctl start keelson"} {
 		d.shell(t, page.Take(t, reset, prefix))
 	}
 	if stored() {
 		t.Error("keelson still serves the old cluster")
 	}
-	d.shell(t, "keelson get namespace/kube-system --from=$(echo /var/lib/keelson.*)")
+	d.shell(t, "keelson get namespace/kube-system --from=$(echo /var/lib/keelson/before-restore-*)")
 }
 
 // TestKindPage reads the files of docs/kubernetes/kind.md as kind does, and runs kubeadm

@@ -66,8 +66,8 @@ func TestK3s(t *testing.T) {
 			k.systemctl("start keelson")
 			_, err := connect(t, k.here(keelsonURL)).Put(t.Context(), "other", "data")
 			testaid.Must(t, err)
-			k.shell(dryRun, false, old, "move the directory's contents away")
-			k.shell("systemctl stop keelson; mkdir /var/lib/aside; mv /var/lib/keelson/* /var/lib/aside; "+dryRun, true, old, "The plan")
+			k.shell(dryRun, false, old, "keelson reset")
+			k.shell("systemctl stop keelson; keelson reset --yes; "+migrate+" --yes", true, "keelson", "runs on keelson after")
 		})
 	}
 }

@@ -35,7 +35,7 @@ func (s *Source) withLastRestorable(err error) error {
 // Lacks returns a warning if the previous timeline may have writes that t lost by accident, or else "".
 func (t Timeline) Lacks(previous Timeline) string {
 	switch {
-	case !t.Restorable() || !previous.Restorable() || previous.unusedRestore():
+	case !t.Restorable() || !previous.Restorable() || previous.unusedRestore() || t.Reason == reasonChosen:
 	case previous.Newest.Revision > t.Newest.Revision:
 		return fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
 			"to restore the higher revision, use keelson restore with --timeline=%[1]d", previous.Number, previous.Newest.Revision)

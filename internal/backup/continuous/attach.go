@@ -167,6 +167,7 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
+	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
 	if err == nil && o.restored && !o.sameData {
 		o.restored, err = s.related(ctx, b)
 	}
@@ -199,7 +200,7 @@ func (s *Shipper) fork(ctx context.Context, b *Backup, number int64, reason stri
 	}
 	revision, compacted := s.Store.Revision()
 	h := header{
-		ID: rand.Text(), Name: fmt.Sprintf(timelineName, number), Data: s.name, End: start, Revision: revision,
+		ID: rand.Text(), Name: fmt.Sprintf(timelineName, number), Data: s.name, Series: s.series(ctx), End: start, Revision: revision,
 		Time: s.Now().Unix(), Since: s.detached, Reason: reason, Keys: s.Keys.Fingerprint,
 		Fresh: reason == reasonRestored && revision == compacted, // a restore compacts at its revision
 	}
@@ -213,7 +214,7 @@ func (s *Shipper) fork(ctx context.Context, b *Backup, number int64, reason stri
 		return Timeline{}, err
 	}
 	level := logrus.WarnLevel
-	if reason == reasonFirst || reason == reasonRestored {
+	if reason == reasonFirst || reason == reasonRestored || reason == reasonChosen {
 		level = logrus.InfoLevel
 	}
 	s.Log.WithFields(logrus.Fields{"timeline": number, "revision": revision, "reason": reason}).Log(level, "the continuous backup begins a new timeline")

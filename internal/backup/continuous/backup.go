@@ -176,6 +176,7 @@ func (b *Backup) chain(ctx context.Context, t *objects, id string, after eventlo
 const (
 	reasonFirst    = "first start"
 	reasonRestored = "restored data"
+	reasonChosen   = "a reset, or data that came back"
 	reasonImported = "imported data"
 	reasonDiverged = "the data differs from the previous timeline"
 	reasonGap      = "changes were compacted before they were shipped"

@@ -14,6 +14,7 @@ type observation struct {
 	log      logMatch
 	sameData bool // the timeline has the name of this data
 	restored bool // the data comes from this backup, and a restore or a repair has raised its revision
+	chosen   bool // the operator has discarded the data of the timeline for this data
 	imported bool // the data has come back from another datastore, with all its writes
 	written  bool // the data has writes
 	shared   bool // other servers have the same log
@@ -48,6 +49,8 @@ func decide(o observation) (action, string) {
 		return resume, ""
 	case o.fenced && !continues && !maybePeer:
 		return yield, ""
+	case o.chosen:
+		return begin, reasonChosen
 	case o.restored:
 		return begin, reasonRestored
 	case o.damaged && (o.sameData || continues || o.nameless): // or an upload has outlasted an unmount

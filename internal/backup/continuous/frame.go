@@ -46,10 +46,11 @@ type point struct {
 // header is the unencrypted part of a frame.
 type header struct {
 	Format   int    `json:"format"`
-	ID       string `json:"id"`             // random; of the timeline, or of a writer's claim
-	Name     string `json:"name,omitempty"` // of the object, except in the log
-	Data     string `json:"data,omitempty"` // driver.Log.Name
-	After    point  `json:"after,omitzero"` // log: the end of the previous frame
+	ID       string `json:"id"`               // random; of the timeline, or of a writer's claim
+	Name     string `json:"name,omitempty"`   // of the object, except in the log
+	Data     string `json:"data,omitempty"`   // driver.Log.Name
+	Series   string `json:"series,omitempty"` // of a copy of the data: see package lineage
+	After    point  `json:"after,omitzero"`   // log: the end of the previous frame
 	End      point  `json:"end,omitzero"`
 	Revision int64  `json:"revision,omitempty"` // at End
 	Time     int64  `json:"time"`               // Unix seconds

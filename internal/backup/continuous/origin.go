@@ -1,35 +1,14 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 )
-
-// RestoredName returns a name (driver.Log.Name) for data that is restored from the data named
-// origin, or "" if that is unknown. Its first half records the origin, and the rest is random.
-// Every datastore already stores a name, and older releases accept this one.
-func RestoredName(origin string) string {
-	if origin == "" {
-		return ""
-	}
-	var random [4]byte
-	_, _ = rand.Read(random[:]) // never fails
-	return originPrefix(origin) + hex.EncodeToString(random[:])
-}
-
-// originPrefix is a hash, so that a site that was seeded from another does not pass that origin on.
-func originPrefix(origin string) string {
-	sum := sha256.Sum256([]byte(origin))
-	return hex.EncodeToString(sum[:4])
-}
-
-// Descends reports whether the data with this name was restored from the data named origin.
-func Descends(name, origin string) bool { return strings.HasPrefix(name, originPrefix(origin)) }
 
 // DataNames returns the names of the data that has shipped to the backup, the newest first.
 func (b *Backup) DataNames(ctx context.Context) (names []string, err error) {
@@ -38,7 +17,7 @@ func (b *Backup) DataNames(ctx context.Context) (names []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		names = append(names, d.tip.Data, d.start.Data)
+		names = append(names, d.tip.Data, d.start.Data, d.tip.Series)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" }), nil
 }
@@ -49,7 +28,7 @@ func (b *Backup) RestoredName(ctx context.Context) (string, error) {
 	if len(names) == 0 {
 		return "", err
 	}
-	return RestoredName(names[0]), nil
+	return lineage.RestoredName(names[0]), nil
 }
 
 // Reaches reports whether the data with this name has shipped to the backup, and a restore of the
@@ -83,7 +62,73 @@ func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
 		return true, err
 	}
 	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
-		prefix := originPrefix(name)
-		return name == s.name || strings.HasPrefix(s.name, prefix) || strings.HasPrefix(s.NodeName, prefix)
+		return name == s.name || lineage.Descends(s.name, name) || lineage.Descends(s.NodeName, name)
 	}), err
+}
+
+// series returns the value for header.Series.
+func (s *Shipper) series(ctx context.Context) string {
+	if s.Series != nil {
+		if series := s.Series(ctx, s.name); series != s.name {
+			return series
+		}
+	}
+	return ""
+}
+
+func (h header) series() string { return cmp.Or(h.Series, h.Data) }
+
+// Series returns the series of the data that has last shipped to the timeline.
+func (t Timeline) Series() string { return t.tip.series() }
+
+// Origins returns the timelines that have data, or may have.
+func (b *Backup) Origins(ctx context.Context) (all []lineage.Timeline, _ error) {
+	timelines, err := b.Timelines(ctx)
+	for _, t := range timelines {
+		if !t.Empty() && (t.Restorable() || t.Reason != reasonChosen) {
+			all = append(all, lineage.Timeline{Number: t.Number, Series: t.Series(), Newest: time.Unix(t.tip.Time, 0)})
+		}
+	}
+	return all, err
+}
+
+// Claim describes the server that has shipped last.
+type Claim struct {
+	Series  string
+	Server  string // its name and host
+	Stopped bool   // normally, after its last upload
+	home    home
+}
+
+// RanIn reports whether the server had this data directory, on a host with this one's name.
+func (c Claim) RanIn(dataDir string) bool { return c.home.is(homeOf(dataDir)) }
+
+// LastClaim returns the zero value if there is no readable claim.
+func (b *Backup) LastClaim(ctx context.Context) (Claim, error) {
+	h, err := b.holder(ctx, "")
+	return Claim{Series: h.series(), Server: h.Server, Stopped: b.has(h.Name + stoppedSuffix), home: h.Home}, err
+}
+
+// Glance returns the claim of a listed backup, and the times of its oldest full copy and its last upload.
+// These are zero without a full copy. It fetches only the claim.
+func Glance(ctx context.Context, bucket Bucket, modified map[string]time.Time) (_ Claim, oldest, newest time.Time, _ error) {
+	sizes := make(map[string]int64, len(modified))
+	for name := range modified {
+		sizes[name] = 1
+	}
+	b := &Backup{bucket: bucket, listing: parseListing(sizes)}
+	var times []time.Time
+	for _, t := range b.timelines {
+		for _, c := range t.fulls {
+			times = append(times, time.Unix(c.time, 0))
+		}
+		if len(times) > 0 && len(t.log) > 0 {
+			times = append(times, modified[t.log[len(t.log)-1].name])
+		}
+	}
+	if len(times) > 0 {
+		oldest, newest = times[0], slices.MaxFunc(times, time.Time.Compare)
+	}
+	claim, err := b.LastClaim(ctx)
+	return claim, oldest, newest, err
 }

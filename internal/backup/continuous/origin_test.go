@@ -3,6 +3,7 @@ package continuous
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -15,7 +16,7 @@ func TestOriginIsNotInherited(t *testing.T) {
 	testaid.Must(t, err)
 	child, err := b.RestoredName(t.Context())
 	testaid.Must(t, err)
-	for name, want := range map[string]bool{"a": true, child: true, RestoredName(child): false, RestoredName("b"): false} {
+	for name, want := range map[string]bool{"a": true, child: true, lineage.RestoredName(child): false, lineage.RestoredName("b"): false} {
 		if got, err := (&Shipper{name: name}).related(t.Context(), b); err != nil || got != want {
 			t.Errorf("%s: %t, %v", name, got, err)
 		}

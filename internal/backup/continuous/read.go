@@ -147,12 +147,14 @@ func (l listing) lostChanges() error {
 }
 
 // WarnOfSnapshots adds a warning to src if the location has a scheduled snapshot that fits its query better.
-func (b *Backup) WarnOfSnapshots(src *Source) { src.WarnOfSnapshots(b.sizes, "the same location") }
+func (b *Backup) WarnOfSnapshots(src *Source) {
+	src.WarnOfSnapshots(inventory.Parse(maps.Keys(b.sizes)), "the same location")
+}
 
-// WarnOfSnapshots adds a warning if one of the objects at a location is a scheduled snapshot that fits the query better.
-func (src *Source) WarnOfSnapshots(objects map[string]int64, location string) {
+// WarnOfSnapshots adds a warning if a location has a scheduled snapshot that fits the query better.
+func (src *Source) WarnOfSnapshots(found inventory.Inventory, location string) {
 	q := src.query
-	best := inventory.Parse(maps.Keys(objects)).Until(q.At).NewerThan(src.state.Revision, src.Time)
+	best := found.Until(q.At).NewerThan(src.state.Revision, src.Time)
 	if best != "" && q.Revision == 0 && q.Timeline == 0 {
 		src.Warnings = append(src.Warnings, "the scheduled snapshot "+best+" in "+location+" is newer than the restored state")
 	}

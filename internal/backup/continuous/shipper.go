@@ -50,6 +50,12 @@ type Options struct {
 	// CheckPeers, if set beside RefusePlain, can refuse in the same way. It is called before every upload.
 	CheckPeers func(context.Context) error
 
+	// Series, if set, returns the series of the data with this name, and records its origin in the bucket.
+	Series func(ctx context.Context, data string) string
+
+	// Discarded, if set, reports whether the operator has given up the series old for the data with this name.
+	Discarded func(ctx context.Context, old, data string) bool
+
 	KeepAll func() bool // if set and true, nothing expires
 
 	Seed Seed // set if this process has restored the data
@@ -301,7 +307,7 @@ func (s *Shipper) ship(ctx context.Context, flush, woken bool) error {
 
 // upload ships one frame.
 func (s *Shipper) upload(ctx context.Context) error {
-	h := header{ID: s.tip.ID, Data: s.name, After: s.tip.End, End: s.tip.End, Revision: s.tip.Revision, Times: make(map[eventlog.Position]int64)}
+	h := header{ID: s.tip.ID, Data: s.name, Series: s.series(ctx), After: s.tip.End, End: s.tip.End, Revision: s.tip.Revision, Times: make(map[eventlog.Position]int64)}
 	payload, written := segment.Reuse(s.payload), int64(0)
 	for head := s.Store.Position(); len(payload) < frameBytes && h.End.Position < head; {
 		batches, err := s.Tap.read(ctx, h.End.Position, frameBytes-len(payload))

@@ -73,7 +73,7 @@ func (b *Backup) holder(ctx context.Context, except string) (header, error) {
 // addClaim stores the next claim, and returns its ID.
 func (s *Shipper) addClaim(ctx context.Context, b *Backup, asks bool) (string, error) {
 	h := header{
-		ID: rand.Text(), Name: fmt.Sprintf(writerName, b.writer+1), Data: s.name, Time: s.Now().Unix(),
+		ID: rand.Text(), Name: fmt.Sprintf(writerName, b.writer+1), Data: s.name, Series: s.series(ctx), Time: s.Now().Unix(),
 		Server: s.Server, Home: homeOf(s.DataDir), Session: s.Session, Process: ownProcess(), Asks: asks,
 	}
 	b.writer++

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -36,23 +36,11 @@ func homeOf(dataDir string) (h home) {
 		return h
 	}
 	h.Host, _ = os.Hostname()
-	h.Dir = dir
-	for ; h.Mount == "" && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if IsMount(dir) {
-			h.Mount = dir
-		}
-	}
+	h.Dir, h.Mount = dir, lineage.MountOf(dir)
 	return h
 }
 
 func (h home) is(o home) bool { return h.Dir != "" && h.Dir == o.Dir && h.Host == o.Host }
-
-// IsMount compares devices, and so ignores a bind mount within one file system. The mount table would
-// not do: systemd binds a service's data directory onto itself, even while its volume is missing.
-func IsMount(dir string) bool {
-	var own, parent syscall.Stat_t
-	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
-}
 
 // CheckVanished returns an error if the backup took the place of another one. Below a mount point,
 // it ends when the volume was mounted again, and only the volume has the later changes.
@@ -94,6 +82,7 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 	if related, _ := s.related(ctx, b); revision == 1 || !related && !bump.IsRestore(0, revision) { // only selects the message
 		conflict = errDataLost
 	}
+	with := ""
 	cause := "If this server's volume is not mounted, mount it and restart. If that data was lost here"
 	for _, t := range slices.Backward(b.timelines) {
 		d, err := b.describe(ctx, t)
@@ -109,11 +98,12 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 		}
 		if t != b.newest() && revision > 1 {
 			cause = fmt.Sprintf("A restored copy has replaced this server's data after timeline %d. To continue with that copy", t.number)
+			with = fmt.Sprint(" with --timeline=", newest.Number)
 			break
 		}
 	}
 	return fmt.Errorf("%w: the backup has other data, up to revision %d. %s, %s. To keep the current data, set --continuous-backup to an empty location",
-		conflict, newest.Newest.Revision, cause, restoreAdvice(""))
+		conflict, newest.Newest.Revision, cause, restoreAdvice(with))
 }
 
 // unusedRestore reports whether the timeline has only data that an earlier one has.

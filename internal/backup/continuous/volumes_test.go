@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -42,7 +43,7 @@ func TestDataLeavesBackupToCopyElsewhere(t *testing.T) {
 	s.sync()
 	for writer, dir := range []string{t.TempDir(), s.DataDir} {
 		for _, h := range []header{
-			{Name: "timeline-00000002", ID: "copy", Data: RestoredName("a"), Fresh: true, Revision: bump.Restore},
+			{Name: "timeline-00000002", ID: "copy", Data: lineage.RestoredName("a"), Fresh: true, Revision: bump.Restore},
 			{Name: []string{"writer-00000002", "writer-00000003"}[writer], Home: homeOf(dir)},
 		} {
 			m.objects[h.Name] = frame{header: h}.encode()

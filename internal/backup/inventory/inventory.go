@@ -1,5 +1,5 @@
 // Package inventory reads the names in a backup location, and applies the rules that need no more than
-// these names: whether it has data, whether that is encrypted, which snapshot to restore, and whether a
+// these names: whether it has data, whether that is encrypted, and whether a
 // server has lost the data in it. It does no I/O. Package continuous reads the names of its own objects.
 //
 //	keelson-<id>-<revision>-<time>.db                a scheduled snapshot of the data <id>
@@ -8,6 +8,7 @@
 //	.keelson-<id>.follows-<snapshot>                 marker: <id> began empty when <snapshot> was the newest
 //	.keelson-<id>.drill-<time>                       marker: that snapshot is of a restore drill
 //	.keelson-<id>.was-<name>                         marker: the cluster <id> was founded on the data <name>
+//	.keelson-<id>.origin-<seq>-<hash>                a record of package lineage
 //
 // The name of an encrypted snapshot also ends in .age.
 package inventory
@@ -124,10 +125,10 @@ func Parse(names iter.Seq[string]) Inventory {
 func (inv Inventory) File(s Snapshot) string { return inv.files[s] }
 
 // HasData reports whether a confirmed snapshot has any write.
-func (inv Inventory) HasData() bool { return len(inv.withData()) > 0 }
+func (inv Inventory) HasData() bool { return len(inv.WithData()) > 0 }
 
-// withData returns the Snapshots that are not empty, by ID.
-func (inv Inventory) withData() map[string][]Snapshot {
+// WithData returns the Snapshots that are not empty, by ID.
+func (inv Inventory) WithData() map[string][]Snapshot {
 	byID := make(map[string][]Snapshot)
 	for _, s := range inv.Snapshots {
 		if s.Revision > EmptyRevision {
@@ -161,8 +162,8 @@ func (inv Inventory) Newest() (newest, rival Snapshot) {
 
 // NewerThan returns the file of the best snapshot that exceeds both a revision and a time, or "".
 func (inv Inventory) NewerThan(revision int64, at time.Time) string {
-	for _, s := range slices.Backward(inv.WithoutDrills().Snapshots) {
-		if s.Revision > revision && s.Time.After(at) {
+	for _, s := range slices.Backward(inv.Snapshots) {
+		if s.Revision > revision && s.Time.After(at) && !inv.IsDrill(s) {
 			return inv.File(s)
 		}
 	}

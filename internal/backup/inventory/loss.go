@@ -45,7 +45,7 @@ func (d Data) followsPrefix() string { return HiddenPrefix + d.ID + ".follows-" 
 
 // Judge compares a server's data with the location.
 func (inv Inventory) Judge(d Data) (v Verdict) {
-	byID := inv.withData()
+	byID := inv.WithData()
 	v.Follows, v.Foreign = inv.predecessors(d)
 	if d.Server != "" {
 		v.Markers = append(v.Markers, d.ownerMarker(d.ID))
@@ -75,7 +75,7 @@ func (inv Inventory) predecessors(d Data) (follows, foreign []Snapshot) {
 			follows = append(follows, s)
 		}
 	}
-	for id, found := range inv.withData() {
+	for id, found := range inv.WithData() {
 		last := slices.MaxFunc(found, func(a, b Snapshot) int { return a.Time.Compare(b.Time) })
 		earlier := d.Empty || last.Time.Before(d.Began) || last.Time.Equal(d.Began) && id != d.ID
 		known := slices.ContainsFunc(follows, func(s Snapshot) bool { return s == last || s.ID == id && id != d.ID })

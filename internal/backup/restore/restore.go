@@ -1,7 +1,5 @@
-// Package restore has the steps that put a snapshot, or a state of a continuous backup, into a
-// datastore. It prints nothing. A caller takes these steps, and reports or stops between them:
-//
-//	Identify ─▶ open the source ─▶ Raise (continuous only) ─▶ Sink ─▶ snapshot.Copy ─▶ Finish
+// Package restore puts a snapshot, or a state of a continuous backup, into a datastore. It prints
+// nothing. The commands and the restore at startup check and open what they need, and then call Job.Run.
 package restore
 
 import (
@@ -10,32 +8,95 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 // Job is one restore.
 type Job struct {
-	Backup *continuous.Backup // nil for a snapshot
 	To     driver.Offline
 	Config driver.Config // with an initial cluster, the data becomes one of its nodes
 
 	Replace, DryRun, WithoutAuth bool
+	Rehearsal                    bool // the data stays a stranger to the backups, so it can never take them over
 
-	Replaced snapshot.State  // the revisions of the data that is replaced; 0 if unknown
-	Bump     int64           // is added to the revision; Raise increases it
-	Seed     continuous.Seed // tells the next server where the data came from; set by the copy
+	Backup    *continuous.Backup // that the data is to continue; may be nil
+	Known     lineage.Catalog    // the backups of the source and of the server
+	Writer    lineage.Writer     // of To
+	Locations []objstore.Store   // of the server's backups, which get the record of the restore
+	Notices   []notice.Notice    // for the server to report
 
-	recorded *continuous.ClusterRestore // nil unless the restore is recorded in the backup
+	Replaced    int64 // the highest revision that the datastore has had; 0 if unknown
+	Bump        int64 // the operator's addition to the revision
+	Exact       bool  // as with etcdutl: a snapshot's revision rises only by Bump, and each node decides alone
+	NewRevision int64 // that the first node of a cluster has got
+
+	Result Result
+}
+
+// Result is what Run has decided and done. It is set before the copy, except for Seed.
+type Result struct {
+	Revision int64
+	Record   lineage.Record
+	Seed     continuous.Seed // tells the next server where the data came from
+
+	Repeated   bool  // the other nodes may have been restored already, at a lower revision
+	Unreserved error // why the backup has no note of a cluster's revision, which a later restore may then repeat
+	Unrecorded error // why a location lacks Record until the server stores it
+}
+
+// Source is an open backup.
+type Source struct {
+	snapshot.Source
+	Address string
+	Time    time.Time      // of the state; zero if unknown
+	Origin  lineage.Record // zero if unknown
+}
+
+// Blank returns the source of a reset.
+func Blank() Source { return Source{Source: blank{}} }
+
+// IsBlank reports whether s is the source of a reset.
+func (s Source) IsBlank() bool { return s.Source == blank{} }
+
+type blank struct{}
+
+func (blank) State() snapshot.State                                       { return snapshot.State{Revision: inventory.EmptyRevision} }
+func (blank) Records(context.Context, func(*eventlog.Record) error) error { return nil }
+func (blank) Close() error                                                { return nil }
+
+// FromLog returns the source for a state of the continuous backup at address.
+func FromLog(state *continuous.Source, address string, known lineage.Catalog) Source {
+	src := Source{Source: state, Address: address, Time: state.Time}
+	for _, t := range known.Timelines {
+		if t.Number == state.Timeline {
+			src.Origin = known.Of(t.Series)
+		}
+	}
+	return src
+}
+
+// FromFile returns the source for the snapshot at address. Only the name of a scheduled one tells its origin.
+func FromFile(file snapshot.Source, address string, known lineage.Catalog) Source {
+	name, _ := inventory.ParseFile(address)
+	src := Source{Source: file, Address: address, Time: name.Time, Origin: known.Of(name.ID)}
+	if !src.Origin.Exists() {
+		src.Origin = lineage.Record{Series: name.ID, Data: name.ID, Lineage: name.ID}
+	}
+	return src
 }
 
 // IsNode reports whether the data is for a node of a new cluster.
@@ -67,89 +128,11 @@ func (j *Job) CheckUnused(ctx context.Context, log *logrus.Entry) error {
 	return err
 }
 
-// Identify names the restored data, which lets it take over the continuous backup of its origin.
-// Without a Backup, only the name of a scheduled snapshot tells the origin.
-func (j *Job) Identify(ctx context.Context, file string) (err error) {
-	if j.Backup != nil {
-		j.Config.ImportName, err = j.Backup.RestoredName(ctx)
-		return err
-	}
-	s, _ := inventory.ParseFile(file)
-	j.Config.ImportName = continuous.RestoredName(s.ID)
-	return nil
-}
-
-// Raised says how the nodes of a cluster agree on their revision. It is zero for a single server.
-type Raised struct {
-	Repeated   bool  // the other nodes may have been restored already, at a lower revision
-	Unrecorded error // why the backup has no note of the revision, which a later restore may then repeat
-}
-
-// ErrUnrecorded: neither a note in the backup nor the operator's own bump keeps the revisions unique.
-var ErrUnrecorded = errors.New("the restore of a cluster must be recorded in the backup, so that no later one repeats its revisions")
-
-// Raise sets the bump that takes src above all revisions that clients can have seen.
-func (j *Job) Raise(ctx context.Context, src *continuous.Source) (r Raised, _ error) {
-	revision := src.State().Revision
-	if !j.SeveralNodes() {
-		raised, err := j.Backup.RaisedRevision(ctx, j.Replaced.Revision, j.DryRun)
-		j.Bump = max(j.Bump, raised-revision) // the sum would be days ahead of a bump by the time
-		return r, err
-	}
-	common := []string{fmt.Sprint(src.Timeline, revision, j.WithoutAuth), j.Config.Cluster.InitialClusterToken}
-	members, _ := j.Config.Cluster.Members() // Target checks them
-	for _, m := range members {
-		common = append(common, m.PeerURLs...)
-	}
-	slices.Sort(common)
-	plan, err := j.Backup.PlanCluster(ctx, strings.Join(common, " "), j.Config.Name, j.Bump)
-	if err != nil {
-		return r, err
-	}
-	if !j.DryRun {
-		if r.Unrecorded = plan.Begin(ctx); r.Unrecorded == nil {
-			j.recorded = plan
-		} else if j.Bump == 0 {
-			return r, fmt.Errorf("%w: %w", ErrUnrecorded, r.Unrecorded)
-		}
-	}
-	j.Bump, r.Repeated = plan.Revision-revision, plan.Repeated
-	return r, nil
-}
-
-// Sink returns the sink for src, and the part of src that is to be copied into it.
-func (j *Job) Sink(src snapshot.Source) (*datalog.Sink, snapshot.Source, error) {
-	target, err := j.Target()
-	if err != nil {
-		return nil, nil, err
-	}
-	if state, ok := src.(*continuous.Source); !ok {
-		j.Seed = continuous.SnapshotSeed(j.Config.ImportName, src.State().Revision)
-	} else if !j.WithoutAuth {
-		target = state.Seeding(target, j.Config.ImportName, &j.Seed)
-	}
-	if j.WithoutAuth {
-		src = reset{src}
-	}
-	return datalog.NewSink(target, datalog.Options{BumpRevision: j.Bump}), src, nil
-}
-
-// Finish records a completed copy for other processes: in a single server's directory, or in a cluster's backup.
-func (j *Job) Finish(ctx context.Context) error {
-	if dir := j.To.Directory(); dir != "" && !j.IsNode() && j.Seed.Data != "" {
-		_ = j.Seed.Save(dir) // otherwise the new timeline can be restored once it has a full copy
-	}
-	if j.recorded != nil {
-		return j.recorded.Finish(ctx)
-	}
-	return nil
-}
-
-// reset is a source without users and roles. Its auth revision continues, so that JWTs of the
+// withoutAuth is a source without users and roles. Its auth revision continues, so that JWTs of the
 // old users are too old for new users of the same names.
-type reset struct{ snapshot.Source }
+type withoutAuth struct{ snapshot.Source }
 
-func (r reset) State() snapshot.State {
+func (r withoutAuth) State() snapshot.State {
 	state := r.Source.State()
 	state.Auth, _ = auth.Load(false, state.Auth.Revision(), nil, nil) // the source has checked the revision
 	return state

@@ -18,6 +18,12 @@ import (
 // DefaultRetention is how many scheduled snapshots are kept.
 const DefaultRetention = "7"
 
+// The values of Config.RestoreOrigin.
+const (
+	OriginAny = "any"
+	OriginOwn = "own"
+)
+
 const snapshotDirFlag, continuousFlag = "--snapshot-dir", "--continuous-backup"
 
 // Config is embed.BackupConfig, so its fields are public.
@@ -41,6 +47,9 @@ type Config struct {
 
 	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
 	IdentityFile string // --backup-identity-file: age private keys
+
+	RestoreOrigin string // --restore-origin: "own" restores only this machine's backups at startup; "any" if empty
+	MachineName   string // --machine-name: identifies the machine in backups; detected if empty
 }
 
 func (c *Config) s3Options() objstore.S3Options {
@@ -53,7 +62,10 @@ func (c *Config) strayS3() bool {
 }
 
 func (s *Service) parseContinuous() (err error) {
+	s.RestoreOrigin = cmp.Or(strings.ToLower(strings.TrimSpace(s.RestoreOrigin)), OriginAny)
 	switch {
+	case s.RestoreOrigin != OriginAny && s.RestoreOrigin != OriginOwn:
+		return fmt.Errorf("--restore-origin=%s: use %s or %s", s.RestoreOrigin, OriginOwn, OriginAny)
 	case s.EncryptTo != "" && s.Continuous == "" && s.Schedule == "":
 		return errors.New("--backup-encrypt-to needs --continuous-backup or --snapshot-schedule")
 	case s.RestoreIfEmpty && s.Continuous == "" && s.Schedule == "":

@@ -18,12 +18,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// start starts a server on cfg, in a directory of its own unless cfg has one,
+// start starts a server on cfg, on a machine of its own unless cfg has a directory,
 // and on a unix socket there unless cfg says where.
 func start(t *testing.T, cfg embed.Config) (*embed.Server, *test.Hook) {
 	t.Helper()
 	if cfg.DataDir == "" {
 		cfg.DataDir = testaid.ShortDir(t)
+		cfg.Backup.MachineName = cfg.DataDir
 	}
 	if cfg.ListenClientURLs == nil {
 		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 )
 
 var (
@@ -40,7 +40,7 @@ func checkMounted(root, path string) error {
 
 // mounted ignores a directory that is bound onto itself, as systemd does for a service's writable paths.
 func mounted(root, point string) bool {
-	return continuous.IsMount(point) || slices.ContainsFunc(entries(filepath.Join(root, "proc/self/mountinfo"), mountEntry), func(m []string) bool {
+	return lineage.IsMount(point) || slices.ContainsFunc(entries(filepath.Join(root, "proc/self/mountinfo"), mountEntry), func(m []string) bool {
 		return unescape(m[2]) == point && !strings.HasSuffix(m[2], m[1])
 	})
 }

@@ -1,12 +1,10 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -17,10 +15,9 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
-	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -35,21 +32,18 @@ func (s *Service) Restore(ctx context.Context, cfg driver.Config, dryRun bool) (
 		return false, nil
 	}
 	cfg.Cluster.InitialCluster = ""
-	job := &restore.Job{To: s.Location, Config: cfg}
+	job := &restore.Job{To: s.Location, Config: cfg, Writer: s.writer, Locations: s.stores()}
 	target, err := job.Target()
 	if err == nil && !dryRun {
 		err = target.Check(ctx)
 	}
 	if err == nil {
 		err = s.awaitRestore(ctx, func(ctx context.Context) error {
-			b, file, err := s.findBackup(ctx)
-			switch {
-			case err != nil || dryRun:
+			found, err := s.findBackup(ctx)
+			if err != nil || dryRun {
 				return err
-			case b != nil:
-				return s.restoreContinuous(ctx, job, b)
 			}
-			return s.restoreSnapshot(ctx, job, file)
+			return s.restore(ctx, job, found)
 		})
 	}
 	switch {
@@ -67,72 +61,6 @@ func (s *Service) Restore(ctx context.Context, cfg driver.Config, dryRun bool) (
 }
 
 var errFirstStart = errors.New("nothing was ever backed up")
-
-// findBackup returns the continuous backup if one is configured, or else the name of a snapshot, or errFirstStart.
-func (s *Service) findBackup(ctx context.Context) (b *continuous.Backup, file string, err error) {
-	if err := checkMounted("/", s.Location.Directory()); err != nil {
-		return nil, "", err
-	}
-	for _, location := range []objstore.Store{s.logStore, s.snapshotStore} {
-		if location == nil {
-			continue
-		}
-		if err := checkMounted("/", location.String()); err != nil {
-			return nil, "", err
-		}
-		if location == s.logStore {
-			b, err = s.backupWithData(ctx)
-		}
-		if location == s.snapshotStore && b == nil && err == nil {
-			file, err = s.newestSnapshot(ctx)
-		}
-		if file != "" && s.logStore != nil { // the snapshot may be much older than the backup on a missing volume
-			return nil, "", fmt.Errorf("%s has no continuous backup with data, although snapshots exist: mount its volume, or run keelson restore %s",
-				s.logStore, shellquote.Word(location.String()))
-		}
-		if b != nil || file != "" || err != nil {
-			return b, file, err
-		}
-		// A bucket may accept only conditional writes.
-		if err := location.Try(ctx); err != nil && !errors.Is(err, objstore.ErrNotRemoved) && objstore.CheckCreate(ctx, location) != nil {
-			return nil, "", fmt.Errorf("%s has no backup and is not writable (%s): mount its volume. "+
-				"Only if this is a new installation, make it writable, and keelson starts empty", location, advice.Cause(err))
-		}
-	}
-	return nil, "", errFirstStart
-}
-
-func (s *Service) newestSnapshot(ctx context.Context) (string, error) {
-	inv, err := s.listSnapshots(ctx)
-	newest, rival := inv.Of(s.origin().Server).WithoutDrills().Successor()
-	if rival.ID != "" {
-		return "", fmt.Errorf("%s has snapshots of different data, such as %s and %s: pass the right one to keelson restore. "+
-			"For a new datastore, set --snapshot-dir to an empty location", s.snapshotStore, inv.File(newest), inv.File(rival))
-	}
-	if other := inv.NewerThan(newest.Revision, newest.Time); other != "" && newest.ID != "" {
-		s.Log.Warnf("ignoring the newer snapshot %s, which another server made: to use it, pass it to keelson restore", other)
-	}
-	return inv.File(newest), err
-}
-
-func (s *Service) listSnapshots(ctx context.Context) (inventory.Inventory, error) {
-	names, err := s.snapshotStore.List(ctx, inventory.Prefix)
-	hidden, hiddenErr := s.snapshotStore.List(ctx, inventory.HiddenPrefix)
-	return inventory.Parse(slices.Values(append(names, hidden...))), cmp.Or(err, hiddenErr)
-}
-
-func (s *Service) restoreSnapshot(ctx context.Context, job *restore.Job, file string) error {
-	path := strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + file
-	log := s.Log.WithField("backup", path)
-	log.Info("there is no data; reading the newest snapshot")
-	src, err := s.openSnapshot(ctx, path)
-	if err != nil {
-		return fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", path, err)
-	}
-	defer src.Close()
-	job.Bump = bump.ByClock()
-	return s.copyIn(ctx, job, src, file, log, "restored the snapshot")
-}
 
 func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Source, err error) {
 	var file *os.File
@@ -163,98 +91,97 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 	return src, err
 }
 
-func (s *Service) restoreContinuous(ctx context.Context, job *restore.Job, b *continuous.Backup) error {
-	log := s.Log.WithField("backup", s.logStore.String())
-	log.Info("there is no data; reading the continuous backup")
-	if err := b.CheckMounted(ctx, s.Location.Directory()); err != nil {
-		return err
-	}
-	src, err := b.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})
+func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error {
+	began := time.Now()
+	from, done, err := s.open(ctx, f)
 	if err != nil {
 		return err
 	}
-	defer src.Close()
-	job.Backup = b
-	if _, err := job.Raise(ctx, src); err != nil {
+	defer from.Close()
+	job.Backup, job.Known, job.Notices = f.log, f.Catalog, s.notices(f, from)
+	err = job.Run(ctx, from, func(src snapshot.Source, sink *datalog.Sink) error {
+		_, err := snapshot.Copy(ctx, sink, src, nil)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	b.WarnOfSnapshots(src)
-	if err := s.warnOfSnapshotDir(ctx, src); err != nil {
-		log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
+	s.restored = job.Result
+	log := s.Log.WithFields(logrus.Fields{"revision": from.State().Revision, "raised": job.Result.Revision, "took": time.Since(began).Round(time.Millisecond).String()})
+	if !from.IsBlank() {
+		log = log.WithFields(logrus.Fields{"backup": from.Address, "origin": from.Origin.Origin(), "written": from.Time.Format(time.RFC3339)})
+	}
+	if state, isLog := from.Source.(*continuous.Source); isLog {
+		log = log.WithField("timeline", state.Timeline)
+	}
+	log.Info(done)
+	if len(job.Notices) > 0 {
+		log.Warn("the restored data may lack writes: check it, and run keelson status --acknowledge")
+	}
+	return nil
+}
+
+// notices returns what the restored server reports. A pod without a volume restores at every start,
+// and has lost nothing if its predecessor stopped normally.
+func (s *Service) notices(f *found, from restore.Source) []notice.Notice {
+	n := notice.Notice{Kind: notice.OwnRestore, Series: from.Origin.Series, Origin: from.Origin.Origin(), Time: time.Now(), Backup: from.Address, State: from.Time}
+	open := f.Notices(from.Origin.Series)
+	state, isLog := from.Source.(*continuous.Source)
+	switch relation := f.Relation(s.writer, from.Origin.Series); {
+	case from.IsBlank():
+		return nil
+	case relation == lineage.OtherMachine, relation == lineage.OtherPlace:
+		n.Kind = notice.ForeignRestore
+	case isLog && len(state.Warnings) == 0 && f.claim.Stopped && s.writer.IsPod():
+		return open
+	}
+	return append(slices.DeleteFunc(open, func(o notice.Notice) bool { return o.Kind == n.Kind }), n)
+}
+
+// open returns the chosen backup, and the message for its restore.
+func (s *Service) open(ctx context.Context, f *found) (_ restore.Source, done string, _ error) {
+	log := s.Log.WithField("origin", f.start.Origin())
+	switch {
+	case f.start.Decide() == lineage.StartOver:
+		return restore.Blank(), "starting without data: the store was reset, and has had no backup since", nil
+	case f.log != nil:
+		from, err := s.openContinuous(ctx, f, log.WithField("backup", s.logStore.String()))
+		return from, "restored the continuous backup", err
+	}
+	newest, rival := f.Snapshot(f.start.Record, time.Time{})
+	path := s.snapshotPath(f, newest)
+	if rival.ID != "" {
+		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore", path, s.snapshotPath(f, rival))
+	}
+	log.WithField("backup", path).Info("there is no data; reading the newest snapshot")
+	file, err := s.openSnapshot(ctx, path)
+	if err != nil {
+		return restore.Source{}, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", path, err)
+	}
+	return restore.FromFile(file, path, f.Catalog), "restored the snapshot", nil
+}
+
+func (s *Service) snapshotPath(f *found, name inventory.Snapshot) string {
+	return strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + f.Inventory.File(name)
+}
+
+func (s *Service) openContinuous(ctx context.Context, f *found, log *logrus.Entry) (restore.Source, error) {
+	log.Info("there is no data; reading the continuous backup")
+	if err := f.log.CheckMounted(ctx, s.Location.Directory()); err != nil {
+		return restore.Source{}, err
+	}
+	src, err := f.log.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})
+	if err != nil {
+		return restore.Source{}, err
+	}
+	f.log.WarnOfSnapshots(src)
+	if s.snapshotStore != nil && s.Dir != s.Continuous { // no reason to fail: it may be ahead by a few lease renewals
+		src.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
 	}
 	for _, warning := range src.Warnings {
 		log.Warn(warning)
 	}
-	log = log.WithFields(logrus.Fields{"timeline": src.Timeline, "written": src.Time.Format(time.RFC3339)})
-	return s.copyIn(ctx, job, src, "", log, "restored the continuous backup")
-}
-
-func (s *Service) copyIn(ctx context.Context, job *restore.Job, src snapshot.Source, file string, log *logrus.Entry, done string) error {
-	revision, began := src.State().Revision, time.Now()
-	if err := job.Identify(ctx, file); err != nil {
-		return err
-	}
-	sink, _, err := job.Sink(src)
-	if err != nil {
-		return err
-	}
-	if _, err := snapshot.Copy(ctx, sink, src, nil); err != nil {
-		return err
-	}
-	s.seed = job.Seed
-	log.WithFields(logrus.Fields{"revision": revision, "raised": revision + job.Bump, "took": time.Since(began).Round(time.Millisecond).String()}).Info(done)
-	return nil
-}
-
-// warnOfSnapshotDir looks for a snapshot that is newer than src, as when the continuous backup
-// was off for a while. That is no reason to fail: a snapshot may be ahead by a few lease renewals.
-func (s *Service) warnOfSnapshotDir(ctx context.Context, src *continuous.Source) error {
-	if s.Dir == "" || s.Dir == s.Continuous {
-		return nil
-	}
-	objects, err := within(ctx, sideTimeout, s.snapshotStore.Sizes)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	src.WarnOfSnapshots(objects, s.snapshotStore.String())
-	return err
-}
-
-// backupWithData returns nil if the location can be read and nothing was ever backed up to it.
-func (s *Service) backupWithData(ctx context.Context) (*continuous.Backup, error) {
-	b, err := continuous.Open(ctx, s.logStore, s.keys)
-	switch {
-	case errors.Is(err, continuous.ErrNoBackup):
-		return nil, s.refuseUsed(ctx)
-	case errors.Is(err, os.ErrNotExist):
-		return nil, fmt.Errorf("%w: mount the volume that has the backup, or create the directory if this is the first start", err)
-	case err != nil:
-		return nil, err
-	}
-	timelines, err := b.Timelines(ctx)
-	if slices.ContainsFunc(timelines, func(t continuous.Timeline) bool { return !t.Empty() }) {
-		return b, err
-	}
-	if err != nil {
-		return nil, err
-	}
-	return nil, s.refuseUsed(ctx)
-}
-
-// refuseUsed fails if the location has the remains of a backup, or scheduled snapshots with data
-// that this server would not have made: they may be much older than the lost data.
-func (s *Service) refuseUsed(ctx context.Context) error {
-	sizes, err := s.logStore.Sizes(ctx)
-	if s.Dir != s.Continuous && inventory.Parse(maps.Keys(sizes)).HasData() {
-		return fmt.Errorf("%s has scheduled snapshots, but no continuous backup with data: restore one with keelson restore", s.logStore)
-	}
-	if err := continuous.CheckUnused(sizes); err != nil {
-		return fmt.Errorf("%s: %w", s.logStore, err)
-	}
-	if err != nil {
-		return err
-	}
-	return continuous.ConfirmEmpty(ctx, s.logStore)
+	return restore.FromLog(src, s.logStore.String(), f.Catalog), nil
 }
 
 // RefuseEmpty keeps --restore-if-empty from serving an empty database that already existed.
@@ -267,7 +194,7 @@ func (s *Service) RefuseEmpty(ctx context.Context, server Server) error {
 		return nil
 	}
 	if found {
-		return fmt.Errorf("--restore-if-empty: %s has a database without data, and the backup has data: stop all its servers, and run keelson restore", s.Location)
+		return fmt.Errorf("--restore-if-empty: %s has a database without data, and the backup has data: stop all its servers, and run keelson restore, or keelson reset to start over", s.Location)
 	}
 	return err
 }

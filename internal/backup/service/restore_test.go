@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 	"github.com/sirupsen/logrus"
@@ -157,6 +158,9 @@ func TestRestoreIfEmptyFromSnapshots(t *testing.T) {
 		if err != nil || resp.Count != losses || resp.Header.Revision < losses*1e9 {
 			t.Fatalf("after %d losses: %v, %v", losses, resp, err)
 		}
+		if want := fmt.Sprintln("keelson_restore_unacknowledged", min(losses, 1)); !strings.Contains(metricsOf(t, s), want) {
+			t.Errorf("the metrics lack %s", want)
+		}
 		awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", settings.Dir, etcdtest.PutSome(t, c, fmt.Sprint(losses))))
 		testaid.Must(t, s.Close())
 	}
@@ -181,12 +185,10 @@ func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
 	drill, _ := start(t, node)
 	<-drill.Ready()
 	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, etcdtest.PutSome(t, clientOf(t, drill), "drill")))
-	awaitFile(t, filepath.Join(cfg.Backup.Dir, inventory.AliasMarker("*", "*"))) // another goroutine writes it
 	testaid.Must(t, drill.Close())
 	testaid.Eventually(t, "the drill's snapshots are marked", func() bool {
 		names, _ := objstore.Directory(cfg.Backup.Dir).List(t.Context(), "")
-		newest, _ := inventory.Parse(slices.Values(names)).WithoutDrills().Newest()
-		return newest.Revision == 2
+		return inventory.Parse(slices.Values(names)).NewerThan(2, time.Time{}) == ""
 	})
 	testaid.Must(t, production.Close())
 	replacement, _ := start(t, cfg)

@@ -35,7 +35,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -69,6 +71,11 @@ type Service struct {
 	guard  plainGuard
 	server Server
 
+	writer   lineage.Writer
+	restored restore.Result  // set by Restore
+	keeper   *lineage.Keeper // nil without backups
+	checked  chan struct{}   // closed once the keeper has looked at a location
+
 	locating singleflight.Group
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
@@ -80,7 +87,6 @@ type Service struct {
 	logStore objstore.Store // nil without a continuous backup
 	metrics  *continuous.Metrics
 	session  string
-	seed     continuous.Seed // set by Restore
 
 	// These are of the newest generation, and belong to the goroutine that replaces it.
 	tap      *continuous.Tap
@@ -90,7 +96,7 @@ type Service struct {
 
 // New checks the settings. It accesses no backup.
 func New(opt Options) (s *Service, err error) {
-	s = &Service{Options: opt, session: rand.Text()}
+	s = &Service{Options: opt, session: rand.Text(), checked: make(chan struct{})}
 	s.Continuous = strings.TrimSpace(s.Continuous) // with a stray space, --restore-if-empty would find no backup
 	if s.Now == nil {
 		s.Now = time.Now
@@ -100,6 +106,9 @@ func New(opt Options) (s *Service, err error) {
 	}
 	if err := cmp.Or(s.parseContinuous(), s.parseSnapshots()); err != nil {
 		return nil, err
+	}
+	if len(s.stores()) > 0 {
+		s.writer = lineage.Here(s.MachineName, s.Name, s.Location.String())
 	}
 	if !s.keys.Encrypts() {
 		s.guard = plainGuard{snapshotDirFlag: {store: s.snapshotStore}, continuousFlag: {store: s.logStore}}
@@ -111,6 +120,9 @@ func New(opt Options) (s *Service, err error) {
 // Attach prepares the backups of server, and registers their metrics.
 func (s *Service) Attach(server Server, registry prometheus.Registerer) error {
 	s.server = server
+	if len(s.stores()) > 0 {
+		s.prepareLineage(registry)
+	}
 	if s.logStore != nil {
 		s.metrics = continuous.NewMetrics(registry)
 	}
@@ -123,16 +135,19 @@ func (s *Service) Attach(server Server, registry prometheus.Registerer) error {
 // NextSnapshot returns the first scheduled time after t. It needs a schedule.
 func (s *Service) NextSnapshot(t time.Time) time.Time { return s.schedule.Next(t) }
 
-// Start begins the scheduled snapshots.
+// Start begins the scheduled snapshots, and records the origin of the data.
 func (s *Service) Start(ctx context.Context) {
-	if s.scheduler != nil {
-		s.scheduling = startTask(ctx, func(ctx context.Context) {
-			var watching sync.WaitGroup
-			defer watching.Wait()
-			watching.Go(func() { s.watchDrills(ctx) })
+	s.scheduling = startTask(ctx, func(ctx context.Context) {
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		checked := sync.OnceFunc(func() { close(s.checked) })
+		for _, in := range s.stores() {
+			watching.Go(func() { s.watchLineage(ctx, in, checked) })
+		}
+		if s.scheduler != nil {
 			_ = s.scheduler.Run(ctx) // the result is always nil
-		})
-	}
+		}
+	})
 }
 
 // Cancel ends the scheduled snapshots, including one in flight.

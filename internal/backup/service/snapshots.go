@@ -23,9 +23,8 @@ import (
 )
 
 func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
-	id := func(ctx context.Context) (string, error) { return s.server.Now().Log.Name(ctx) }
 	if !s.server.IsNode { // a cluster has to form first
-		if _, err := id(context.Background()); s.Location.Directory() != "" && err != nil { // a database may come later
+		if _, err := s.server.Now().Log.Name(context.Background()); s.Location.Directory() != "" && err != nil { // a database may come later
 			return fmt.Errorf("name the backups: %w", err)
 		}
 	}
@@ -45,7 +44,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 	}
 	s.scheduler = backup.New(backup.Options{
 		Schedule: s.schedule, Retention: s.retention, Place: place, Dir: work,
-		ID:       id,
+		ID:       s.series,
 		Write:    s.writeSnapshot,
 		Verify:   readSnapshot,
 		Size:     func() int64 { return s.server.Newest().Size().InUse },
@@ -55,9 +54,20 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Origin:   s.origin(),
 		FileName: place.stored,
 		Metrics:  backup.NewMetrics(registry),
-		Log:      s.Log,
+		Log:      s.Log.WithField("origin", s.writer.String()),
+
+		ExpireEarlier: s.expireEarlier,
 	})
 	return nil
+}
+
+// series returns the ID in the names of the snapshots.
+func (s *Service) series(ctx context.Context) (string, error) {
+	data, err := s.server.Now().Log.Name(ctx)
+	if err != nil {
+		return "", err
+	}
+	return s.keeper.Series(ctx, s.snapshotStore, data), nil
 }
 
 // origin lets the backups notice that the server has started with new data after a loss.
@@ -85,8 +95,9 @@ func (s *Service) origin() *backup.Origin {
 			current, _ := s.server.Newest().Revision()
 			return current
 		},
-		Restore: s.restoreCommand,
-		Newer:   s.newerBackup,
+		Restore:  s.restoreCommand,
+		Newer:    s.newerBackup,
+		Describe: s.describeOrigin,
 	}
 }
 

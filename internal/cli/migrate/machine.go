@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -48,18 +49,36 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	if dir == "" || isNode || !slices.Contains(server.ListenClientURLs, cli.PackagedServer) {
 		return nil, switchover.ErrLayout.Errorf("the keelson service is not a single server on SQLite that listens on %s", cli.PackagedServer)
 	}
+	state := func(ctx context.Context) (snapshot.State, error) {
+		if !layout.Inspect(dir).Database {
+			return snapshot.State{}, nil
+		}
+		if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
+			return stateOf(ctx, cmd, cli.ServerLocation(cli.PackagedServer))
+		}
+		return stateOf(ctx, cmd, data)
+	}
 	return &switchover.Machine{
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
 		Timeout: timeout, Exec: execute, API: request, OldState: oldState,
 		Revision: func(ctx context.Context) (int64, error) {
-			from := data
-			if !layout.Inspect(dir).Database {
-				return 0, nil
-			} else if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
-				from = cli.ServerLocation(cli.PackagedServer)
+			s, err := state(ctx)
+			return s.Revision, err
+		},
+		IsBlank: func(ctx context.Context) bool {
+			reset := lineage.Load(dir)
+			if reset.Began != lineage.Reset {
+				return false
 			}
-			state, err := stateOf(ctx, cmd, from)
-			return state.Revision, err
+			s, err := state(ctx)
+			return err == nil && s.Revision == reset.Revision
+		},
+		CheckBackups: func(ctx context.Context, id string) error {
+			other, err := transfer.OtherStore(ctx, id)
+			if other != "" {
+				return switchover.ErrBackups.Errorf("keelson's backup location has %s", other)
+			}
+			return err
 		},
 	}, nil
 }

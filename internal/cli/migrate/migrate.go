@@ -133,7 +133,10 @@ func explain(p *switchover.Plan, err error) error {
 	case errors.Is(err, switchover.ErrLayout):
 		return advice.Hint(err, " To move the data by hand, follow docs/migration.md#other-setups")
 	case errors.Is(err, switchover.ErrOccupied):
-		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson, and move the directory's contents away, along with its backups (see keelson snapshot list).")
+		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson and keelson reset, and then this command again.")
+	case errors.Is(err, switchover.ErrBackups):
+		return advice.Hint(err, " Set snapshot-dir and continuous-backup in %s to locations that only this cluster uses. "+
+			"If the backups are of this machine's earlier cluster, run systemctl stop keelson and keelson reset instead.", configFile)
 	case errors.Is(err, switchover.ErrEndpoint) && p.OnKeelson:
 		return advice.Hint(err, " Remove that setting, and run this command again.")
 	case errors.Is(err, switchover.ErrEndpoint):

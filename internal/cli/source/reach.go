@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
@@ -50,6 +52,9 @@ func (o *Reader) reach(ctx context.Context) (r reach) {
 	}
 	r.whole = compacted <= 1
 	for _, dir := range slices.DeleteFunc(slices.Clone(r.backups), objstore.IsS3) {
+		if strings.HasSuffix(dir, "-*") {
+			dir = filepath.Dir(dir)
+		}
 		files, err := os.ReadDir(dir)
 		r.away = r.away || err != nil || len(files) == 0 || !localServer.MatchString(o.Location.Address)
 	}
@@ -63,11 +68,15 @@ func reachOf(report *health.Report) (r reach) {
 		r.off = self.Protection != nil // older releases report neither
 	}
 	for _, n := range report.Nodes {
-		if c := n.Continuous; c != nil && c.Location != "" && c.Restorable {
+		if c := n.Continuous; c != nil && c.Location != "" && c.Restorable && !c.Conflict {
 			r.backups = append(r.backups, c.Location)
 		}
 		if b := n.Backup; b != nil && b.Location != "" && !b.Last.IsZero() {
-			r.backups = append(r.backups, b.Location)
+			location := b.Location
+			if n.Origin != nil && n.Origin.Mixed {
+				location += "/" + inventory.Prefix + n.Origin.Series + "-*"
+			}
+			r.backups = append(r.backups, location)
 		}
 	}
 	slices.Sort(r.backups)

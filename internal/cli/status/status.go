@@ -118,13 +118,18 @@ func newStatus(environ []string) *cobra.Command {
 	}
 	f := addFlags(cmd, reportTimeout)
 	f.addOutput(cmd)
+	acknowledge := cmd.Flags().Bool("acknowledge", false, "accept an automatic restore or a shared backup location, so that it is no longer reported")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		p, err := f.prober(cmd.Context(), cmd, environ)
 		if err != nil {
 			return err
 		}
 		packaged := slices.Contains(f.endpoints, cli.PackagedServer) || slices.Contains(f.endpoints, defaultEndpoint)
-		r, _ := p.Report(cmd.Context()) // the report includes the error
+		ctx := cmd.Context()
+		if *acknowledge {
+			ctx = health.Acknowledging(ctx)
+		}
+		r, _ := p.Report(ctx) // the report includes the error
 		if packaged {
 			addMigration(r, installed.Root)
 		}

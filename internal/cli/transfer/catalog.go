@@ -5,47 +5,94 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // catalog has the backups of both kinds at some locations.
 type catalog struct {
+	lineage.Catalog
 	locations []string
+	stores    []objstore.Store   // those that were listed
 	log       *continuous.Backup // nil if there is none
 	logAt     string
 	files     map[inventory.Snapshot]string // paths or URLs
-	eligible  []inventory.Snapshot          // all but those of restore drills
+	names     []string
+	records   lineage.Records // the stored ones
 }
 
 // findBackups returns, even with an error, all that it has found.
 func findBackups(ctx context.Context, cmd *cobra.Command, locations ...string) (c catalog, err error) {
 	c.locations = slices.Compact(slices.DeleteFunc(locations, func(l string) bool { return l == "" }))
 	c.files = map[inventory.Snapshot]string{}
+	var timelines []lineage.Timeline
 	for _, location := range c.locations {
 		found, findErr := cli.FindBackups(ctx, cmd, location)
-		if err = errors.Join(err, findErr); c.log == nil {
+		if c.log == nil && found.Continuous != nil {
 			c.log, c.logAt = found.Continuous, location
+			timelines, findErr = c.log.Origins(ctx)
 		}
-		c.eligible = append(c.eligible, found.WithoutDrills().Snapshots...)
-		slices.SortFunc(c.eligible, inventory.ByRevision)
+		err = errors.Join(err, findErr)
 		for _, s := range found.Snapshots {
 			c.files[s] = strings.TrimSuffix(location, "/") + "/" + found.File(s)
 		}
+		if found.Store == nil {
+			c.records = lineage.Merge(c.records, recordsBeside(ctx, location))
+			continue
+		}
+		records, readErr := lineage.Read(ctx, found.Store, found.Names, c.records)
+		err = errors.Join(err, readErr)
+		c.records = lineage.Merge(c.records, records)
+		c.stores = append(c.stores, found.Store)
+		c.names = append(c.names, found.Names...)
 	}
+	c.Catalog = lineage.NewCatalog(c.records, inventory.Parse(slices.Values(c.names)), timelines)
 	return c, err
 }
+
+// recordsBeside returns the records of one scheduled snapshot. It can be restored without them,
+// so errors only leave its origin unknown.
+func recordsBeside(ctx context.Context, file string) lineage.Records {
+	name, scheduled := inventory.ParseFile(file)
+	dir, _ := path.Split(strings.TrimPrefix(file, "file://"))
+	store, err := objstore.Open(dir, cli.S3Options(ctx))
+	if !scheduled || err != nil {
+		return nil
+	}
+	names, _ := store.List(ctx, inventory.HiddenPrefix+name.ID)
+	records, _ := lineage.Read(ctx, store, names, nil)
+	return records
+}
+
+// learn adds records from elsewhere.
+func (c *catalog) learn(records ...lineage.Record) {
+	c.records = lineage.Merge(c.records, records)
+	c.Catalog = lineage.NewCatalog(c.records, c.Inventory, c.Timelines)
+}
+
+// writerOf returns the writer that a server with these settings and data would be.
+func writerOf(flags *cli.DataFlags, data cli.Location) lineage.Writer {
+	if data.Data == nil {
+		return lineage.Writer{}
+	}
+	server := flags.Config.Server
+	return lineage.Here(server.Backup.MachineName, server.Name, cmp.Or(absolute(data.Directory()), data.Data.String()))
+}
+
+const errNoLog advice.Code = "no-continuous-backup"
 
 // backups is findBackups at the server's own locations.
 func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catalog, error) {
@@ -54,14 +101,11 @@ func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catal
 		b.Dir = filepath.Join(cmp.Or(s.Config.Server.DataDir, dir), layout.Snapshots)
 	}
 	c, err := findBackups(ctx, cmd, b.Continuous, b.Dir)
+	c.learn(lineage.Load(s.data.Directory()))
 	if err == nil && b.Continuous != "" && c.log == nil { // a snapshot may be much older
-		err = fmt.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
+		err = errNoLog.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
 	}
 	return c, err
-}
-
-func (c catalog) snapshots() []inventory.Snapshot {
-	return slices.SortedFunc(maps.Keys(c.files), inventory.ByRevision)
 }
 
 func (c catalog) empty() bool { return c.log == nil && len(c.files) == 0 }
@@ -72,56 +116,30 @@ func (c catalog) errEmpty() error {
 		cmp.Or(strings.Join(c.locations, " or "), "the server's settings"))
 }
 
-func newList(environ []string) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list [LOCATION]",
-		Aliases: []string{"ls"},
-		Short:   "List the snapshots, and the times that a continuous backup can restore",
-		Long:    listHelp,
-		Example: "  keelson snapshot list\n  keelson snapshot list s3://backups/site-17",
-		Args:    optionalFile(environ),
-	}
-	s := addServerSettings(cmd)
-	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		var c catalog
-		switch err = s.load(cmd, environ); {
-		case len(args) > 0: // it needs no settings
-			c, err = findBackups(s.WithS3(ctx), cmd, args[0])
-		case err == nil:
-			c, err = s.backups(s.WithS3(ctx), cmd)
-		}
-		switch {
-		case len(c.locations) == 0 && s.data.Kind == cli.KindNone:
-			return cmp.Or(err, errNoSettings)
-		case c.empty():
-			return cmp.Or(err, c.errEmpty())
-		}
-		return errors.Join(err, c.print(ctx, cmd))
-	})
-	return cmd
-}
-
-func (c catalog) print(ctx context.Context, cmd *cobra.Command) (err error) {
-	table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KIND\tTIME\tREVISION\tSOURCE")
-	for _, s := range c.snapshots() {
-		fmt.Fprintf(table, "snapshot\t%s\t%d\t%s\n", moment(s.Time), s.Revision, c.files[s])
-	}
-	var timelines []continuous.Timeline
-	if c.log != nil {
-		timelines, err = c.log.Status(ctx)
-	}
-	for _, t := range timelines {
-		if t.Problem != "" {
-			err = errors.Join(err, fmt.Errorf("timeline %d: %s", t.Number, t.Problem))
-		}
-		if t.Restorable() {
-			fmt.Fprintf(table, "continuous\t%s to %s\t%d to %d\t%s --timeline=%d\n",
-				moment(t.Oldest.Time), moment(t.Newest.Time), t.Oldest.Revision, t.Newest.Revision, c.logAt, t.Number)
-		}
-	}
-	return errors.Join(err, table.Flush())
-}
-
 // moment prints a time in a form that --at accepts.
 func moment(t time.Time) string { return t.Local().Format(time.RFC3339) }
+
+// OtherStore describes a store other than the one with this ID whose backups are in the locations of the
+// installed service, or returns "". A store that a reset has discarded does not count.
+func OtherStore(ctx context.Context, id string) (string, error) {
+	cmd := new(cobra.Command)
+	s := addServerSettings(cmd)
+	if err := s.load(cmd, nil); err != nil {
+		return "", err
+	}
+	c, err := s.backups(s.WithS3(ctx), cmd)
+	if err != nil && !errors.Is(err, errNoLog) {
+		return "", fmt.Errorf("cannot check keelson's backup locations: %w", err)
+	}
+	own := c.Own(writerOf(s.DataFlags, s.data))
+	for _, store := range c.Stores() {
+		r, _ := c.Resolve(store.Series)
+		_, ships := c.TimelineOf(r)
+		// After a reset, other snapshots raise no alarm, but a continuous backup takes only one store.
+		harmless := own.Began == lineage.Reset && (store.Series == own.Series || !ships)
+		if r.Exists() && store.Data != id && !harmless {
+			return fmt.Sprintf("the backups of another store, %s (origin: %s)", r.Series, r.Origin()), nil
+		}
+	}
+	return "", nil
+}

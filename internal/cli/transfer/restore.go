@@ -5,23 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-// recovery is keelson restore. It changes nothing until the backup is verified and the user has agreed.
+// recovery is keelson restore, and keelson reset. It changes nothing until the backup is verified and the user has agreed.
 type recovery struct {
 	restore.Job
 	*serverSettings
@@ -29,11 +26,12 @@ type recovery struct {
 	selection           selection
 	rehearsal           string
 	yes, noCopy, rejoin bool
-	newRevision         int64
+	reset               bool // the command is keelson reset
 
-	to   cli.Location
-	old  replaced
-	kept string // where the copy of old goes; empty if there is none
+	to      cli.Location
+	old     replaced
+	foreign string // how the backup is not the server's own; empty if it is
+	kept    string // where the copy of old goes; empty if there is none
 }
 
 func newRecovery(environ []string) *cobra.Command {
@@ -52,7 +50,30 @@ func newRecovery(environ []string) *cobra.Command {
 	f.StringVar(&r.rehearsal, "to", "", "rehearse: restore into this new `directory`, and leave the server and its backups alone")
 	f.BoolVar(&r.noCopy, "no-copy", false, "keep no copy of the replaced data, so the restore cannot be undone")
 	f.BoolVar(&r.rejoin, "rejoin", false, "set this node's data aside, so that it joins the node that you have restored")
-	f.Int64Var(&r.newRevision, "new-revision", 0, "with --initial-cluster, the `revision` that the restore of the first node printed")
+	f.Int64Var(&r.NewRevision, "new-revision", 0, "with --initial-cluster, the `revision` that the restore of the first node printed")
+	return r.command(environ)
+}
+
+func newReset(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "reset",
+		Short:   "Set a server's data aside, and start over with an empty store",
+		Long:    resetHelp,
+		Example: "  keelson reset --dry-run\n  keelson reset",
+		Args:    cli.NoArgs,
+	}
+	r, f := &recovery{cmd: cmd, reset: true}, cmd.Flags()
+	f.SortFlags = false
+	f.BoolVar(&r.DryRun, "dry-run", false, "show the plan, but change nothing; the server may be running")
+	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask")
+	f.BoolVar(&r.noCopy, "no-copy", false, "keep no copy of the data, so only a backup can undo the reset")
+	f.Int64Var(&r.NewRevision, "new-revision", 0, "with --initial-cluster, the `revision` that the reset of the first node printed")
+	return r.command(environ)
+}
+
+// command adds the server's settings and the action.
+func (r *recovery) command(environ []string) *cobra.Command {
+	cmd := r.cmd
 	r.serverSettings = addServerSettings(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		source := cmp.Or(args...)
@@ -66,7 +87,7 @@ func newRecovery(environ []string) *cobra.Command {
 		defer stop()
 		err := r.run(r.WithS3(ctx), source)
 		if err != nil && ctx.Err() != nil { // err would blame the backup or its storage
-			return errors.New("interrupted: to restore, run the command again")
+			return fmt.Errorf("interrupted: to %s, run the command again", cmd.Name())
 		}
 		return err
 	}
@@ -77,6 +98,7 @@ func newRecovery(environ []string) *cobra.Command {
 func (r *recovery) parse(source string) error {
 	server := &r.DataFlags.Config.Server
 	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", datastore.Config{Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
+	r.Rehearsal, r.Writer = !r.Replace, writerOf(r.DataFlags, r.data)
 	switch typed := r.cmd.Flags().Changed; {
 	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
 		return config.Usagef("--to takes a new directory")
@@ -91,7 +113,7 @@ func (r *recovery) parse(source string) error {
 			return err
 		}
 	}
-	if r.To = r.to.Data; r.newRevision != 0 && !r.SeveralNodes() {
+	if r.To = r.to.Data; r.NewRevision != 0 && !r.SeveralNodes() {
 		return config.Usagef("--new-revision is only for nodes with --initial-cluster")
 	}
 	return nil
@@ -103,10 +125,16 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 		return err
 	}
 	running := r.checkStopped(ctx)
-	if running != nil && (!r.DryRun || !errors.Is(running, datalog.ErrInUse)) {
+	switch {
+	case running == nil, r.DryRun && errors.Is(running, datalog.ErrInUse):
+		r.old = inspectReplaced(ctx, r.cmd, r.to)
+	case r.DryRun && !r.reset && r.to.Directory() == "" && ctx.Err() == nil:
+		cli.Warnf(r.cmd, "a real restore needs the database, which cannot be used now: %v", running)
+		r.old = replaced{exists: true, obstacle: "unavailable"}
+	default:
 		return running
 	}
-	if r.old = inspectReplaced(ctx, r.cmd, r.to); r.old.exists && !r.noCopy {
+	if r.old.exists && !r.noCopy {
 		r.kept = r.old.keptName(r.to, r.DataFlags, r.to.Directory() != "")
 	}
 	if r.rejoin {
@@ -118,7 +146,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 	if b.count, err = copyAll(ctx, r.cmd, b, datalog.NewSink(nil, datalog.Options{}).DryRun(), "verifying"); err != nil {
-		return tryAnother(fmt.Errorf("%s: nothing was changed: %w", b.address, err))
+		return tryAnother(fmt.Errorf("%s: nothing was changed: %w", b.Address, err))
 	}
 	if r.old.exists {
 		err = checkNotTenant(ctx, r.cmd, &r.Job, b.State())
@@ -126,12 +154,10 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 	if err = cmp.Or(err, r.to.CheckSpace(b.count.needs())); err != nil {
 		return err
 	}
-	if r.printPlan(ctx, b); r.DryRun {
-		cli.Printf(r.cmd, "\nThe backup is intact. This was a dry run, so nothing was changed.")
-		if running != nil {
-			cli.Printf(r.cmd, "Before a real restore, stop every keelson server that uses this data%s.", r.how("stop"))
-		}
-		return nil
+	r.foreign = r.foreignness(b)
+	r.printPlan(ctx, b)
+	if r.DryRun {
+		return r.concludeDryRun(b, errors.Is(running, datalog.ErrInUse))
 	}
 	if err := r.change(ctx, b.count.needs(), func() error { return r.write(ctx, b) }); err != nil {
 		return err
@@ -154,7 +180,11 @@ func (r *recovery) checkStopped(ctx context.Context) error {
 	case !r.Replace && (errors.Is(err, datalog.ErrExists) || errors.Is(err, datalog.ErrInUse)):
 		return fmt.Errorf("--to: %s already has data: name a new directory", r.to)
 	case errors.Is(err, datalog.ErrInUse):
-		return fmt.Errorf("%s: nothing was changed: %w\nStop kube-apiserver and keelson%s on every machine, and try again. To rehearse instead, add --dry-run or --to=DIRECTORY", r.to, err, r.how("stop"))
+		err = fmt.Errorf("%s: nothing was changed: %w\nStop kube-apiserver and keelson%s on every machine, and try again", r.to, err, r.how("stop"))
+		if r.reset {
+			return err
+		}
+		return advice.Hint(err, ". To rehearse instead, add --dry-run or --to=DIRECTORY")
 	}
 	return r.to.Explain(err)
 }
@@ -183,21 +213,19 @@ func (r *recovery) change(ctx context.Context, needs snapshot.State, replace fun
 }
 
 func (r *recovery) write(ctx context.Context, b *chosen) error {
-	if err := r.raise(ctx, b); err != nil {
+	_, kept := restore.Kept(keptDir(r.to, r.DataFlags)) // an interrupted restore may have left nothing else
+	r.Replaced = max(r.old.Revision, kept)
+	err := r.Run(ctx, b.Source, func(src snapshot.Source, sink *datalog.Sink) error {
+		_, err := copyAll(ctx, r.cmd, src, sink, "restoring")
 		return err
-	}
-	sink, src, err := r.Sink(b.Source)
-	if err == nil {
-		_, err = copyAll(ctx, r.cmd, src, sink, "restoring")
-	}
-	if err == nil {
-		err = r.Finish(ctx)
-	}
-	if err == nil && !r.Replace {
-		err = durable.Write(filepath.Join(r.to.Directory(), layout.Rehearsal), nil)
-	}
-	if err != nil {
+	})
+	switch {
+	case errors.Is(err, restore.ErrBehind):
+		return fmt.Errorf("nothing was changed: %w: %s it without --new-revision, and then all other nodes", err, r.cmd.Name())
+	case err != nil:
 		return advice.Hint(r.to.Explain(err), "\nFix the cause, and run the command again before you start keelson")
+	case r.Result.Unrecorded != nil:
+		cli.Warnf(r.cmd, "the backup location learns of this %s only once the server runs: %v", r.cmd.Name(), r.Result.Unrecorded)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -64,7 +65,9 @@ func (r *recovery) checkPeers(ctx context.Context) error {
 
 // emptyNode is --rejoin.
 func (r *recovery) emptyNode(ctx context.Context) error {
-	if r.old.obstacle == "" && r.old.Revision > 1 && !drivers.IsNode(r.to.Directory()) {
+	record := lineage.Load(r.to.Directory())
+	blank := record.Began == lineage.Reset && !record.Served // the operator has reset every node
+	if !blank && r.old.obstacle == "" && r.old.Revision > 1 && !drivers.IsNode(r.to.Directory()) {
 		return fmt.Errorf("nothing was changed: %s has the data of a restore or of a single server: use --rejoin only on the other nodes", r.to)
 	}
 	cli.Printf(r.cmd, "Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))

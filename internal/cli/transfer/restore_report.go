@@ -13,20 +13,28 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 	say := func(label, text string) { cli.Printf(r.cmd, "%-10s %s", label+":", text) }
 	state := fmt.Sprintf("revision %d, %s%s", b.State().Revision, english.Plural(int(b.count.keys), "key", ""), accountsOf(b.State()))
-	if !b.time.IsZero() {
-		state = fmt.Sprintf("%s (%s), %s", moment(b.time), humanize.Time(b.time), state)
+	if !b.Time.IsZero() {
+		state = fmt.Sprintf("%s (%s), %s", moment(b.Time), humanize.Time(b.Time), state)
 	}
-	say("Backup", b.address+" (verified)")
-	say("State", state)
+	if r.reset {
+		say("Backups", "stay, but are restored only if you name them")
+	} else {
+		say("Backup", b.Address+" (verified)")
+		say("Origin", b.Origin.Origin())
+		say("State", state)
+	}
 	if r.old.exists {
 		say("Replaces", fmt.Sprintf("%s (%s)", r.to, cmp.Or(r.old.obstacle, fmt.Sprint("revision ", r.old.Revision))))
 		say("Loses", r.losses(ctx, b))
@@ -42,16 +50,53 @@ func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 	} else if r.To != nil {
 		say("Into", r.to.String()+" (no data yet)")
 	}
+	if r.foreign != "" {
+		say("Caution", "this backup belongs to "+r.foreign)
+	}
 	if r.Replace {
 		warnIfAuthOff(r.cmd, r.old, r.selection != selection{}, b)
 	}
 	warnOfQuota(r.cmd, b.count, r.DataFlags.Config.Server.QuotaBackendBytes)
 }
 
+// foreignness says whose the backup is, or returns "" unless it is known not to be the server's own.
+func (r *recovery) foreignness(b *chosen) string {
+	own := r.Known.Of(r.Known.Own(r.Writer).Series)
+	switch relation := r.Known.Relation(r.Writer, b.Origin.Series); {
+	case r.data.Kind == cli.KindNone, b.Origin.Seq == 0:
+	case relation == lineage.OtherMachine:
+		return "another machine"
+	case own.Exists() && own.Lineage != b.Origin.Lineage:
+		return "another lineage than this server's data (" + printable.Line(own.Lineage) + ")"
+	}
+	return ""
+}
+
+func (r *recovery) concludeDryRun(b *chosen, running bool) error {
+	verdict := "The backup is intact. "
+	switch {
+	case b.stranger:
+		return errors.New("this server's data has no backup, and the one above belongs to another machine. Unless this machine replaces that one, give it its own backup location")
+	case r.reset:
+		verdict = ""
+	case r.foreign != "":
+		verdict = "The backup can be restored, but it belongs to " + r.foreign + ". "
+	}
+	cli.Printf(r.cmd, "\n%sThis was a dry run, so nothing was changed.", verdict)
+	if running {
+		cli.Printf(r.cmd, "Before a real %s, stop every keelson server that uses this data%s.", r.cmd.Name(), r.how("stop"))
+	}
+	return nil
+}
+
 // losses compares the keys, since the revisions say little about data that started empty or was restored.
 func (r *recovery) losses(ctx context.Context, b *chosen) string {
 	const unknown = "every write after that state"
-	if r.old.obstacle != "" { // opening damaged data could change it
+	if r.reset {
+		return "all keys, leases, users and roles"
+	}
+	crashed := r.to.Directory() != "" && !layout.Lacks(r.to.Directory(), layout.Database+"-wal")
+	if r.old.obstacle != "" || crashed && r.DryRun { // opening such data could change it
 		return unknown
 	}
 	src, err := r.To.Source(ctx, r.to.TempDir(), replacedLogger(r.cmd))
@@ -70,13 +115,17 @@ func (r *recovery) losses(ctx context.Context, b *chosen) string {
 }
 
 func (r *recovery) confirm(ctx context.Context) error {
-	if r.yes || !r.Replace {
+	if r.yes || !r.Replace && r.foreign == "" {
 		return nil
 	}
 	if in, ok := r.cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
 		return errors.New("nothing was changed: there is no terminal to ask on, so confirm with --yes")
 	}
-	ask := func() (bool, error) { return cli.Confirm(r.cmd.InOrStdin(), r.cmd.ErrOrStderr(), "Continue?"), nil }
+	question := "Continue?"
+	if r.foreign != "" {
+		question = "Restore the data of " + r.foreign + "?"
+	}
+	ask := func() (bool, error) { return cli.Confirm(r.cmd.InOrStdin(), r.cmd.ErrOrStderr(), question), nil }
 	if yes, _ := objstore.Await(ctx, ask); !yes {
 		return errors.New("nothing was changed")
 	}
@@ -85,8 +134,12 @@ func (r *recovery) confirm(ctx context.Context) error {
 
 func (r *recovery) printResult(b *chosen) {
 	say := func(format string, args ...any) { cli.Printf(r.cmd, format, args...) }
-	revision := b.State().Revision + r.Bump
-	say("\nRestored. The revision was raised to %d, so that clients list again.", revision)
+	revision := r.Result.Revision
+	if r.reset {
+		say("\nThe store is empty, and begins a new lineage at revision %d.", revision)
+	} else {
+		say("\nRestored. The revision was raised to %d, so that clients list again.", revision)
+	}
 	if dir := r.to.Directory(); !r.Replace {
 		say("Next: inspect it with keelson top --from=%s, or serve it without the server's settings:\n"+
 			"  keelson --datastore=sqlite --data-dir=%[1]s --listen-client-urls=%s\nThen delete the directory: it has all Secrets.",
@@ -101,10 +154,12 @@ func (r *recovery) printResult(b *chosen) {
 	if all, _ := restore.Kept(keptDir(r.to, r.DataFlags)); len(all) > 0 {
 		say("Replaced data has all Secrets, so delete it when you no longer need it: %s", strings.Join(all, " "))
 	}
-	c, others := r.DataFlags.Config.Server.Cluster, "--rejoin"
-	if r.SeveralNodes() {
-		others = fmt.Sprintf("%s --new-revision=%d", shellquote.Word(b.address), revision)
-		if state, isLog := b.Source.(*continuous.Source); isLog && b.at.IsZero() {
+	c, others := r.DataFlags.Config.Server.Cluster, "restore --rejoin"
+	if r.SeveralNodes() && r.reset {
+		others = fmt.Sprint("reset --new-revision=", revision)
+	} else if r.SeveralNodes() {
+		others = fmt.Sprintf("restore %s --new-revision=%d", shellquote.Word(b.Address), revision)
+		if state, isLog := b.Source.Source.(*continuous.Source); isLog && b.at.IsZero() {
 			others += fmt.Sprintf(" --timeline=%d --revision=%d", state.Timeline, state.State().Revision)
 		} else if isLog { // leases and users change between revisions
 			others += fmt.Sprintf(" --timeline=%d --at=%s", state.Timeline, moment(b.at))
@@ -112,13 +167,16 @@ func (r *recovery) printResult(b *chosen) {
 	}
 	where := ""
 	switch {
-	case r.newRevision != 0:
+	case r.NewRevision != 0:
 		where = " on all nodes once all are restored"
 	case r.SeveralNodes() || r.old.member || len(c.Join) > 0:
-		say("Start no node yet: the others would serve the old data. First run this on EVERY other node, with that node's settings:\n  keelson restore %s", others)
+		say("Start no node yet: the others would serve the old data. First run this on EVERY other node, with that node's settings:\n  keelson %s", others)
 		where = " on all nodes together"
 	case c.InitialCluster != "" || len(c.ListenPeerURLs) > 0: // a lost disk has no record of them
 		say("If other nodes have joined this one, first stop them, and run keelson restore --rejoin on each.")
 	}
-	say("Next: start keelson%s%s, and check it with keelson status.\nThen start kube-apiserver, and restart the controller manager, the scheduler and the kubelets.", r.how("start"), where)
+	say("Next: start keelson%s%s, and check it with keelson status.", r.how("start"), where)
+	if !r.reset {
+		say("Then start kube-apiserver, and restart the controller manager, the scheduler and the kubelets.")
+	}
 }

@@ -1,122 +1,148 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // chosen is the open backup that keelson restore uses.
 type chosen struct {
-	snapshot.Source
-	address string
-	origin  string    // the scheduled snapshot whose store the restored data continues
-	at      time.Time // --at
-	time    time.Time // zero if unknown
-	highest int64     // the highest revision of any snapshot
-	count   *tally
+	restore.Source
+	at       time.Time // --at
+	count    *tally
+	stranger bool // nobody has named it, and the server has had other data, which has no backup
 }
 
 // choose opens the best backup at source, or else at the server's locations. If that one is unusable,
 // the user must name another, since it would lose more.
-func (r *recovery) choose(ctx context.Context, source string, q continuous.Query) (b *chosen, err error) {
+func (r *recovery) choose(ctx context.Context, source string, q continuous.Query) (_ *chosen, err error) {
 	own, err := r.backups(ctx, r.cmd)
 	c := own
-	if source != "" {
-		if err != nil {
+	if source != "" || r.reset {
+		if err != nil && (!r.reset || !errors.Is(err, errNoLog)) {
 			cli.Warnf(r.cmd, "the server's own backups cannot be read: %v", err)
 		}
 		c, err = findBackups(ctx, r.cmd, source)
+		c.learn(own.records...)
 	}
+	b, choice := &chosen{at: q.At}, c.Choose(r.Writer)
 	switch {
 	case err != nil:
+	case r.reset:
+		b.Source = restore.Blank()
+	case source == "" && choice.Reset:
+		err = errors.New("the store was reset, and has had no backup since")
 	case !c.empty():
-		b, err = r.openBest(ctx, c, q)
+		b.Source, err = r.openBest(ctx, c, choice, q)
+		b.stranger = source == "" && choice.Stranger && choice.Relation == lineage.OtherMachine
 	case source == "":
 		return nil, c.errEmpty()
 	case q != continuous.Query{}:
 		return nil, config.Usagef("--at, --revision and --timeline need a directory or prefix with backups, and %s is none", source)
 	default:
-		b, err = r.openOne(ctx, source)
+		b.Source, err = r.openOne(ctx, c, source)
 	}
 	if err != nil {
 		return nil, tryAnother(err)
 	}
-	b.at, b.origin = q.At, b.address
-	if last, sure := restore.BestSnapshot(own.eligible, nil, time.Time{}); sure && b.time.IsZero() {
-		b.origin = own.files[last]
-	}
-	for _, s := range append(own.snapshots(), c.snapshots()...) {
-		b.highest = max(b.highest, s.Revision)
-	}
-	// Whatever the source, the server must be able to continue its continuous backup.
-	if r.Backup = c.log; c.log == nil {
-		r.Backup = own.log
-	}
+	r.connect(own, c, b.Source)
 	return b, nil
+}
+
+// connect tells the job of the server's own backups. Whatever the source, the server must be able to
+// continue its continuous backup, but it must not take over that of another store.
+func (r *recovery) connect(own, source catalog, from restore.Source) {
+	all := inventory.Parse(slices.Values(slices.Concat(own.names, source.names)))
+	r.Known = lineage.NewCatalog(lineage.Merge(source.records, lineage.Records{from.Origin}), all, own.Timelines)
+	r.Locations = own.stores
+	if n := len(own.Timelines); n > 0 {
+		shipper := r.Known.Of(own.Timelines[n-1].Series)
+		relation := r.Known.Relation(r.Writer, shipper.Series)
+		unrelated := from.Origin.Exists() && from.Origin.Lineage != shipper.Lineage
+		if r.reset && relation != lineage.Own || unrelated && relation == lineage.OtherMachine {
+			cli.Warnf(r.cmd, "%s belongs to other data (origin: %s): before you start keelson, set --continuous-backup to an empty location", own.logAt, shipper.Origin())
+			own.log = nil
+		}
+	}
+	r.Backup = own.log
+	if _, isLog := from.Source.(*continuous.Source); isLog {
+		r.Backup = source.log
+	}
 }
 
 func tryAnother(err error) error {
 	return advice.Hint(err, "\nkeelson snapshot list shows the backups, and keelson restore SOURCE restores the one that you name")
 }
 
-func (r *recovery) openBest(ctx context.Context, c catalog, q continuous.Query) (_ *chosen, err error) {
-	var own []string
-	var state *continuous.Source
+// openBest opens the newer of the chosen store's snapshot and continuous backup.
+func (r *recovery) openBest(ctx context.Context, c catalog, choice lineage.Choice, q continuous.Query) (none restore.Source, err error) {
 	exact := q.Revision != 0 || q.Timeline != 0
-	if q.Aside = r.to.TempDir(); c.log != nil {
-		if own, err = c.log.DataNames(ctx); err == nil {
-			wait := waiting.For(ctx, "the backup: it is large, or its storage is slow")
-			state, err = c.log.Read(ctx, q)
-			wait.End()
-		}
-		if err != nil && (exact || !errors.Is(err, continuous.ErrOutside)) {
-			return nil, fmt.Errorf("nothing was changed: %w", err)
-		}
+	if choice.Rival.Exists() && !exact {
+		return none, fmt.Errorf("the backups belong to different stores, such as %s (origin: %s) and %s (origin: %s), so you have to choose one",
+			choice.Series, choice.Origin(), choice.Rival.Series, choice.Rival.Origin())
 	}
-	for s, file := range c.files { // no other server writes into the data directory
-		if filepath.Dir(absolute(file)) == filepath.Join(r.data.Directory(), layout.Snapshots) {
-			own = append(own, s.ID)
-		}
+	state, err := r.readLog(ctx, c, choice.Record, q)
+	if err != nil && (exact || !errors.Is(err, continuous.ErrOutside)) {
+		return none, fmt.Errorf("nothing was changed: %w", err)
 	}
-	switch best, sure := restore.BestSnapshot(c.eligible, own, q.At); {
-	case state != nil && (exact || !sure || best.Revision <= state.State().Revision || best.Time.Before(state.Time)):
+	switch best, rival := c.Snapshot(choice.Record, q.At); {
+	case state != nil && (exact || rival.ID != "" || best.Revision <= state.State().Revision || best.Time.Before(state.Time)):
 		for _, warning := range state.Warnings {
 			cli.Warnf(r.cmd, "%s", warning)
 		}
-		return &chosen{Source: state, address: c.logAt, time: state.Time}, nil
+		return restore.FromLog(state, c.logAt, c.Catalog), nil
 	case exact:
-		return nil, config.Usagef("--revision and --timeline need a continuous backup")
-	case !sure:
-		return nil, errors.New("the snapshots belong to different stores or histories, so you have to choose one")
+		return none, config.Usagef("--revision and --timeline need a continuous backup")
+	case rival.ID != "":
+		return none, errors.New("the snapshots belong to different histories, so you have to choose one")
 	case best.ID == "":
-		return nil, errors.New("no backup has data from that time or earlier")
+		return none, errors.New("no backup has data from that time or earlier")
 	default:
 		if state != nil {
 			_ = state.Close() // a temporary file
 		}
-		return r.openOne(ctx, c.files[best])
+		return r.openOne(ctx, c, c.files[best])
 	}
 }
 
+// readLog returns the selected state of the continuous backup, or nil if that has nothing of the store.
+func (r *recovery) readLog(ctx context.Context, c catalog, store lineage.Record, q continuous.Query) (*continuous.Source, error) {
+	if c.log == nil {
+		return nil, nil
+	}
+	own, last := c.TimelineOf(store)
+	if !last && store.Exists() && len(c.Timelines) > 0 && q.Timeline == 0 && q.Revision == 0 {
+		other := c.Timelines[len(c.Timelines)-1]
+		if q.At.IsZero() || c.Relation(r.Writer, other.Series) != lineage.Own {
+			cli.Warnf(r.cmd, "ignoring timeline %d of %s, which has other data than this server had last (origin: %s): to restore it, add --timeline=%[1]d",
+				other.Number, c.logAt, c.Of(other.Series).Origin())
+			if own.Number == 0 {
+				return nil, nil
+			}
+			q.Timeline = own.Number
+		}
+	}
+	defer waiting.For(ctx, "the backup: it is large, or its storage is slow").End()
+	q.Aside = r.to.TempDir()
+	return c.log.Read(ctx, q)
+}
+
 // openOne opens a snapshot, or the directory that an earlier restore has kept.
-func (r *recovery) openOne(ctx context.Context, address string) (*chosen, error) {
-	name, _ := inventory.ParseFile(address)
-	b := &chosen{address: address, time: name.Time}
+func (r *recovery) openOne(ctx context.Context, c catalog, address string) (restore.Source, error) {
+	b := restore.FromFile(nil, address, c.Catalog)
 	from, err := cli.ParseLocation(address)
 	switch dir := from.Directory(); {
 	case err != nil:
@@ -127,39 +153,8 @@ func (r *recovery) openOne(ctx context.Context, address string) (*chosen, error)
 	case layout.Lacks(dir, layout.Database):
 		err = catalog{locations: []string{address}}.errEmpty()
 	default:
+		b.Origin = lineage.Load(dir)
 		b.Source, err = from.Data.Source(ctx, r.to.TempDir(), replacedLogger(r.cmd))
 	}
 	return b, err
-}
-
-// raise names the restored data, and takes its revision above all that clients can have seen.
-func (r *recovery) raise(ctx context.Context, b *chosen) (err error) {
-	revision := b.State().Revision
-	_, kept := restore.Kept(keptDir(r.to, r.DataFlags)) // an interrupted restore may have left nothing else
-	seen := max(revision, b.highest, r.old.Revision, kept)
-	var raised, byLog int64
-	state, isLog := b.Source.(*continuous.Source)
-	if !isLog { // the clock tells two restores apart if the disk was lost between them
-		raised = max(revision, b.highest) + bump.ByClock()
-	}
-	switch {
-	case isLog && r.SeveralNodes():
-		_, err = r.Raise(ctx, state)
-		if byLog = revision + r.Bump; errors.Is(err, restore.ErrUnrecorded) {
-			byLog, err = seen+bump.ByClock(), nil
-		}
-	case r.Backup != nil:
-		byLog, err = r.Backup.RaisedRevision(ctx, seen, !r.Replace)
-	}
-	if err == nil && r.Replace { // a rehearsal stays a stranger to the backup, so it can never take it over
-		err = r.Identify(ctx, b.origin)
-	}
-	if r.newRevision != 0 && r.newRevision < seen {
-		return fmt.Errorf("nothing was changed: this node has reached revision %d: restore it without --new-revision, and then all other nodes", seen)
-	}
-	if raised = max(raised, byLog); raised <= seen { // only then, or the revision would run ahead of the clock
-		raised = seen + bump.Restore
-	}
-	r.Bump = cmp.Or(r.newRevision, raised) - revision
-	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
@@ -133,14 +134,16 @@ func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
 	testaid.Must(t, os.WriteFile(s.dir+"/key", []byte(key.String()), 0o600))
 	s.start()
 	s.swap("", "old")
-	s.save(s.dir + "/data/snapshots/keelson-00000000000000aa-2-20260102T060000Z.db")
+	testaid.Eventually(t, "the data is recorded", func() bool { return lineage.Load(s.dir + "/data").Exists() })
+	own := s.dir + "/data/snapshots/keelson-" + lineage.Load(s.dir+"/data").Series
+	s.save(own + "-2-20260102T060000Z.db")
 	s.swap("old", "shipped")
 	clitest.Settles(t, clitest.ExitOK, s.restore+"--dry-run", "/log (verified)", "revision 3")
 	shows(t, clitest.ExitOK, s.restore+"--dry-run --at=2026-01-03T00:00:00Z", ".db (verified)")
 	s.stop()
 	s.start("--continuous-backup=", "--backup-encrypt-to=")
 	s.swap("shipped", "unshipped")
-	newest := s.save(s.dir + "/data/snapshots/keelson-00000000000000aa-4-20990102T060000Z.db")
+	newest := s.save(own + "-4-20990102T060000Z.db")
 	s.stop()
 	shows(t, clitest.ExitOK, s.restore+"--dry-run", newest)
 	testaid.Must(t, os.Truncate(newest, 5000))

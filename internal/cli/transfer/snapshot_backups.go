@@ -14,12 +14,11 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // selection selects a state among backups.
@@ -57,87 +56,73 @@ func (s *selection) query(cmd *cobra.Command, severalNodes bool) (q continuous.Q
 }
 
 // locate resolves the argument of restore to a continuous backup, or else to one snapshot.
-func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) (*continuous.Backup, cli.Location, error) {
-	found, err := cli.FindBackups(ctx, cmd, text)
+func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) (catalog, cli.Location, error) {
+	found, err := findBackups(ctx, cmd, text)
 	selects := q != continuous.Query{}
 	switch {
 	case err != nil && (selects || !errors.Is(err, cli.ErrUnlisted)):
-		return nil, cli.Location{}, err
-	case found.Continuous != nil:
-		return found.Continuous, cli.Location{Address: text}, nil
-	case len(found.Snapshots) > 0 && q.Revision == 0 && q.Timeline == 0:
-		if text, err = newestSnapshot(text, found.Inventory, q.At); err != nil {
-			return nil, cli.Location{}, err
+		return found, cli.Location{}, err
+	case found.log != nil:
+		return found, cli.Location{Address: text}, nil
+	case len(found.files) > 0 && q.Revision == 0 && q.Timeline == 0:
+		if text, err = found.newestSnapshot(q.At); err != nil {
+			return found, cli.Location{}, err
 		}
-	case len(found.Snapshots) > 0:
-		return nil, cli.Location{}, config.Usagef("%s has only snapshots, so --revision and --timeline do not apply: use --at, or name one snapshot", text)
+	case len(found.files) > 0:
+		return found, cli.Location{}, config.Usagef("%s has only snapshots, so --revision and --timeline do not apply: use --at, or name one snapshot", text)
 	case selects:
-		return nil, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state: check the path or prefix", text)
+		return found, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state: check the path or prefix", text)
 	}
 	from, err := cli.ParseLocation(text) // for etcd's data directory, this is the file in it
 	if err == nil && from.Kind != cli.KindFile && from.Kind != cli.KindS3 {
 		err = config.Usagef("%s is not a file in etcd's format, and has no backups: name a snapshot, or the data directory of a stopped etcd; for other places use keelson import. "+
 			"If it should have backups, check the path, and that its volume is mounted", from)
 	}
-	return nil, from, err
+	return found, from, err
 }
 
 // newestSnapshot returns the path or URL of the newest scheduled snapshot that is not after at, which may be zero.
-func newestSnapshot(location string, found inventory.Inventory, at time.Time) (string, error) {
-	dir := strings.TrimSuffix(strings.TrimPrefix(location, "file://"), "/") + "/"
-	switch newest, rival := found.Until(at).Newest(); {
+func (c catalog) newestSnapshot(at time.Time) (string, error) {
+	pathOf := func(s inventory.Snapshot) string { return strings.TrimPrefix(c.files[s], "file://") }
+	newest, rival := c.Inventory.Until(at).Newest()
+	if only := c.Choose(lineage.Writer{}); rival.ID != "" && only.Seq > 0 && !only.Rival.Exists() { // one store, before and after a restore
+		newest, rival = c.Snapshot(only.Record, at)
+	}
+	switch {
 	case newest.ID == "":
 		return "", fmt.Errorf("there is no snapshot from %s or earlier", at.Format(time.RFC3339))
 	case rival.ID == "":
-		return dir + found.File(newest), nil
+		return pathOf(newest), nil
 	case rival.ID != newest.ID:
 		return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot",
 			min(newest.ID, rival.ID), max(newest.ID, rival.ID))
 	default:
 		return "", config.Usagef("%s has the highest revision, but %s was made later, as after --force-new-cluster or a change of the clock: name one snapshot",
-			dir+found.File(newest), dir+found.File(rival))
+			pathOf(newest), pathOf(rival))
 	}
 }
 
-// readContinuous returns the selected state, and adds the automatic bump to the revision.
-func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, to cli.Location) (snapshot.Source, error) {
+// readContinuous returns the selected state.
+func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (restore.Source, error) {
 	defer waiting.For(ctx, "reading the backup: it is large, or its storage is slow").End()
 	r.query.Aside = to.TempDir()
 	src, err := r.Backup.Read(ctx, r.query)
 	if err != nil {
-		return nil, fmt.Errorf("nothing was changed: %w", err)
+		return restore.Source{}, fmt.Errorf("nothing was changed: %w", err)
 	}
 	r.Backup.WarnOfSnapshots(src)
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
 	}
-	revision := src.State().Revision
-	if err := r.raise(ctx, cmd, src); err != nil {
-		return nil, errors.Join(err, src.Close())
-	}
-	cli.Printf(cmd, "selected timeline %d, revision %d, from %s", src.Timeline, revision, src.Time.Format(time.RFC3339))
-	return src, nil
+	cli.Printf(cmd, "selected timeline %d, revision %d, from %s", src.Timeline, src.State().Revision, src.Time.Format(time.RFC3339))
+	return restore.FromLog(src, from.Address, r.Known), nil
 }
 
-// raise is Job.Raise with advice.
-func (r *restoreCommand) raise(ctx context.Context, cmd *cobra.Command, src *continuous.Source) error {
-	raised, err := r.Raise(ctx, src)
-	switch {
-	case errors.Is(err, restore.ErrUnrecorded):
-		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
-			"or restore every node with --bump-revision=%d --mark-compacted", err, bump.ByClock())
-	case err != nil:
-		return err
-	case raised.Unrecorded != nil:
-		cli.Warnf(cmd, "this restore is not recorded in the backup, so a later one needs a higher --bump-revision: %v", raised.Unrecorded)
-	case r.DryRun && r.SeveralNodes() && r.bumpRevision == 0:
-		cli.Notef(cmd, "the restore of a cluster needs write access to the backup, which a dry run does not test")
+// noteOrigin names the origin of a backup, if that is recorded.
+func noteOrigin(cmd *cobra.Command, r lineage.Record) {
+	if r.Seq > 0 {
+		cli.Notef(cmd, "the backup's origin is %s", r.Origin())
 	}
-	if raised.Repeated {
-		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d",
-			src.State().Revision+r.Bump)
-	}
-	return nil
 }
 
 // printTimelines is keelson snapshot status for a continuous backup.

@@ -1,8 +1,9 @@
 package transfer
 
 import (
+	"errors"
 	"fmt"
-	"slices"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,22 +11,24 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers"
 )
 
 // TestNewestSnapshotOfTwoHistories: a survivor that was behind reuses revisions after it was forced.
 func TestNewestSnapshotOfTwoHistories(t *testing.T) {
 	const before, after = "keelson-0123456789abcdef-22-20200101T000000Z.db", "keelson-0123456789abcdef-4-20200103T000000Z.db"
-	for _, files := range [][]string{{before, after}, {after, before}} {
-		if got, err := newestSnapshot("dir", inventory.Parse(slices.Values(files)), time.Time{}); err == nil || !strings.Contains(err.Error(), after+" was made later") {
-			t.Errorf("got %q, %v", got, err)
-		}
-		if got, err := newestSnapshot("dir", inventory.Parse(slices.Values(files)), time.Date(2020, 1, 2, 0, 0, 0, 0, time.UTC)); got != "dir/"+before {
-			t.Errorf("before the fork: got %q, %v", got, err)
-		}
+	dir := t.TempDir() + "/"
+	testaid.Must(t, errors.Join(os.WriteFile(dir+before, nil, 0o600), os.WriteFile(dir+after, nil, 0o600)))
+	c, err := findBackups(t.Context(), new(cobra.Command), dir)
+	testaid.Must(t, err)
+	if got, err := c.newestSnapshot(time.Time{}); err == nil || !strings.Contains(err.Error(), after+" was made later") {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if got, err := c.newestSnapshot(time.Date(2020, 1, 2, 0, 0, 0, 0, time.UTC)); got != dir+before {
+		t.Errorf("before the fork: got %q, %v", got, err)
 	}
 }
 

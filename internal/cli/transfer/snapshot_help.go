@@ -89,7 +89,21 @@ const statusExamples = `  keelson snapshot status backup.db
   keelson snapshot status backup.db -w json`
 
 const listHelp = `List shows the scheduled snapshots and the continuous backup in a directory or an
-S3 prefix. Without LOCATION, it finds the server's backups as keelson restore does.`
+S3 prefix. Without LOCATION, it finds the server's backups as keelson restore does.
+
+With --recursive, it prints one line for each site in a bucket or directory, and downloads
+no data. A site is overdue an hour after a missed snapshot, or after an hour without an
+upload to its continuous backup. The exit code is 1 if any site is overdue or unreadable.`
+
+const resetHelp = `Reset replaces a server's data with an empty store. Use it after k3s-uninstall.sh,
+kubeadm reset or k0s reset, which leave keelson's data alone. It shows its plan and asks,
+keeps a copy of the data, and prints how to undo the reset.
+
+The old backups stay, but only keelson restore SOURCE restores them.
+
+It uses the settings of the installed service. For any other server, pass its
+--config-file, or all the flags or variables that it runs with. First stop keelson on every
+machine. In a cluster, reset one node; the command then prints what to run on the others.`
 
 const recoveryHelp = `Restore replaces a server's data with its best backup: the continuous backup or a
 scheduled snapshot, whichever is newer. It verifies the backup, shows what would be lost,

@@ -11,10 +11,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -37,7 +39,7 @@ type restoreCommand struct {
 }
 
 func newRestore(environ []string) *cobra.Command {
-	var r restoreCommand
+	r := restoreCommand{Job: restore.Job{Exact: true}}
 	cmd := &cobra.Command{
 		Use:     "restore FILE",
 		Short:   "Restore a snapshot, or etcd's db file, into keelson's data",
@@ -113,26 +115,26 @@ func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) 
 
 // run restores the backup at location. A dry run continues after a refusal, and reports it at the end.
 func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location string, to cli.Location) (err error) {
-	var from cli.Location
-	if r.Backup, from, err = locate(ctx, cmd, location, r.query); err != nil {
+	found, from, err := locate(ctx, cmd, location, r.query)
+	if err != nil {
 		return err
 	}
-	if err := r.Identify(ctx, from.Address); err != nil {
-		return err
-	}
+	found.learn(lineage.Load(to.Directory()))
+	r.Backup, r.Known, r.Writer = found.log, found.Catalog, writerOf(r.data, to)
 	refused := r.checkTarget(ctx, cmd, to) // before reading the file, which may be large
 	if refused != nil && !r.DryRun {
 		return refused
 	}
 	if r.Replace {
 		r.old = inspectReplaced(ctx, cmd, to)
-		r.Replaced.Revision = r.old.Revision
+		r.Replaced = r.old.Revision
 	}
 	src, err := r.open(ctx, cmd, from, to)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
+	noteOrigin(cmd, src.Origin)
 	state := src.State()
 	if refused == nil && r.Replace {
 		if refused = checkNotTenant(ctx, cmd, &r.Job, state); refused == nil {
@@ -142,11 +144,8 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 	if refused = cmp.Or(refused, to.CheckSpace(state)); refused != nil && !r.DryRun {
 		return refused
 	}
-	if r.Replace {
-		if !r.IsNode() {
-			warnIfMember(cmd, to.Directory())
-		}
-		warnOfLosses(ctx, cmd, to, r.Replaced.Revision, state.Revision+min(r.Bump, math.MaxInt64-state.Revision))
+	if r.Replace && !r.IsNode() {
+		warnIfMember(cmd, to.Directory())
 	}
 	if err = r.write(ctx, cmd, src, from, to); r.DryRun {
 		return cmp.Or(err, wouldRefuse(refused))
@@ -182,46 +181,70 @@ func checkNotTenant(ctx context.Context, cmd *cobra.Command, job *restore.Job, b
 		"start the server and use keelson tenant restore, or restore into a new place", tenant, to)
 }
 
-// write copies src, and prints the result.
-func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src snapshot.Source, from, to cli.Location) error {
-	sink, kept, err := r.Sink(src)
-	if err != nil {
+// write restores src, and prints the result.
+func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src restore.Source, from, to cli.Location) error {
+	var count *tally
+	var written *datalog.Sink
+	err := r.Run(ctx, src, func(kept snapshot.Source, sink *datalog.Sink) (err error) {
+		r.warnOfRevision(ctx, cmd, to)
+		into, verb := snapshot.Sink(sink), "restoring"
+		if r.DryRun {
+			into, verb = sink.DryRun(), "checking"
+		}
+		count, err = copyAll(ctx, cmd, kept, into, verb)
+		written, r.copying = sink, !errors.Is(err, snapshot.ErrInvalid)
+		if err == nil {
+			warnIfAuthOff(cmd, r.old, r.selection != selection{}, kept)
+		}
 		return err
-	}
-	into, verb := snapshot.Sink(sink), "restoring"
-	if r.DryRun {
-		into, verb = sink.DryRun(), "checking"
-	}
-	count, err := copyAll(ctx, cmd, kept, into, verb)
-	if errors.Is(err, snapshot.ErrInvalid) {
+	})
+	switch {
+	case errors.Is(err, restore.ErrUnreserved):
+		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
+			"or restore every node with --bump-revision=%d --mark-compacted", err, bump.ByClock())
+	case errors.Is(err, restore.ErrUnfinished):
+		return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
+	case errors.Is(err, snapshot.ErrInvalid):
 		return fmt.Errorf("%s: nothing was changed: %w", from, err)
-	}
-	if r.copying = true; err != nil {
+	case err != nil:
 		return to.Explain(err)
 	}
-	warnIfAuthOff(cmd, r.old, r.selection != selection{}, kept)
 	warnOfQuota(cmd, count, r.data.Config.Server.QuotaBackendBytes)
-	current, compacted := sink.Revision()
+	current, compacted := written.Revision()
 	if r.DryRun {
 		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)
 		return nil
 	}
-	if err := r.Finish(ctx); err != nil {
-		return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
-	}
-	for _, a := range sink.Dropped() {
+	for _, a := range written.Dropped() {
 		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 	}
 	cli.Printf(cmd, "restored %s into %s: revision %d, compacted %d, %s", from, to, current, compacted, count)
 	return nil
 }
 
-// open opens and verifies the data. With an error, the result may be a typed nil.
-func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (snapshot.Source, error) {
-	if r.Backup != nil {
-		return r.readContinuous(ctx, cmd, to)
+// warnOfRevision reports the consequences of the new revision, before the data is replaced.
+func (r *restoreCommand) warnOfRevision(ctx context.Context, cmd *cobra.Command, to cli.Location) {
+	switch {
+	case r.Result.Unreserved != nil:
+		cli.Warnf(cmd, "this restore is not recorded in the backup, so a later one needs a higher --bump-revision: %v", r.Result.Unreserved)
+	case r.Backup != nil && r.DryRun && r.SeveralNodes() && r.bumpRevision == 0:
+		cli.Notef(cmd, "the restore of a cluster needs write access to the backup, which a dry run does not test")
 	}
-	return openSnapshot(ctx, cmd, from, to, r.skipHashCheck)
+	if r.Result.Repeated {
+		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d", r.Result.Revision)
+	}
+	if r.Replace {
+		warnOfLosses(ctx, cmd, to, r.Replaced, r.Result.Revision)
+	}
+}
+
+// open opens and verifies the data.
+func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (restore.Source, error) {
+	if r.Backup != nil {
+		return r.readContinuous(ctx, cmd, from, to)
+	}
+	file, err := openSnapshot(ctx, cmd, from, to, r.skipHashCheck)
+	return restore.FromFile(file, from.Address, r.Known), err
 }
 
 func openSnapshot(ctx context.Context, cmd *cobra.Command, from, to cli.Location, skipHashCheck bool) (snapshot.Source, error) {

@@ -58,14 +58,17 @@ func newStatus(environ []string) *cobra.Command {
 					err = errors.New("interrupted")
 				}
 			}()
-			found, err := cli.FindBackups(ctx, cmd, args[0])
-			if found.Continuous != nil {
-				return printTimelines(ctx, cmd, found.Continuous, format)
+			found, err := findBackups(ctx, cmd, args[0])
+			if n := len(found.Timelines); n > 0 {
+				noteOrigin(cmd, found.Of(found.Timelines[n-1].Series))
+			}
+			if found.log != nil {
+				return printTimelines(ctx, cmd, found.log, format)
 			}
 			if err != nil {
 				return err
 			}
-			s, err := readStatus(ctx, cmd, args[0], found.Inventory)
+			s, err := readStatus(ctx, cmd, args[0], found)
 			if err != nil {
 				return err
 			}
@@ -78,13 +81,15 @@ func newStatus(environ []string) *cobra.Command {
 }
 
 // readStatus reads file, or the newest of the snapshots in it.
-func readStatus(ctx context.Context, cmd *cobra.Command, file string, found inventory.Inventory) (s *fileStatus, err error) {
-	if len(found.Snapshots) > 0 {
-		if file, err = newestSnapshot(file, found, time.Time{}); err != nil {
+func readStatus(ctx context.Context, cmd *cobra.Command, file string, found catalog) (s *fileStatus, err error) {
+	if len(found.files) > 0 {
+		if file, err = found.newestSnapshot(time.Time{}); err != nil {
 			return nil, err
 		}
 		cli.Notef(cmd, "the newest snapshot is %s", file)
 	}
+	name, _ := inventory.ParseFile(file)
+	noteOrigin(cmd, found.Of(name.ID))
 	var src *etcdfile.Reader
 	if objstore.IsS3(file) {
 		src, err = new(cli.AccessFlags).OpenS3(ctx, cmd, cli.Location{Kind: cli.KindS3, Address: file})

@@ -18,7 +18,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
-	return []*cobra.Command{newRecovery(environ), newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
+	return []*cobra.Command{newRecovery(environ), newReset(environ), newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
 }
 
 // warnIfNodeData warns if a migration reads the data directory of a cluster node: only the

@@ -33,6 +33,10 @@ type Machine struct {
 	API func(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error)
 	// Revision returns the revision of keelson's data, or 0 if there is none.
 	Revision func(ctx context.Context) (int64, error)
+	// IsBlank reports whether keelson's data comes from a reset, and has had no write since.
+	IsBlank func(ctx context.Context) bool
+	// CheckBackups returns ErrBackups if keelson's backup locations have another store than the one with this ID.
+	CheckBackups func(ctx context.Context, id string) error
 	// OldState returns the revisions of the old datastore at path.
 	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }

@@ -87,6 +87,8 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 	t.Cleanup(func() { _ = os.RemoveAll(root) })
 	m.Machine = switchover.Machine{Root: root, DataDir: root + keelson, Exec: m.exec, API: m.api,
 		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
+	m.IsBlank = func(context.Context) bool { return false }
+	m.CheckBackups = func(context.Context, string) error { return nil }
 	m.OldState = func(context.Context, string) (snapshotState, error) {
 		return snapshotState{Revision: int64(len(m.load(old)))}, nil
 	}

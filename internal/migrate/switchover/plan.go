@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
@@ -22,6 +23,7 @@ const (
 	ErrSeveral    advice.Code = "several-control-planes"
 	ErrEndpoint   advice.Code = "endpoint-set-by-hand"
 	ErrOccupied   advice.Code = "target-has-data"
+	ErrBackups    advice.Code = "backups-of-another-store"
 	ErrQuota      advice.Code = "quota-too-small"
 	ErrOldUsed    advice.Code = "old-datastore-used"
 	ErrSwitched   advice.Code = "switched-by-hand"
@@ -104,8 +106,11 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 	}
 	if revision, err := p.Revision(ctx); err != nil {
 		return err
-	} else if revision > 1 && revision != p.Abandoned {
+	} else if revision > 1 && revision != p.Abandoned && !p.IsBlank(ctx) {
 		return ErrOccupied.Errorf("%s already has data, at revision %d", p.DataDir, revision)
+	}
+	if err := p.CheckBackups(ctx, strings.TrimSpace(p.StoreID)); err != nil {
+		return err
 	}
 	if p.Quota > 0 && 2*p.Bytes > p.Quota { // half-empty pages can double the size
 		return ErrQuota.Errorf("the data may need %s, and keelson's quota is %s", printable.Bytes(2*p.Bytes), printable.Bytes(p.Quota))

@@ -24,6 +24,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -173,10 +174,14 @@ func (p *Plan) importData(ctx context.Context) error {
 // the server could not continue its backups, and its files, since an import discards the history.
 func (p *Plan) replaceData(ctx context.Context) error {
 	p.noteStoreID()
+	blank := p.IsBlank(ctx)
+	if blank { // under its ID, the empty snapshots would have the highest revision
+		p.StoreID = lineage.ResetName() + "\n"
+	}
 	if err := p.record(p.OnKeelson, true); err != nil {
 		return err
 	}
-	if revision, _ := p.Revision(ctx); revision > 1 {
+	if revision, _ := p.Revision(ctx); revision > 1 && !blank {
 		if path := restore.KeptName(p.DataDir, revision, ""); restore.KeepFiles(path) == nil { // must not prevent a rollback
 			p.Kept = path
 		}

@@ -1,6 +1,7 @@
 package switchover_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -174,6 +176,9 @@ func TestRefusals(t *testing.T) {
 		"leftover":         {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
 		"keelson has data": {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},
 		"quota":            {kubeadm, func(m *machine) { m.Quota = 1000 }, switchover.ErrQuota},
+		"another store's backups": {sqlite, func(m *machine) {
+			m.CheckBackups = func(context.Context, string) error { return switchover.ErrBackups }
+		}, switchover.ErrBackups},
 		"space": {sqlite, func(m *machine) {
 			m.write(sqlite+"-wal", "")
 			testaid.Must(m.t, os.Truncate(m.Root+sqlite+"-wal", 15<<40))
@@ -195,6 +200,18 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("the files have changed:\n%s", after)
 			}
 		})
+	}
+}
+
+func TestMigrationAfterReset(t *testing.T) {
+	m, before := newMachine(t, sqlite, nil), lineage.ResetName()
+	m.store(keelson, "blank")
+	m.write(keelson+"/snapshot-id", before)
+	m.IsBlank = func(context.Context) bool { return m.load(keelson) == "blank" }
+	m.migrate(true)
+	id, err := os.ReadFile(m.DataDir + "/snapshot-id")
+	if err != nil || !lineage.IsResetName(string(id)) || strings.HasPrefix(string(id), before) {
+		t.Errorf("the ID is %q after %q: %v", id, before, err)
 	}
 }
 

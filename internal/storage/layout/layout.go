@@ -23,6 +23,7 @@ const (
 	NewRaft    = Raft + ".new"         // becomes Raft at the end of a restore
 	NodeMarker = "cluster-node"        // see Marker
 	BackupID   = "snapshot-id"         // tells this server's backups from those of others
+	Lineage    = "lineage"             // where the data comes from: see package lineage
 	Repair     = "repair.partial"      // the copies of a running repair
 )
 
@@ -75,7 +76,7 @@ const (
 )
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Rehearsal, Database, Lock, BackupID, RestoredFrom, NodeMarker, Raft, NewRaft}
+var Restored = []string{Rehearsal, Database, Lock, BackupID, Lineage, RestoredFrom, NodeMarker, Raft, NewRaft}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -28,7 +29,7 @@ func CloseNodes[N io.Closer](t *testing.T, nodes ...N) {
 }
 
 // BackupsIn returns the backups in a directory, the oldest first, and what else
-// is there.
+// is there besides their records.
 func BackupsIn(t *testing.T, dir string) (found, others []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -38,7 +39,7 @@ func BackupsIn(t *testing.T, dir string) (found, others []string) {
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), "keelson-") && strings.HasSuffix(e.Name(), ".db") {
 			found = append(found, e.Name())
-		} else {
+		} else if !lineage.IsRecord(e.Name()) {
 			others = append(others, e.Name())
 		}
 	}

@@ -1,0 +1,148 @@
+package lineage
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// Writer is a machine together with a data location.
+//
+// No single fact identifies a machine: clones of an image can share the host name and the machine ID,
+// and containers have no network adapter. So all facts that are known must match. A pod has only a host
+// name, which changes, so it is identified by the name of its server.
+type Writer struct {
+	Host     string   `json:"host"`
+	Machine  string   `json:"machine,omitempty"`  // a keyed hash of the machine ID
+	Adapters []string `json:"adapters,omitempty"` // the same for the permanent MAC addresses
+	Server   string   `json:"server,omitempty"`   // its name; empty on a database, whose instances come and go
+	Place    string   `json:"place"`              // a directory, or a database's URL without secrets
+	Mount    string   `json:"mount,omitempty"`    // the mount point of a directory, unless that is the root
+}
+
+// Here returns the writer for a place on this machine. A machineName replaces all facts about the machine.
+func Here(machineName, server, place string) Writer {
+	machineName = strings.TrimSpace(machineName)
+	w := Writer{Host: machineName, Machine: keyedHash(machineName, "name")}
+	if machineName == "" {
+		w = readMachine(os.DirFS("/"))
+		w.Host, _ = os.Hostname() // the other facts remain
+	}
+	w.Place = place
+	if w.IsDirectory() {
+		w.Server, w.Mount = server, MountOf(place)
+	} else {
+		w.Place = databaseOf(place)
+	}
+	return w
+}
+
+var (
+	urlUser        = regexp.MustCompile(`://[^/]*@`)
+	placeParameter = regexp.MustCompile(`^(host|hostaddr|port|socket|service|dbname|schema)=`)
+)
+
+// databaseOf removes from a URL all that does not select the data, so a new user or TLS setting is no move.
+func databaseOf(url string) string {
+	address, query, _ := strings.Cut(url, "?")
+	address = urlUser.ReplaceAllString(strings.Replace(address, "postgresql://", "postgres://", 1), "://")
+	parameters := slices.DeleteFunc(strings.Split(query, "&"), func(p string) bool { return !placeParameter.MatchString(p) })
+	slices.Sort(parameters)
+	return strings.TrimSuffix(address+"?"+strings.Join(parameters, "&"), "?")
+}
+
+func readMachine(root fs.FS) (w Writer) {
+	read := func(name string) string {
+		text, _ := fs.ReadFile(root, name) // containers and other systems lack these files
+		return strings.TrimSpace(string(text))
+	}
+	id := cmp.Or(read("etc/machine-id"), read("var/lib/dbus/machine-id"))
+	if id != "" && id != "uninitialized" {
+		w.Machine = keyedHash(id, "machine")
+	}
+	devices, _ := fs.Glob(root, "sys/class/net/*/device") // the pattern is valid
+	for _, device := range devices {
+		const permanent = "0"
+		adapter := path.Dir(device)
+		if address := read(adapter + "/address"); strings.Trim(address, "0:") != "" && read(adapter+"/addr_assign_type") == permanent {
+			w.Adapters = append(w.Adapters, keyedHash(id, address))
+		}
+	}
+	return w
+}
+
+// keyedHash hides the machine ID, as machine-id(5) asks.
+func keyedHash(key, subject string) string {
+	mac := hmac.New(sha256.New, []byte(key))
+	mac.Write([]byte("keelson " + subject))
+	return fmt.Sprintf("%.8x", mac.Sum(nil))
+}
+
+// IsDirectory reports whether the data is on the machine.
+func (w Writer) IsDirectory() bool { return filepath.IsAbs(w.Place) }
+
+// IsPod reports whether nothing identifies the machine.
+func (w Writer) IsPod() bool { return w.Machine == "" && len(w.Adapters) == 0 }
+
+// SameMachine reports whether both writers are known, and on one machine.
+func (w Writer) SameMachine(o Writer) bool {
+	switch {
+	case w.Place == "" || o.Place == "" || w.IsPod() != o.IsPod():
+		return false
+	case w.IsPod():
+		return w.Server == o.Server || w.Server == "" || o.Server == ""
+	case w.Host != o.Host || w.Machine != o.Machine:
+		return false
+	}
+	shared := func(adapter string) bool { return slices.Contains(o.Adapters, adapter) }
+	return len(w.Adapters) == 0 || len(o.Adapters) == 0 || slices.ContainsFunc(w.Adapters, shared)
+}
+
+// sameHardware is SameMachine for a host that may have been renamed.
+func (w Writer) sameHardware(o Writer) bool {
+	w.Host = o.Host
+	return w.SameMachine(o)
+}
+
+// Is reports whether both writers have the same machine and location.
+func (w Writer) Is(o Writer) bool { return w.Place == o.Place && w.SameMachine(o) }
+
+func (w Writer) String() string { return printable.Line(w.Place + " on " + w.Host) }
+
+// identity tells machines with one host name apart.
+func (w Writer) identity() string {
+	if w.IsPod() {
+		return "no machine ID"
+	}
+	return "machine " + halfName(fmt.Sprint(w.Machine, w.Adapters))
+}
+
+func (w Writer) hash() string { return halfName(fmt.Sprint(w.String(), w.identity(), w.Server)) }
+
+// MountOf returns the mount point of dir, or "" if that is the root.
+func MountOf(dir string) string {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if IsMount(dir) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// IsMount compares devices, and so ignores a bind mount within one file system. The mount table would
+// not do: systemd binds a service's data directory onto itself, even while its volume is missing.
+func IsMount(dir string) bool {
+	var own, parent syscall.Stat_t
+	return syscall.Stat(dir, &own) == nil && syscall.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
+}

@@ -1,0 +1,34 @@
+// Package notice defines what a server reports about the origin of its data. It is apart from package
+// lineage so that the health report does not link the S3 client.
+package notice
+
+import (
+	"fmt"
+	"time"
+)
+
+// Kind is the subject of a Notice.
+type Kind string
+
+// The kinds of notice.
+const (
+	OwnRestore     Kind = "restored"         // a server has restored its own backup at startup
+	ForeignRestore Kind = "restored-foreign" // or that of another machine or location
+	Interim        Kind = "interim-data"     // other data was served while this data was away
+	Shared         Kind = "shared-location"  // another store has snapshots in the same location
+)
+
+// Notice is a fact that a server reports until the operator acknowledges it.
+type Notice struct {
+	Kind   Kind      `json:"kind"`
+	Series string    `json:"series"`           // of the other data
+	Origin string    `json:"origin"`           // of that series
+	Time   time.Time `json:"time,omitzero"`    // of the event
+	Backup string    `json:"backup,omitempty"` // that was restored
+	State  time.Time `json:"state,omitzero"`   // of that backup
+}
+
+// Key identifies the notice on all servers.
+func (n Notice) Key() string {
+	return fmt.Sprintf("%s-%s-%d", n.Kind, n.Series, max(n.Time.UnixMilli(), 0))
+}

@@ -1,0 +1,98 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/format/bump"
+)
+
+// ErrUnreserved: neither a note in the backup nor the operator's own bump keeps the revisions unique.
+var ErrUnreserved = errors.New("the restore of a cluster must be recorded in the backup, so that no later one repeats its revisions")
+
+// ErrBehind means that a node has had a revision above Job.NewRevision.
+const ErrBehind advice.Code = "new-revision-too-low"
+
+// revisions are the facts that decide the revision of restored data.
+type revisions struct {
+	source    int64
+	snapshots int64 // the highest of any snapshot
+	replaced  int64
+	byLog     int64 // exceeds all that can have followed the continuous backup; 0 without one
+	byClock   int64 // tells two restores apart if the disk was lost between them; 0 if byLog does that
+	bump      int64 // the operator's addition
+	agreed    int64 // by the nodes of a cluster
+	exact     bool  // the result must not depend on this node's past
+}
+
+func (r revisions) seen() int64 { return max(r.source, r.snapshots, r.replaced) }
+
+// next returns a revision above all that clients can have seen, unless the operator has chosen another.
+func (r revisions) next() (int64, error) {
+	bumped, err := bump.Add(r.source, r.bump)
+	raised := max(bumped, r.byLog, max(r.source, r.snapshots)+r.byClock)
+	switch {
+	case r.exact:
+		return max(bumped, r.byLog), err
+	case r.agreed != 0 && r.agreed < r.seen():
+		return 0, ErrBehind.Errorf("this node has reached revision %d", r.seen())
+	case r.agreed != 0:
+		return r.agreed, err
+	case raised <= r.seen(): // only then, or the revision would run ahead of the clock
+		return r.seen() + bump.Restore, err
+	}
+	return raised, err
+}
+
+// raise sets the revision of the result. For a cluster, it returns the note that reserves it in the backup.
+func (j *Job) raise(ctx context.Context, from Source) (reserved *continuous.ClusterRestore, err error) {
+	r := revisions{source: from.State().Revision, replaced: j.Replaced, bump: j.Bump, agreed: j.NewRevision, exact: j.Exact}
+	if highest, _ := j.Known.Inventory.Newest(); !j.Exact {
+		r.snapshots = highest.Revision
+	}
+	state, isLog := from.Source.(*continuous.Source)
+	switch {
+	case isLog && j.SeveralNodes():
+		r.byLog, reserved, err = j.reserve(ctx, state)
+	case j.Backup != nil:
+		r.byLog, err = j.Backup.RaisedRevision(ctx, r.seen(), j.DryRun || j.Rehearsal)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if j.Result.Unreserved != nil && j.Exact && j.Bump == 0 {
+		return nil, fmt.Errorf("%w: %w", ErrUnreserved, j.Result.Unreserved)
+	}
+	if !isLog || j.Result.Unreserved != nil {
+		r.byClock = bump.ByClock()
+	}
+	j.Result.Revision, err = r.next()
+	return reserved, err
+}
+
+// reserve returns the revision on which the nodes of a cluster agree through the backup.
+func (j *Job) reserve(ctx context.Context, src *continuous.Source) (int64, *continuous.ClusterRestore, error) {
+	common := []string{fmt.Sprint(src.Timeline, src.State().Revision, j.WithoutAuth), j.Config.Cluster.InitialClusterToken}
+	members, _ := j.Config.Cluster.Members() // Target checks them
+	for _, m := range members {
+		common = append(common, m.PeerURLs...)
+	}
+	slices.Sort(common)
+	plan, err := j.Backup.PlanCluster(ctx, strings.Join(common, " "), j.Config.Name, j.Bump)
+	if err != nil {
+		return 0, nil, err
+	}
+	j.Result.Repeated = plan.Repeated
+	if !j.DryRun {
+		j.Result.Unreserved = plan.Begin(ctx)
+		if j.Result.Unreserved == nil {
+			return plan.Revision, plan, nil
+		}
+	}
+	return plan.Revision, nil, nil
+}

@@ -1,0 +1,196 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+)
+
+// stores returns the configured locations, that of the continuous backup first.
+func (s *Service) stores() []objstore.Store {
+	return slices.Compact(slices.DeleteFunc([]objstore.Store{s.logStore, s.snapshotStore}, func(in objstore.Store) bool { return in == nil }))
+}
+
+func (s *Service) prepareLineage(registry prometheus.Registerer) {
+	dir := s.Location.Directory()
+	known := s.restored.Record
+	if !known.Exists() {
+		known = lineage.Load(dir)
+	}
+	every := s.longestGap()
+	s.keeper = lineage.NewKeeper(dir, known, s.snapshotStore, s.logStore, func(data string) (lineage.Store, bool) {
+		store := lineage.Store{Writer: s.writer, Data: data, Every: every}
+		if s.server.IsNode {
+			founded, _ := os.ReadFile(filepath.Join(dir, layout.BackupID)) // only a founder has one
+			store.Founded = strings.TrimSpace(string(founded))
+			store.Member = known.Data != data || layout.Inspect(dir).Marker == layout.Shared
+		}
+		return store, s.isWritten()
+	})
+	gauge := func(name, help string, shared bool) {
+		promauto.With(registry).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (count float64) {
+			for _, n := range s.keeper.Notices() {
+				if shared == (n.Kind == notice.Shared) {
+					count++
+				}
+			}
+			return count
+		})
+	}
+	gauge("keelson_restore_unacknowledged", "Above 0 if the data may lack writes because of a restore at startup, or because other data was served in its place. keelson status --acknowledge resets it.", false)
+	gauge("keelson_backup_other_stores", "Number of other stores with snapshots in --snapshot-dir that are not acknowledged.", true)
+}
+
+func (s *Service) isWritten() bool { return s.server.Newest().Position() > 0 }
+
+// longestGap returns the longest time between two scheduled snapshots, or 0 without a schedule.
+func (s *Service) longestGap() (longest time.Duration) {
+	if s.snapshotStore == nil {
+		return 0
+	}
+	at := s.schedule.Next(wallclock.Earliest) // a fixed start gives the same result each time
+	for end, n := at.AddDate(0, 2, 0), 0; at.Before(end) && n < 2000; n++ {
+		next := s.schedule.Next(at)
+		longest = max(longest, next.Sub(at))
+		at = next
+	}
+	return longest
+}
+
+// watchLineage keeps the record of the data in a location, and notices other stores there.
+func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked func()) {
+	defer checked()
+	for !s.isWritten() {
+		checked()
+		if !jobs.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+	var first *inventory.Inventory
+	for failures := 0; ctx.Err() == nil; {
+		data, err := s.server.Now().Log.Name(ctx)
+		if err == nil {
+			err = s.keeper.Sync(ctx, in, data)
+		}
+		checked()
+		pause := time.Minute
+		if objstore.IsS3(in.String()) {
+			pause *= 15
+		}
+		if err != nil {
+			failures++
+			if failures == 3 { // the backups create a missing directory before that
+				s.Log.WithError(err).WithField("place", in.String()).Warn("cannot record or check the origin of the backups; trying again")
+			}
+			jobs.Sleep(ctx, min(time.Second<<min(failures, 10), pause))
+			continue
+		}
+		failures = 0
+		if in == s.snapshotStore {
+			c, own := s.keeper.Catalog()
+			first = cmp.Or(first, &c.Inventory)
+			s.markDrills(ctx, c, own, first)
+			pause = min(pause, time.Until(s.schedule.Next(time.Now())))
+		}
+		jobs.Sleep(ctx, pause)
+	}
+}
+
+// markDrills marks the snapshots that a copy of this data makes while this server runs, so that no other
+// machine restores them by itself. A copy that was there first may be this server's replacement.
+func (s *Service) markDrills(ctx context.Context, c lineage.Catalog, own lineage.Record, first *inventory.Inventory) {
+	earlier := first.WithData()
+	for series, snapshots := range c.Inventory.WithData() {
+		if slices.Index(c.Ancestry(series), own.Series) < 1 || earlier[series] != nil && !first.HasDrill(series) {
+			continue
+		}
+		for _, found := range snapshots {
+			if !c.Inventory.IsDrill(found) { // the next round repeats a failure
+				_ = s.snapshotStore.Put(ctx, found.DrillMarker(), []byte("This snapshot is of a restore drill.\n"))
+			}
+		}
+	}
+}
+
+// expireEarlier implements backup.Options.ExpireEarlier.
+func (s *Service) expireEarlier(ctx context.Context) (removed int, _ error) {
+	_, own := s.keeper.Catalog()
+	data, err := s.server.Now().Log.Name(ctx)
+	if err != nil || data != own.Data {
+		return 0, err
+	}
+	if err := s.keeper.Sync(ctx, s.snapshotStore, data); err != nil {
+		return 0, err
+	}
+	c, own := s.keeper.Catalog()
+	for _, old := range c.Expired(own, s.retention.Count, s.retention.Age, time.Now()) {
+		if err := s.snapshotStore.Remove(ctx, c.Inventory.File(old)); err != nil {
+			return removed, err
+		}
+		removed++
+	}
+	return removed, nil
+}
+
+// discarded implements continuous.Options.Discarded. Another node may have recorded the reset just now.
+func (s *Service) discarded(ctx context.Context, old, data string) bool {
+	err := s.keeper.Sync(ctx, s.logStore, data)
+	c, own := s.keeper.Catalog()
+	return err == nil && own.Data == data && c.Discarded(old, own.Series)
+}
+
+// describeOrigin implements backup.Origin.Describe.
+func (s *Service) describeOrigin(ctx context.Context, series string) string {
+	l, err := s.list(ctx, s.snapshotStore)
+	if err != nil {
+		return "unknown"
+	}
+	return l.records.Of(series).Origin()
+}
+
+// Origin returns where the data comes from, or nil if that is not recorded.
+func (s *Service) Origin() *health.Origin {
+	if s.keeper == nil {
+		return nil
+	}
+	select {
+	case <-s.checked:
+	case <-time.After(250 * time.Millisecond):
+		if s.RestoreIfEmpty && s.Location.Directory() == "" { // only the locations know of an earlier restore
+			return &health.Origin{Unread: true}
+		}
+	}
+	c, own := s.keeper.Catalog()
+	if !own.Exists() || !s.isWritten() {
+		return nil
+	}
+	origin := &health.Origin{Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.keeper.Notices(), Acknowledged: own.Acknowledged, Mixed: c.HasOthers(own)}
+	if earlier, _ := c.Resolve(own.Series); slices.Index(c.Ancestry(own.Series), earlier.Series) > 0 {
+		newest, _ := c.Snapshot(earlier, own.Since)
+		origin.Inherited = newest.Time
+	}
+	return origin
+}
+
+// Acknowledge clears the notices of Origin.
+func (s *Service) Acknowledge(ctx context.Context) {
+	if s.keeper != nil {
+		s.keeper.Acknowledge(ctx)
+	}
+}

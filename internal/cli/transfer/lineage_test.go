@@ -1,0 +1,227 @@
+package transfer_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/fstest"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+// packagedSite has the package's backup settings, with a faster schedule.
+func packagedSite(t *testing.T, machine, backups string, settings ...string) *site {
+	return newSite(t, append(settings, "machine-name: "+machine, "snapshot-dir: "+backups, `snapshot-schedule: "@every 1s"`, "restore-if-empty: true", "restore-origin: own")...)
+}
+
+// live starts the server, swaps its value, and waits for a snapshot.
+func (s *site) live(old, next string, flags ...string) {
+	s.t.Helper()
+	s.start(flags...)
+	s.swap(old, next)
+	s.AwaitLog(fmt.Sprintf("-%d-20", s.revision))
+}
+
+// refuses returns the error with which the server exits.
+func (s *site) refuses(text string, flags ...string) string {
+	s.t.Helper()
+	s.start(flags...)
+	line := s.Says(text)
+	if s.Ends() == clitest.ExitOK {
+		s.t.Fatal("the server has not failed")
+	}
+	return line
+}
+
+func (s *site) status() string { return "status --timeout=20s --endpoints=unix://" + s.dir + "/sock " }
+func (s *site) reset() string  { return "reset --config-file=" + s.dir + "/yaml " }
+func (s *site) loseDisk()      { testaid.Must(s.t, os.RemoveAll(s.dir+"/data")) }
+
+func TestChangedLocationNamesTheData(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	s := packagedSite(t, "a", t.TempDir())
+	s.live("", "first")
+	s.stop()
+	for _, changed := range []string{"--data-dir=" + s.dir + "/new", "--datastore=" + pgtest.ForTest(t).URL("postgres")} {
+		command := regexp.MustCompile(`move the data with: (.*?)\. To use`).FindStringSubmatch(s.refuses("this machine's data is in", changed))[1]
+		if args, ok := strings.CutPrefix(command, "keelson restore "); ok {
+			shows(t, clitest.ExitOK, s.restore+"--yes "+changed+" "+args, "!Caution")
+			s.live("moved", "in the database", changed)
+		} else {
+			testaid.Must(t, exec.Command("sh", "-c", command).Run())
+			s.live("first", "moved", changed)
+		}
+		clitest.Settles(t, clitest.ExitOK, s.status(), "!other store")
+		s.stop()
+	}
+}
+
+func TestRestoreAtStartupIsReported(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	s := packagedSite(t, "a", t.TempDir(), "snapshot-retention: 100", "continuous-backup: "+t.TempDir())
+	s.live("", "original")
+	s.stop()
+	testaid.Must(t, os.Rename(s.dir+"/data", s.dir+"/volume"))
+	for _, old := range []string{"original", "interim"} { // it survives a restart
+		s.live(old, "interim")
+		shows(t, clitest.ExitFailed, s.status(), "found no data", "/data on a", "status --acknowledge")
+		s.stop()
+	}
+	s.loseDisk()
+	testaid.Must(t, os.Rename(s.dir+"/volume", s.dir+"/data"))
+	s.revision = 0
+	s.live("original", "back")
+	shows(t, clitest.ExitFailed, s.status(), "other data took its place")
+	shows(t, clitest.ExitOK, s.restore+"--dry-run", "revision 3,", "is intact")
+	clitest.Settles(t, clitest.ExitOK, s.status()+"--acknowledge")
+	s.stop()
+	s.live("back", "later")
+	clitest.Settles(t, clitest.ExitOK, s.status())
+}
+
+func TestSecondSiteInOneLocation(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	backups := t.TempDir()
+	a, b := packagedSite(t, "a", backups), packagedSite(t, "b", backups)
+	a.live("", "of a")
+	b.refuses("/data on a")
+	shows(t, clitest.ExitOK, b.restore+"--dry-run", "belongs to another machine", "/data on a", "!is intact")
+	clitest.Prints(t, clitest.ExitFailed, b.restore+"--to="+b.dir+"/drill", "confirm with --yes")
+	shows(t, clitest.ExitOK, b.reset()+"--yes")
+	b.live("", "of b")
+	clitest.Settles(t, clitest.ExitOK, a.status(), "1 other store", "/data on b")
+	shows(t, clitest.ExitOK, a.status()+"--acknowledge", "!other store")
+	shows(t, clitest.ExitOK, "snapshot list -r "+filepath.Dir(backups), "/data on a", "/data on b")
+	shows(t, clitest.ExitFailed, "snapshot list -r -o json --max-age=1ns "+backups, `"state": "overdue"`, "2 of 2 sites")
+	clitest.Settles(t, clitest.ExitFailed, "undelete configmap/none --from=unix://"+b.dir+"/sock", "keelson-"+lineage.Load(b.dir+"/data").Series+"-*")
+	a.stop()
+	a.loseDisk()
+	a.live("of a", "again")
+	packagedSite(t, "c", backups).refuses("backups of different data", "--restore-origin=any")
+}
+
+func TestResetAndUndo(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	for name, datastore := range map[string]func(*testing.T) string{
+		"sqlite":   func(*testing.T) string { return "sqlite" },
+		"postgres": func(t *testing.T) string { return pgtest.ForTest(t).URL("postgres") },
+		"mysql":    func(t *testing.T) string { return mytest.ForTest(t).URL("keelson") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			log := t.TempDir()
+			s := packagedSite(t, "a", t.TempDir(), "datastore: "+datastore(t), "continuous-backup: "+log)
+			s.live("", "old")
+			nodetest.AwaitShipped(t, log, s.revision)
+			shows(t, clitest.ExitOK, s.reset()+"--dry-run", "nothing was changed")
+			shows(t, clitest.ExitFailed, s.reset()+"--yes", "a server uses it")
+			s.stop()
+			clitest.Prints(t, clitest.ExitFailed, s.reset(), "confirm with --yes")
+			out := shows(t, clitest.ExitOK, s.reset()+"--yes", "!warning")
+			shows(t, clitest.ExitFailed, s.restore+"--yes", "was reset")
+			s.live("", "new")
+			nodetest.AwaitShipped(t, log, s.revision)
+			clitest.Settles(t, clitest.ExitOK, s.status(), "!other store")
+			if sites := shows(t, clitest.ExitOK, "snapshot list -r "+filepath.Dir(log)); strings.Count(sites, " on a ") != 1 {
+				t.Errorf("want one site:\n%s", sites)
+			}
+			shows(t, clitest.ExitOK, s.restore+"--dry-run --timeline=1", "another lineage", "revision 2,")
+			s.stop()
+			shows(t, clitest.ExitOK, "restore "+advised(t, out, "To undo:"))
+			s.live("old", "undone")
+			nodetest.AwaitShipped(t, log, s.revision)
+		})
+	}
+}
+
+func TestResetOutlivesTheDisk(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	log := t.TempDir()
+	s := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+log)
+	s.live("", "old")
+	s.stop()
+	shows(t, clitest.ExitOK, s.reset()+"--yes")
+	s.loseDisk()
+	s.live("", "new")
+	nodetest.AwaitShipped(t, log, s.revision)
+}
+
+func TestSnapshotsExpireAcrossRestores(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	backups := t.TempDir()
+	s := packagedSite(t, "a", backups, "snapshot-retention: 2")
+	s.live("", "first")
+	s.stop()
+	s.loseDisk()
+	s.start("--snapshot-schedule=@yearly")
+	s.Says(clitest.Ready)
+	clitest.Settles(t, clitest.ExitFailed, s.status(), "a snapshot from before the last restore")
+	s.stop()
+	s.live("first", "second")
+	testaid.Eventually(t, "the snapshots from before the restore have expired", func() bool {
+		old, _ := filepath.Glob(backups + "/keelson-*-[12]-*")
+		return len(old) == 0
+	})
+}
+
+func TestDryRunChangesNothing(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	s := packagedSite(t, "a", "DIR/daily")
+	s.live("", "saved")
+	s.swap("saved", "in the journal")
+	s.Signal(syscall.SIGKILL)
+	s.Ends()
+	sums := func() string {
+		out, err := exec.Command("find", s.dir, "-type", "f", "!", "-name", "*reserve*", "!", "-name", "*.lock", "-exec", "cksum", "{}", "+").Output()
+		testaid.Must(t, err)
+		return string(out)
+	}
+	before := sums()
+	shows(t, clitest.ExitOK, s.restore+"--dry-run", "is intact")
+	shows(t, clitest.ExitOK, s.reset()+"--dry-run")
+	shows(t, clitest.ExitOK, s.restore+"--dry-run --datastore=postgres://u@/gone?host="+s.dir, "is intact", "needs the database")
+	if after := sums(); after != before {
+		t.Errorf("before:\n%safter:\n%s", before, after)
+	}
+}
+
+// TestOtherStore is not parallel, since it replaces installed.Root.
+func TestOtherStore(t *testing.T) {
+	tier.Gate(t)
+	s, machine := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+t.TempDir()), installed.Root
+	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("ExecStart=keelson --config-file=" + s.dir + "/yaml")}}
+	t.Cleanup(func() { installed.Root = machine })
+	expect := func(id string, want bool) {
+		t.Helper()
+		if other, err := transfer.OtherStore(t.Context(), id); err != nil || (other != "") != want {
+			t.Errorf("%q, %v", other, err)
+		}
+	}
+	expect("", false)
+	s.live("", "old")
+	s.stop()
+	expect("", true)
+	expect(lineage.Load(s.dir+"/data").Data, false)
+	shows(t, clitest.ExitOK, "reset --yes")
+	expect("", false)
+}

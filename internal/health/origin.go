@@ -1,0 +1,101 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/pkg/auth"
+)
+
+// Origin says where a server's data comes from.
+type Origin struct {
+	Lineage      string          `json:"lineage,omitempty"`
+	Series       string          `json:"backup_id,omitempty"`
+	Notices      []notice.Notice `json:"notices,omitempty"`
+	Acknowledged []string        `json:"acknowledged,omitempty"`      // keys of notices that other servers may still report
+	Mixed        bool            `json:"mixed,omitempty"`             // other stores have snapshots in the same location
+	Inherited    time.Time       `json:"inherited_snapshot,omitzero"` // the newest from before a restore or move, until the data has its own
+	Unread       bool            `json:"unread,omitempty"`            // no backup location has answered yet
+}
+
+const acknowledgeKey = "keelson-acknowledge"
+
+// Acknowledging makes Ask clear the notices of Origin on all servers first.
+func Acknowledging(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, acknowledgeKey, "true")
+}
+
+// acknowledge obeys Acknowledging, and returns a context that passes it on to the other nodes.
+func (p *Reporter) acknowledge(ctx context.Context, tenant string) (context.Context, error) {
+	if len(metadata.ValueFromIncomingContext(ctx, acknowledgeKey)) == 0 {
+		return ctx, nil
+	}
+	if tenant != "" {
+		return ctx, auth.ErrPermissionDenied
+	}
+	storing, cancel := share(ctx, 0.4)
+	defer cancel()
+	p.Acknowledge(storing)
+	return Acknowledging(ctx), nil
+}
+
+// judgeOrigin reports each notice once, however many servers have it.
+func (r *Report) judgeOrigin() {
+	var seen, neighbors []string
+	for _, n := range r.Nodes {
+		if n.Origin != nil {
+			seen = append(seen, n.Origin.Acknowledged...)
+		}
+	}
+	var sharing *Node
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		if n.Origin == nil {
+			continue
+		}
+		if n.Origin.Unread {
+			r.add("origin-unknown", n, n.Label()+" has not been able to check yet whether its data comes from a restore.",
+				"Wait a moment. If this stays, check that the backup location answers.").Unknown = true
+		}
+		for _, open := range n.Origin.Notices {
+			switch {
+			case slices.Contains(seen, open.Key()):
+			case open.Kind == notice.Shared:
+				sharing = n
+				neighbors = append(neighbors, open.Origin)
+			default:
+				text, next := r.explain(open)
+				if n.Origin.Mixed && n.Backup != nil {
+					text += " Other stores also have snapshots in " + n.Backup.Location + ", so check the origin of any that you restore."
+				}
+				r.add(string(open.Kind), nil, text, next+" To accept the current data, run: keelson status --acknowledge")
+			}
+			seen = append(seen, open.Key())
+		}
+	}
+	if sharing != nil && sharing.Backup != nil {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s%s: %s also has the snapshots of %s, such as %s, so a replacement machine cannot tell which to restore. "+
+			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.",
+			warningFrom, sharing.Label(), sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]))
+	}
+}
+
+func (r *Report) explain(n notice.Notice) (text, next string) {
+	ago, state := span(r.Time.Sub(n.Time)), n.State.Local().Format(time.RFC3339)
+	switch n.Kind {
+	case notice.Interim:
+		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
+			"To return to the other data, correct --data-dir or --datastore, or restore its backup: the last timeline, or a snapshot with the ID " + n.Series +
+				", in keelson snapshot list. Otherwise restart kube-apiserver and the controllers."
+	case notice.ForeignRestore:
+		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
+			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset."
+	}
+	return fmt.Sprintf("keelson found no data %s ago, and restored %s, whose origin is %s. Any writes after %s are lost.", ago, n.Backup, n.Origin, state),
+		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back."
+}
