@@ -29,11 +29,12 @@ var snapshots = []statement{
 }
 
 // awaitStorageVersion waits for etcd, which sets that version a moment after it begins to serve.
+// Until then, its status can show an older version that it infers from the file.
 func (e *env) awaitStorageVersion() {
 	e.Helper()
 	harness.Eventually(e, "the storage has a version", func() bool {
 		st, err := e.maint.Status(e.ctx, &pb.StatusRequest{})
-		return err != nil || st.StorageVersion != "" // the caller's own request reports an error
+		return err != nil || st.StorageVersion == "3.7.0" // the caller's own request reports an error
 	})
 }
 
