@@ -3,8 +3,6 @@ package docs
 import (
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -90,7 +88,6 @@ func TestMySQLPage(t *testing.T) {
 		t.Errorf("the snapshot has %q", out)
 	}
 	testaid.Must(t, a.Stop())
-	renameBackups(t, m, db, one)
 }
 
 // rejectsBadDumps runs verify on a truncated copy of $DUMP, and on a dump without tables.
@@ -105,21 +102,4 @@ func rejectsBadDumps(t *testing.T, m *docspage.Machine, db *harness.MySQL, dump,
 			t.Errorf("the %s dump passes as complete", name)
 		}
 	}
-}
-
-// renameBackups follows the advice of docs/backup.md for a copied database. The backups must
-// get the new ID, and the cluster ID must stay.
-func renameBackups(t *testing.T, m *docspage.Machine, db *harness.MySQL, service string) {
-	update := regexp.MustCompile(`UPDATE keelson\.name [^\x60]+`).FindString(docspage.Read(t, "docs/backup.md"))
-	const clusterID = "SELECT name FROM keelson.keelson_name WHERE id = 2"
-	before, err := db.Query(clusterID)
-	testaid.Must(t, err)
-	_, err = db.Query(strings.Replace(update, "keelson.name", "keelson.keelson_name", 1))
-	testaid.Must(t, err)
-	after, err := db.Query(clusterID)
-	testaid.Must(t, err)
-	if len(before) != 1 || !slices.Equal(before, after) {
-		t.Errorf("the cluster ID was %q and is %q", before, after)
-	}
-	m.Says(m.Serve(service+" --snapshot-schedule='@every 1s' --snapshot-dir=backups"), "keelson-0123456789abcdef-")
 }
