@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -56,6 +57,9 @@ type world struct {
 	continuous bool
 	names      int
 	served     map[string]bool // the writes that some server has found at its start
+
+	// A cloned cluster keeps its series, so the manual requires another location for it.
+	clonedCluster bool
 }
 
 // modelSite is a site, and what its operator believes.
@@ -71,6 +75,9 @@ type modelSite struct {
 
 func newWorld(t *testing.T, datastore string, continuous bool) *world {
 	w := &world{T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, continuous: continuous, served: map[string]bool{}}
+	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
+		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
+	}
 	switch datastore {
 	case "cluster":
 		w.nodes = 3
@@ -122,13 +129,15 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		}
 		return
 	case "copied config":
-		s.prefix = other.prefix
+		if !w.clonedCluster {
+			s.prefix = other.prefix
+		}
 	case "copied image":
 		*s = modelSite{machine: w.name("m"), place: w.newPlace(""), prefix: other.prefix, origin: s.origin}
 	case "clone":
 		*s = modelSite{machine: w.name("m"), place: w.newPlace(other.place), prefix: other.prefix, origin: s.origin, want: other.want}
-		if w.nodes > 1 { // the nodes' addresses are cloned as well, so the manual requires another location
-			s.prefix = w.name("site")
+		if w.nodes > 1 {
+			s.prefix, w.clonedCluster = w.name("site"), true
 		}
 	case "drill":
 		meanwhile = func() {
