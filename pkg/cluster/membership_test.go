@@ -209,6 +209,7 @@ func TestSteadyNodes(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
+	begun := time.Now() // before any node can have connected
 	var nodes []clusterNode
 	for i := 1; i <= 3; i++ {
 		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
@@ -220,7 +221,6 @@ func TestSteadyNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
 	_, err = leader.client.MemberRemove(t.Context(), list.Header.MemberId)
 	if !errors.Is(err, rpctypes.ErrUnhealthy) && time.Since(begun) < 4*time.Second {
 		t.Errorf("a node was removed at once: %v", err)
