@@ -223,8 +223,7 @@ func TestClusterMetrics(t *testing.T) {
 func TestFollowerMissedItsLeader(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testaid.Context(t)
 	nodes := startNodes(t, dir)
 	leaderAmong(t, nodes)
 	etcdtest.AwaitNames(ctx, t, nodes[0].client, 3)

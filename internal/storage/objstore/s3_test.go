@@ -41,6 +41,7 @@ func TestS3InParts(t *testing.T) {
 func TestS3Fails(t *testing.T) {
 	t.Parallel()
 	put := func(r *http.Request) bool { return r.Method == http.MethodPut || r.Method == http.MethodPost }
+	failed := make(chan struct{}) // the upload to the server that does not read
 	for name, tt := range map[string]struct {
 		size  int
 		fault func(s *storage) func(http.ResponseWriter, *http.Request) bool
@@ -66,7 +67,7 @@ func TestS3Fails(t *testing.T) {
 		"does not read": {12 << 20, func(*storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(_ http.ResponseWriter, r *http.Request) bool {
 				if put(r) {
-					time.Sleep(1500 * time.Millisecond)
+					<-failed
 				}
 				return put(r)
 			}
@@ -112,6 +113,9 @@ func TestS3Fails(t *testing.T) {
 			opt := S3Options{}
 			if name == "slow" || name == "does not read" {
 				opt.Patience = 300 * time.Millisecond
+			}
+			if name == "does not read" {
+				defer close(failed)
 			}
 			start := time.Now()
 			err := s.place(t, opt).Keep(t.Context(), testaid.FileOfSize(t, tt.size), "backup")
