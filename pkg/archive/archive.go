@@ -1,7 +1,9 @@
 // Package archive keeps versions of keys that a compaction deletes from the log.
 //
-// They are in segments, which are written before the log deletes their records. The oldest
-// segments are dropped, by age, by size, and when the disk is nearly full.
+// They are in segments, which are written before the log deletes their records. These plain
+// segments, which every release reads, are then merged into indexed packs (organize.go). A full
+// history first gives up intermediate versions of noisy keys (thin.go). The oldest segments are
+// dropped by age, and if they must go earlier for lack of space, that is recorded (loss.go).
 //
 //	dropped │ segment 4 │ gap │ segment 7 │ segment 8 │ log
 //	                          └ oldest                └ compact revision
@@ -19,6 +21,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,6 +31,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 )
 
@@ -56,8 +60,13 @@ type Blobs interface {
 // ErrDropped: a segment is not there any more.
 var ErrDropped = errors.New("the oldest history was dropped while it was read: try again")
 
-// wallClock dates segments and notes. Tests replace it.
-var wallClock = time.Now
+// now dates segments and notes.
+func (a *Archive) now() time.Time {
+	if a.opt.Clock != nil {
+		return a.opt.Clock.Now()
+	}
+	return time.Now()
+}
 
 // Options of an Archive.
 type Options struct {
@@ -74,6 +83,8 @@ type Options struct {
 	// Replicated: after a crash the data may be older than the history, until Raft has
 	// replayed its log.
 	Replicated bool
+
+	Clock interface{ Now() time.Time } // nil is the system's
 }
 
 // Archive keeps what the log of one store deletes.
@@ -85,10 +96,12 @@ type Archive struct {
 	visible atomic.Pointer[progress] // a copy of progress, for readers
 	damaged atomic.Int64             // number of the newest segment that a reader found damaged
 
-	mu        sync.Mutex // guards the rest, and is held while blobs are changed
-	*progress            // a pointer keeps Archive comparable, as it was released
-	base      int64      // compact revision: what is freed after it is in segments, or in the log
-	finished  int64      // number of the segment that completed the last compaction
+	mu          sync.Mutex // guards the rest, and is held while blobs are changed
+	*progress              // a pointer keeps Archive comparable, as it was released
+	base        int64      // compact revision: what is freed after it is in segments, or in the log
+	loss        loss       // the last one that still matters, or zero
+	interrupted int64      // the last compaction that was unfinished when the data was loaded
+	finished    int64      // number of the segment that completed the last compaction
 }
 
 // progress is what an Archive knows beyond its blobs.
@@ -113,6 +126,9 @@ type unsaved struct {
 type Stats struct {
 	Bytes  int64     // of all segments
 	Oldest time.Time // when the oldest readable segment was written; zero if there is none
+
+	// Why versions other than noise are missing before their retention has passed, if they are.
+	Full, DiskLow, Gap bool
 }
 
 // New returns the archive whose segments are in blobs.
@@ -170,7 +186,13 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	a.mu.Lock()
 	defer a.unlock()
 	a.opened, a.base = &data, max(data.Compacted, 0)
-	if _, err := a.look(ctx); err != nil && a.active {
+	if !data.Done {
+		a.interrupted = data.Compacted
+	}
+	if c, err := a.look(ctx); err == nil {
+		a.reviewLoss(ctx, c)
+		a.setStats(c.segments)
+	} else if a.active {
 		a.opt.Logger.WithError(err).Warn("the history cannot be read; trying again")
 	}
 }
@@ -187,7 +209,7 @@ func (a *Archive) look(ctx context.Context) (contents, error) {
 		return c, err
 	}
 	c = c.with(a.unsaved)
-	a.stamps = a.stamps.Update(c.segments, func(s segment) time.Time { return time.Unix(s.written, 0) }, wallClock())
+	a.stamps = a.stamps.Update(c.segments, func(s segment) time.Time { return time.Unix(s.written, 0) }, a.now())
 	a.adopt(&c)
 	if a.opened != nil && a.opt.Shared {
 		a.last, a.finished = segment{}, 0 // the database may have been restored, with its history
@@ -218,8 +240,8 @@ func (a *Archive) dropReplaced(ctx context.Context, c *contents) error {
 		return err
 	}
 	a.opt.Logger.WithField("revision", a.base).Warn("the history restarts at this revision: the data is older than the history, as after a restore")
-	err = remove(ctx, a.blobs, c.segments, nil)
-	c.segments = nil
+	err = remove(ctx, a.blobs, slices.Concat(c.replaced, c.segments), nil)
+	c.replaced, c.segments = nil, nil
 	return err
 }
 
@@ -259,7 +281,11 @@ func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 			return
 		}
 	} else if err == nil {
-		err = remove(ctx, blobs, c.segments, c.notes)
+		var losses []string
+		for _, l := range c.losses {
+			losses = append(losses, l.name())
+		}
+		err = remove(ctx, blobs, slices.Concat(c.replaced, c.segments), c.notes, losses...)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -310,53 +336,71 @@ func (a *Archive) tidy(ctx context.Context) {
 	// A gap must be on disk before the revision has caught up with the history of other data.
 	if a.active && a.gap && len(c.segments) > 0 && !a.opt.Shared && a.put(ctx, nil, a.base) == nil {
 		a.finished = a.last.number
-		if c, err = a.look(ctx); err != nil {
-			return
-		}
 	}
-	a.expire(ctx, c)
+	if a.opt.Shared { // another server may be about to make room
+		a.expire(ctx, c, false)
+	} else {
+		a.maintain(ctx)
+	}
 }
 
-// expire updates the notes, and drops segments that are too old or too large. While the disk
-// is nearly full it drops half of them each time.
-func (a *Archive) expire(ctx context.Context, c contents) {
-	kept := c.segments
-	if len(kept) > 0 && a.blobs.Scarce() {
-		if kept = kept[(len(kept)+1)/2:]; a.once("scarce") {
+// maintain brings the history within its limits. In a shared database, the caller has the lock of the blobs.
+func (a *Archive) maintain(ctx context.Context) {
+	a.organize(ctx)
+	if c, err := a.look(ctx); err == nil && ctx.Err() == nil && len(a.unsaved) == 0 {
+		a.expire(ctx, c, true)
+	}
+}
+
+// expire updates the notes, and drops segments that are too old or, with bySize, too large. While
+// storage of unknown size is nearly full, it drops half of them each time.
+func (a *Archive) expire(ctx context.Context, c contents, bySize bool) {
+	limits, allowance := a.limits(c), a.allowance(c, headroom.History)
+	first, disk := 0, len(c.segments) > 0 && allowance == math.MaxInt64 && a.blobs.Scarce()
+	if disk {
+		if first = (len(c.segments) + 1) / 2; a.once("scarce") {
 			a.opt.Logger.Warn("the disk is nearly full, so the history is being deleted, oldest first")
 		}
-	} else if len(kept) > 0 {
+	} else if len(c.segments) > 0 {
 		delete(a.said, "scarce")
 	}
-	notes := a.inForce(c)
 	var bytes int64
-	for i := len(kept) - 1; i >= 0; i-- {
-		if !slices.ContainsFunc(notes, func(n note) bool { return n.keeps(a.stamps[kept[i]].Age(), bytes+kept[i].bytes) }) {
-			kept = kept[i+1:]
+	for i := len(c.segments) - 1; i >= first; i-- {
+		s := c.segments[i]
+		if !a.active || a.stamps[s].Age() > limits.retention || bySize && bytes+s.bytes > min(limits.maxBytes, allowance) {
+			first, disk = i+1, allowance < limits.maxBytes
 			break
 		}
-		bytes += kept[i].bytes
+		bytes += s.bytes
 	}
-	a.drop(ctx, c.segments[:len(c.segments)-len(kept)], a.renew(ctx, c))
-	stats := Stats{Bytes: bytes}
-	if kept = chain(kept); len(kept) > 0 {
-		stats.Oldest = a.stamps[kept[0]].Time(wallClock())
+	dropped, kept := c.segments[:first], c.segments[first:]
+	obsolete := a.obsolete(c)
+	if first > 0 {
+		last := dropped[first-1]
+		a.noteLoss(ctx, c, last, disk)
+		obsolete = append(obsolete, slices.DeleteFunc(slices.Clone(c.replaced), func(s segment) bool { return s.number > last.number })...)
 	}
-	a.stats.Store(&stats)
-}
-
-func (a *Archive) drop(ctx context.Context, segments []segment, notes []note) {
-	err := remove(ctx, a.blobs, segments, notes)
+	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), a.reviewLoss(ctx, c)...)
 	jobs.Report(ctx, jobs.HistoryCleanup, err)
 	if err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
 	}
+	a.setStats(kept)
+}
+
+func (a *Archive) setStats(kept []segment) {
+	readable := a.readable(kept)
+	stats := Stats{Bytes: sizeOf(kept), Full: a.loss.until != 0 && !a.loss.disk, DiskLow: a.loss.disk, Gap: len(readable) < len(kept)}
+	if len(readable) > 0 {
+		s := readable[0]
+		stats.Oldest = a.stamps[s].Time(a.now()).Add(time.Duration(s.firstWritten()-s.written) * time.Second)
+	}
+	a.stats.Store(&stats)
 }
 
 // remove deletes the oldest segments first and the notes last, so that an interruption leaves
 // a valid history.
-func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note) error {
-	var names []string
+func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note, names ...string) error {
 	for _, s := range segments {
 		names = append(names, s.name())
 	}
@@ -376,6 +420,10 @@ func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
 	}
 	p := a.visible.Load()
 	c, err := read(ctx, a.blobs)
+	if sizeOf(slices.DeleteFunc(a.readable(c.segments), func(s segment) bool { return s.packed })) > segmentBytes {
+		a.organizeNow(ctx) // as after an upgrade: each query would index them in memory
+		c, err = read(ctx, a.blobs)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -387,6 +435,13 @@ func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
 	v := c.view(a.blobs, compacted)
 	v.unsaved = p.unsaved
 	return v, nil
+}
+
+func (a *Archive) organizeNow(ctx context.Context) {
+	defer a.blobs.Lock(ctx)()
+	a.mu.Lock()
+	defer a.unlock()
+	a.organize(ctx)
 }
 
 // Damaged makes later views begin after the segment if err says that one is damaged. The

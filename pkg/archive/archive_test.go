@@ -140,8 +140,8 @@ func TestNoRoom(t *testing.T) {
 	warned(t, hook, "the disk is nearly full")
 	blobs.scarce, blobs.err = false, &os.PathError{Op: "write", Err: syscall.ENOSPC}
 	a.Keep(ctx, &records{}, seqs(41, 50), 60)()
-	if names, err := blobs.List(ctx); err != nil || len(names) > 0 {
-		t.Errorf("on a full disk there are %v, %v", names, err)
+	if c := stored(t, blobs); len(c.segments)+len(c.notes) > 0 || !a.Stats().DiskLow {
+		t.Errorf("on a full disk there are %+v, and %+v", c, a.Stats())
 	}
 	blobs.err = nil
 	a.Finish(ctx, 60)
@@ -171,7 +171,7 @@ func TestBounds(t *testing.T) {
 		t.Fatalf("%v, %v", names, err)
 	}
 	a.opt.MaxBytes = slices.Max(slices.Collect(maps.Values(names)))
-	a.tidy(ctx)
+	a.expire(ctx, stored(t, blobs), true)
 	if oldest, found := show(t, blobs, 200); oldest != 100 || !slices.Equal(found, seqs(101, 200)) {
 		t.Errorf("since revision %d: %v", oldest, found)
 	}

@@ -6,8 +6,11 @@ import (
 	"time"
 )
 
+type shiftedClock time.Duration
+
+func (c *shiftedClock) Now() time.Time { return time.Now().Add(time.Duration(*c)) }
+
 func TestClockStepExpiresNothing(t *testing.T) {
-	defer func() { wallClock = time.Now }()
 	today := time.Date(2030, 6, 1, 0, 0, 0, 0, time.UTC)
 	epoch, lastMonth := time.Unix(20, 0), today.AddDate(0, -1, 0)
 	for _, c := range []struct {
@@ -22,11 +25,12 @@ func TestClockStepExpiresNothing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			blobs, revision := InDirectory(t.TempDir()), int64(0)
 			var a *Archive
+			opt, offset := options(), new(shiftedClock)
+			opt.Clock = offset
 			for _, clock := range c.clocks {
-				offset := time.Until(clock)
-				wallClock = func() time.Time { return time.Now().Add(offset) }
+				*offset = shiftedClock(time.Until(clock))
 				if a == nil || c.restart {
-					a, _ = start(t, blobs, options(), revision)
+					a, _ = start(t, blobs, opt, revision)
 				}
 				revision += 10
 				compact(t, a, revision)

@@ -1,9 +1,11 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,8 +53,21 @@ func (d *directory) Put(_ context.Context, name string, data []byte) error {
 	return err
 }
 
-// List implements Blobs.
-func (d *directory) List(context.Context) (map[string]int64, error) {
+// List implements Blobs. A listing that races with a merge can miss both the pack and its sources,
+// which would look like a gap, so it is repeated until it is stable.
+func (d *directory) List(ctx context.Context) (map[string]int64, error) {
+	before, err := d.list()
+	for err == nil {
+		var now map[string]int64
+		if now, err = d.list(); err == nil && maps.Equal(before, now) {
+			return now, nil
+		}
+		before, err = now, cmp.Or(err, ctx.Err())
+	}
+	return nil, err
+}
+
+func (d *directory) list() (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -69,6 +84,19 @@ func (d *directory) List(context.Context) (map[string]int64, error) {
 		}
 	}
 	return sizes, err
+}
+
+// OpenSlices implements slicer.
+func (d *directory) OpenSlices() (func(context.Context, string, int64, int64) ([]byte, error), func()) {
+	return func(_ context.Context, name string, offset, length int64) ([]byte, error) {
+		file, err := os.Open(filepath.Join(d.path, name))
+		if err != nil {
+			return nil, err
+		}
+		data := make([]byte, length)
+		_, err = file.ReadAt(data, offset)
+		return data, errors.Join(err, file.Close())
+	}, func() {}
 }
 
 // Get implements Blobs.

@@ -39,11 +39,6 @@ func parseNote(name string) (n note, ok bool) {
 // expires is when the last segment expires that was written with these settings.
 func (n note) expires() time.Time { return time.Unix(n.renewed, 0).Add(n.retention) }
 
-// keeps reports whether a segment stays, if it takes bytes together with all later segments.
-func (n note) keeps(age time.Duration, bytes int64) bool {
-	return bytes <= n.maxBytes && age <= n.retention
-}
-
 func (c contents) finished() (number int64) {
 	for _, n := range c.notes {
 		number = max(number, n.finished)
@@ -52,11 +47,10 @@ func (c contents) finished() (number int64) {
 }
 
 func (a *Archive) own() note {
-	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, wallClock().Unix(), a.finished}
+	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, a.now().Unix(), a.finished}
 }
 
-// inForce returns the settings that apply, this server's first. A segment stays while one of
-// them keeps it.
+// inForce returns the settings that apply, this server's first.
 func (a *Archive) inForce(c contents) (notes []note) {
 	if a.opt.Retention != 0 {
 		if notes = append(notes, a.own()); !a.opt.Shared {
@@ -64,7 +58,7 @@ func (a *Archive) inForce(c contents) (notes []note) {
 		}
 	}
 	for _, n := range c.notes {
-		if wallClock().Before(n.expires()) {
+		if a.now().Before(n.expires()) {
 			notes = append(notes, n)
 		}
 	}
@@ -79,9 +73,7 @@ func (a *Archive) adopt(c *contents) {
 	if a.opt.Retention == 0 && len(c.notes) == 0 && len(c.segments) > 0 {
 		newest, assumed := c.newest(), settings{maxBytes: a.opt.MaxBytes}
 		assumed.retention = time.Duration(max(newest.written-c.segments[0].written, 0))*time.Second + assumedRetention
-		for _, s := range c.segments {
-			assumed.maxBytes += s.bytes
-		}
+		assumed.maxBytes += sizeOf(c.segments)
 		c.notes = append(c.notes, note{assumed, newest.written, newest.number})
 		c.assumed = true
 	}
@@ -112,7 +104,7 @@ func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
 	}
 	next.finished = max(a.finished, c.finished())
 	current := slices.IndexFunc(c.notes, func(n note) bool {
-		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && wallClock().Sub(time.Unix(n.renewed, 0)) < n.retention/4
+		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && a.now().Sub(time.Unix(n.renewed, 0)) < n.retention/4
 		return n.settings == next.settings && n.finished == next.finished && fresh
 	})
 	if current >= 0 && !c.assumed {

@@ -11,7 +11,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	codec "github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -131,9 +133,7 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 	}
 	if freed.Complete {
 		a.base, a.finished = max(a.base, freed.Compacted), a.last.number
-		if c, err := a.look(ctx); err == nil && len(a.unsaved) == 0 {
-			a.expire(ctx, c)
-		}
+		a.maintain(ctx)
 	}
 	return nil
 }
@@ -149,6 +149,8 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		}
 	}
 	var payload []byte
+	var describer pack.Describer
+	noise, unpacked := make(pack.Tallies), int64(0)
 	for len(seqs) > 0 {
 		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), recordsPerRead)])
 		if err != nil {
@@ -157,13 +159,21 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		seqs = seqs[min(len(seqs), recordsPerRead)-len(rest):]
 		for i := range records {
 			r := &records[i]
-			if delete(missing, r.Seq); wanted(r, events) {
+			delete(missing, r.Seq)
+			switch {
+			case r.Kind != eventlog.KindPut && r.Kind != eventlog.KindDelete:
+			case events || !IsNoise(r.Key):
 				payload = codec.Append(payload, r)
+			default:
+				noise.Count(string(r.Key), new(describer.Describe(r)))
 			}
 		}
 		if len(seqs) == 0 { // before a segment says that this compaction was kept
 			if err := a.verify(ctx, missing, freed.Compacted); err != nil {
 				return err
+			}
+			if len(noise) > 0 {
+				payload = codec.Append(payload, noise.Record())
 			}
 		}
 		if len(payload) >= segmentBytes || len(payload) > 0 && len(seqs) == 0 {
@@ -171,6 +181,11 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 				return err
 			}
 			payload = payload[:0]
+			unpacked += a.last.bytes
+		}
+		if unpacked >= min(maxPackBytes, a.allowance(c, headroom.Noise)/4) { // one compaction can free far more than the history may take
+			a.organize(ctx)
+			unpacked = 0
 		}
 	}
 	// Even a compaction that frees nothing needs a segment, or it would look like a gap.
@@ -218,7 +233,14 @@ func (a *Archive) verify(ctx context.Context, missing map[int64]bool, compacted 
 	if kept := chain(c.segments); len(kept) > 0 && kept[0].after >= compacted {
 		return nil // the history does not claim them
 	}
-	for _, s := range slices.Backward(c.segments) {
+	all, recorded := slices.Concat(c.replaced, c.segments), c.newest().through >= compacted
+	sortSegments(all)
+	plain := slices.DeleteFunc(all, func(s segment) bool { return s.packed })
+	packs := slices.DeleteFunc(c.segments, func(s segment) bool { return !s.packed })
+	for _, s := range slices.Backward(slices.Concat(packs, plain)) {
+		if s.thinnings > 0 && recorded {
+			return nil // it has no list of them, but the server that recorded this compaction has made the same check
+		}
 		v := View{blobs: a.blobs, segments: []segment{s}, compacted: math.MaxInt64}
 		err := v.Records(ctx, func(r *eventlog.Record) error {
 			delete(missing, r.Seq)
@@ -239,7 +261,7 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 			return err
 		}
 	}
-	s := segment{number: a.last.number + 1, after: a.last.through, written: wallClock().Unix(), bytes: int64(len(data))}
+	s := segment{number: a.last.number + 1, after: a.last.through, written: a.now().Unix(), bytes: int64(len(data))}
 	if a.gap || a.last.through < a.base {
 		s.number, s.after = s.number+1, max(s.after, a.base)
 	}
@@ -310,8 +332,10 @@ func (a *Archive) write(ctx context.Context, name string, data []byte) error {
 		if len(c.segments) > 1 {
 			c.notes = nil // they go with the last segment
 		}
-		if remove(ctx, a.blobs, c.segments[:(len(c.segments)+1)/2], c.notes) != nil {
+		dropped := c.segments[:(len(c.segments)+1)/2]
+		if remove(ctx, a.blobs, slices.Concat(c.replaced, dropped), c.notes) != nil {
 			return err
 		}
+		a.noteLoss(ctx, c, dropped[len(dropped)-1], true)
 	}
 }

@@ -4,15 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-
-	codec "github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"strings"
 )
 
-// segmentBytes is about how much a segment has before it is compressed. Package segment has the
+// segmentBytes is about how much a plain segment has before it is compressed. Package segment has the
 // format of its content; everything else is in the name.
 const segmentBytes = 4 << 20
 
@@ -23,15 +20,58 @@ type segment struct {
 	through int64 // the compact revision when it was written
 	written int64 // in Unix seconds
 	bytes   int64
+
+	// A pack has the contents of the plain segments from first to number. Older releases ignore its name.
+	packed    bool
+	first     int64
+	began     int64 // when the first was written
+	thinnings int64 // how often it was thinned out
+}
+
+const packFormat = "pack-%012x-%x-%x-%x-%x-%x-%x"
+
+func parseSegment(name string, size int64) (s segment, ok bool) {
+	s = segment{bytes: size, packed: strings.HasPrefix(name, "pack-")}
+	var err error
+	if s.packed {
+		_, err = fmt.Sscanf(name, packFormat, &s.number, &s.after, &s.through, &s.written, &s.first, &s.began, &s.thinnings)
+	} else {
+		_, err = fmt.Sscanf(name, "%x-%x-%x-%x", &s.number, &s.after, &s.through, &s.written)
+	}
+	return s, err == nil && s.name() == name
+}
+
+func (s segment) firstNumber() int64 { return cmp.Or(s.first, s.number) }
+
+func (s segment) firstWritten() int64 { return cmp.Or(s.began, s.written) }
+
+// replaces reports whether s is a later form of other. A pack is stored before its sources are deleted.
+func (s segment) replaces(other segment) bool {
+	if !s.packed || other.firstNumber() < s.first || other.number > s.number || other.through > s.through {
+		return false
+	}
+	return !other.packed || other.first > s.first || other.number < s.number || other.thinnings < s.thinnings
+}
+
+func sizeOf(segments []segment) (bytes int64) {
+	for _, s := range segments {
+		bytes += s.bytes
+	}
+	return bytes
 }
 
 func (s segment) name() string {
+	if s.packed {
+		return fmt.Sprintf(packFormat, s.number, s.after, s.through, s.written, s.first, s.began, s.thinnings)
+	}
 	return fmt.Sprintf("%012x-%x-%x-%x", s.number, s.after, s.through, s.written)
 }
 
 // contents is a listing of blobs.
 type contents struct {
 	segments []segment // in order
+	replaced []segment // by a pack among segments; in order
+	losses   []loss
 	notes    []note
 	assumed  bool // notes has one that is not stored yet
 }
@@ -41,15 +81,25 @@ func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 	if err != nil {
 		return c, err
 	}
+	var all []segment
 	for name, size := range names {
-		s := segment{bytes: size}
-		if _, err := fmt.Sscanf(name, "%x-%x-%x-%x", &s.number, &s.after, &s.through, &s.written); err == nil && s.name() == name {
-			c.segments = append(c.segments, s)
+		if s, ok := parseSegment(name, size); ok {
+			all = append(all, s)
 		} else if n, ok := parseNote(name); ok {
 			c.notes = append(c.notes, n)
+		} else if l, ok := parseLoss(name); ok {
+			c.losses = append(c.losses, l)
 		}
 	}
-	sortSegments(c.segments)
+	sortSegments(all)
+	packs := slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return !s.packed })
+	for _, s := range all {
+		if slices.ContainsFunc(packs, func(p segment) bool { return p.replaces(s) }) {
+			c.replaced = append(c.replaced, s)
+		} else {
+			c.segments = append(c.segments, s)
+		}
+	}
 	return c, nil
 }
 
@@ -81,7 +131,7 @@ func sortSegments(segments []segment) {
 // chain returns the newest segments, between which nothing is missing.
 func chain(segments []segment) []segment {
 	first := max(len(segments)-1, 0)
-	for first > 0 && segments[first-1].number >= segments[first].number-1 {
+	for first > 0 && segments[first-1].number >= segments[first].firstNumber()-1 {
 		first--
 	}
 	return segments[first:]
@@ -95,14 +145,6 @@ func IsNoise(key []byte) bool {
 	return slices.ContainsFunc(noise, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
-// wanted reports whether r is to be kept.
-func wanted(r *eventlog.Record, events bool) bool {
-	if r.Kind != eventlog.KindPut && r.Kind != eventlog.KindDelete {
-		return false
-	}
-	return events || !IsNoise(r.Key)
-}
-
 // View is what an archive has at one moment.
 type View struct {
 	blobs     Blobs
@@ -111,6 +153,7 @@ type View struct {
 	oldest    int64
 	compacted int64
 	gap       bool
+	indexed   map[segment][]byte // plain segments as packs
 }
 
 // NewView returns what blobs has for data with this compact revision. It changes nothing.
@@ -146,39 +189,3 @@ func (v *View) Oldest() int64 { return v.oldest }
 
 // AfterGap reports whether NewView has left out segments because later versions are missing.
 func (v *View) AfterGap() bool { return v.gap }
-
-// Records calls fn with all records, in no order. Some may come twice. They are valid until fn
-// returns. An error of fn ends it and is returned.
-func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) error {
-	if len(v.segments) == 0 {
-		return nil
-	}
-	var payload []byte
-	var decoder codec.Decoder
-	for _, s := range v.segments {
-		data, err := v.get(ctx, s)
-		if err != nil {
-			return err
-		}
-		payload, err = decoder.Unseal(data, payload[:0])
-		if errors.Is(err, eventlog.ErrCorrupt) {
-			err = &DamagedError{s, err}
-		}
-		if err != nil {
-			return fmt.Errorf("the history: %w", err)
-		}
-		for rest := payload; len(rest) > 0; {
-			r, after, err := codec.Next(rest)
-			if err != nil {
-				return &DamagedError{s, err}
-			}
-			if rest = after; r.Revision.Main > v.compacted {
-				continue // the data is behind its history: the log has the record, or will have it
-			}
-			if err := fn(&r); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}

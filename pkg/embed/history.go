@@ -1,6 +1,8 @@
 package embed
 
 import (
+	"time"
+
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
@@ -17,10 +19,20 @@ func (b *backend) newHistory() *archive.Archive {
 	}
 	return archive.New(blobs, archive.Options{
 		Retention: set.HistoryRetention, MaxBytes: set.HistoryMaxBytes, Events: set.HistoryEvents, Logger: b.log,
-		Shared: set.place.Directory() == "",
+		Clock: clock(set.Now), Shared: set.place.Directory() == "",
 		// A forced cluster may continue from older data, with other writes at the same revisions.
 		Replicated: b.node != nil && !b.aboutToForce(),
 	})
+}
+
+// clock dates the history like the records in it.
+type clock func() time.Time
+
+func (c clock) Now() time.Time {
+	if c == nil || c().Unix() == 0 { // the epoch leaves records undated
+		return time.Now()
+	}
+	return c()
 }
 
 // aboutToForce reports whether opening the data will obey --force-new-cluster, or else fail.

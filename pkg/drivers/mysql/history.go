@@ -28,6 +28,7 @@ var historySQL = sharedlog.HistorySQL{
 	Insert: "INSERT IGNORE INTO keelson_history SELECT ?, name, ? FROM keelson_name WHERE id = 1",
 	List:   "SELECT SUBSTRING_INDEX(name, '#', 1), SUM(OCTET_LENGTH(data)) FROM keelson_history WHERE origin = " + historyOrigin + " GROUP BY 1",
 	Get:    "SELECT data FROM keelson_history WHERE name = ?",
+	Slice:  "SELECT SUBSTRING(data, ?, ?) FROM keelson_history WHERE name = ?",
 	Delete: "DELETE h FROM keelson_history h JOIN (SELECT CAST(? AS BINARY) AS name) b ON h.name >= b.name AND h.name < CONCAT(b.name, '$')",
 	Head:   "SELECT revision FROM keelson_log WHERE seq = 0",
 	Lock:   "DO GET_LOCK(CONCAT('keelson_history/', LEFT(DATABASE(), 40)), 60)",

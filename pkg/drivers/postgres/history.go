@@ -47,6 +47,7 @@ func (p Place) History() archive.Blobs {
 			Insert:  in("INSERT INTO keelson.history SELECT $1, name, $2 FROM keelson.name WHERE id = 1 ON CONFLICT DO NOTHING"),
 			List:    in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
 			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),
+			Slice:   in("SELECT substr(data, $1::int, $2::int) FROM keelson.history WHERE name = $3"),
 			Delete:  in("DELETE FROM keelson.history WHERE name = $1"),
 			Head:    in("SELECT revision FROM keelson.head"),
 			Lock:    limitSilence(heartbeat.Limit()),

@@ -40,6 +40,8 @@ type HistorySQL struct {
 	// TryLock, if set, follows a Lock that only prepares the transaction. It takes the lock
 	// without waiting, and returns whether it did. Waiters would occupy a pooler's connections.
 	TryLock string
+
+	Slice string // a part of what is in a name: the position from 1, the length, and the name
 }
 
 var _ archive.Blobs = (*History)(nil)
@@ -127,6 +129,19 @@ func (h *History) Get(ctx context.Context, name string) (data []byte, err error)
 		return err
 	})
 	return data, err
+}
+
+// OpenSlices returns a function that reads parts of blobs over one connection, for one goroutine. After an
+// error, the caller tries Get. It calls done at the end.
+func (h *History) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
+	db, openErr := h.Open(false)
+	if openErr != nil {
+		return func(context.Context, string, int64, int64) ([]byte, error) { return nil, openErr }, func() {}
+	}
+	return func(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
+		err = db.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
+		return data, err
+	}, func() { _ = db.Close() }
 }
 
 // Delete implements archive.Blobs. It also removes the segments of other data, which List omits.
