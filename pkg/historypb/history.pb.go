@@ -21,10 +21,91 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type Query_Pick int32
+
+const (
+	Query_ALL Query_Pick = 0
+	// The versions that were current at the revision until, in order of key.
+	Query_STATE Query_Pick = 1
+	// Of each lifetime of a key: the first version, the last few, and those around the start
+	// of its deletion.
+	Query_OUTLINE Query_Pick = 2
+	// Deletions and, in brief, the versions that follow them.
+	Query_DELETIONS Query_Pick = 3
+	// Current values, deletions and, in brief, the last few changes of each key. ALL for a
+	// short history.
+	Query_OVERVIEW Query_Pick = 4
+	// Tallies of all writes. For a short history: ALL, and tallies of the versions not kept.
+	Query_WRITES Query_Pick = 5
+	// In brief, the first version that was written after the time, and the last dated one
+	// before that version. With before, also the undated versions between the two.
+	Query_MOMENT Query_Pick = 6
+	// A page of the latest versions of each key, with few status updates, and those of the
+	// listed revisions. If others are left out, one of them comes in brief. ALL for a short history.
+	Query_LATEST Query_Pick = 7
+	// Without the versions that changed only an object's status. ALL for a short history.
+	Query_EDITS Query_Pick = 8
+)
+
+// Enum value maps for Query_Pick.
+var (
+	Query_Pick_name = map[int32]string{
+		0: "ALL",
+		1: "STATE",
+		2: "OUTLINE",
+		3: "DELETIONS",
+		4: "OVERVIEW",
+		5: "WRITES",
+		6: "MOMENT",
+		7: "LATEST",
+		8: "EDITS",
+	}
+	Query_Pick_value = map[string]int32{
+		"ALL":       0,
+		"STATE":     1,
+		"OUTLINE":   2,
+		"DELETIONS": 3,
+		"OVERVIEW":  4,
+		"WRITES":    5,
+		"MOMENT":    6,
+		"LATEST":    7,
+		"EDITS":     8,
+	}
+)
+
+func (x Query_Pick) Enum() *Query_Pick {
+	p := new(Query_Pick)
+	*p = x
+	return p
+}
+
+func (x Query_Pick) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Query_Pick) Descriptor() protoreflect.EnumDescriptor {
+	return file_pkg_historypb_history_proto_enumTypes[0].Descriptor()
+}
+
+func (Query_Pick) Type() protoreflect.EnumType {
+	return &file_pkg_historypb_history_proto_enumTypes[0]
+}
+
+func (x Query_Pick) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Query_Pick.Descriptor instead.
+func (Query_Pick) EnumDescriptor() ([]byte, []int) {
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{1, 0}
+}
+
 type VersionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without a range, only the revisions are answered.
-	Ranges        []*Range `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Ranges []*Range `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// Only for servers that set Revisions.queries. Others ignore it.
+	Query         *Query `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,6 +147,131 @@ func (x *VersionsRequest) GetRanges() []*Range {
 	return nil
 }
 
+func (x *VersionsRequest) GetQuery() *Query {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// Query selects among the versions of the keys. They come once each, in order of revision.
+type Query struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pick  Query_Pick             `protobuf:"varint,1,opt,name=pick,proto3,enum=keelson.history.v1.Query_Pick" json:"pick,omitempty"`
+	// Only versions after this revision.
+	After int64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	// Later versions do not count.
+	Until int64 `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`
+	// Revisions.oldest as the client knows it. The call fails with ABORTED if the answer
+	// needs versions that have expired since.
+	Oldest int64 `protobuf:"varint,4,opt,name=oldest,proto3" json:"oldest,omitempty"`
+	// Continues an answer at this revision. Thinned runs that reach it come again.
+	From int64 `protobuf:"varint,5,opt,name=from,proto3" json:"from,omitempty"`
+	// If there are any, only versions of these ascending revisions.
+	Revisions []int64 `protobuf:"varint,6,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// For MOMENT, in Unix seconds.
+	Time int64 `protobuf:"varint,7,opt,name=time,proto3" json:"time,omitempty"`
+	// Sets Version.before.
+	Before bool `protobuf:"varint,8,opt,name=before,proto3" json:"before,omitempty"`
+	// Answers with each key that may have such versions, in order.
+	KeysOnly      bool `protobuf:"varint,9,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Query) Reset() {
+	*x = Query{}
+	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Query) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Query) ProtoMessage() {}
+
+func (x *Query) ProtoReflect() protoreflect.Message {
+	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Query.ProtoReflect.Descriptor instead.
+func (*Query) Descriptor() ([]byte, []int) {
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Query) GetPick() Query_Pick {
+	if x != nil {
+		return x.Pick
+	}
+	return Query_ALL
+}
+
+func (x *Query) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *Query) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *Query) GetOldest() int64 {
+	if x != nil {
+		return x.Oldest
+	}
+	return 0
+}
+
+func (x *Query) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Query) GetRevisions() []int64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
+func (x *Query) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Query) GetBefore() bool {
+	if x != nil {
+		return x.Before
+	}
+	return false
+}
+
+func (x *Query) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
 // Range is a range of keys, as in etcd's RangeRequest.
 type Range struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -77,7 +283,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	mi := &file_pkg_historypb_history_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -89,7 +295,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	mi := &file_pkg_historypb_history_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -102,7 +308,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{1}
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Range) GetKey() []byte {
@@ -125,14 +331,17 @@ type VersionsResponse struct {
 	Revisions *Revisions `protobuf:"bytes,1,opt,name=revisions,proto3" json:"revisions,omitempty"`
 	// Versions at or before the compact revision come in no order, some of them twice. After
 	// them all others come in order of revision.
-	Versions      []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
+	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
+	Tallies  []*Tally   `protobuf:"bytes,3,rep,name=tallies,proto3" json:"tallies,omitempty"`
+	// In the last response: the answer is incomplete, and this is the next Query.from.
+	Next          int64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[2]
+	mi := &file_pkg_historypb_history_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -144,7 +353,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[2]
+	mi := &file_pkg_historypb_history_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -157,7 +366,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{2}
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *VersionsResponse) GetRevisions() *Revisions {
@@ -174,20 +383,122 @@ func (x *VersionsResponse) GetVersions() []*Version {
 	return nil
 }
 
+func (x *VersionsResponse) GetTallies() []*Tally {
+	if x != nil {
+		return x.Tallies
+	}
+	return nil
+}
+
+func (x *VersionsResponse) GetNext() int64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Tally counts the writes of one program to the keys of one directory.
+type Tally struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of the keys.
+	Key           []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Writer        []byte `protobuf:"bytes,2,opt,name=writer,proto3" json:"writer,omitempty"`
+	Count         int64  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Bytes         int64  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	FirstTime     int64  `protobuf:"varint,5,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
+	LastTime      int64  `protobuf:"varint,6,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tally) Reset() {
+	*x = Tally{}
+	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tally) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tally) ProtoMessage() {}
+
+func (x *Tally) ProtoReflect() protoreflect.Message {
+	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tally.ProtoReflect.Descriptor instead.
+func (*Tally) Descriptor() ([]byte, []int) {
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Tally) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Tally) GetWriter() []byte {
+	if x != nil {
+		return x.Writer
+	}
+	return nil
+}
+
+func (x *Tally) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Tally) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Tally) GetFirstTime() int64 {
+	if x != nil {
+		return x.FirstTime
+	}
+	return 0
+}
+
+func (x *Tally) GetLastTime() int64 {
+	if x != nil {
+		return x.LastTime
+	}
+	return 0
+}
+
 type Revisions struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Current int64                  `protobuf:"varint,1,opt,name=current,proto3" json:"current,omitempty"`
 	// The compact revision, as all clients see it.
 	Compacted int64 `protobuf:"varint,2,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// Versions are what a compaction at this revision would have left, if it had been the last.
-	Oldest        int64 `protobuf:"varint,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
+	Oldest int64 `protobuf:"varint,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
+	// The server answers queries.
+	Queries       bool `protobuf:"varint,4,opt,name=queries,proto3" json:"queries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Revisions) Reset() {
 	*x = Revisions{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[3]
+	mi := &file_pkg_historypb_history_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +510,7 @@ func (x *Revisions) String() string {
 func (*Revisions) ProtoMessage() {}
 
 func (x *Revisions) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[3]
+	mi := &file_pkg_historypb_history_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +523,7 @@ func (x *Revisions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revisions.ProtoReflect.Descriptor instead.
 func (*Revisions) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{3}
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Revisions) GetCurrent() int64 {
@@ -236,6 +547,13 @@ func (x *Revisions) GetOldest() int64 {
 	return 0
 }
 
+func (x *Revisions) GetQueries() bool {
+	if x != nil {
+		return x.Queries
+	}
+	return false
+}
+
 type Version struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Key            []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -246,14 +564,27 @@ type Version struct {
 	// The key was deleted.
 	Deleted bool `protobuf:"varint,6,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// When it was written, in Unix seconds; 0 if that is not known.
-	Time          int64 `protobuf:"varint,7,opt,name=time,proto3" json:"time,omitempty"`
+	Time int64 `protobuf:"varint,7,opt,name=time,proto3" json:"time,omitempty"`
+	// The value that it replaced, if that is stored.
+	Before []byte `protobuf:"bytes,8,opt,name=before,proto3,oneof" json:"before,omitempty"`
+	// It stands for this many versions, up to thinned_until, whose values were given up.
+	Thinned      int64 `protobuf:"varint,9,opt,name=thinned,proto3" json:"thinned,omitempty"`
+	ThinnedUntil int64 `protobuf:"varint,10,opt,name=thinned_until,json=thinnedUntil,proto3" json:"thinned_until,omitempty"`
+	// Its value, or the one before it, was left out. These flags describe it instead.
+	Brief bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
+	// It wrote the status of a Kubernetes object.
+	Status bool `protobuf:"varint,12,opt,name=status,proto3" json:"status,omitempty"`
+	// The deletion of the object has begun.
+	Deleting bool `protobuf:"varint,13,opt,name=deleting,proto3" json:"deleting,omitempty"`
+	// It deleted an object that a controller replaces routinely.
+	Turnover      bool `protobuf:"varint,14,opt,name=turnover,proto3" json:"turnover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	mi := &file_pkg_historypb_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -265,7 +596,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	mi := &file_pkg_historypb_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -278,7 +609,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{4}
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Version) GetKey() []byte {
@@ -330,23 +661,107 @@ func (x *Version) GetTime() int64 {
 	return 0
 }
 
+func (x *Version) GetBefore() []byte {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+func (x *Version) GetThinned() int64 {
+	if x != nil {
+		return x.Thinned
+	}
+	return 0
+}
+
+func (x *Version) GetThinnedUntil() int64 {
+	if x != nil {
+		return x.ThinnedUntil
+	}
+	return 0
+}
+
+func (x *Version) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
+func (x *Version) GetStatus() bool {
+	if x != nil {
+		return x.Status
+	}
+	return false
+}
+
+func (x *Version) GetDeleting() bool {
+	if x != nil {
+		return x.Deleting
+	}
+	return false
+}
+
+func (x *Version) GetTurnover() bool {
+	if x != nil {
+		return x.Turnover
+	}
+	return false
+}
+
 var File_pkg_historypb_history_proto protoreflect.FileDescriptor
 
 const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpkg/historypb/history.proto\x12\x12keelson.history.v1\"D\n" +
+	"\x1bpkg/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
 	"\x0fVersionsRequest\x121\n" +
-	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\"6\n" +
+	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\x12/\n" +
+	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xef\x02\n" +
+	"\x05Query\x122\n" +
+	"\x04pick\x18\x01 \x01(\x0e2\x1e.keelson.history.v1.Query.PickR\x04pick\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x14\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\x12\x16\n" +
+	"\x06oldest\x18\x04 \x01(\x03R\x06oldest\x12\x12\n" +
+	"\x04from\x18\x05 \x01(\x03R\x04from\x12\x1c\n" +
+	"\trevisions\x18\x06 \x03(\x03R\trevisions\x12\x12\n" +
+	"\x04time\x18\a \x01(\x03R\x04time\x12\x16\n" +
+	"\x06before\x18\b \x01(\bR\x06before\x12\x1b\n" +
+	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"s\n" +
+	"\x04Pick\x12\a\n" +
+	"\x03ALL\x10\x00\x12\t\n" +
+	"\x05STATE\x10\x01\x12\v\n" +
+	"\aOUTLINE\x10\x02\x12\r\n" +
+	"\tDELETIONS\x10\x03\x12\f\n" +
+	"\bOVERVIEW\x10\x04\x12\n" +
+	"\n" +
+	"\x06WRITES\x10\x05\x12\n" +
+	"\n" +
+	"\x06MOMENT\x10\x06\x12\n" +
+	"\n" +
+	"\x06LATEST\x10\a\x12\t\n" +
+	"\x05EDITS\x10\b\"6\n" +
 	"\x05Range\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
-	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\x88\x01\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xd1\x01\n" +
 	"\x10VersionsResponse\x12;\n" +
 	"\trevisions\x18\x01 \x01(\v2\x1d.keelson.history.v1.RevisionsR\trevisions\x127\n" +
-	"\bversions\x18\x02 \x03(\v2\x1b.keelson.history.v1.VersionR\bversions\"[\n" +
+	"\bversions\x18\x02 \x03(\v2\x1b.keelson.history.v1.VersionR\bversions\x123\n" +
+	"\atallies\x18\x03 \x03(\v2\x19.keelson.history.v1.TallyR\atallies\x12\x12\n" +
+	"\x04next\x18\x04 \x01(\x03R\x04next\"\x99\x01\n" +
+	"\x05Tally\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06writer\x18\x02 \x01(\fR\x06writer\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1d\n" +
+	"\n" +
+	"first_time\x18\x05 \x01(\x03R\tfirstTime\x12\x1b\n" +
+	"\tlast_time\x18\x06 \x01(\x03R\blastTime\"u\n" +
 	"\tRevisions\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\x03R\acurrent\x12\x1c\n" +
 	"\tcompacted\x18\x02 \x01(\x03R\tcompacted\x12\x16\n" +
-	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\"\xc1\x01\n" +
+	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\x12\x18\n" +
+	"\aqueries\x18\x04 \x01(\bR\aqueries\"\x8e\x03\n" +
 	"\aVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12!\n" +
@@ -354,7 +769,16 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x0fcreate_revision\x18\x04 \x01(\x03R\x0ecreateRevision\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x03R\x05lease\x12\x18\n" +
 	"\adeleted\x18\x06 \x01(\bR\adeleted\x12\x12\n" +
-	"\x04time\x18\a \x01(\x03R\x04time2b\n" +
+	"\x04time\x18\a \x01(\x03R\x04time\x12\x1b\n" +
+	"\x06before\x18\b \x01(\fH\x00R\x06before\x88\x01\x01\x12\x18\n" +
+	"\athinned\x18\t \x01(\x03R\athinned\x12#\n" +
+	"\rthinned_until\x18\n" +
+	" \x01(\x03R\fthinnedUntil\x12\x14\n" +
+	"\x05brief\x18\v \x01(\bR\x05brief\x12\x16\n" +
+	"\x06status\x18\f \x01(\bR\x06status\x12\x1a\n" +
+	"\bdeleting\x18\r \x01(\bR\bdeleting\x12\x1a\n" +
+	"\bturnover\x18\x0e \x01(\bR\bturnoverB\t\n" +
+	"\a_before2b\n" +
 	"\aHistory\x12W\n" +
 	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"
 
@@ -370,25 +794,32 @@ func file_pkg_historypb_history_proto_rawDescGZIP() []byte {
 	return file_pkg_historypb_history_proto_rawDescData
 }
 
-var file_pkg_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pkg_historypb_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pkg_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_pkg_historypb_history_proto_goTypes = []any{
-	(*VersionsRequest)(nil),  // 0: keelson.history.v1.VersionsRequest
-	(*Range)(nil),            // 1: keelson.history.v1.Range
-	(*VersionsResponse)(nil), // 2: keelson.history.v1.VersionsResponse
-	(*Revisions)(nil),        // 3: keelson.history.v1.Revisions
-	(*Version)(nil),          // 4: keelson.history.v1.Version
+	(Query_Pick)(0),          // 0: keelson.history.v1.Query.Pick
+	(*VersionsRequest)(nil),  // 1: keelson.history.v1.VersionsRequest
+	(*Query)(nil),            // 2: keelson.history.v1.Query
+	(*Range)(nil),            // 3: keelson.history.v1.Range
+	(*VersionsResponse)(nil), // 4: keelson.history.v1.VersionsResponse
+	(*Tally)(nil),            // 5: keelson.history.v1.Tally
+	(*Revisions)(nil),        // 6: keelson.history.v1.Revisions
+	(*Version)(nil),          // 7: keelson.history.v1.Version
 }
 var file_pkg_historypb_history_proto_depIdxs = []int32{
-	1, // 0: keelson.history.v1.VersionsRequest.ranges:type_name -> keelson.history.v1.Range
-	3, // 1: keelson.history.v1.VersionsResponse.revisions:type_name -> keelson.history.v1.Revisions
-	4, // 2: keelson.history.v1.VersionsResponse.versions:type_name -> keelson.history.v1.Version
-	0, // 3: keelson.history.v1.History.Versions:input_type -> keelson.history.v1.VersionsRequest
-	2, // 4: keelson.history.v1.History.Versions:output_type -> keelson.history.v1.VersionsResponse
-	4, // [4:5] is the sub-list for method output_type
-	3, // [3:4] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 0: keelson.history.v1.VersionsRequest.ranges:type_name -> keelson.history.v1.Range
+	2, // 1: keelson.history.v1.VersionsRequest.query:type_name -> keelson.history.v1.Query
+	0, // 2: keelson.history.v1.Query.pick:type_name -> keelson.history.v1.Query.Pick
+	6, // 3: keelson.history.v1.VersionsResponse.revisions:type_name -> keelson.history.v1.Revisions
+	7, // 4: keelson.history.v1.VersionsResponse.versions:type_name -> keelson.history.v1.Version
+	5, // 5: keelson.history.v1.VersionsResponse.tallies:type_name -> keelson.history.v1.Tally
+	1, // 6: keelson.history.v1.History.Versions:input_type -> keelson.history.v1.VersionsRequest
+	4, // 7: keelson.history.v1.History.Versions:output_type -> keelson.history.v1.VersionsResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pkg_historypb_history_proto_init() }
@@ -396,18 +827,20 @@ func file_pkg_historypb_history_proto_init() {
 	if File_pkg_historypb_history_proto != nil {
 		return
 	}
+	file_pkg_historypb_history_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pkg_historypb_history_proto_rawDesc), len(file_pkg_historypb_history_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   5,
+			NumEnums:      1,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_pkg_historypb_history_proto_goTypes,
 		DependencyIndexes: file_pkg_historypb_history_proto_depIdxs,
+		EnumInfos:         file_pkg_historypb_history_proto_enumTypes,
 		MessageInfos:      file_pkg_historypb_history_proto_msgTypes,
 	}.Build()
 	File_pkg_historypb_history_proto = out.File

@@ -1,0 +1,257 @@
+// Package history answers queries about the versions of keys, for a server and for stored data alike.
+//
+//	indexes of the packs and the log ─▶ pick, key by key ─▶ order a window ─▶ read values, page by page
+//
+// Memory is bounded by a window, a page, and the index entries of the busiest key. A longer
+// answer takes several calls, so it holds nothing that a compaction would have to wait for.
+package history
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/historypb"
+)
+
+// windowSize is about how many versions one call returns, at most. Tests change it.
+var windowSize = 40_000
+
+// answer is a query in progress.
+type answer struct {
+	*historypb.Query
+	history *pack.History
+	ranges  pack.Ranges
+	hidden  int64
+	pinned  []int64         // for Query_LATEST
+	facts   map[int64]facts // of versions in the log, by Ref
+	page    page
+}
+
+// Answer answers a request with a query. Versions up to the revision hidden belong to an earlier
+// tenant. After archive.ErrDropped, or a compaction of the log, a new History may succeed.
+func Answer(ctx context.Context, h *pack.History, r *historypb.VersionsRequest, hidden int64, send func(*historypb.VersionsResponse) error) error {
+	a := &answer{Query: proto.CloneOf(r.Query), history: h, ranges: rangesOf(r.Ranges), hidden: hidden, page: page{history: h, send: send}}
+	a.Until = min(cmp.Or(a.Until, h.Current), h.Current)
+	if a.Pick == historypb.Query_MOMENT {
+		return a.moment(ctx)
+	}
+	if a.Pick == historypb.Query_LATEST {
+		a.pinned, a.Revisions = a.Revisions, nil
+	}
+	if len(a.Revisions) > 0 {
+		a.After = max(a.After, a.Revisions[0]-1)
+	}
+	start := max(a.After, a.From-1)
+	if a.Pick == historypb.Query_STATE {
+		start = a.Until
+	}
+	if h.Oldest > max(a.Oldest, start, 1) {
+		return archive.ErrDropped
+	}
+	packs, err := h.Packs(start)
+	if err != nil {
+		return err
+	}
+	if a.KeysOnly || a.Pick == historypb.Query_STATE {
+		return a.byKey(ctx, packs)
+	}
+	return a.byPick(ctx, packs)
+}
+
+func rangesOf(wanted []*historypb.Range) pack.Ranges {
+	ranges := make([]pack.Range, len(wanted))
+	for i, r := range wanted {
+		ranges[i] = pack.Range{From: string(r.Key), End: cmp.Or(string(r.RangeEnd), string(r.Key)+"\x00")}
+		if ranges[i].End == "\x00" {
+			ranges[i].End = ""
+		}
+	}
+	return pack.Union(ranges)
+}
+
+func (a *answer) byPick(ctx context.Context, packs []*pack.Pack) error {
+	pick := a.Pick
+	if slices.Contains(onlyIfLong, pick) {
+		short, err := a.isShort(ctx)
+		if err != nil {
+			return err
+		}
+		if short { // the client can afford to decode it, and may have the encryption keys
+			pick = historypb.Query_ALL
+		}
+	}
+	choose, needsFacts := a.rule(pick)
+	if err := a.describeLog(needsFacts); err != nil {
+		return err
+	}
+	if choose != nil {
+		if err := a.byRevision(ctx, packs, choose); err != nil {
+			return err
+		}
+	}
+	if a.Pick == historypb.Query_WRITES {
+		return a.tally(ctx, packs, choose == nil)
+	}
+	return nil
+}
+
+// scan calls fn with the versions that a compaction at the oldest revision would have left.
+func (a *answer) scan(ctx context.Context, packs []*pack.Pack, fn func(string, []pack.Version) error) error {
+	oldest := a.history.Oldest
+	return pack.Scan(ctx, packs, a.ranges, a.history.Log(a.ranges), func(key string, versions []pack.Version) error {
+		versions = versions[:firstAfter(versions, a.Until)]
+		versions = versions[max(firstAfter(versions, oldest)-1, firstAfter(versions, a.hidden)):]
+		if len(versions) > 0 && versions[0].Is(pack.Deleted) && versions[0].Revision < oldest {
+			versions = versions[1:]
+		}
+		if len(versions) == 0 {
+			return nil
+		}
+		for i := len(versions) - 1; i >= 0 && versions[i].Pack == nil; i-- {
+			if f, ok := a.facts[versions[i].Ref]; ok {
+				versions[i].Writer, versions[i].Flags, versions[i].Intent = f.writer.Value(), f.flags, f.intent
+			}
+		}
+		return fn(key, versions)
+	})
+}
+
+func firstAfter(versions []pack.Version, revision int64) int {
+	return sort.Search(len(versions), func(i int) bool { return versions[i].Revision > revision })
+}
+
+// byKey sends the last version of each key, or only the key.
+func (a *answer) byKey(ctx context.Context, packs []*pack.Pack) error {
+	err := a.scan(ctx, packs, func(key string, versions []pack.Version) error {
+		last := versions[len(versions)-1]
+		switch {
+		case last.Last <= a.After, a.Pick == historypb.Query_STATE && last.Is(pack.Deleted):
+			return nil
+		case a.KeysOnly:
+			return a.page.add(&item{key: key})
+		}
+		return a.page.add(&item{key: key, version: last, detail: full})
+	})
+	if err != nil {
+		return err
+	}
+	return a.page.flush()
+}
+
+// byRevision sends the first window of the chosen versions.
+func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose chooser) error {
+	var window []*item
+	var next int64 // the first revision after the window, once it has overflowed
+	order := func() {
+		slices.SortFunc(window, func(x, y *item) int {
+			if by := cmp.Compare(x.version.Revision, y.version.Revision); by != 0 {
+				return by
+			}
+			// Only the key gives an order that lasts when a compaction moves versions.
+			return cmp.Or(cmp.Compare(x.key, y.key), cmp.Compare(x.version.Ref, y.version.Ref))
+		})
+	}
+	limit := 2 * windowSize
+	err := a.scan(ctx, packs, func(key string, versions []pack.Version) error {
+		choose(versions, func(i int, d detail) {
+			if v := &versions[i]; !a.selects(v) || next != 0 && v.Revision >= next {
+				return
+			}
+			window = append(window, newItem(key, versions, i, d, a.Before))
+			if len(window) < limit {
+				return
+			}
+			order()
+			next = max(window[windowSize].version.Revision, a.From) + 1
+			window = slices.DeleteFunc(window, func(it *item) bool { return it.version.Revision >= next })
+			limit = 2 * len(window) // a revision is never split
+		})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	order()
+	for _, it := range window {
+		if err := a.page.add(it); err != nil {
+			return err
+		}
+	}
+	if err := a.page.flush(); err != nil || next == 0 {
+		return err
+	}
+	return a.page.send(&historypb.VersionsResponse{Next: next})
+}
+
+func (a *answer) selects(v *pack.Version) bool {
+	if v.Last <= a.After || v.Last < a.From {
+		return false
+	}
+	_, listed := slices.BinarySearch(a.Revisions, v.Revision)
+	return listed || len(a.Revisions) == 0
+}
+
+// moment answers Query_MOMENT. It does not assume that times rise with revisions.
+func (a *answer) moment(ctx context.Context) error {
+	packs, err := a.history.Packs(0)
+	if err != nil {
+		return err
+	}
+	over, under := a.Until+1, int64(0)
+	err = a.scan(ctx, slices.DeleteFunc(packs, func(p *pack.Pack) bool { return p.NewestTime <= a.Time }), func(_ string, versions []pack.Version) error {
+		for i := range versions {
+			if v := &versions[i]; v.Time > a.Time && v.Revision >= a.history.Oldest {
+				over = min(over, v.Revision)
+			} else if v.Time != 0 && v.Time <= a.Time {
+				under = max(under, v.Revision)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if under >= over { // the clock was set back
+		under = 0
+	}
+	if packs, err = a.history.Packs(under - 1); err != nil { // only these can have a closer one
+		return err
+	}
+	a.Until = min(a.Until, over)
+	var keys [2]pack.Range
+	undated := int64(0)
+	err = a.scan(ctx, packs, func(key string, versions []pack.Version) error {
+		for i := len(versions) - 1; i >= 0 && versions[i].Revision >= under; i-- {
+			switch v := &versions[i]; {
+			case v.Revision == over:
+				keys[1] = pack.Range{From: key, End: key + "\x00"}
+			case v.Time == 0:
+				undated = max(undated, v.Revision)
+			case v.Time <= a.Time:
+				under, keys[0] = v.Revision, pack.Range{From: key, End: key + "\x00"}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if undated <= under { // spares a third scan of all keys
+		a.ranges = pack.Union(slices.DeleteFunc(keys[:], func(r pack.Range) bool { return r.From == "" }))
+	}
+	return a.byRevision(ctx, packs, func(versions []pack.Version, take func(int, detail)) {
+		for i := firstAfter(versions, under-1); i < len(versions); i++ {
+			if v := &versions[i]; v.Revision == under || v.Revision == over {
+				take(i, brief)
+			} else if v.Time == 0 && a.Before {
+				take(i, full)
+			}
+		}
+	})
+}
