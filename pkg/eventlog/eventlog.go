@@ -69,7 +69,8 @@ const (
 	// KindCompact marks revision Revision.Main as compacted. From this position on, every
 	// reader hides what the compaction frees.
 	KindCompact Kind = 5
-	// KindAlarmRaise raises alarm Alarm for member Member.
+	// KindAlarmRaise raises alarm Alarm for member Member. If a quota has raised it, TTL is that
+	// quota and Version the size of the refused request, in bytes.
 	KindAlarmRaise Kind = 6
 	// KindAlarmDisarm ends alarm Alarm of member Member.
 	KindAlarmDisarm Kind = 7

@@ -3,14 +3,12 @@ package server
 import (
 	"context"
 	"errors"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/forward"
 )
 
@@ -97,21 +95,6 @@ func (s *Server) forward(ctx context.Context, leader Leader, m *method, req any)
 		}
 	}
 	return resp, nil
-}
-
-// raiseNoSpace raises the alarm NOSPACE if this node has used up its quota and the
-// leader has not: the leader's quota may be another one.
-func (s *Server) raiseNoSpace(ctx context.Context, leader Leader) {
-	isNoSpace := func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE }
-	if here := s.data.Newest().Store; !here.OverQuota() || slices.ContainsFunc(here.Alarms(), isNoSpace) {
-		return
-	}
-	_, err := s.forward(auth.Internal(context.WithoutCancel(ctx)), leader, methods[pb.Maintenance_Alarm_FullMethodName], &pb.AlarmRequest{
-		Action: pb.AlarmRequest_ACTIVATE, MemberID: s.cfg.MemberID, Alarm: pb.AlarmType_NOSPACE,
-	})
-	if err != nil {
-		s.log.WithError(err).Warn("cannot raise the alarm NOSPACE, although the quota is used up; trying again with the next write")
-	}
 }
 
 // callInternal runs call for a request that a service makes itself. The request takes the

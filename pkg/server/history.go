@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/history"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -24,6 +26,11 @@ import (
 type historyServer struct {
 	*Server
 	historypb.UnsafeHistoryServer
+}
+
+// historyQuerier is a Store that answers queries. Store is released, so it cannot gain the method.
+type historyQuerier interface {
+	QueryHistory(context.Context, func(*pack.History) error) error
 }
 
 // maxHistories is how many history streams are sent at a time. It is the store's own limit,
@@ -88,11 +95,20 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 		keys[i] = store.Keys{Key: k.Key, End: k.RangeEnd}
 	}
 	var hidden int64 // versions up to here belong to an earlier tenant
+	queries, canQuery := g.Store.(historyQuerier)
 	begin := func(p store.Past) error {
 		if created := g.Store.Auth().Limits(auth.UserOf(ctx)).Created; created <= p.Revision {
 			hidden, p.Oldest = created, max(p.Oldest, created)
 		}
-		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest}})
+		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest, Queries: canQuery}})
+	}
+	if canQuery && r.Query != nil {
+		return historyStatus(ctx, queries.QueryHistory(ctx, func(h *pack.History) error {
+			if err := begin(store.Past{Revision: h.Current, Compacted: h.Compacted, Oldest: h.Oldest}); err != nil {
+				return err
+			}
+			return history.Answer(ctx, h, r, hidden, send)
+		}))
 	}
 	return historyStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
 		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, 0, len(records))}

@@ -64,7 +64,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	}
 	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	resp, err := callStore(bounded, s.data, Store.Alarm, r)
+	resp, err := callStore(withQuota(bounded, r), s.data, Store.Alarm, r)
 	return respond(ctx, s.Server, resp, err)
 }
 

@@ -193,7 +193,7 @@ const (
 func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds int) error {
 	g.trace.begin("evaluate")
 	g.diskFull = s.opt.DiskFull()
-	ev.quota = quota{s.opt.QuotaBytes, s.log.Size().InUse, s.opt.MemberID, g.diskFull, s.opt.UserQuotaBytes, s.opt.UserLeases}
+	ev.quota = quota{s.opt.QuotaBytes, s.quotaUsed(&ev.state), s.opt.MemberID, g.diskFull, s.opt.UserQuotaBytes, s.opt.UserLeases, s.opt.CompactEarly}
 	ev.reserve(len(g.requests))
 	for _, r := range g.requests {
 		select {
@@ -228,6 +228,7 @@ func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds i
 			panic(fmt.Sprintf("store: a request failed after it had changed something: %v", r.err))
 		}
 	}
+	s.compactEarly(ev)
 	g.trace.beginAppend(ev)
 	return nil
 }
@@ -427,7 +428,7 @@ func (s *Store) publish(ev *evaluation) {
 				applied.Revoked = append(applied.Revoked, r.Lease)
 			}
 		case eventlog.KindAlarmRaise, eventlog.KindAlarmDisarm:
-			s.logAlarm(r.Alarm, r.Kind == eventlog.KindAlarmRaise)
+			s.logAlarm(alarm{alarm: r.Alarm, quota: r.TTL}, r.Kind == eventlog.KindAlarmRaise)
 		case eventlog.KindLogin:
 			s.tokens.Add(r)
 		}
@@ -445,13 +446,13 @@ func (s *Store) publish(ev *evaluation) {
 }
 
 // logAlarm tells the operator that an alarm was raised or disarmed.
-func (s *Store) logAlarm(kind int32, raised bool) {
-	log := s.opt.Logger.WithField("alarm", pb.AlarmType(kind).String())
+func (s *Store) logAlarm(a alarm, raised bool) {
+	log := s.opt.Logger.WithField("alarm", pb.AlarmType(a.alarm).String())
 	switch {
 	case !raised:
 		log.Info("an alarm was disarmed")
-	case pb.AlarmType(kind) == pb.AlarmType_NOSPACE:
-		log.WithField("quota", s.opt.QuotaBytes).Warn("the quota is used up and writes are refused: compact, or delete keys and compact, then disarm the alarm")
+	case a.quota != 0:
+		log.WithField("quota", a.quota).Warn("the quota is used up and writes are refused: raise it, or delete keys and compact. Writes resume by themselves once there is room")
 	default:
 		log.Warn("an alarm was raised")
 	}

@@ -51,6 +51,7 @@ type quota struct {
 	full   bool  // the disk is full
 	user   int64 // of each user; 0 means no limit
 	leases int   // number of each user's leases; 0 means no limit
+	live   bool  // only current keys count toward limit
 }
 
 // The cost of a change in bytes, as etcd counts it.
@@ -195,8 +196,11 @@ func (ev *evaluation) charge(cost int64) error {
 		return ErrNoSpace
 	}
 	q := ev.quota
+	if q.live {
+		q.inUse = ev.state.liveBytes
+	}
 	if q.limit > 0 && q.inUse+cost >= q.limit {
-		ev.emit(eventlog.Record{Kind: eventlog.KindAlarmRaise, Member: q.member, Alarm: int32(pb.AlarmType_NOSPACE)})
+		ev.emit(eventlog.Record{Kind: eventlog.KindAlarmRaise, Member: q.member, Alarm: int32(pb.AlarmType_NOSPACE), TTL: q.limit, Version: cost})
 		return ErrNoSpace
 	}
 	return nil
@@ -364,16 +368,22 @@ func (ev *evaluation) compact(rev int64) error {
 }
 
 // alarm evaluates raising or disarming an alarm, and returns the alarms that the
-// request concerns.
+// request concerns. quota is the one that raises it, or 0.
 //
 // Source: etcd's applierV3backend.Alarm and its AlarmStore.
-func (ev *evaluation) alarm(r *pb.AlarmRequest) []*pb.AlarmMember {
-	raised := slices.ContainsFunc(ev.state.alarms, alarm{member: r.MemberID, alarm: int32(r.Alarm)}.same)
+func (ev *evaluation) alarm(r *pb.AlarmRequest, quota int64) []*pb.AlarmMember {
+	at := slices.IndexFunc(ev.state.alarms, alarm{member: r.MemberID, alarm: int32(r.Alarm)}.same)
+	raised := at >= 0
 	record := eventlog.Record{Member: r.MemberID, Alarm: int32(r.Alarm)}
 	switch {
 	case r.Action == pb.AlarmRequest_ACTIVATE && r.Alarm == pb.AlarmType_NONE:
 		return nil
 	case r.Action == pb.AlarmRequest_ACTIVATE && !raised:
+		record.Kind, record.TTL = eventlog.KindAlarmRaise, quota
+		ev.emit(record)
+	case r.Action == pb.AlarmRequest_ACTIVATE && quota == 0 && ev.state.alarms[at].quota != 0: // the client's must stay
+		record.Kind = eventlog.KindAlarmDisarm
+		ev.emit(record)
 		record.Kind = eventlog.KindAlarmRaise
 		ev.emit(record)
 	case r.Action == pb.AlarmRequest_DEACTIVATE && raised:

@@ -34,6 +34,7 @@ type state struct {
 	alarms      []alarm // replaced as a whole, never changed in place
 	auth        auth.State
 
+	liveBytes  int64 // the cost of the current versions
 	compactSeq int64 // seq of the newest KindCompact record; 0 if none
 	garbage    garbage
 }
@@ -59,6 +60,7 @@ type version struct {
 	lease   int64
 	sub     int32
 	size    int32 // of the value; -1 for a tombstone
+	time    int64 // in Unix seconds; 0 if unknown
 }
 
 func (v *version) tombstone() bool { return v.size < 0 }
@@ -192,6 +194,9 @@ type alarm struct {
 	member uint64
 	alarm  int32
 	seq    int64
+
+	quota   int64 // that raised it; 0 if a client or an older release did
+	refused int64 // the cost of the request that did not fit
 }
 
 // same reports whether b is the same alarm, whenever it was raised.
@@ -240,7 +245,7 @@ func (st *state) apply(r *eventlog.Record) error {
 		st.compacted = max(st.compacted, r.Revision.Main)
 		st.garbage.freeable = len(st.garbage.retired)
 	case eventlog.KindAlarmRaise:
-		st.alarms = append(slices.Clone(st.alarms), alarm{r.Member, r.Alarm, r.Seq})
+		st.alarms = append(slices.Clone(st.alarms), alarm{r.Member, r.Alarm, r.Seq, r.TTL, r.Version})
 	case eventlog.KindAlarmDisarm:
 		st.garbage.retire(r.Seq)
 		var rest []alarm
@@ -271,7 +276,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 	}
 	e := &entry{last: version{
 		main: r.Revision.Main, sub: int32(r.Revision.Sub), seq: r.Seq,
-		create: r.CreateRevision, version: r.Version, lease: r.Lease,
+		create: r.CreateRevision, version: r.Version, lease: r.Lease, time: r.Time,
 		size: int32(min(len(r.Value)+r.ValueBytes, math.MaxInt32)),
 	}}
 	if r.Kind == eventlog.KindDelete {
@@ -282,6 +287,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 		e.older = append(prev.older, prev.last)
 		e.bytes = prev.bytes
 		if !prev.last.tombstone() {
+			st.liveBytes -= prev.last.cost(e.key)
 			st.garbage.superseded = append(st.garbage.superseded, deadVersion{r.Revision.Main, prev.last.seq, e.key})
 			if prev.last.lease != 0 {
 				st.attached.Delete(string(attachmentOf(prev.last.lease, e.key)))
@@ -291,6 +297,9 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 		e.key = string(r.Key)
 	}
 	e.bytes += e.last.cost(e.key)
+	if !e.last.tombstone() {
+		st.liveBytes += e.last.cost(e.key)
+	}
 	if e.last.tombstone() {
 		st.garbage.tombstones = append(st.garbage.tombstones, deadVersion{r.Revision.Main, r.Seq, e.key})
 	} else if _, granted := st.lease(r.Lease); granted { // an imported key may name a lease that was not imported

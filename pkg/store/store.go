@@ -27,6 +27,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -52,6 +53,10 @@ type Options struct {
 	// QuotaBytes is how much the log may hold before the NOSPACE alarm is raised. 0 or less
 	// means no limit.
 	QuotaBytes int64
+
+	// CompactEarly makes the store compact before old versions fill the quota. Only current keys
+	// then count toward it.
+	CompactEarly bool
 	// UserQuotaBytes bounds each range of keys that a user may write: the user's writes to
 	// a full range are refused. 0 or less means no limit.
 	UserQuotaBytes int64
@@ -146,6 +151,8 @@ type Store struct {
 	wanted        atomic.Int64    // the highest position that was passed to Notify
 	contention    contention      // owned by the committer
 	quotaNotices  share.Notices   // about users with a full quota
+	earlyNotices  jobs.Limiter    // about early compactions
+	diskRoom      atomic.Int64    // for old versions
 	leaseNotices  share.Notices   // about users with too many leases
 }
 
@@ -207,6 +214,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	loaded := &syncPoint{st.position, st.revision}
 	s.unsynced.ordinary.Store(loaded)
 	s.unsynced.durable.Store(loaded)
+	s.diskRoom.Store(math.MaxInt64)
 	s.sizeCache()
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact
@@ -219,7 +227,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	close(told) // listeners begin with this state
 	s.published.Store(&published{state: st, notified: told, next: make(chan struct{})})
 	for _, a := range st.alarms {
-		s.logAlarm(a.alarm, true)
+		s.logAlarm(a, true)
 	}
 	return s, nil
 }
@@ -434,7 +442,8 @@ func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespons
 		s.opt.Logger.Warn("the alarm NOSPACE cannot be disarmed while the disk is full: free space on the disk, and the alarm clears")
 	}
 	return submitFor(ctx, s, 0, func(ev *evaluation) (*pb.AlarmResponse, error) {
-		alarms := ev.alarm(r)
+		quota, _ := ctx.Value(quotaKey{}).(int64)
+		alarms := ev.alarm(r, quota)
 		return &pb.AlarmResponse{Header: ev.header(), Alarms: alarms}, nil
 	})
 }
@@ -466,7 +475,7 @@ func (s *Store) Position() eventlog.Position { return s.current().position }
 // OverQuota reports whether the log has reached its quota. While a compaction is still
 // deleting records, it returns false.
 func (s *Store) OverQuota() bool {
-	return s.opt.QuotaBytes > 0 && s.log.Size().InUse >= s.opt.QuotaBytes && s.deleter.idle(s.current().compacted)
+	return s.opt.QuotaBytes > 0 && s.QuotaUsed() >= s.opt.QuotaBytes && s.deleter.idle(s.current().compacted)
 }
 
 // Size returns the space that the log takes.

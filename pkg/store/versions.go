@@ -64,7 +64,12 @@ func (s *Store) Versions(ctx context.Context, keys []Keys, begin func(Past) erro
 			return err
 		}
 	}
-	for seqs := st.versionsOf(spans); len(seqs) > 0; {
+	return s.readVersions(ctx, st.versionsOf(spans), fn)
+}
+
+// readVersions calls fn with pages of the log's records.
+func (s *Store) readVersions(ctx context.Context, seqs []int64, fn func([]eventlog.Record) error) error {
+	for len(seqs) > 0 {
 		page := seqs[:min(len(seqs), versionsPage)]
 		records, rest, err := s.log.Records(ctx, page)
 		if err != nil {
