@@ -4,8 +4,8 @@
 //	schedule ─▶ write to a temporary file ─▶ read it back and compare
 //	               ─▶ keep it under its name, durably ─▶ remove older ones
 //
-// It makes one backup at a time. Before a backup is verified, no older one is removed,
-// and in a directory no file has its name. (In S3 the object has its name from the end of
+// It makes one backup at a time. Before a backup is verified, no older one is removed except
+// for lack of disk space, and in a directory no file has its name. (In S3 the object has its name from the end of
 // the upload on. If it does not verify it is removed, and until that succeeds this
 // process does not count it as a backup.)
 //
@@ -74,7 +74,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Standby, Origin, ExpireEarlier, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but Standby, Origin, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -114,6 +114,10 @@ type Options struct {
 	// ExpireEarlier, if set, applies the retention to the backups that the data had under earlier IDs.
 	// It returns how many it has removed.
 	ExpireEarlier func(ctx context.Context) (int, error)
+
+	// OnNodeDisk, if set, reports whether Place is a directory on a disk that the node needs. The oldest
+	// backups then give way before the kubelet would evict pods.
+	OnNodeDisk func() bool
 
 	// FileName, if set, returns the name that Place has really given to a backup, for the log.
 	FileName func(name string) string
@@ -316,6 +320,7 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if b.opt.Metrics.refused.Load() {
 			b.try(ctx)
 		}
+		b.makeRoom(ctx, 0)
 	}
 }
 

@@ -618,3 +618,21 @@ func FuzzParse(f *testing.F) {
 		_, _ = NewS3(S3Options{URL: text})
 	})
 }
+
+// undeletable is a bucket whose policy lacks DeleteObject.
+type undeletable struct{ Place }
+
+func (undeletable) Remove(context.Context, string) error { return os.ErrPermission }
+
+func TestUndeletable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "@hourly", "1")
+		for i, place := range []Place{undeletable{f.opt.Place}, f.opt.Place} {
+			f.opt.Place = place
+			f.run(t, 150*time.Minute)
+			if got := f.opt.Metrics.undeletable.Load(); got != (i == 0) {
+				t.Errorf("%T is reported as undeletable: %v", place, got)
+			}
+		}
+	})
+}

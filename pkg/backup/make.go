@@ -22,6 +22,7 @@ const notCleared = "temporary files of an interrupted backup could not be remove
 // backup makes one backup, and removes older ones.
 func (b *Backups) backup(ctx context.Context) error {
 	start := time.Now()
+	crowded := b.makeRoom(ctx, b.opt.Size())
 	newest, contents, size, err := b.make(ctx)
 	if err != nil {
 		return err
@@ -32,7 +33,11 @@ func (b *Backups) backup(ctx context.Context) error {
 		b.opt.Metrics.made.Store(new(b.stamps[newest]))
 	}
 	b.opt.Metrics.succeeded(size, took)
+	if b.opt.Metrics.undeletable.Load() { // nothing may be due for removal
+		b.try(ctx)
+	}
 	removed := b.expire(ctx, newest)
+	b.opt.Metrics.crowded.Set(truth(b.makeRoom(ctx, 0) || crowded))
 	b.log.WithFields(logrus.Fields{
 		"name": b.opt.FileName(b.stored(newest)), "revision": contents.Revision, "records": contents.Records, "bytes": size,
 		"took": took.Round(time.Millisecond).String(), "removed": removed,
@@ -126,6 +131,7 @@ func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (remove
 	}
 	for _, n := range old {
 		if err := b.opt.Place.Remove(ctx, b.stored(n)); err != nil {
+			b.opt.Metrics.undeletable.Store(true)
 			b.removalFailed(ctx, "an old backup could not be removed; trying again after the next backup: "+b.stored(n), err)
 			return removed
 		}

@@ -14,13 +14,14 @@ import (
 
 // Metrics has the metrics of the backups that this process makes.
 type Metrics struct {
-	listed  atomic.Int64                    // the newest date among the names, in Unix seconds; 0: none
-	made    atomic.Pointer[wallclock.Stamp] // of the newest backup by this process
-	refused atomic.Bool                     // the last Try has failed
-	stalled atomic.Int32                    // overdue requests
+	listed      atomic.Int64                    // the newest date among the names, in Unix seconds; 0: none
+	made        atomic.Pointer[wallclock.Stamp] // of the newest backup by this process
+	refused     atomic.Bool                     // the last Try has failed
+	undeletable atomic.Bool                     // the place has refused a removal
+	stalled     atomic.Int32                    // overdue requests
 
 	size, duration, next, active, ahead, future prometheus.Gauge
-	unconfirmed, oldest                         prometheus.Gauge
+	unconfirmed, oldest, crowded                prometheus.Gauge
 	successes, failures, removalFailures        prometheus.Counter
 }
 
@@ -43,6 +44,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		future:          gauge("future", "Number of backups whose names have a date in the future."),
 		unconfirmed:     gauge("unconfirmed", "1 if the server started empty although backups of earlier data exist. To reset this metric, restore those backups or move them away."),
 		oldest:          gauge("oldest_timestamp_seconds", "Time of the oldest backup known to this server; 0 if there is none."),
+		crowded:         gauge("disk_low", "1 if backups are removed before their retention has passed, to keep disk space free."),
 		successes:       counter("successes_total", "Backups made."),
 		failures:        counter("failures_total", "Failed attempts to make a backup."),
 		removalFailures: counter("removal_failures_total", "Failed attempts to remove old or incomplete backups."),
@@ -52,6 +54,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	}
 	computed("last_success_timestamp_seconds", "Time of the newest backup known to this server; 0 if there is none.", m.last)
 	computed("age_seconds", "Time since the newest backup known to this server; infinite if there is none.", m.age)
+	computed("undeletable", "1 if --snapshot-dir refuses to delete backups.", func() float64 { return truth(m.undeletable.Load()) })
 	computed("unusable", "1 if --snapshot-dir does not answer, or has refused writes since the server started.", func() float64 {
 		return truth(m.refused.Load() || m.stalled.Load() > 0)
 	})

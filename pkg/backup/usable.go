@@ -20,11 +20,12 @@ func (b *Backups) try(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
+	wasUndeletable := b.opt.Metrics.undeletable.Swap(errors.Is(err, ErrNotRemoved))
 	switch known := b.opt.Metrics.refused.Swap(failed); {
 	case failed && !known:
 		b.opt.Metrics.failures.Inc()
 		b.log.WithError(err).Error("backups will fail: --snapshot-dir cannot be used")
-	case !failed && err != nil:
+	case !failed && err != nil && !wasUndeletable:
 		b.log.WithError(err).Warn("old backups cannot be removed from --snapshot-dir")
 	}
 }

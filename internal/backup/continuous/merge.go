@@ -199,7 +199,9 @@ func (b *Backup) withPieces(ctx context.Context, name string) ([]frame, error) {
 // remove deletes objects in order, and stops at the first failure.
 func (s *Shipper) remove(ctx context.Context, names []string) error {
 	for _, name := range names {
-		if err := s.Bucket.Delete(ctx, name); err != nil {
+		err := s.Bucket.Delete(ctx, name)
+		s.Metrics.undeletable.Set(truth(err != nil))
+		if err != nil {
 			return err
 		}
 	}

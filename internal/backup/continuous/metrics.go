@@ -17,7 +17,7 @@ type Metrics struct {
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
 	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
-	dataLost, earliest                                         prometheus.Gauge
+	dataLost, earliest, undeletable                            prometheus.Gauge
 	failures, requests, bytes                                  prometheus.Counter
 
 	proven, checked timeGauge
@@ -42,6 +42,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m.dataLost = gauge("data_lost", "1 if this server started empty although the continuous backup has data.")
 	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
+	m.undeletable = gauge("undeletable", "1 if the latest attempt to delete expired parts of the continuous backup has failed.")
 	m.timeline = gauge("timeline", "ID of the timeline that this server writes to in the continuous backup.")
 	m.revision = gauge("revision", "The newest revision that this server has written to the continuous backup.")
 	m.earliest = gauge("oldest_timestamp_seconds", "Time of the oldest full copy in the continuous backup; 0 if it is unknown.")
@@ -51,18 +52,22 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m.requests = counter("requests_total", "Requests to the continuous backup's directory or bucket.")
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup.",
+		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup. Leases and Events count only once their lazy interval has passed.",
 	}, func() float64 {
 		if oldest := m.oldest.Load(); oldest != nil {
-			return time.Since(*oldest).Seconds()
+			return max(time.Since(*oldest), 0).Seconds()
 		}
 		return 0
 	})
 	return m
 }
 
-func (m *Metrics) behind(since time.Time) { m.oldest.CompareAndSwap(nil, &since) }
-func (m *Metrics) caughtUp()              { m.oldest.Store(nil) }
+func (m *Metrics) behind(since time.Time) {
+	if oldest := m.oldest.Load(); oldest == nil || since.Before(*oldest) {
+		m.oldest.Store(&since)
+	}
+}
+func (m *Metrics) caughtUp() { m.oldest.Store(nil) }
 
 func (m *Metrics) setActive(active bool) {
 	if m.active.Set(truth(active)); !active {

@@ -97,8 +97,8 @@ func TestNoiseWaits(t *testing.T) {
 	}
 	s.put("/registry/leases/kube-node-lease/a", "")
 	s.put("/registry/events/default/a", "")
-	if n := shipped(); n != 0 || s.Metrics.oldest.Load() == nil {
-		t.Errorf("%d uploads for noise, or it has no lag", n)
+	if n := shipped(); n != 0 || time.Until(*s.Metrics.oldest.Load()) < s.LazyInterval/2 {
+		t.Errorf("%d uploads for noise, or it counts as lag before it is due", n)
 	}
 	s.put("/registry/pods/default/a", "")
 	if n := shipped(); n != 1 || s.Metrics.oldest.Load() != nil {

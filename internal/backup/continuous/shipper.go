@@ -288,11 +288,14 @@ func (s *Shipper) ship(ctx context.Context, flush, woken bool) error {
 	head := s.Store.Position()
 	if head > s.tip.End.Position {
 		urgent, since := s.Tap.pending(s.tip.End.Position)
-		s.Metrics.behind(since)
+		lagStart := cmp.Or(s.Tap.lagStart(s.tip.End.Position, s.LazyInterval), since)
 		due := urgent && (woken || time.Since(s.uploaded) >= s.Interval) || time.Since(since) >= s.LazyInterval
 		if !due && !flush && s.wanted.Load() <= int64(s.tip.End.Position) {
+			s.Metrics.oldest.Store(&lagStart)
 			return nil
 		}
+		s.Metrics.behind(lagStart)
+		s.Metrics.behind(time.Now()) // the upload may never return
 	} else {
 		s.Metrics.caughtUp()
 	}
@@ -361,7 +364,7 @@ func (s *Shipper) upload(ctx context.Context) error {
 
 // updateLag follows an upload. written is the time of its last record, or 0 if that is unknown.
 func (s *Shipper) updateLag(shipped eventlog.Position, written int64) {
-	switch since := s.Tap.seen(shipped + 1); {
+	switch since := s.Tap.lagStart(shipped, s.LazyInterval); {
 	case s.Store.Position() <= shipped:
 		s.Metrics.caughtUp()
 	case !since.IsZero():

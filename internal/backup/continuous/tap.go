@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -167,14 +168,20 @@ func (t *Tap) pending(position eventlog.Position) (urgent bool, since time.Time)
 	return true, time.Now()
 }
 
-// seen returns when a batch arrived, or zero if it is not remembered.
-func (t *Tap) seen(position eventlog.Position) time.Time {
+// lagStart returns from when the batches after a position count as lag, or zero if they are not
+// remembered. Lazy ones wait on purpose, so the time may be in the future.
+func (t *Tap) lagStart(position eventlog.Position, lazyWait time.Duration) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if batches := t.following(position - 1); len(batches) > 0 {
-		return batches[0].seen
+	batches := t.following(position)
+	if len(batches) == 0 {
+		return time.Time{}
 	}
-	return time.Time{}
+	due := batches[0].seen.Add(lazyWait)
+	if i := slices.IndexFunc(batches, func(b batch) bool { return b.urgent }); i >= 0 && batches[i].seen.Before(due) {
+		return batches[i].seen
+	}
+	return due
 }
 
 // tailRecords is about how many records are read from the log at a time.

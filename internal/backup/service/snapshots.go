@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -47,7 +48,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		ID:       s.series,
 		Write:    s.writeSnapshot,
 		Verify:   readSnapshot,
-		Size:     func() int64 { return s.server.Newest().Size().InUse },
+		Size:     func() int64 { return s.server.Newest().LiveBytes() },
 		Mine:     s.isBackupLeader,
 		Standby:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
 		Doubt:    s.retentionHold,
@@ -57,6 +58,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Log:      s.Log.WithField("origin", s.writer.String()),
 
 		ExpireEarlier: s.expireEarlier,
+		OnNodeDisk:    func() bool { return !objstore.IsS3(s.Dir) && headroom.OnNodeDisk(place.dir, s.Location.Directory()) },
 	})
 	return nil
 }
@@ -129,7 +131,7 @@ func (s *Service) retentionHold() string {
 	return ""
 }
 
-// writeSnapshot writes the current data to a new file.
+// writeSnapshot writes the current keys to a new file. Under a noisy controller, their old versions would be far larger.
 func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
 	if _, err := s.guard.refusePlain(ctx, snapshotDirFlag); err != nil {
 		return c, err
@@ -141,7 +143,7 @@ func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 	if err != nil {
 		return c, err
 	}
-	export, err := st.Export(ctx)
+	export, _, err := st.ExportLive(ctx)
 	if err != nil {
 		return c, err
 	}
