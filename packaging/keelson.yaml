@@ -11,6 +11,9 @@ unix-socket-group: keelson
 # Metrics and health checks. This port serves no keys or values.
 listen-metrics-urls: http://127.0.0.1:2381
 
+# Compact before a noisy controller's old versions fill the quota or the disk, instead of refusing writes.
+compact-early: true
+
 # Keep deleted and changed objects for keelson undelete and keelson log, in at most 512 MiB.
 # This includes deleted Secrets. 0 deletes the history.
 history-retention: 24h
@@ -44,7 +47,7 @@ restore-origin: own
 # root:keelson and the mode 640.
 #datastore: postgres://keelson@db.example.com/keelson?sslmode=verify-full&password_file=/etc/keelson/db-password
 
-# Writes are refused when the data reaches this size. The default is 2 GiB.
+# Writes are refused when the current keys reach this size. The default is 2 GiB.
 #quota-backend-bytes: 8589934592
 
 # Compact old versions of keys. kube-apiserver does this itself, so only other clients need it.

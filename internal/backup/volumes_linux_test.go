@@ -32,7 +32,7 @@ func TestStatusOfUnmountedBackupVolume(t *testing.T) {
 	dir := testaid.ShortDir(t) + "/backup"
 	flags := []string{"--continuous-backup=" + dir, "--continuous-backup-interval=10ms"}
 	w := clitest.NewServer(t, flags...)
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 	w.Stop(syscall.SIGTERM)
 	mount := unmount(t, dir)
 	for range 2 { // the alarm survives a restart
@@ -42,12 +42,12 @@ func TestStatusOfUnmountedBackupVolume(t *testing.T) {
 	w.Stop(syscall.SIGTERM)
 	mount()
 	w.Restart(t, flags...)
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 
 	unmount(t, dir)
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "has vanished")
 	testaid.Must(t, os.Remove(dir+"/backup-vanished"))
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 }
 
 // A link into another file system passes for a mount point, and needs no privileges.

@@ -106,6 +106,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 	m.Each("keelson_backup_last_success_timestamp_seconds", func(_ map[string]string, at float64) {
 		n.Backup = &Backup{Last: unixTime(at), Unconfirmed: m.value("keelson_backup_unconfirmed") > 0}
 		n.Backup.Unusable, n.Backup.Future = m.value("keelson_backup_unusable") > 0, m.value("keelson_backup_future") > 0
+		n.Backup.Undeletable, n.Backup.DiskLow = m.value("keelson_backup_undeletable") > 0, m.value("keelson_backup_disk_low") > 0
 		if at == 0 && m.value("keelson_backup_failures_total") == 0 {
 			n.Backup.First = unixTime(m.value("keelson_backup_next_timestamp_seconds"))
 		}
@@ -114,7 +115,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 	const continuous = "keelson_continuous_backup_"
 	m.Each(continuous+"active", func(_ map[string]string, active float64) {
 		n.Continuous = &Continuous{
-			Storage: Storage{Oldest: unixTime(m.value(continuous + "oldest_timestamp_seconds"))},
+			Storage: Storage{Oldest: unixTime(m.value(continuous + "oldest_timestamp_seconds")), Undeletable: m.value(continuous+"undeletable") > 0},
 			Active:  active > 0, Conflict: m.value(continuous+"conflict") > 0, Restorable: m.value(continuous+"restorable") > 0,
 			LagSeconds: m.value(continuous + "lag_seconds"), Checked: unixTime(m.value(continuous + "last_check_timestamp_seconds")),
 			DataLost: m.value(continuous+"data_lost") > 0,

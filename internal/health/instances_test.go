@@ -90,6 +90,7 @@ func TestUncomparedHostIsReported(t *testing.T) {
 		t.Errorf("a slow host: %+v", r.Problems)
 	}
 	r := report(driver.HostCheck{Warnings: []string{"b is down"}})
+	r.adoptWarnings()
 	if r.Verdict = OK; len(r.Problems) != 0 || r.Conclusion() != "No problem found, but see the warnings." {
 		t.Errorf("a host that is down: %s %+v", r.Conclusion(), r.Problems)
 	}

@@ -25,12 +25,13 @@ const (
 	day = 24 * time.Hour
 )
 
-// Judge adds the problems, notes and the verdict to the facts. Call it once.
+// Judge adds the problems, warnings, notes and the verdict to the facts. Call it once.
 func (r *Report) Judge() {
 	if r.Nodes == nil {
 		r.Nodes = []Node{} // not null in JSON
 	}
 	r.tellApart()
+	r.adoptWarnings()
 	slices.SortStableFunc(r.Nodes, func(a, b Node) int { return cmp.Compare(a.Label(), b.Label()) })
 	if r.Datastore == Cluster {
 		r.judgeCluster()
@@ -42,12 +43,14 @@ func (r *Report) Judge() {
 		r.judgeState(&r.Nodes[i])
 		r.judgeResources(&r.Nodes[i])
 		r.judgeMemory(&r.Nodes[i])
+		r.judgeRetention(&r.Nodes[i])
 	}
 	r.judgeSpace()
 	r.judgeProtection()
 	r.judgeOrigin()
 	r.judgeBackups()
 	r.judgeContinuous()
+	r.judgeExposure()
 	r.addNotes()
 	switch {
 	case slices.ContainsFunc(r.Problems, func(p Problem) bool { return !p.Unknown }):
@@ -146,8 +149,8 @@ func (r *Report) judgeFormation() {
 	}
 	voters := r.count((*Node).Votes)
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d. Raise it, or nodes that lose their disks can start a second cluster.",
-			plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize))
+		r.warn("cluster-size", nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
+			"Raise it, or nodes that lose their disks can start a second cluster.")
 	}
 }
 
@@ -273,11 +276,13 @@ func (r *Report) judgeResources(n *Node) {
 			effect = "that node may stop storing writes at any moment"
 		}
 		r.add("disk-full", n, fmt.Sprintf("The disk of %s is full or nearly full, so %s.", n.Label(), effect), freeSpace+" Writes resume by themselves.")
-	case d.Free < min(d.Total/5, 1<<30+n.Size): // a snapshot needs the data's size once more
+	case d.Free+n.reclaimable() < min(d.Total/5, 1<<30+n.Size): // a snapshot needs the data's size once more
 		r.add("disk-low", n, fmt.Sprintf("The disk of %s has only %s free.", n.Label(), printable.Bytes(d.Free)), freeSpace)
 	case n.WALDisk != nil && n.WALDisk.Free < min(n.WALDisk.Total/5, 1<<30+n.Size):
 		r.add("disk-low", n, fmt.Sprintf("The disk with the --wal-dir of %s has only %s free.", n.Label(), printable.Bytes(n.WALDisk.Free)),
 			"Enlarge that disk, or remove other programs' files. Never delete files in --wal-dir.")
+	case d.Free < min(d.Total/10, 10<<30):
+		r.warn("disk-low", n, "less than 10% of its disk is free, so a kubelet on that disk may evict pods.", freeSpace)
 	}
 	if n.NoInodes != "" {
 		r.add("disk-inodes", n, fmt.Sprintf("The disk with %s on %s has no free inodes, so writes fail once they need a new file.", n.NoInodes, n.Label()),
@@ -309,8 +314,8 @@ func (r *Report) judgeResources(n *Node) {
 			"Follow docs/damage.md: keelson check names the keys and the fix. A restart hides this problem until the values are read again.")
 	}
 	if at := n.LostWrites; at != nil && r.Time.Sub(*at) < day { // not a problem: no action would clear it
-		r.Notes = append(r.Notes, warningFrom+n.Label()+": the database lost acknowledged writes in a failover or restore, found "+
-			span(r.Time.Sub(*at).Abs())+` ago. Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
+		r.warn("lost-writes", n, "the database lost acknowledged writes in a failover or restore, found "+
+			span(r.Time.Sub(*at).Abs())+" ago.", `Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
 	}
 	covered := !n.Serving || slices.Contains(n.FailingJobs, "write") || slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Code == "database-setting" })
 	if n.WriteError != "" && !covered {
@@ -326,74 +331,6 @@ func (r *Report) judgeResources(n *Node) {
 			`Fix the cause that "a background job keeps failing" names in its log. The job recovers without a restart.`)
 	}
 }
-
-// alarms returns the alarms that any node reports.
-func (r *Report) alarms() []Alarm {
-	var all Node
-	for _, n := range r.Nodes {
-		for _, a := range n.Alarms {
-			all.addAlarm(a)
-		}
-	}
-	return all.Alarms
-}
-
-// fullest returns the node that has used most of its quota, or nil if none has a size.
-func (r *Report) fullest() (most *Node) {
-	used := func(n *Node) float64 {
-		if n.Quota <= 0 {
-			return 0
-		}
-		return float64(n.InUse) / float64(n.Quota)
-	}
-	for i := range r.Nodes {
-		if n := &r.Nodes[i]; n.State == Up && n.EtcdVersion != "" && (most == nil || used(n) > used(most)) {
-			most = n
-		}
-	}
-	return most
-}
-
-func (r *Report) judgeSpace() {
-	const shrink = "Restart each server with a higher --quota-backend-bytes, or delete keys and compact: keelson top shows what takes the space."
-	noSpace := false
-	for _, a := range r.alarms() {
-		if a.Type == "NOSPACE" {
-			noSpace = true
-			continue
-		}
-		n := cmp.Or(r.Node(a.Member), &Node{ID: a.Member})
-		who, next := n.Label(), `Follow "What to do" in docs/damage.md.`
-		if r.Datastore == Cluster {
-			next = `Follow "A damaged node" in docs/cluster-recovery.md.`
-			if r.Node(a.Member) == nil { // an alarm outlasts the replacement of its node
-				who += ", which is not a current member"
-			} else if len(r.Nodes) > 1 && (len(r.Nodes)%2 == 0 || r.count(func(n *Node) bool { return n.State != Up }) > 0) {
-				next = `If the nodes' data differs and neither side has a majority, the alarm may name the sound node: first see "Compare the nodes" in docs/cluster-recovery.md. ` + next
-			}
-		}
-		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, who),
-			"Delete nothing, and copy the backups elsewhere. "+next+" Only then run: etcdctl alarm disarm")
-	}
-	// A full disk raises the same alarm, and clears it by itself.
-	if noSpace && r.count(func(n *Node) bool { return n.Disk != nil && n.Disk.Full }) == 0 {
-		r.add("no-space", nil, "The alarm NOSPACE is raised: writes are refused.", shrink+" Then run: etcdctl alarm disarm")
-	} else if n := r.fullest(); n != nil && n.Quota > 0 && percent(n.InUse, n.Quota) >= quotaPercent {
-		where := ""
-		if slices.ContainsFunc(r.Nodes, func(other Node) bool { return other.Quota > n.Quota }) {
-			where = " on " + n.Label() + ", which has a lower quota than another server"
-		}
-		r.add("quota", nil, fmt.Sprintf("The data takes %d%% of its quota%s. At 100%%, writes are refused.", percent(n.InUse, n.Quota), where), shrink)
-	}
-	for _, u := range r.Users {
-		if u.Quota > 0 && percent(u.Used, u.Quota) >= quotaPercent {
-			r.add("user-quota", nil, fmt.Sprintf("The user %s has filled %d%% of the quota for the keys from %s.", u.User, percent(u.Used, u.Quota), u.Key),
-				"Delete some of these keys and compact, or restart each server with a higher --quota-user-bytes.")
-		}
-	}
-}
-
-func percent(part, whole int64) int { return int(100 * float64(part) / float64(whole)) }
 
 // lastBackup returns the newest scheduled backup that any node knows of; nil without a schedule.
 func (r *Report) lastBackup() (last *Backup) {
@@ -480,7 +417,7 @@ func (r *Report) judgeContinuous() {
 			"After a restore, wait a minute: keelson first checks that the previous server has stopped. "+next)
 	case !c.Restorable:
 		r.add(code, n, "The continuous backup has no full copy, so it cannot be restored yet.", next)
-	case c.LagSeconds > shippingLag.Seconds():
+	case c.LagSeconds > shippingLag.Seconds()+c.IntervalSeconds:
 		r.add(code, n, fmt.Sprintf("The continuous backup lacks the changes of the last %s.", span(seconds(c.LagSeconds))), next)
 	case !c.Checked.IsZero() && r.Time.Sub(c.Checked) > restoreCheckAge:
 		r.add(code, n, fmt.Sprintf("No test restore of the continuous backup has passed for %s.", span(r.Time.Sub(c.Checked))),
@@ -491,10 +428,10 @@ func (r *Report) judgeContinuous() {
 // addNotes adds what is worth knowing, but may be intended.
 func (r *Report) addNotes() {
 	if r.Datastore == "memory" {
-		r.Notes = append(r.Notes, "The data is in memory only, and is lost when the server stops.")
+		r.warn("unprotected", nil, "The data is in memory only, and is lost when the server stops.", "")
 	}
 	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
-		r.Notes = append(r.Notes, "A cluster of two voting nodes stops when either fails. To change that, add a witness: see docs/two-nodes.md.")
+		r.warn(twoVoters, nil, "A cluster of two voting nodes stops when either fails.", "To change that, add a witness: see docs/two-nodes.md.")
 	}
 	with := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && *n.NamesWitness })
 	without := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && !*n.NamesWitness })

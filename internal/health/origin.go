@@ -79,9 +79,9 @@ func (r *Report) judgeOrigin() {
 		}
 	}
 	if sharing != nil && sharing.Backup != nil {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s%s: %s also has the snapshots of %s, such as %s, so a replacement machine cannot tell which to restore. "+
-			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.",
-			warningFrom, sharing.Label(), sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]))
+		r.warn(string(notice.Shared), sharing, fmt.Sprintf("%s also has the snapshots of %s, such as %s, so a replacement machine cannot tell which to restore.",
+			sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]),
+			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.")
 	}
 }
 

@@ -23,6 +23,12 @@ type Protection struct {
 type Archive struct {
 	RetentionSeconds float64   `json:"retention_seconds,omitempty"` // 0: it continues with recorded settings
 	Oldest           time.Time `json:"oldest,omitzero"`             // zero before the first compaction
+	Bytes            int64     `json:"bytes,omitempty"`
+
+	// Why it is shorter than its retention, if it is.
+	Full    bool `json:"full,omitempty"`
+	DiskLow bool `json:"disk_low,omitempty"`
+	Gap     bool `json:"gap,omitempty"`
 }
 
 // Storage is where backups of one kind are kept.
@@ -30,6 +36,8 @@ type Storage struct {
 	Location   string    `json:"location,omitempty"`    // hidden from tenants
 	BesideData bool      `json:"beside_data,omitempty"` // on the data's file system
 	Oldest     time.Time `json:"oldest,omitzero"`
+
+	Undeletable bool `json:"undeletable,omitempty"` // it refuses deletions
 }
 
 // settingsOnlyKey requests a report that costs nothing. Older releases send a full one.
@@ -98,7 +106,7 @@ func (r *Report) judgeProtection() {
 // hideLocations removes what a tenant must not learn.
 func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
-		r.Nodes[i].Origin = nil
+		r.Nodes[i].Origin, r.Nodes[i].Largest = nil, nil
 		if n.Backup != nil {
 			n.Backup.Location = ""
 		}
@@ -128,6 +136,9 @@ func (r *Report) undeleteReach(a *Archive) string {
 	text := "back to the start of the history"
 	if !a.Oldest.IsZero() {
 		text = "back at least " + span(r.Time.Sub(a.Oldest))
+	}
+	if a.Full || a.DiskLow {
+		return text + "; the history is short of space"
 	}
 	if a.RetentionSeconds > 0 {
 		text += "; deleted objects are kept for " + span(seconds(a.RetentionSeconds))

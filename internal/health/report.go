@@ -70,7 +70,8 @@ type Report struct {
 	Nodes    []Node    `json:"nodes"`
 	Users    []Usage   `json:"user_quotas,omitempty"`
 	Problems []Problem `json:"problems"`
-	Notes    []string  `json:"notes,omitempty"`
+	Warnings []Problem `json:"warnings,omitempty"` // risks that may be intended, or that no action clears at once
+	Notes    []string  `json:"notes,omitempty"`    // they include the warnings
 }
 
 // Node is a single server, a cluster member, or an instance on a shared database.
@@ -104,6 +105,10 @@ type Node struct {
 	InUse int64 `json:"in_use_bytes,omitempty"`
 	Quota int64 `json:"quota_bytes,omitempty"` // not positive: none
 	Disk  *Disk `json:"disk,omitempty"`
+
+	Live        *int64     `json:"live_bytes,omitempty"`   // the current keys, if only they count toward the quota
+	Largest     []Resource `json:"largest,omitempty"`      // only near the quota
+	QuotaAlarms []string   `json:"quota_alarms,omitempty"` // the members whose NOSPACE clears by itself
 
 	MemoryNeeded  int64 `json:"memory_needed_bytes,omitempty"`  // only while memory is short
 	MemoryAllowed int64 `json:"memory_allowed_bytes,omitempty"` // only if the server plans to use more
@@ -161,6 +166,7 @@ type Backup struct {
 	First       time.Time `json:"first,omitzero"` // when the first one is due, unless an attempt has failed
 	Unconfirmed bool      `json:"unconfirmed,omitempty"`
 	Unusable    bool      `json:"unusable,omitempty"` // the location hangs or refuses writes
+	DiskLow     bool      `json:"disk_low,omitempty"` // some were removed early
 	Future      bool      `json:"future,omitempty"`   // some are dated after the server's clock, and do not count for Last
 }
 
@@ -175,6 +181,8 @@ type Continuous struct {
 	Restorable bool      `json:"restorable"`
 	LagSeconds float64   `json:"lag_seconds"`
 	Checked    time.Time `json:"checked,omitzero"`
+
+	IntervalSeconds float64 `json:"interval_seconds,omitempty"` // a change may wait this long
 }
 
 // Usage is how much of its quota a user has filled in one range of keys.

@@ -83,7 +83,9 @@ type Reporter struct {
 	Describe   func(*Node) // adds Protection, Archive and the backups' locations; may be nil
 	Dirs       []string    // that hold its data; may be empty strings
 
-	Acknowledge func(context.Context) // clears the notices of Origin
+	gathering atomic.Int32 // reports that are reading Metrics, which is no scrape
+
+	Acknowledge func(context.Context) // clears the notices of Origin, and an alarm NOSPACE that would stay
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
 	Members    func() []*pb.Member
@@ -193,7 +195,9 @@ func (p *Reporter) fence(ctx context.Context) error {
 
 // read adds this server's facts to n.
 func (p *Reporter) read(n *Node) (Metrics, error) {
+	p.gathering.Add(1)
 	families, err := p.Metrics.Gather()
+	p.gathering.Add(-1)
 	if err != nil {
 		return nil, fmt.Errorf("gather the metrics: %w", err)
 	}

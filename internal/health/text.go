@@ -62,7 +62,7 @@ func (r *Report) size() string {
 	if n.Quota <= 0 {
 		return printable.Bytes(cmp.Or(n.InUse, n.Size))
 	}
-	return fmt.Sprintf("%s of %s (%d%%)", printable.Bytes(n.InUse), printable.Bytes(n.Quota), percent(n.InUse, n.Quota))
+	return fmt.Sprintf("%s of %s (%d%%)", printable.Bytes(n.used()), printable.Bytes(n.Quota), percent(n.used(), n.Quota))
 }
 
 func (r *Report) alarmList() string {
@@ -109,14 +109,11 @@ func (r *Report) backupAge() string {
 	}
 }
 
-// warningFrom begins a note about a risky setting, which its administrator may have chosen on purpose.
-const warningFrom = "Warning from "
-
 // Conclusion is the verdict as a sentence.
 func (r *Report) Conclusion() string {
 	switch r.Verdict {
 	case OK:
-		if slices.ContainsFunc(r.Notes, func(note string) bool { return strings.HasPrefix(note, warningFrom) }) {
+		if len(r.Warnings) > 0 {
 			return "No problem found, but see the warnings."
 		}
 		return "All is well."

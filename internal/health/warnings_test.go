@@ -22,6 +22,7 @@ func TestDatabaseWarnings(t *testing.T) {
 	if !slices.Equal(r.Notes, []string{"Warning from a: risky."}) || len(r.Problems) > 0 {
 		t.Errorf("notes %q, problems %+v", r.Notes, r.Problems)
 	}
+	r.adoptWarnings()
 	if r.Verdict = OK; r.Conclusion() != "No problem found, but see the warnings." {
 		t.Errorf("the conclusion is %q", r.Conclusion())
 	}

@@ -93,7 +93,7 @@ func (r *Report) judgeWitness() bool {
 		}
 	}
 	if n := r.withWitness(func(w *Witness) bool { return w.SeaweedFS }); n != nil {
-		r.Notes = append(r.Notes, warningFrom+n.Label()+": "+SeaweedWitness+".")
+		r.warn("witness", n, SeaweedWitness+".", "")
 	}
 	r.judgeWitnessChange()
 	hosted := r.judgeLocalWitness()
@@ -161,15 +161,15 @@ func (r *Report) judgeWitnessChange() {
 // both, they run on one machine, as in a trial.
 func (r *Report) judgeLocalWitness() bool {
 	if n := r.withWitness(func(w *Witness) bool { return w.Loopback }); n != nil {
-		r.Notes = append(r.Notes, n.Label()+" reaches the witness at one of its own addresses. Unless that is a tunnel or a proxy, "+
-			"the witness is on the same machine, and the cluster does not survive its loss.")
+		r.warn("local-witness", nil, n.Label()+" reaches the witness at one of its own addresses. Unless that is a tunnel or a proxy, "+
+			"the witness is on the same machine, and the cluster does not survive its loss.", "")
 	}
 	host := r.withWitness(func(w *Witness) bool { return w.Local })
 	if host == nil {
 		return false
 	}
 	if r.withWitness(func(w *Witness) bool { return w.usable() && !w.Local }) == nil {
-		r.Notes = append(r.Notes, "The witness is on a local disk, which is only good for a trial: the cluster does not survive the loss of that machine.")
+		r.warn("local-witness", nil, "The witness is on a local disk, which is only good for a trial: the cluster does not survive the loss of that machine.", "")
 		return false
 	}
 	r.add("local-witness", host, "The witness is on the disk of "+host.Label()+", so the cluster stops when that machine fails.",

@@ -1,4 +1,5 @@
 # Alerts for Prometheus. Each has a line "runbook" that says what to do.
+# keelson_findings has the problems and warnings of keelson status, so that the two agree.
 groups:
   - name: keelson
     rules:
@@ -62,12 +63,12 @@ groups:
           runbook: "The disk or the database is slow. Look for other programs that write there, and give keelson a disk of its own."
 
       - alert: KeelsonQuota
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*keelson.*"} / etcd_server_quota_backend_bytes > 0.8
+        expr: keelson_findings{code="quota"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The data on {{ $labels.instance }} takes {{ $value | humanizePercentage }} of its quota; writes are refused when it is used up"
-          runbook: "`keelson top` shows what takes the space. Delete what is not needed, check that old revisions are compacted, or raise --quota-backend-bytes."
+          summary: "The data on {{ $labels.instance }} takes at least 80% of its quota; writes are refused when it is used up"
+          runbook: "`keelson status` names what takes the space. Delete what is not needed, set --compact-early, or raise --quota-backend-bytes."
 
       - alert: KeelsonUserQuota
         expr: keelson_user_used_bytes / keelson_user_quota_bytes > 0.8
@@ -82,7 +83,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised for member {{ $labels.server_id }}"
-          runbook: "NOSPACE: if the disk is full, make room. Else the quota is used up: delete keys, compact, and run `etcdctl alarm disarm`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster-recovery.md."
+          runbook: "NOSPACE: if the disk is full, make room. Otherwise the quota is used up: follow `keelson status`. CORRUPT: do not disarm it or delete any data yet. Copy the backups elsewhere, then follow docs/damage.md; in a cluster, first compare the nodes as in docs/cluster-recovery.md."
 
       - alert: KeelsonDamagedValues
         expr: keelson_damaged_values > 0
@@ -99,11 +100,11 @@ groups:
           runbook: "Enlarge the disk, or remove other programs' files. Never delete keelson's database, journal or log files: they hold acknowledged writes. Writes resume automatically."
 
       - alert: KeelsonDiskLow
-        expr: keelson_disk_free_bytes / keelson_disk_total_bytes < 0.2
+        expr: keelson_findings{code="disk-low"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the disk of keelson's data on {{ $labels.instance }} is free"
+          summary: "The disk of keelson's data on {{ $labels.instance }} is nearly full"
           runbook: "Enlarge the disk, remove other programs' files, or move backups to another disk. Never delete keelson's database, journal or log files: they hold acknowledged writes."
 
       - alert: KeelsonDatabaseConnections
@@ -130,12 +131,12 @@ groups:
           runbook: "The log says why. If the database has lost acknowledged writes in a failover, copy the backups from before it elsewhere, since they may have those writes and will expire, and make replication synchronous. A node that was away for long has received the leader's data: nothing is to be done."
 
       - alert: KeelsonBackupOld
-        expr: min by (cluster) (keelson_backup_age_seconds) > 2 * 86400
+        expr: max by (cluster) (keelson_findings{code="backup"}) > 0
         for: 1h
         labels: {severity: critical}
         annotations:
-          summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
-          runbook: "If KeelsonBackupUnconfirmed fires too, follow its runbook instead. Otherwise look for `backup failed` in the logs of all servers. Until that is fixed, run `keelson snapshot save`, each time with a new file name."
+          summary: "A scheduled backup of {{ $labels.cluster }} is overdue or cannot be made"
+          runbook: "Run `keelson status`, and look for `backup failed` in the logs of all servers. Until that is fixed, run `keelson snapshot save`, each time with a new file name."
 
       - alert: KeelsonProtectionMissing
         expr: keelson_protection_missing > 0
@@ -160,7 +161,7 @@ groups:
           runbook: "`keelson status` names the backup and its origin. If the original data still exists, stop keelson and put it back. To accept the current data, run `keelson status --acknowledge`. See docs/restore-at-startup.md."
 
       - alert: KeelsonContinuousBackupLags
-        expr: keelson_continuous_backup_lag_seconds > 300
+        expr: keelson_continuous_backup_lag_seconds * ignoring (level, code) keelson_findings{code="continuous-backup"} > 300
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -213,3 +214,20 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of keelson on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: "Replace its file. keelson reads the new one without a restart."
+
+      # The remaining findings: the excluded codes have their own alerts above.
+      - alert: KeelsonProblem
+        expr: keelson_findings{level="problem", code!~"no-leader|no-majority|quota|user-quota|no-space|corrupt|damage|disk-full|disk-low|job|backup|protection|backup-unconfirmed|restored|restored-foreign|interim-data|continuous-backup|certificate"} > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} reports the problem {{ $labels.code }}"
+          runbook: "`keelson status` describes it, and prints the next step."
+
+      - alert: KeelsonWarning
+        expr: keelson_findings{level="warning", code!="disk-low"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} has the warning {{ $labels.code }}"
+          runbook: "`keelson status` describes it. If the risk is intended, silence this code."

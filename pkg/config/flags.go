@@ -132,6 +132,7 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 func (c *Config) limitFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.Int64Var(&s.QuotaBackendBytes, "quota-backend-bytes", s.QuotaBackendBytes, "storage quota in `bytes`; writes are refused when the data exceeds the quota; 0 means 2 GiB, and a negative value disables the quota")
+	f.BoolVar(&s.CompactEarly, "compact-early", s.CompactEarly, "compact before old versions fill the quota or the disk, so that only current keys count toward the quota")
 	f.Int64Var(&s.QuotaUserBytes, "quota-user-bytes", 0, "storage quota per user, in `bytes`; it counts all keys that the user has write access to, including old versions; exceeding the quota blocks only that user's writes; 0 disables the quota")
 	f.UintVar(&s.MaxRequestBytes, "max-request-bytes", s.MaxRequestBytes, "maximum request size in `bytes`")
 	f.UintVar(&s.MaxTxnOps, "max-txn-ops", s.MaxTxnOps, "maximum `number` of operations in a transaction")
@@ -147,8 +148,8 @@ func (c *Config) compactionFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode` of automatic compaction: periodic (keep a span of time) or revision (keep a number of revisions)")
 	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of history that automatic compaction keeps; in periodic mode, give a duration such as 5m or a number of hours; in revision mode, give a number of revisions; 0 disables automatic compaction; use 0 with kube-apiserver, which runs its own compaction")
-	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets; only the log, diff, undelete and web commands can read this history; 0 deletes the history; if you remove this flag, the history continues for one more retention period (default: no history)")
-	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` of disk space for the compressed history; the oldest versions are dropped when this limit is reached or the disk is nearly full")
+	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets; only keelson's own commands can read this history; 0 deletes the history; if you remove this flag, the history continues for one more retention period (default: no history)")
+	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` of disk space for the compressed history; at this limit, or when the disk is nearly full, versions of noisy objects are dropped first, and then the oldest")
 	f.BoolVar(&s.HistoryEvents, "history-events", false, "also keep Kubernetes Events and Leases in the history")
 }
 

@@ -113,6 +113,7 @@ type Config struct {
 	NoProgressFollowUp          bool          // --watch-progress-follow-up=false
 
 	QuotaBackendBytes    int64  // --quota-backend-bytes: 0 is 2 GiB, negative is no quota
+	CompactEarly         bool   // --compact-early: old versions cannot fill the quota or the disk
 	QuotaUserBytes       int64  // --quota-user-bytes: of each range that a user may write; 0 is no quota
 	MaxRequestBytes      uint   // --max-request-bytes
 	MaxTxnOps            uint   // --max-txn-ops

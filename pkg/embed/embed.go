@@ -37,6 +37,7 @@ type Server struct {
 	backend   *backend
 	api       *server.Server
 	reporter  *health.Reporter
+	findings  *health.Findings
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
 	traces    *traces          // nil: none are exported

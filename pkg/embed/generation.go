@@ -64,6 +64,7 @@ func (g *generation) load(ctx context.Context) error {
 		QueueBytes:     b.set.memory.Queue,
 		PrevBytes:      b.set.memory.Previous,
 		QuotaBytes:     b.set.QuotaBackendBytes,
+		CompactEarly:   b.set.CompactEarly,
 		UserQuotaBytes: b.set.QuotaUserBytes,
 		UserLeases:     userLeases(b.set),
 		RequestTimeout: server.DefaultRequestTimeout,
@@ -96,8 +97,8 @@ func (g *generation) load(ctx context.Context) error {
 	b.log.WithFields(map[string]any{
 		"revision": current, "compacted": max(compacted, 0), "bytes": s.Size().Total, "took": time.Since(start).Round(time.Millisecond).String(),
 	}).Info("loaded the data")
-	if quota := b.set.QuotaBackendBytes; quota > 0 && s.Size().InUse >= quota { // as after an import or a restore
-		b.log.WithField("quota", quota).Warn("the data exceeds the quota, so writes will be refused: restart with a higher --quota-backend-bytes; if a write was refused, also run etcdctl alarm disarm")
+	if quota := b.set.QuotaBackendBytes; quota > 0 && s.QuotaUsed() >= quota { // as after an import or a restore
+		b.log.WithField("quota", quota).Warn("the data exceeds the quota, so writes will be refused: restart with a higher --quota-backend-bytes")
 	}
 	return nil
 }

@@ -35,6 +35,7 @@ type KineDatabase = takeover.Options
 // withKineDefaults sets the limits that kine's data and clients need.
 func (c Config) withKineDefaults() Config {
 	orDefault(&c.QuotaBackendBytes, -1)
+	c.CompactEarly = true
 	orDefault(&c.MaxRequestBytes, takeover.MaxRequestBytes)
 	orDefault(&c.WatchProgressNotifyInterval, 5*time.Second)
 	if len(c.ListenClientURLs) == 0 {

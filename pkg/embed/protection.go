@@ -51,14 +51,20 @@ func (s *Server) protectionRecord() protection.Record {
 // describeProtection adds the facts that no metric has.
 func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
+	s.describeSpace(n)
 	n.Origin = s.set.backups.Origin()
 	if h := s.backend.history; h != nil && h.Active() {
-		n.Archive = &health.Archive{RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: h.Stats().Oldest}
+		stats := h.Stats()
+		n.Archive = &health.Archive{
+			RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: stats.Oldest, Bytes: stats.Bytes,
+			Full: stats.Full, DiskLow: stats.DiskLow, Gap: stats.Gap,
+		}
 	}
 	if n.Backup != nil {
 		n.Backup.Location, n.Backup.BesideData = s.set.backups.SnapshotLocation()
 	}
 	if n.Continuous != nil {
+		n.Continuous.IntervalSeconds = s.set.Backup.ContinuousInterval.Seconds()
 		n.Continuous.Location, n.Continuous.BesideData = s.set.backups.ContinuousLocation()
 	}
 }

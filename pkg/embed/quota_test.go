@@ -105,3 +105,25 @@ func TestStartAboveQuota(t *testing.T) {
 	testaid.Must(t, errorOf(c.AlarmDisarm(testaid.Context(t), &clientv3.AlarmMember{})))
 	etcdtest.PutSome(t, c, "a")
 }
+
+// TestQuotaOfFollower: the alarm that a follower's lower quota raises also clears by itself.
+func TestQuotaOfFollower(t *testing.T) {
+	t.Parallel()
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
+	small := nodeConfig(dir, 2, ClusterStateNew, 1, 2)
+	small.QuotaBackendBytes = 1 << 20
+	nodes := []clusterNode{startNode(t, nodeConfig(dir, 1, ClusterStateNew, 1, 2)), startNode(t, small)}
+	leaderAmong(t, nodes)
+	c := clientOf(t, nodes[1].Server)
+	_, _ = c.MoveLeader(ctx, nodes[0].backend.memberID) // fails if that node leads already
+	testaid.Eventually(t, "the alarm", func() bool {
+		_, err := c.Put(ctx, "key", strings.Repeat("v", 100<<10))
+		return errors.Is(err, rpctypes.ErrNoSpace)
+	})
+	testaid.Eventually(t, "writes to resume", func() bool {
+		revision, _ := nodes[1].backend.newest().store.Revision()
+		_, _ = c.Compact(ctx, revision) // succeeds once
+		_, err := c.Put(ctx, "key", "")
+		return err == nil
+	})
+}

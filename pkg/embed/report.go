@@ -37,7 +37,10 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal, Describe: s.describeProtection,
 		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
 	}
-	p.Acknowledge = s.set.backups.Acknowledge
+	p.Acknowledge = func(ctx context.Context) {
+		s.set.backups.Acknowledge(ctx)
+		s.disarmStaleAlarms(ctx)
+	}
 	p.Self.Protection = &health.Protection{Has: s.set.protection.Has}
 	if s.set.place.Directory() == "" {
 		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")

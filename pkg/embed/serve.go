@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/gateway"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -39,6 +40,8 @@ func (s *Server) build() error {
 		return err
 	}
 	s.reporter = s.newReporter(registry)
+	s.findings = health.NewFindings(s.reporter)
+	registry.MustRegister(s.findings)
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Report:               s.reporter.Report,
@@ -144,6 +147,8 @@ func (s *Server) serve() {
 	s.shareMetrics()
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
+	s.untilShutdown(s.watchSpace)
+	s.untilShutdown(s.findings.Run)
 	s.set.backups.Start(s.backend.jobs.Context(context.Background()))
 }
 

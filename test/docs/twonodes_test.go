@@ -47,7 +47,7 @@ func TestTwoNodesPage(t *testing.T) {
 		})
 		return out
 	}
-	says(machines[0], "can lose 1 node", share, "All is well")
+	says(machines[0], "can lose 1 node", share, "No problem found")
 	machines[0].Run("etcdctl put key value")
 	for i, m := range machines {
 		other := machines[1-i]
@@ -65,7 +65,7 @@ func TestTwoNodesPage(t *testing.T) {
 		}
 		testaid.Must(t, os.RemoveAll(m.Path("/var/lib/keelson")))
 		launch(i)
-		says(m, "can lose 1 node", "All is well")
+		says(m, "can lose 1 node", "No problem found")
 		if got := m.Run("etcdctl get key --print-value-only"); got != "value\n" {
 			t.Errorf("the new node has %q", got)
 		}

@@ -72,22 +72,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonSlowCommits", alertstate="firing", severity="warning", instance="slow"}', value: 1}
 
-  - name: quotas that are nearly used up, one that is not, and none
+  - name: quotas that are nearly used up, and one that is not
     interval: 1m
     input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keelson", instance="full"}', values: '81x20'}
-      - {series: 'etcd_server_quota_backend_bytes{job="keelson", instance="full"}', values: '100x20'}
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keelson", instance="empty"}', values: '1x20'}
-      - {series: 'etcd_server_quota_backend_bytes{job="keelson", instance="empty"}', values: '100x20'}
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keelson", instance="unlimited"}', values: '81x20'}
-      - {series: 'etcd_server_quota_backend_bytes{job="keelson", instance="unlimited"}', values: '-1x20'}
+      - {series: 'keelson_findings{instance="full", level="problem", code="quota"}', values: '1x20'}
+      - {series: 'keelson_findings{instance="empty", level="problem", code="quota"}', values: '0x20'}
       - {series: 'keelson_user_used_bytes{instance="full", user="one", key="/one/"}', values: '90x20'}
       - {series: 'keelson_user_quota_bytes{instance="full", user="one", key="/one/"}', values: '100x20'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - {labels: 'ALERTS{alertname="KeelsonQuota", alertstate="firing", severity="warning", job="keelson", instance="full"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonQuota", alertstate="firing", severity="warning", instance="full", level="problem", code="quota"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonUserQuota", alertstate="firing", severity="warning", instance="full", user="one", key="/one/"}', value: 1}
 
   - name: alarms, of which three nodes tell, and disks
@@ -99,10 +95,8 @@ tests:
       - {series: 'keelson_damaged_values{instance="b"}', values: '0x5 1x5 0x20'}
       - {series: 'keelson_disk_full{instance="a"}', values: '1x30'}
       - {series: 'keelson_disk_full{instance="b"}', values: '0x30'}
-      - {series: 'keelson_disk_free_bytes{instance="a"}', values: '1x30'}
-      - {series: 'keelson_disk_total_bytes{instance="a"}', values: '10x30'}
-      - {series: 'keelson_disk_free_bytes{instance="b"}', values: '5x30'}
-      - {series: 'keelson_disk_total_bytes{instance="b"}', values: '10x30'}
+      - {series: 'keelson_findings{instance="a", level="warning", code="disk-low"}', values: '1x30'}
+      - {series: 'keelson_findings{instance="b", level="problem", code="disk-low"}', values: '0x30'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 8m
@@ -114,7 +108,7 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonDiskFull", alertstate="firing", severity="critical", instance="a"}', value: 1}
-          - {labels: 'ALERTS{alertname="KeelsonDiskLow", alertstate="firing", severity="warning", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonDiskLow", alertstate="firing", severity="warning", instance="a", level="warning", code="disk-low"}', value: 1}
 
   - name: requests that wait for the database, on PostgreSQL and MariaDB
     interval: 1m
@@ -154,19 +148,17 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonBackgroundJobFails", alertstate="firing", severity="critical", instance="a", task="lease_claim"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m}
 
-  - name: backups of two clusters, of which one server knows a newer one, and one that has none (an infinite age)
+  - name: backups of two clusters, of which one is overdue
     interval: 1m
     input_series:
-      - {series: 'keelson_backup_age_seconds{cluster="good", instance="a"}', values: '200000x90'}
-      - {series: 'keelson_backup_age_seconds{cluster="good", instance="b"}', values: '1000x90'}
-      - {series: 'keelson_backup_age_seconds{cluster="old", instance="c"}', values: '200000x90'}
-      - {series: 'keelson_backup_age_seconds{cluster="none", instance="d"}', values: '1e100x90'}
+      - {series: 'keelson_findings{cluster="good", instance="a", level="problem", code="backup"}', values: '0x90'}
+      - {series: 'keelson_findings{cluster="old", instance="b", level="problem", code="backup"}', values: '1x90'}
+      - {series: 'keelson_findings{cluster="old", instance="c", level="problem", code="backup"}', values: '1x90'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 80m
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonBackupOld", alertstate="firing", severity="critical", cluster="old"}', value: 1}
-          - {labels: 'ALERTS{alertname="KeelsonBackupOld", alertstate="firing", severity="critical", cluster="none"}', value: 1}
 
   - name: new data beside backups, until they are restored
     interval: 1m
@@ -212,6 +204,7 @@ tests:
       - {series: 'keelson_continuous_backup_last_check_timestamp_seconds{instance="a"}', values: '-200000x130'}
       - {series: 'keelson_continuous_backup_last_check_timestamp_seconds{instance="b"}', values: '-200000x130'}
       - {series: 'keelson_continuous_backup_lag_seconds{instance="a"}', values: '0+60x130'}
+      - {series: 'keelson_findings{instance="a", level="problem", code="continuous-backup"}', values: '1x130'}
       - {series: 'keelson_continuous_backup_conflict{instance="a"}', values: '0x5 1x125'}
       - {series: 'keelson_continuous_backup_vanished{instance="a"}', values: '0x5 1x125'}
     promql_expr_test:
@@ -246,3 +239,16 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonCertificateExpires", alertstate="firing", severity="warning", instance="a", certificate="server"}', value: 1}
+
+  - name: findings without an alert of their own
+    interval: 1m
+    input_series:
+      - {series: 'keelson_findings{instance="a", level="problem", code="memory"}', values: '1x40'}
+      - {series: 'keelson_findings{instance="a", level="problem", code="down"}', values: '0x30 1x3 0x6'}
+      - {series: 'keelson_findings{instance="a", level="warning", code="history-short"}', values: '1x40'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 33m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonProblem", alertstate="firing", severity="critical", instance="a", level="problem", code="memory"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonWarning", alertstate="firing", severity="warning", instance="a", level="warning", code="history-short"}', value: 1}

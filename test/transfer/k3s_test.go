@@ -58,7 +58,7 @@ func TestK3s(t *testing.T) {
 			k.shell(migrate+" --yes", false, old, "runs on "+old+" again")
 			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
 			k.shell(migrate, true, "keelson", "already runs on keelson")
-			k.shell(status+" --timeout=1m --endpoints="+keelsonURL, true, "keelson", "All is well")
+			k.shell(status+" --timeout=1m --endpoints="+keelsonURL, true, "keelson", "No problem found")
 			k.shell("keelson snapshot status var/backups/log", true, "keelson", "imported data") // the first attempt began the backup
 			k.oldRefuses(old)
 			k.shell(undo+" --yes | sed '/ s  stop/q'", true, old, "stop k3s") // the reader of the output exits early

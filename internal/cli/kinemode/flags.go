@@ -147,6 +147,7 @@ func (s *settings) translate(environ []string) (*config.Config, error) {
 	}
 	c := config.New()
 	c.Server.QuotaBackendBytes = -1 // kine has no quota, and its data may exceed the default
+	c.Server.CompactEarly = true
 	c.Server.MaxRequestBytes = takeover.MaxRequestBytes
 	f := pflag.NewFlagSet(Name, pflag.ContinueOnError)
 	c.AddFlags(f)

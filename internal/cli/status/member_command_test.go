@@ -91,7 +91,7 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUsage, "member remove"+c.at("a"), "name one member")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
-	clitest.Settles(t, clitest.ExitOK, status, "two voting nodes", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, status, "two voting nodes", clitest.Warned)
 }
 
 func TestStatusOfLearner(t *testing.T) {

@@ -71,9 +71,9 @@ func TestStatusComparesTokens(t *testing.T) {
 	}
 	c.start("a", give("a", old))
 	c.start("b", give("b", old, next))
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "leader up", "follower up", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "leader up", "follower up", clitest.Warned)
 	give("b", next)
 	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "a and b have no token in common")
 	give("a", next)
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), clitest.Warned)
 }

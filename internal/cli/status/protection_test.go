@@ -26,7 +26,7 @@ func TestNodeRemembersProtection(t *testing.T) {
 	c.kill("b")
 	c.start("a")
 	c.start("b", "--continuous-backup=none", "--history-retention=0")
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("b"), clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("b"), clitest.Warned)
 }
 
 func TestDatabaseRemembersProtection(t *testing.T) {

@@ -77,7 +77,7 @@ func TestOnlyMemberNeedsNoWitness(t *testing.T) {
 	clitest.Prints(t, clitest.ExitOK, "member remove b"+c.at("a"), "removed b")
 	c.kill("a")
 	c.start("a", "--witness=none")
-	clitest.Settles(t, clitest.ExitOK, status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, status, clitest.Warned)
 }
 
 // TestRemovalWithSilentWitness: the removal must not spend etcdctl's 5 s on the witness.

@@ -22,7 +22,7 @@ func TestStatusOfLoneNodeWithWitness(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "cannot use its --witness", "not a directory")
 	testaid.Must(t, os.Remove(share))
 	testaid.Must(t, os.Mkdir(share, 0o700))
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 }
 
 // TestStatusAdviceForWitness follows the next step of each problem of two nodes and a witness.
@@ -79,7 +79,7 @@ func TestStatusOfServerWithoutContinuousBackup(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "b has no --continuous-backup", "Restart it with the same --continuous-backup as")
 	c.kill("b")
 	c.start("b", flag)
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "s behind", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "s behind", clitest.Warned)
 }
 
 func TestStatusOfFailingContinuousBackup(t *testing.T) {
@@ -92,5 +92,5 @@ func TestStatusOfFailingContinuousBackup(t *testing.T) {
 		w.Says("")
 	}
 	testaid.Must(t, os.Remove(dir))
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 }

@@ -50,7 +50,7 @@ func TestStatusOfDamagedValue(t *testing.T) {
 	}
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "default has found damaged values", "keelson check")
 	discardDamagedValue(t, w)
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 
 	_, stderr, _ := clitest.Run(t, nil, "undelete", "cm/app", "-n", "shop", "--from="+w.Endpoint)
 	if !strings.Contains(stderr, "its value was damaged and is lost") {
@@ -68,7 +68,7 @@ func TestStatusOfDamageThatABackupFound(t *testing.T) {
 	}
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "default has found damaged values")
 	discardDamagedValue(t, w)
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 }
 
 // TestHistoryAfterRepairAdvice follows the advice of a repair that deletes a key.

@@ -22,7 +22,7 @@ func TestStatusAtPeerPort(t *testing.T) {
 	for _, scheme := range []string{"unixs", "unix"} {
 		clitest.Settles(t, clitest.ExitFailed, "status --endpoints="+scheme+"://"+c.dir+"/pa", "this is the peer port of a cluster node")
 	}
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), clitest.Warned)
 }
 
 // TestStatusOfLearnerBesideWitness follows the advice for a learner that waits for a dead voter.

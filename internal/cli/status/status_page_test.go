@@ -33,5 +33,5 @@ func TestStatusPage(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, "member leave"+c.at("b"), "a node that has left no longer runs")
 	clitest.Settles(t, clitest.ExitOK, "member leave b"+c.at("b")+","+c.endpoint("a"), "nothing to remove")
 	clitest.Settles(t, clitest.ExitFailed, "member leave"+c.at("a"), "the last voting node cannot be removed")
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "a leader up", "!follower", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "a leader up", "!follower", clitest.Warned)
 }

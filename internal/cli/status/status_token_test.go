@@ -16,11 +16,11 @@ func TestStatusOfBrokenTokenFile(t *testing.T) {
 	file := w.Dir + "/token"
 	testaid.Must(t, os.WriteFile(file, []byte(jointoken.New()), 0o600))
 	w.Restart(t, "--listen-peer-urls=unixs://"+w.Dir+"/peer", "--token-file="+file)
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 	testaid.Must(t, os.WriteFile(file, []byte("token: "+jointoken.New()), 0o600))
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "line 1 is not a token", "Correct that file")
 	testaid.Must(t, os.WriteFile(file, []byte(jointoken.New()), 0o600))
-	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.Warned)
 }
 
 func TestTokenKeepsPreparedMode(t *testing.T) {

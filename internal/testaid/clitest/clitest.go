@@ -153,6 +153,9 @@ func MustRun(t *testing.T, args ...string) string {
 // AllWell is the verdict of a status without findings.
 const AllWell = "All is well."
 
+// Warned is the verdict with only warnings, as for a single server without a backup on another disk.
+const Warned = "No problem found"
+
 // Settles repeats a command until it has the exit code and prints all texts,
 // as for testaid.Shows. Runs of spaces count as one.
 func Settles(t *testing.T, code int, line string, texts ...string) string {

@@ -160,6 +160,7 @@ metadata:
 {{- else if eq $protect "false" }}
   {{- $all = dict "history-retention" "0" "snapshot-schedule" "none" }}
 {{- end }}
+{{- $all = set $all "compact-early" true }}
 {{- range $flag, $value := $own }}{{ $all = set $all $flag $value }}{{ end }}
 {{- toJson $all }}
 {{- end }}

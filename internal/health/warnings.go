@@ -1,0 +1,75 @@
+package health
+
+import (
+	"slices"
+	"strings"
+)
+
+// warningFrom begins the note for a warning about one server.
+const warningFrom = "Warning from "
+
+// twoVoters is the code of the warning about two nodes without a witness.
+const twoVoters = "two-voters"
+
+// warn adds a warning, and its note. If n is not nil, text continues a sentence about that server.
+func (r *Report) warn(code string, n *Node, text, next string) {
+	w := Problem{Code: code, Text: text, Next: next}
+	if n != nil {
+		w.Node, w.Text = n.Label(), warningFrom+n.Label()+": "+text
+	}
+	r.Warnings = append(r.Warnings, w)
+	r.Notes = append(r.Notes, w.Note())
+}
+
+// Note returns a warning as it is among the notes.
+func (p Problem) Note() string { return strings.TrimSpace(p.Text + " " + p.Next) }
+
+// adoptWarnings lists the warnings about a shared database, which servers send as notes.
+func (r *Report) adoptWarnings() {
+	for _, note := range r.Notes {
+		if strings.HasPrefix(note, warningFrom) {
+			r.Warnings = append(r.Warnings, Problem{Code: "database-setting", Text: note})
+		}
+	}
+}
+
+// judgeExposure warns if one dead disk would lose everything.
+func (r *Report) judgeExposure() {
+	elsewhere := func(b restorable) bool { return !b.BesideData }
+	if len(r.Nodes) != 1 || r.shared() || !r.Serving() || r.reach() == nil || slices.ContainsFunc(r.restorable(), elsewhere) {
+		return
+	}
+	n, next := &r.Nodes[0], "Set --continuous-backup, or --snapshot-schedule and --snapshot-dir, to a bucket or another disk: see docs/backup.md."
+	if n.Backup != nil && !n.Backup.BesideData || n.Continuous != nil && !n.Continuous.BesideData {
+		next = "This clears with the first backup."
+	}
+	r.warn("unprotected", n, "every copy of the data is on one disk.", next)
+}
+
+// judgeRetention warns if the history or the backups last shorter or longer than their settings say.
+func (r *Report) judgeRetention(n *Node) {
+	const (
+		short  = "the history has given up edits or deleted objects before its retention has passed, because "
+		clears = " This clears when they would have expired."
+	)
+	switch a := n.Archive; {
+	case a == nil:
+	case a.DiskLow:
+		r.warn("history-short", n, short+"the disk was short of space.", "Enlarge the disk, or remove other programs' files."+clears)
+	case a.Full:
+		r.warn("history-short", n, short+"it was full.", "Raise --history-max-bytes; keelson top --writes shows what fills it."+clears)
+	case a.Gap:
+		r.warn("history-gap", n, "the history has a gap, and the versions before it cannot be read.", "Its log names the cause."+clears)
+	}
+	if b := n.Backup; b != nil && b.DiskLow {
+		r.warn("backup-short", n, "old snapshots are removed before their retention has passed, because their disk is short of space.",
+			"Enlarge the disk, or move --snapshot-dir. This clears with the next snapshot that fits.")
+	}
+	const allow = "Allow keelson to delete there, in S3 with s3:DeleteObject. "
+	if b := n.Backup; b != nil && b.Undeletable {
+		r.warn("backup-undeletable", n, "old snapshots cannot be deleted, so they pile up.", allow+"This clears with the next snapshot or restart.")
+	}
+	if c := n.Continuous; c != nil && c.Active && c.Undeletable {
+		r.warn("backup-undeletable", n, "old parts of the continuous backup cannot be deleted, so they pile up.", allow+"This clears with the next deletion.")
+	}
+}
