@@ -76,6 +76,13 @@ kube: reads tasks ## compare consistent reads and kubectl commands through real 
 reads tasks:
 	$(BENCH_RUN) ./kube $(BENCH_FLAGS) -readme README.md -versions $(BENCH_KUBERNETES) $@
 
+.PHONY: aged
+aged: ## measure questions about a day of 200,000 and of 2,000,000 versions (20 minutes)
+	$(MAKE) -C .. build
+	cd .. && for versions in 200000 2000000; do for rounds in 0 3; do \
+		$(BENCH_RUN) ./internal/testaid/aged/measure -dir $(BENCH_DIR) -versions $$versions -rounds $$rounds || exit; \
+	done; done
+
 .PHONY: hosted
 hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes)
 	$(BENCH_RUN) ./hosted -dir $(BENCH_DIR)

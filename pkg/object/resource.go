@@ -80,16 +80,18 @@ func FindResource(name string, custom ...Resource) (Resource, bool) {
 // kube-apiserver's --etcd-prefix. The Kind of a custom resource is empty, since only the
 // object has it.
 func ParseKey(key string) (r Resource, namespace, name string, ok bool) {
-	for _, r := range table().Resources {
-		rest, found := strings.CutPrefix(key, r.Prefix+"/")
-		if !found {
+	resources := table().Resources
+	for i := range resources {
+		r := &resources[i]
+		if len(key) <= len(r.Prefix) || key[len(r.Prefix)] != '/' || !strings.HasPrefix(key, r.Prefix) {
 			continue
 		}
+		rest, found := key[len(r.Prefix)+1:], true
 		if r.Namespaced {
 			namespace, rest, found = strings.Cut(rest, "/")
 		}
 		if found && rest != "" && !strings.Contains(rest, "/") {
-			return r, namespace, rest, true
+			return *r, namespace, rest, true
 		}
 	}
 	parts := strings.Split(key, "/") // group, resource, namespace, name

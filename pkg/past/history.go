@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"slices"
@@ -16,27 +15,26 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
-// historyReader adds retained history, or write times, to the versions that clients can see.
-type historyReader struct {
+// retained is the part that readers with a retained history share.
+type retained struct {
 	Reader          // what clients can see
 	compacted int64 // the compact revision that clients see
 	oldest    int64 // the compact revision including the retained history
-	tempDir   snapshot.Aside
-	scanFunc  // all versions
 }
 
-// scanFunc calls fn with all selected versions. If there is retained history, they may come
-// in any order and more than once.
-type scanFunc func(ctx context.Context, sel Selection, fn func(*Version) error) error
+// historyReader reads the History service of an older release, which sends all versions of a
+// range, in any order and some of them twice.
+type historyReader struct {
+	retained
+	server *server
+}
 
 // Revisions implements Reader.
-func (l *historyReader) Revisions() (newest, compacted int64) {
+func (l *retained) Revisions() (newest, compacted int64) {
 	newest, _ = l.Reader.Revisions()
 	return newest, l.oldest
 }
@@ -67,18 +65,18 @@ func (l *historyReader) Versions(ctx context.Context, sel Selection, fn func(*Ve
 		return errors.Join(c.Versions(ctx, sel, fn), c.Close())
 	}
 	if !sel.Before {
-		return l.scanFunc(ctx, sel, fn)
+		return l.server.scanHistory(ctx, sel, fn)
 	}
-	values := &valueStore{tempDir: l.tempDir, budget: memoryBudget}
+	values := &valueStore{budget: memoryBudget}
 	defer func() { err = values.close(err) }()
-	return l.scanFunc(ctx, sel, values.withBefore(fn))
+	return l.server.scanHistory(ctx, sel, values.withBefore(fn))
 }
 
 // collect reads the selected versions, and sorts them.
 func (l *historyReader) collect(ctx context.Context, sel Selection) (*indexedReader, error) {
-	c := newIndexedReader(l.tempDir)
+	c := newIndexedReader(snapshot.Aside{})
 	c.newest, c.compacted = l.Revisions()
-	if err := l.scanFunc(ctx, sel, c.add); err != nil {
+	if err := l.server.scanHistory(ctx, sel, c.add); err != nil {
 		return nil, c.values.close(err)
 	}
 	for key, versions := range c.versions {
@@ -94,43 +92,17 @@ func (l *historyReader) collect(ctx context.Context, sel Selection) (*indexedRea
 	return c.finish(), nil
 }
 
-// WithArchive returns a Reader of r together with the retained history in blobs, which may be
-// nil.
-func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snapshot.Aside) (Reader, error) {
-	if blobs == nil {
-		return r, nil
-	}
-	_, compacted := r.Revisions()
-	view, err := archive.NewView(ctx, blobs, compacted)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("the history cannot be read: %w", err), r.Close())
-	}
-	if view.Oldest() == compacted {
-		return r, nil
-	}
-	return &historyReader{Reader: r, compacted: compacted, oldest: view.Oldest(), tempDir: aside, scanFunc: func(ctx context.Context, sel Selection, fn func(*Version) error) error {
-		wait := waiting.For(ctx, "the retained history: its disk or database is slow or does not answer")
-		err := view.Records(ctx, func(r *eventlog.Record) error {
-			wait.Progress()
-			if _, ok := sel.find(r.Key); !ok {
-				return nil
-			}
-			v := versionOf(r)
-			return fn(&v)
-		})
-		wait.End()
-		if err != nil {
-			return err
-		}
-		sel.Before = false
-		return r.Versions(ctx, sel, fn)
-	}}, nil
-}
-
 // WithoutArchive returns r without its retained history: only what the store itself holds.
 // Closing either Reader closes both.
 func WithoutArchive(r Reader) Reader {
-	if l, ok := r.(*historyReader); ok && l.oldest < l.compacted {
+	var l retained
+	switch r := r.(type) {
+	case *historyReader:
+		l = r.retained
+	case *queryReader:
+		l = r.retained
+	}
+	if l.oldest < l.compacted {
 		return l.Reader
 	}
 	return r
@@ -138,8 +110,9 @@ func WithoutArchive(r Reader) Reader {
 
 // addHistoryService adds the server's History service to s, if it has one.
 func addHistoryService(ctx context.Context, s *server) (Reader, error) {
-	l := &historyReader{Reader: s, compacted: s.compacted, scanFunc: s.scanHistory}
-	err := s.callVersions(ctx, nil, func(resp *historypb.VersionsResponse) error {
+	l, queries := retained{Reader: s, compacted: s.compacted}, false
+	err := s.callVersions(ctx, &historypb.VersionsRequest{}, func(resp *historypb.VersionsResponse) error {
+		queries = resp.GetRevisions().GetQueries()
 		if l.oldest = resp.GetRevisions().GetOldest(); l.oldest == 1 && s.compacted == 0 {
 			l.oldest = 0 // a compaction at revision 1 removes nothing, and no watch reveals it
 		}
@@ -150,32 +123,25 @@ func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 		return s, nil
 	case err != nil:
 		return nil, err
+	case queries:
+		return &queryReader{l, s.callVersions, make(map[Range][][]byte)}, nil
 	}
-	return l, nil
+	return &historyReader{l, s}, nil
 }
 
 // scanHistory reads the History service, up to the revision at which the server was opened.
 func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Version) error) error {
 	newest := s.keys.Revision()
-	ranges := make([]*historypb.Range, len(sel.Ranges))
-	for i, r := range sel.Ranges {
-		from, end := s.keys.Bounds(r.From, r.End)
-		ranges[i] = &historypb.Range{Key: []byte(from), RangeEnd: []byte(end)}
-	}
-	return s.callVersions(ctx, ranges, func(resp *historypb.VersionsResponse) error {
+	return s.callVersions(ctx, &historypb.VersionsRequest{Ranges: wireRanges(sel.Ranges)}, func(resp *historypb.VersionsResponse) error {
 		// It may be lower: to a tenant's watches, revisions before the tenant's own are compacted.
 		if r := resp.Revisions; r != nil && r.Compacted > max(s.compacted, 1) {
 			return explainCompaction(rpctypes.ErrCompacted)
 		}
-		for _, v := range resp.Versions {
-			if _, ok := sel.find(v.Key); !ok || v.ModRevision > newest {
+		for v := range versionsIn(resp) {
+			if _, ok := sel.find(v.Key); !ok || v.Revision > newest {
 				continue
 			}
-			version := Version{
-				Key: v.Key, Value: v.Value, Revision: v.ModRevision, Created: v.CreateRevision, Lease: v.Lease,
-				Deleted: v.Deleted, Time: timeOf(v.Time),
-			}
-			if err := fn(&version); err != nil {
+			if err := fn(v); err != nil {
 				return err
 			}
 		}
@@ -183,16 +149,18 @@ func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Versio
 	})
 }
 
-func (s *server) callVersions(ctx context.Context, ranges []*historypb.Range, fn func(*historypb.VersionsResponse) error) error {
+func (s *server) callVersions(ctx context.Context, request *historypb.VersionsRequest, fn func(*historypb.VersionsResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	client := historypb.NewHistoryClient(s.client.ActiveConnection())
-	stream, err := client.Versions(ctx, &historypb.VersionsRequest{Ranges: ranges}, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	stream, err := client.Versions(ctx, request, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return err
 	}
 	for {
+		wait := waiting.For(ctx, "the server's history, which a compaction or an upgrade may be indexing")
 		resp, err := stream.Recv()
+		wait.End()
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil

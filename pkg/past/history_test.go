@@ -266,8 +266,7 @@ func TestHistoryIsProtected(t *testing.T) {
 		testaid.Must(t, err)
 		reader := &server{client: client}
 		defer func() { testaid.Must(t, reader.Close()) }()
-		from, end := new(remote.Reader).Bounds(r.From, r.End)
-		err = reader.callVersions(ctx, []*historypb.Range{{Key: []byte(from), RangeEnd: []byte(end)}}, func(resp *historypb.VersionsResponse) error {
+		err = reader.callVersions(ctx, &historypb.VersionsRequest{Ranges: wireRanges([]Range{r}), Query: &historypb.Query{}}, func(resp *historypb.VersionsResponse) error {
 			n += len(resp.Versions)
 			return nil
 		})

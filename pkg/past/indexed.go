@@ -32,6 +32,7 @@ type storedVersion struct {
 	revision, created, lease int64
 	time                     int64  // in nanoseconds since 1970; 0 is not known
 	sum                      uint64 // of the value
+	thinned, thinnedUntil    int64
 	deleted                  bool
 	part                     int // the last call of extend that found this version again
 	valueRef
@@ -76,7 +77,7 @@ func (c *indexedReader) add(v *Version) error {
 }
 
 func (c *indexedReader) store(v *Version, sum uint64) (s storedVersion, err error) {
-	s = storedVersion{revision: v.Revision, created: v.Created, lease: v.Lease, sum: sum, deleted: v.Deleted}
+	s = storedVersion{revision: v.Revision, created: v.Created, lease: v.Lease, sum: sum, deleted: v.Deleted, thinned: v.Thinned, thinnedUntil: v.ThinnedUntil}
 	if !v.Time.IsZero() {
 		s.time = v.Time.UnixNano()
 	}
@@ -117,7 +118,7 @@ func (c *indexedReader) each(sel Selection, fn func(key string) error) error {
 
 // read returns a version of a key with its value.
 func (c *indexedReader) read(key string, s storedVersion) (v Version, err error) {
-	v = Version{Key: []byte(key), Revision: s.revision, Created: s.created, Lease: s.lease, Deleted: s.deleted}
+	v = Version{Key: []byte(key), Revision: s.revision, Created: s.created, Lease: s.lease, Deleted: s.deleted, Thinned: s.thinned, ThinnedUntil: s.thinnedUntil}
 	if i := c.gapOf(s.revision); i >= 0 {
 		v.Unseen = c.gaps[i].after
 	}
@@ -177,7 +178,7 @@ func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, f
 			return nil
 		}
 		v, err := c.read(key, versions[next-1])
-		if err != nil {
+		if err = cmp.Or(err, sel.checkThinned(&v, revision)); err != nil {
 			return err
 		}
 		return fn(&v)
@@ -211,7 +212,7 @@ func (c *indexedReader) checkGap(sel Selection, revision int64) error {
 }
 
 // Versions implements Reader.
-func (c *indexedReader) Versions(_ context.Context, sel Selection, fn func(*Version) error) error {
+func (c *indexedReader) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
 	type one struct {
 		key string
 		n   int // of its versions
@@ -235,7 +236,7 @@ func (c *indexedReader) Versions(_ context.Context, sel Selection, fn func(*Vers
 			v.Before, err = c.value(versions[o.n-1].valueRef)
 			v.Before = nonNil(v.Before)
 		}
-		if err != nil {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 		if err := fn(&v); err != nil {

@@ -207,7 +207,19 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 	err := r.Versions(ctx, In(Prefix("")), func(v *Version) error {
 		versions, sum := c.versions[string(v.Key)], maphash.Bytes(c.seed, v.Value)
 		at, there := slices.BinarySearchFunc(versions, v.Revision, func(s storedVersion, revision int64) int { return cmp.Compare(s.revision, revision) })
+		next := firstAfter(versions, max(v.Revision, v.ThinnedUntil))
 		switch {
+		case next > 0 && versions[next-1].thinnedUntil >= v.Revision, v.Thinned > 0 && next > at: // one side has thinned them out
+			for i := at; i < next; i++ {
+				versions[i].part = c.parts
+			}
+			if v.Thinned > 0 && at == 0 && !there { // the run begins before the known versions
+				break
+			}
+			if o := added[string(v.Key)]; o != nil {
+				o.ended = true
+			}
+			return nil
 		case there && (versions[at].sum == sum || versions[at].sum == lost || sum == lost) && versions[at].deleted == v.Deleted:
 			if o := added[string(v.Key)]; o != nil {
 				o.ended = true
@@ -229,7 +241,7 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 			return nil
 		}
 		s, err := c.store(v, sum)
-		o.versions = append(o.versions, s)
+		o.versions, o.ended = append(o.versions, s), next > at
 		return err
 	})
 	if err == nil && compacted < c.compacted {
@@ -256,7 +268,7 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 func (c *indexedReader) prepend(added map[string]*olderVersions, newest int64) error {
 	for key, versions := range c.versions {
 		for _, s := range versions[:firstAfter(versions, newest)] {
-			if s.part != c.parts && !archive.IsNoise([]byte(key)) {
+			if s.part != c.parts && s.thinned == 0 && !archive.IsNoise([]byte(key)) {
 				return fmt.Errorf("%w: it does not have revision %d, which wrote %q", ErrOtherHistory, s.revision, key)
 			}
 		}

@@ -1,8 +1,8 @@
 // Package past finds versions of keys, deleted ones included, in a running server or in any
 // [snapshot.Source].
 //
-// From a server it reads ranges of keys and the changes since the last compaction, never a
-// snapshot. A source is read to its end, but only selected versions are kept. Values beyond
+// keelson's servers and retained histories answer queries from an index. From other servers it reads
+// ranges of keys and the changes since the last compaction, never a snapshot. Any other source is read to its end, but only selected versions are kept. Values beyond
 // 64 MiB go to a temporary file, so that memory grows with the number of selected keys and
 // not with their values.
 //
@@ -15,12 +15,18 @@ package past
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/pkg/historypb"
 )
 
 // ErrCompacted means that the revision has been compacted.
 var ErrCompacted = errors.New("it was compacted")
+
+// ErrThinned means that a full history has given up the version that a key had at the revision.
+var ErrThinned = errors.New("its versions from that time were thinned out, because the history was full")
 
 // ErrFuture means that the source has not reached the revision.
 var ErrFuture = errors.New("it is newer than the newest")
@@ -50,7 +56,45 @@ type Version struct {
 	// Before is the value that was replaced or deleted. It is nil if there was none, if it
 	// has been compacted, or unless Selection.Before is set.
 	Before []byte
+
+	// Thinned is the number of versions, from Revision to ThinnedUntil, that a full history has
+	// given up. Value is then archive.ThinnedValue, and so is Before of the next version.
+	Thinned, ThinnedUntil int64
+
+	// Brief is set if Selection.Pick has left out Before, and perhaps Value, Created and Lease.
+	Brief *Brief
+	// Tally is set if this is no version, but a count of writes to keys like Key. See PickWrites.
+	Tally *Tally
 }
+
+// Brief describes a version of a Kubernetes object without its values.
+type Brief struct {
+	Status   bool // it wrote the status
+	Deleting bool // the object's deletion has begun
+	Turnover bool // it deleted an object that a controller replaces routinely
+}
+
+// Tally counts the writes of one program.
+type Tally struct {
+	Writer       string // empty if it is unknown
+	Count, Bytes int64
+	First, Last  time.Time
+}
+
+// Pick names the versions that a caller needs. See Query.Pick in package historypb.
+type Pick int32
+
+// The picks.
+const (
+	PickAll       = Pick(historypb.Query_ALL)
+	PickOutline   = Pick(historypb.Query_OUTLINE)
+	PickDeletions = Pick(historypb.Query_DELETIONS)
+	PickOverview  = Pick(historypb.Query_OVERVIEW)
+	PickWrites    = Pick(historypb.Query_WRITES)
+	PickLatest    = Pick(historypb.Query_LATEST)
+	PickEdits     = Pick(historypb.Query_EDITS)
+	PickMoment    = Pick(historypb.Query_MOMENT) // the versions around Selection.Since
+)
 
 // Range is the half-open range of keys [From, End). An empty End means no upper bound.
 type Range struct{ From, End string }
@@ -81,6 +125,15 @@ type Selection struct {
 	Match  func(key []byte) bool
 
 	Before bool // Reader.Versions sets Version.Before
+
+	// Thinned makes Reader.Live report keys whose state was thinned out, instead of failing with ErrThinned.
+	Thinned bool
+
+	// The rest lets Reader.Versions skip versions. A source without an index returns them anyway.
+	Pick      Pick
+	Since     time.Time // earlier ones are not needed
+	After     int64     // nor those up to this revision
+	Revisions []int64   // if there are any, only these are needed; ascending
 }
 
 // In selects all keys in the ranges.
@@ -125,4 +178,12 @@ type Reader interface {
 
 	// Close releases what the reader holds.
 	Close() error
+}
+
+// checkThinned is called by Live for each version.
+func (s Selection) checkThinned(v *Version, revision int64) error {
+	if v.Thinned == 0 || s.Thinned {
+		return nil
+	}
+	return fmt.Errorf("%q at revision %d: %w", v.Key, revision, ErrThinned)
 }

@@ -20,6 +20,8 @@ type index struct {
 	groups   map[group]*usage
 	recent   [feeds][]Change // sorted by revision after trim
 
+	described sync.Map // from the Write of a deferred change to its Change
+
 	deletedAt   map[string]int64 // the revision of each namespace's last deletion
 	terminating map[string]Write // the namespaces whose deletion is in progress
 	emptying    map[string]span  // by resource, the last deletion of its definition

@@ -126,15 +126,15 @@ func backupsOf(nodes []Node) (b backupState) {
 	return b
 }
 
-func (p *Page) overview(w http.ResponseWriter, _ *http.Request) {
+func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
 	x := p.index.Load()
 	keys, revision := x.snapshot()
 	o := overview{Objects: keys.Len(), Bytes: keys.Size()}
 	o.Resources, o.Namespaces = x.sums()
 	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-overviewRows, 0), max(len(o.Namespaces)-overviewRows, 0)
 	o.Resources, o.Namespaces = o.Resources[:len(o.Resources)-o.MoreResources], o.Namespaces[:len(o.Namespaces)-o.MoreNamespaces]
-	o.Changes = p.markCompacted(x.last(edits, "", overviewRows))
-	o.Deletions = p.markCompacted(x.last(deletions, "", overviewRows))
+	o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
+	o.Deletions = p.complete(r.Context(), x.last(deletions, "", overviewRows))
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
 	}
@@ -180,7 +180,7 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 		l.Further = page + 1
 	} else {
 		l.Deleted = x.findDeleted(q)
-		l.Deleted = p.markCompacted(l.Deleted[:min(len(l.Deleted), perPage)])
+		l.Deleted = p.complete(r.Context(), l.Deleted[:min(len(l.Deleted), perPage)])
 	}
 	p.render(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: l})
 }
@@ -204,7 +204,7 @@ func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
 	case form.Has("status"):
 		c.Status, f = true, statusUpdates
 	}
-	c.Changes = p.markCompacted(x.last(f, q.Namespace, maxChanges))
+	c.Changes = p.complete(r.Context(), x.last(f, q.Namespace, maxChanges))
 	p.render(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: c})
 }
 

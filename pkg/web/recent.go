@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -95,6 +96,14 @@ func (x *index) describe(ctx context.Context, place Place) error {
 			writes = append(writes, c.Write)
 		}
 	}
+	if slices.ContainsFunc(writes, func(w Write) bool { return w.Deferred }) {
+		for f := range feeds {
+			for i := range x.recent[f] {
+				x.recent[f][i].Deferred = true
+			}
+		}
+		return nil
+	}
 	described, err := place.Describe(ctx, writes)
 	if err != nil {
 		return err
@@ -121,6 +130,34 @@ func (x *index) last(f feed, namespace string, n int) []Change {
 	}
 	return found[:min(len(found), n)]
 }
+
+// complete describes the rows whose description was deferred, and marks those that are compacted.
+func (p *Page) complete(ctx context.Context, rows []Change) []Change {
+	x := p.index.Load()
+	var missing []Write
+	for _, c := range rows {
+		if _, known := x.described.Load(c.Write); c.Deferred && c.Text == "" && !known {
+			missing = append(missing, c.Write)
+		}
+	}
+	if len(missing) > 0 && p.watchErr.Load() == nil {
+		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+		defer cancel()
+		if described, err := p.place.Describe(ctx, missing); err == nil { // otherwise the next request tries again
+			for i, c := range described {
+				x.described.Store(missing[i], c)
+			}
+		}
+	}
+	for i, c := range rows {
+		if described, ok := x.described.Load(c.Write); ok && c.Text == "" {
+			rows[i] = described.(Change)
+		}
+	}
+	return p.markCompacted(rows)
+}
+
+const describeTimeout = 30 * time.Second
 
 // markCompacted marks the rows of objects whose deletion has been compacted, and returns the rows.
 func (p *Page) markCompacted(rows []Change) []Change {

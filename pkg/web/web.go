@@ -49,6 +49,8 @@ type Write struct {
 	Terminating bool      // the object's deletion has begun
 
 	DeletionBegan time.Time // zero unless Terminating is set
+
+	Deferred bool // the history is long, so Place.Describe is called only when a page shows the write
 }
 
 // earliest returns the lowest revision at which the write can have happened.
@@ -113,6 +115,7 @@ type Health struct {
 	Well            bool
 	Verdict         string
 	Facts, Problems []string
+	Warnings        []string // they do not affect Well
 
 	// Rows are pairs of a topic and a text. If there are any, they also cover the backups.
 	Rows [][2]string

@@ -130,14 +130,16 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		}
 	}
 	n, unreadable, example := 0, 0, ""
-	err := all.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
+	selection, thinned := what.Selection(), make(objects.Thinned)
+	selection.Thinned = true
+	err := all.Live(ctx, selection, revision, func(v *past.Version) error {
 		for _, t := range what {
 			if t.Matches(v.Key) {
 				delete(missing, t.From)
 			}
 		}
 		e := all.DecodeEntry(v)
-		if !all.Selects(e) {
+		if thinned.Add(all.Store, v) || !all.Selects(e) {
 			return nil
 		}
 		if n++; e.Err != nil && e.Resource.Name != "" {
@@ -155,6 +157,7 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
 	}
 	warnUnmatched(cmd, all)
+	err = thinned.Err()
 	newest, _ := all.Revisions()
 	for _, from := range slices.Sorted(maps.Keys(missing)) {
 		err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",

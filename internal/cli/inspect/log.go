@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
@@ -69,23 +71,24 @@ func newLog(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		lines, err := all.Log(ctx, what.Selection(), !*noStatus)
-		if err != nil {
-			return err
-		}
-		stored := len(lines)
-		if flags.Since != "" {
-			lines = objects.LinesSince(lines, since)
-		}
-		if err := write(cmd.OutOrStdout(), lines); err != nil {
+		selection, parts, printed := what.Selection(), 0, 0
+		selection.Since = since
+		stored, err := all.Log(ctx, selection, !*noStatus, func(lines []*objects.LogLine) error {
+			parts++
+			printed += len(lines)
+			return write(cmd.OutOrStdout(), lines, parts == 1)
+		})
+		if parts > 0 && errors.Is(err, rpctypes.ErrCompacted) { // starting over would repeat lines
+			return errors.New("the start of the history expired while it was read, so the output is incomplete: try again, or use --since")
+		} else if err != nil {
 			return err
 		}
 		warnUnmatched(cmd, all)
 		newest, compacted := all.Revisions()
-		if stored == 0 {
+		if !stored {
 			return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(cmd, what))
 		}
-		if hint := namespaceHint(cmd, what); len(lines) == 0 && hint != "" {
+		if hint := namespaceHint(cmd, what); printed == 0 && hint != "" {
 			cli.Notef(cmd, "no changes found since that time%s", hint)
 		}
 		if compacted > 0 && (!all.Continuous || flags.Since == "" && !cmd.Flags().Changed("timeline") && compacted > 1) {
@@ -96,10 +99,10 @@ func newLog(environ []string) *cobra.Command {
 	return cmd
 }
 
-var logFormats = map[string]func(io.Writer, []*objects.LogLine) error{
-	"":     func(w io.Writer, lines []*objects.LogLine) error { return printLog(w, lines, 3) },
-	"wide": func(w io.Writer, lines []*objects.LogLine) error { return printLog(w, lines, 0) },
-	"json": func(w io.Writer, lines []*objects.LogLine) error {
+var logFormats = map[string]func(w io.Writer, lines []*objects.LogLine, header bool) error{
+	"":     func(w io.Writer, lines []*objects.LogLine, header bool) error { return printLog(w, lines, header, 3) },
+	"wide": func(w io.Writer, lines []*objects.LogLine, header bool) error { return printLog(w, lines, header, 0) },
+	"json": func(w io.Writer, lines []*objects.LogLine, _ bool) error {
 		for _, line := range lines {
 			text, err := json.Marshal(line)
 			if err != nil {
@@ -114,11 +117,14 @@ var logFormats = map[string]func(io.Writer, []*objects.LogLine) error{
 }
 
 // printLog prints at most this many fields of a change; 0 means all.
-func printLog(w io.Writer, lines []*objects.LogLine, most int) error {
-	out := newColumns(w)
-	fmt.Fprintln(out, "REVISION\tTIME\tBY\tOBJECT\tCHANGE")
+func printLog(w io.Writer, lines []*objects.LogLine, header bool, most int) error {
+	buffer := bufio.NewWriter(w)
+	out := newColumns(buffer)
+	if header {
+		fmt.Fprintln(out, "REVISION\tTIME\tBY\tOBJECT\tCHANGE")
+	}
 	for _, line := range lines {
 		fmt.Fprintln(out, strings.Join(line.Cells(most), "\t"))
 	}
-	return out.Flush()
+	return errors.Join(out.Flush(), buffer.Flush())
 }

@@ -18,7 +18,7 @@ const topHelp = `Top shows storage usage by resource and namespace: the number a
 objects, and of old versions that the next compaction can free. The retained history is not
 counted. With --writes it shows how much each program has written since the last
 compaction, or the start of the retained history. Kubernetes does not record who deletes an
-object, so deletions appear under "unknown".`
+object, so deletions appear under "unknown". In a long history, so do encrypted objects.`
 
 const topExamples = `  keelson top
   keelson top --from=backup.db --show=0
@@ -84,8 +84,14 @@ func printWrites(ctx context.Context, cmd *cobra.Command, all *objects.Store, sh
 	}
 	out := newColumns(cmd.OutOrStdout())
 	fmt.Fprintln(out, "BY\tRESOURCE\tWRITES\tBYTES")
+	var total int64
 	usage.Top(show, func(by, resource string, a objects.Amount) {
 		fmt.Fprintf(out, "%s\t%s\t%d\t%s\n", by, resource, a.Count, printable.Bytes(a.Bytes))
+		total = a.Count // the last row has the sum
 	})
-	return out.Flush()
+	err = out.Flush()
+	if missing := newest - max(compacted, 1) - total; missing > 0 && all.Readable == nil && !all.Continuous {
+		cli.Notef(cmd, "%d revisions are not counted: they were skipped, or are Leases and Events that an older release has compacted", missing)
+	}
+	return err
 }

@@ -40,6 +40,7 @@ type webSource struct {
 
 	compacted atomic.Int64 // where the history started when the data was last read
 
+	reading sync.Mutex // for reader, unless it is live
 	probing sync.Mutex
 	prober  *probe.Prober // probing
 }
@@ -57,6 +58,9 @@ func (s *webSource) open(ctx context.Context) error {
 	}
 	if all.Joined {
 		return nil // it is a copy already
+	}
+	if all.Archived {
+		return nil // it has an index already, and may be far too large to copy
 	}
 	all.Reader, err = past.Copy(ctx, all.Reader, snapshot.Aside{})
 	return err
@@ -77,6 +81,8 @@ func (s *webSource) withReader(ctx context.Context, fn func(*source.Reader) erro
 		return fn(all)
 	}
 	if !s.live {
+		s.reading.Lock()
+		defer s.reading.Unlock()
 		return read(s.reader)
 	}
 	all, err := s.reader.Reopen(ctx, s.leaderWait())

@@ -40,6 +40,7 @@ type Flags struct {
 	timeline int64
 	state    state
 	window   continuous.Query // the part of a continuous backup that the command needs; zero: all
+	searched bool             // the server's retained history lacks the object, so a join need not copy it
 	servers  map[string]bool  // the sources that are servers, even without a scheme
 	noticed  sync.Map         // the notices that were printed
 }

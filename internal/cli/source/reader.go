@@ -29,6 +29,7 @@ type Reader struct {
 	Location cli.Location
 	From     []string // the sources as given on the command line
 	Joined   bool
+	Archived bool     // stored data has a retained history
 	LeftOut  []string // the sources that could not be joined
 	Stale    bool     // a server had no leader
 	Notices  []string // why the data may be stale or incomplete
@@ -110,8 +111,11 @@ func (o *Reader) openReader(ctx context.Context, from part, second bool) (past.R
 	}
 	defer at.StartWait(ctx).End()
 	all, err := past.WithArchive(ctx, r, at.Data.History(), snapshot.Aside{})
-	o.unarchived = all == past.Reader(r)
-	return all, err
+	if o.unarchived = all == past.Reader(r); o.unarchived || err != nil {
+		return all, err
+	}
+	o.Archived = true
+	return historyProgress{all, o.cmd}, nil
 }
 
 // detectPrefix selects the only prefix with Kubernetes objects, if --etcd-prefix is not given
@@ -162,11 +166,31 @@ func (s *progressReader) Live(ctx context.Context, sel past.Selection, revision 
 	})
 }
 
-// Versions implements past.Reader. No command prints anything before Versions returns.
+// Versions implements past.Reader.
 func (s *progressReader) Versions(ctx context.Context, sel past.Selection, fn func(*past.Version) error) error {
 	s.bar = s.begin()
 	defer s.bar.End()
 	return s.Reader.Versions(ctx, sel, fn)
+}
+
+// historyProgress reports on a long read of a history. It prints lines, since log prints meanwhile.
+type historyProgress struct {
+	past.Reader
+	cmd *cobra.Command
+}
+
+// Versions implements past.Reader.
+func (p historyProgress) Versions(ctx context.Context, sel past.Selection, fn func(*past.Version) error) error {
+	const interval = 3 * time.Second
+	newest, _ := p.Revisions()
+	count, said := 0, time.Now()
+	return p.Reader.Versions(ctx, sel, func(v *past.Version) error {
+		if count++; count > 100 && time.Since(said) >= interval {
+			said = time.Now()
+			cli.Notef(p.cmd, "reading the history: %d versions, at revision %d of %d", count, v.Revision, newest)
+		}
+		return fn(v)
+	})
 }
 
 // Origin says what the source is, for the banner of a page that is not live.

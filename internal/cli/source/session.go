@@ -65,11 +65,14 @@ func (o *Reader) openServer(ctx context.Context, p cli.Location, second bool, le
 		o.Stale = true
 	}
 	r, err := past.OpenServer(ctx, s.Client, s.ReadOptions)
-	if o.flags.StoredOnly {
+	if err != nil {
+		return nil, err
+	}
+	if o.flags.StoredOnly || o.flags.searched {
 		r = past.WithoutArchive(r)
 	}
-	if err != nil || s.Readable == nil {
-		return r, err
+	if r = (historyProgress{r, o.cmd}); s.Readable == nil {
+		return r, nil
 	}
 	o.Readable = s.Readable
 	return objects.Restrict(r, s.Readable, o.notice), nil

@@ -1,53 +1,21 @@
 package objects
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
-
-// ManagerHistory has hashes of the managedFields that each key has had.
-type ManagerHistory struct {
-	reader *Store
-	seen   map[[sha256.Size]byte]bool
-	last   map[string][sha256.Size]byte
-}
-
-// NewManagerHistory returns an empty history, for one pass over the versions.
-func (o *Store) NewManagerHistory() ManagerHistory {
-	return ManagerHistory{o, make(map[[sha256.Size]byte]bool), make(map[string][sha256.Size]byte)}
-}
-
-// Parse is ParseKey, and also notes whether a version returns to the managedFields of an earlier
-// one. They then say nothing about this write. It must see the versions of a key in order.
-func (h ManagerHistory) Parse(v *past.Version) *Entry {
-	e := h.reader.ParseKey(v)
-	now, _ := h.reader.DecodeUnmasked(e.Key, e.Value, e.Revision) // changeOf reports the error
-	entries := nested.List(now.Fields, "metadata", "managedFields")
-	if e.Deleted || len(entries) == 0 {
-		delete(h.last, e.Key)
-		return e
-	}
-	sum := sha256.Sum256(fmt.Append(nil, e.Key, entries))
-	e.writtenBack = h.seen[sum] && h.last[e.Key] != sum
-	h.seen[sum], h.last[e.Key] = true, sum
-	return e
-}
 
 // changeOf returns what was changed between a version and the one before it, and sets the
 // entry's object. It masks the values of Secrets, unless --show-secrets is set.
 func (o *Store) changeOf(e *Entry) (c change.Change) {
-	before, beforeErr := o.DecodeUnmasked(e.Key, e.Before, e.Revision)
+	before, beforeErr := o.DecodeBefore(e)
 	now := before // a deleted object has only this one
 	if !e.Deleted {
-		now, e.Err = o.DecodeUnmasked(e.Key, e.Value, e.Revision)
+		now, e.Err = o.DecodeValue(e)
 	}
 	switch {
 	case e.Deleted || now.Fields == nil:

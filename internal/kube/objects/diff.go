@@ -24,21 +24,24 @@ import (
 type Diff struct {
 	First, Second *Store
 	Revision      [2]int64
-	Summary       bool // one line for each key
-	Found         bool // set by Differing: one side has a selected key
+	Summary       bool    // one line for each key
+	Found         bool    // set by Differing: one side has a selected key
+	Thinned       Thinned // set by Differing: the keys that cannot be compared
 }
 
 // Differing returns the keys whose values differ. It keeps only hashes of the values. It fails if
 // a named object is on neither side.
 func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, error) {
 	s, missing := what.Selection(), slices.DeleteFunc(slices.Clone(what), func(t Target) bool { return t.Label == "" })
-	found := func(key []byte) {
+	s.Thinned, m.Thinned = true, make(Thinned)
+	found := func(v *past.Version) {
+		m.Thinned.Add(m.First, v)
 		m.Found = true
-		missing = slices.DeleteFunc(missing, func(t Target) bool { return t.Matches(key) })
+		missing = slices.DeleteFunc(missing, func(t Target) bool { return t.Matches(v.Key) })
 	}
 	first := make(map[string][sha256.Size]byte)
 	if err := m.First.Live(ctx, s, m.Revision[0], func(v *past.Version) error {
-		found(v.Key)
+		found(v)
 		first[string(v.Key)] = sha256.Sum256(v.Value)
 		return nil
 	}); err != nil {
@@ -46,7 +49,7 @@ func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, er
 	}
 	differing := make(map[string]bool)
 	err := m.Second.Live(ctx, s, m.Revision[1], func(v *past.Version) error {
-		found(v.Key)
+		found(v)
 		key := string(v.Key)
 		if digest, ok := first[key]; !ok || digest != sha256.Sum256(v.Value) {
 			differing[key] = true
@@ -58,7 +61,9 @@ func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, er
 		differing[key] = true
 	}
 	// A key that one side hides from the user was neither created nor deleted.
-	maps.DeleteFunc(differing, func(key string, _ bool) bool { return !m.First.MayRead(key) || !m.Second.MayRead(key) })
+	maps.DeleteFunc(differing, func(key string, _ bool) bool {
+		return !m.First.MayRead(key) || !m.Second.MayRead(key) || m.Thinned[key] != ""
+	})
 	if err == nil && len(missing) > 0 {
 		err = ErrNotStored.Errorf("not found on either side: %s, at revisions %d and %d; keelson log shows whether it was deleted",
 			missing[0].Label, m.Revision[0], m.Revision[1])

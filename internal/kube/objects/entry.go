@@ -22,7 +22,8 @@ type Entry struct {
 	Object    object.Object // without Fields if there is none
 	Err       error         // why there is no object
 
-	writtenBack bool // its managedFields are those of an earlier version; see ManagerHistory
+	writtenBack bool      // its managedFields are those of an earlier version; see ManagerHistory
+	now, before *decoding // of Value and Before, if ManagerHistory has them
 }
 
 // ParseKey parses the key of a version.
@@ -82,6 +83,9 @@ func (o *Store) DecodeUnmasked(key string, value []byte, revision int64) (object
 		decode = object.DecodeShort
 	}
 	decoded, err := decode(value, revision)
+	if err != nil && string(value) == archive.ThinnedValue {
+		return decoded, past.ErrThinned
+	}
 	if err != nil && string(value) == archive.LostValue {
 		return decoded, fmt.Errorf("%w: its value was damaged and is lost; a backup may have it", err)
 	}

@@ -9,24 +9,78 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// Log returns a line for each selected version, in revision order.
-func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool) (lines []*LogLine, err error) {
+// A long log is passed on in parts of about this many lines, or bytes of values.
+const (
+	logPartLines = 2000
+	logPartBytes = 16 << 20
+)
+
+// Log calls emit with a line for each selected version since s.Since, in revision order. A short log
+// takes one call. It reports whether the keys have any versions, however old.
+func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit func([]*LogLine) error) (stored bool, err error) {
+	var lines []*LogLine
+	bytes := 0
+	flush := func() error {
+		slices.SortStableFunc(lines, func(a, b *LogLine) int { return cmp.Compare(a.Revision, b.Revision) })
+		part := lines
+		if !s.Since.IsZero() {
+			part = LinesSince(lines, s.Since)
+		}
+		lines, bytes = nil, 0
+		return emit(part)
+	}
 	s.Before = true
+	if !withStatus {
+		s.Pick = past.PickEdits
+	}
+	_, compacted := o.Revisions()
 	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, s, func(v *past.Version) error {
 		e := managers.Parse(v)
 		line := o.LineOf(e)
 		if (withStatus || line.DropStatus()) && (o.SelectedBefore(e, e.Before) || o.Selects(e)) {
-			lines = append(lines, line)
+			lines, stored = append(lines, line), true
+			bytes += len(v.Value)
 		}
-		return nil
+		// Until then, earlier revisions may follow, or a later one may date these.
+		if (len(lines) >= logPartLines || bytes >= logPartBytes) && v.Revision > compacted && !v.Time.IsZero() {
+			return flush()
+		}
+		return ctx.Err()
 	})
-	slices.SortStableFunc(lines, func(a, b *LogLine) int { return cmp.Compare(a.Revision, b.Revision) })
-	return lines, err
+	if err == nil && !stored && !s.Since.IsZero() {
+		stored, err = o.hasVersions(ctx, s)
+	}
+	if err != nil {
+		return stored, err
+	}
+	return stored, flush()
+}
+
+// hasVersions reports whether a selected key exists or was deleted. It reads only keys.
+func (o *Store) hasVersions(ctx context.Context, s past.Selection) (found bool, err error) {
+	scan, stop := context.WithCancel(ctx)
+	defer stop()
+	keys := past.Selection{Ranges: s.Ranges, Match: func(key []byte) bool {
+		if s.Match == nil || s.Match(key) {
+			found = true
+			stop()
+		}
+		return false
+	}}
+	ignore := func(*past.Version) error { return nil }
+	if err = o.Live(scan, keys, 0, ignore); err == nil && !found {
+		err = o.Versions(scan, keys, ignore)
+	}
+	if found {
+		return true, nil
+	}
+	return false, err
 }
 
 // LinesSince drops the lines that are known to be older than since: by their own time, or else by
@@ -35,7 +89,7 @@ func LinesSince(lines []*LogLine, since time.Time) (kept []*LogLine) {
 	limit, older := FormatTime(since), false // these texts sort like the times
 	for _, line := range slices.Backward(lines) {
 		at := cmp.Or(line.Time, line.Until)
-		if at != "" && at < limit {
+		if at != "" && at < limit && line.Thinned == 0 { // a run has the time of its first version
 			older = true
 		} else if line.Time != "" || !older {
 			kept = append(kept, line)
@@ -58,6 +112,10 @@ type LogLine struct {
 	Change    string     `json:"change"`
 	Fields    []logField `json:"fields,omitempty"`
 	Problem   string     `json:"problem,omitempty"` // why nothing more is known
+
+	// The line stands for this many versions up to ThinnedUntil, which a full history has given up.
+	Thinned      int64 `json:"thinned,omitempty"`
+	ThinnedUntil int64 `json:"thinnedUntil,omitempty"`
 }
 
 type logField struct {
@@ -72,6 +130,7 @@ const (
 	logChanged  = "changed"
 	logDeleting = "deletion began"
 	logDeleted  = "deleted"
+	logThinned  = "thinned out"
 	logOldest   = "oldest stored version"
 )
 
@@ -81,8 +140,13 @@ func (o *Store) LineOf(e *Entry) *LogLine {
 	line := &LogLine{Revision: e.Revision, Since: e.Unseen, By: c.By, Namespace: e.Namespace, Name: e.Title(), Change: logChanged}
 	line.date(e, c.At)
 	switch {
+	case e.Thinned > 0:
+		line.Change, line.Thinned, line.ThinnedUntil = logThinned, e.Thinned, e.ThinnedUntil
+		return line
 	case e.Deleted:
 		line.Change = logDeleted
+	case string(e.Before) == archive.ThinnedValue:
+		line.Problem = "the version before it was thinned out"
 	case e.Created == e.Revision:
 		line.Change = logCreated
 	case e.Before == nil:
@@ -129,6 +193,9 @@ func FormatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
 // at returns the revision. For a deletion, this can be a range that contains it.
 func (l *LogLine) at() string {
+	if l.ThinnedUntil > l.Revision {
+		return fmt.Sprintf("%d-%d", l.Revision, l.ThinnedUntil)
+	}
 	if l.Since != 0 && l.Change == logDeleted && l.Since+1 < l.Revision {
 		return fmt.Sprintf("%d-%d", l.Since+1, l.Revision)
 	}
@@ -154,6 +221,9 @@ func (l *LogLine) when() string {
 
 // Describe returns what was changed, with at most this many fields; 0 means all.
 func (l *LogLine) Describe(most int) string {
+	if l.Thinned > 0 {
+		return Count(int(l.Thinned), "version", "versions") + " " + logThinned + ", because the history was full"
+	}
 	var texts []string
 	if l.Change != logChanged || len(l.Fields) == 0 {
 		texts = append(texts, l.Change)

@@ -51,7 +51,8 @@ func (o *Store) readCustom(ctx context.Context, prefix string) (custom []object.
 		namespaced bool // a definition can be created again with another scope
 	}
 	newest, until := make(map[id]object.Resource), make(map[id]int64)
-	err = o.Versions(ctx, past.In(past.Prefix(o.Prefix+definitions.Prefix+"/"+prefix)), func(v *past.Version) error {
+	s := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix + definitions.Prefix + "/" + prefix)}, Pick: past.PickOutline}
+	err = o.Versions(ctx, s, func(v *past.Version) error {
 		r, ok := object.CustomResource(o.DecodeEntry(v).Object)
 		for _, old := range []id{{string(v.Key), false}, {string(v.Key), true}} {
 			if (ok || v.Deleted) && until[old] == math.MaxInt64 {

@@ -24,7 +24,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 		dated = past.In(past.Prefix(""))
 	}
 	_, compacted := o.Revisions()
-	dated.Before = true
+	dated.Before, dated.Pick, dated.Since = true, past.PickMoment, until
 	managers := o.NewManagerHistory()
 	var newest, over, misdated int64 // over is the first revision after until; misdated is a later one from before
 	var overAt time.Time             // zero if the source has dated that revision, so that no clock is in doubt
@@ -83,7 +83,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 
 // writtenAt returns when a version was written, according to the source, a new or changed
 // object or a renewed lease; zero if that is unknown.
-func (o *Store) writtenAt(v *past.Version, managers ManagerHistory) (at time.Time, lease bool) {
+func (o *Store) writtenAt(v *past.Version, managers *ManagerHistory) (at time.Time, lease bool) {
 	if !v.Time.IsZero() || v.Deleted {
 		return v.Time, false
 	}

@@ -80,24 +80,27 @@ func (o *Store) Sizes(ctx context.Context) (Usage, error) {
 	})
 }
 
-// Writes returns what was written since the last compaction, by program and group, and the known times of those writes.
+// Writes returns what was written since the start of the history, by program and group, and the known times of those writes.
 func (o *Store) Writes(ctx context.Context) (usage Usage, first, last time.Time, err error) {
 	_, compacted := o.Revisions()
 	usage, managers := make(Usage), o.NewManagerHistory()
-	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
-		if v.Revision <= compacted {
-			return nil // it may have been written at any time
+	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true, Pick: past.PickWrites}, func(v *past.Version) error {
+		t := v.Tally
+		if t == nil {
+			if v.Revision <= compacted || v.Thinned > 0 {
+				return nil // it may have been written at any time, or is in a tally
+			}
+			c := o.changeOf(managers.Parse(v))
+			t = &past.Tally{Writer: strings.Join(c.By, ","), Count: 1, Bytes: int64(len(v.Key) + len(v.Value)), First: c.At, Last: c.At}
 		}
-		e := managers.Parse(v)
-		c := o.changeOf(e)
-		if !c.At.IsZero() && (first.IsZero() || c.At.Before(first)) {
-			first = c.At
+		if !t.First.IsZero() && (first.IsZero() || t.First.Before(first)) {
+			first = t.First
 		}
-		if c.At.After(last) {
-			last = c.At
+		if t.Last.After(last) {
+			last = t.Last
 		}
-		usage.add(cmp.Or(strings.Join(c.By, ","), unknown), e.Group(), Amount{Count: 1, Bytes: int64(len(v.Key) + len(v.Value))})
-		return nil
+		usage.add(cmp.Or(t.Writer, unknown), o.ParseKey(v).Group(), Amount{Count: t.Count, Bytes: t.Bytes})
+		return ctx.Err()
 	})
 	return usage, first, last, err
 }

@@ -106,7 +106,9 @@ func (p *planner) add(c *candidate) *candidate {
 
 // addState selects the objects that existed at a revision.
 func (p *planner) addState(ctx context.Context, what objects.Targets, revision int64) (found []*candidate, err error) {
-	err = p.Live(ctx, what.Selection(), revision, func(v *past.Version) error {
+	s := what.Selection()
+	s.Thinned = true // such an object counts as unreadable
+	err = p.Live(ctx, s, revision, func(v *past.Version) error {
 		c := p.add(p.newCandidate(string(v.Key), p.versionOf(v)))
 		c.latest = c.latest || revision == 0 && c.revision == v.Revision
 		c.earlier, found = false, append(found, c)
@@ -159,7 +161,7 @@ func (p *planner) loadCandidates(ctx context.Context, wanted func(*candidate) bo
 	for _, c := range p.candidates {
 		keys = append(keys, when(wanted(c), c.key)...)
 	}
-	return p.loadKeys(ctx, p.under(""), keys...)
+	return p.loadKeys(ctx, past.PickOutline, p.under(""), keys...)
 }
 
 // historyOf returns the history of a candidate's key for the rules about owners, which apply only within the store's prefix.

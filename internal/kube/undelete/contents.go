@@ -3,6 +3,7 @@ package undelete
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -63,7 +64,7 @@ func (d deletion) includes(end *version) bool {
 
 // deletions returns the last two deletions of a container that began no later than right after the revision until.
 func (p *planner) deletions(ctx context.Context, t objects.Target, until int64) (last, previous deletion, err error) {
-	err = p.loadKeys(ctx, []past.Range{t.Range}, t.From)
+	err = p.loadKeys(ctx, past.PickOutline, []past.Range{t.Range}, t.From)
 	var created int64
 	for _, v := range p.index[t.From].versions() {
 		created = cmp.Or(v.created, created)
@@ -129,7 +130,8 @@ func (p *planner) reverse(ctx context.Context, t objects.Target, within objects.
 		p.warnf("%s cannot be read, so it is unknown when its deletion began; "+
 			"objects that were deleted with it may be listed as deleted before it", t.Label)
 	}
-	unindexed := p.load(ctx, within.Selection().Ranges, within.Match)
+	unindexed := p.loadContents(ctx, within, began)
+	p.replaceThinned(revision)
 	if began.outlivesGap {
 		if unindexed != nil {
 			return unindexed
@@ -148,6 +150,33 @@ func (p *planner) reverse(ctx context.Context, t objects.Target, within objects.
 	return p.markRecreated(ctx, within, revision)
 }
 
+// loadContents indexes the objects of a container, except those that were gone long before its deletion.
+func (p *planner) loadContents(ctx context.Context, within objects.Targets, began deletion) error {
+	s := within.Selection()
+	if began.time.IsZero() || !p.Server || began.inGap {
+		return p.load(ctx, past.PickOutline, s.Ranges, within.Match)
+	}
+	s.Since = began.time.Add(-earlierWindow)
+	deleted, err := p.deletedKeys(ctx, s)
+	if err != nil {
+		return err
+	}
+	return p.load(ctx, past.PickOutline, s.Ranges, func(key []byte) bool {
+		_, recent := deleted[string(key)]
+		return recent || p.byKey[string(key)] != nil && within.Match(key)
+	})
+}
+
+// replaceThinned uses the last intact version of each noisy object whose state at a revision was thinned out.
+func (p *planner) replaceThinned(revision int64) {
+	for _, c := range p.candidates {
+		if intact := p.index[c.key].of(c).intact; errors.Is(c.err, past.ErrThinned) && intact != nil {
+			*c = *p.newCandidate(c.key, intact)
+			c.caveat = fmt.Sprintf("is restored as of revision %d, because its version at revision %d was thinned out", intact.revision, revision)
+		}
+	}
+}
+
 // selectPastContainer selects what a container had at the requested revision. If a deletion began right
 // after it, the objects that were deleted just before count too. The web UI and warnings name such revisions.
 func (p *planner) selectPastContainer(ctx context.Context, t objects.Target, within objects.Targets) error {
@@ -159,7 +188,8 @@ func (p *planner) selectPastContainer(ctx context.Context, t objects.Target, wit
 		p.noteLate(ctx, t)
 	}
 	if began, _, err := p.deletions(ctx, t, p.Revision); err == nil && began.revision == p.Revision+1 {
-		p.selectEarlier(t, within, began, p.load(ctx, within.Selection().Ranges, within.Match))
+		p.selectEarlier(t, within, began, p.loadContents(ctx, within, began))
+		p.replaceThinned(p.Revision)
 	} else if p.includes(deletedEarlier) {
 		p.warnf("objects that were deleted before revision %d are not included, because no deletion of %s is known to begin right after it; "+
 			"for them, choose an earlier revision or time", p.Revision, t.Label)

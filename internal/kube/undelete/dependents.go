@@ -1,13 +1,16 @@
 package undelete
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -45,10 +48,9 @@ func (p *planner) selectOwned(ctx context.Context) error {
 func (p *planner) selectDependents(ctx context.Context) error {
 	isRoot := func(c *candidate) bool { return c.uid != "" && c.selected && !c.earlier && !p.comesWithNamespace(c) }
 	var roots []*candidate
-	namespaces := make(map[string]bool)
 	for _, c := range p.candidates {
 		if isRoot(c) {
-			roots, namespaces[c.namespace], p.owners[c.uid] = append(roots, c), true, c
+			roots, p.owners[c.uid] = append(roots, c), c
 		}
 	}
 	if err := p.loadCandidates(ctx, func(c *candidate) bool { return isRoot(c) && !c.latest }); err != nil || len(roots) == 0 {
@@ -63,7 +65,7 @@ func (p *planner) selectDependents(ctx context.Context) error {
 			}
 		}
 	}
-	others, err := p.possibleDependents(ctx, namespaces)
+	others, err := p.possibleDependents(ctx, roots, slices.Min(slices.Collect(maps.Values(since))))
 	for found := true; found; { // dependents have dependents
 		found = false
 		for _, c := range others {
@@ -80,13 +82,53 @@ func (p *planner) selectDependents(ctx context.Context) error {
 	return cmp.Or(err, p.findStrippedOwners(ctx, since))
 }
 
-// possibleDependents returns the objects in some namespaces that may have gone with an owner. The namespace "" stands for all.
-func (p *planner) possibleDependents(ctx context.Context, namespaces map[string]bool) (others []*candidate, err error) {
-	s := past.Selection{Ranges: p.under(""), Match: func(key []byte) bool {
+// dependentScope selects the objects that the roots may own: those in their namespaces, and in the
+// namespaces that mention a cluster-scoped root. A search for its UID is far cheaper than decoding the cluster.
+func (p *planner) dependentScope(ctx context.Context, roots []*candidate, since int64) (past.Selection, error) {
+	const maxSearched = 8
+	namespaces, encrypted := make(map[string]bool), make(map[string]bool) // the namespace "" stands for all
+	var uids [][]byte
+	for _, c := range roots {
+		if namespaces[c.namespace] = true; c.namespace == "" {
+			uids = append(uids, []byte(c.uid))
+		}
+	}
+	s := past.Selection{Ranges: p.under(""), After: since - 1, Match: func(key []byte) bool {
 		e := p.ParseKey(&past.Version{Key: key})
 		ignored := e.Resource.Name == "" || e.Resource.Kind == "Event" // by the garbage collector
-		return !ignored && p.byKey[e.Key] == nil && (namespaces[""] || namespaces[e.Namespace])
+		return !ignored && p.byKey[e.Key] == nil && (namespaces[""] || namespaces[e.Namespace] || encrypted[e.Key])
 	}}
+	if len(uids) == 0 || len(uids) > maxSearched || p.Readable != nil { // a tenant's history may lack its oldest keys
+		return s, nil
+	}
+	found := maps.Clone(namespaces)
+	delete(found, "")
+	search := func(v *past.Version) error {
+		stored := v.Value
+		if v.Deleted {
+			stored = v.Before
+		}
+		if stored == nil || !s.Match(v.Key) {
+			return nil
+		}
+		if value, err := p.Keys.Decrypt(string(v.Key), stored); err != nil || bytes.HasPrefix(value, []byte("k8s:enc:")) {
+			encrypted[string(v.Key)] = true
+		} else if kubemeta.Read(value).Created.IsZero() || slices.ContainsFunc(uids, func(uid []byte) bool { return bytes.Contains(value, uid) }) {
+			found[p.ParseKey(v).Namespace] = true
+		}
+		return nil
+	}
+	err := p.Versions(ctx, past.Selection{Ranges: s.Ranges, Before: true, Pick: past.PickOverview}, search)
+	namespaces = found
+	return s, err
+}
+
+// possibleDependents returns the objects that may have gone with one of the roots since a revision.
+func (p *planner) possibleDependents(ctx context.Context, roots []*candidate, since int64) (others []*candidate, err error) {
+	s, err := p.dependentScope(ctx, roots, since)
+	if err != nil {
+		return nil, err
+	}
 	err = p.Live(ctx, s, 0, func(v *past.Version) error {
 		c := p.newCandidate(string(v.Key), p.versionOf(v))
 		c.doomed = p.InUse

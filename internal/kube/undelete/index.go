@@ -181,11 +181,13 @@ func (h history) writes() []*version {
 }
 
 // load adds the selected keys to the index, unless it has them. If it fails, it adds none.
-func (p *planner) load(ctx context.Context, ranges []past.Range, match func(key []byte) bool) error {
+func (p *planner) load(ctx context.Context, pick past.Pick, ranges []past.Range, match func(key []byte) bool) error {
 	found := make(map[string]history)
 	missing := func(key []byte) bool { return p.index[string(key)] == nil && match(key) }
-	err := p.Versions(ctx, past.Selection{Ranges: ranges, Match: missing}, func(v *past.Version) error {
-		found[string(v.Key)] = found[string(v.Key)].add(p.versionOf(v))
+	err := p.Versions(ctx, past.Selection{Ranges: ranges, Match: missing, Pick: pick}, func(v *past.Version) error {
+		if v.Thinned == 0 {
+			found[string(v.Key)] = found[string(v.Key)].add(p.versionOf(v))
+		}
 		return nil
 	})
 	if err != nil {
@@ -202,7 +204,7 @@ func (p *planner) load(ctx context.Context, ranges []past.Range, match func(key 
 }
 
 // loadKeys is load for a list of keys. It reads nothing if the index has them all.
-func (p *planner) loadKeys(ctx context.Context, ranges []past.Range, keys ...string) error {
+func (p *planner) loadKeys(ctx context.Context, pick past.Pick, ranges []past.Range, keys ...string) error {
 	missing := make(map[string]bool)
 	for _, key := range keys {
 		if p.index[key] == nil {
@@ -212,12 +214,13 @@ func (p *planner) loadKeys(ctx context.Context, ranges []past.Range, keys ...str
 	if len(missing) == 0 {
 		return nil
 	}
-	return p.load(ctx, ranges, func(key []byte) bool { return missing[string(key)] })
+	return p.load(ctx, pick, ranges, func(key []byte) bool { return missing[string(key)] })
 }
 
 // deletedKeys returns the selected keys that have a tombstone, and whether each is still gone.
 // It decodes nothing, so that the index of a large store can leave out all other keys.
 func (p *planner) deletedKeys(ctx context.Context, s past.Selection) (map[string]bool, error) {
+	s.Pick = past.PickDeletions
 	gone := make(map[string]bool)
 	return gone, p.Versions(ctx, s, func(v *past.Version) error {
 		if v.Deleted || gone[string(v.Key)] {
@@ -234,7 +237,7 @@ func (p *planner) loadDeleted(ctx context.Context, s past.Selection) ([]string, 
 		return nil, err
 	}
 	keys := slices.Sorted(maps.Keys(gone))
-	return keys, p.loadKeys(ctx, s.Ranges, keys...)
+	return keys, p.loadKeys(ctx, past.PickOutline, s.Ranges, keys...)
 }
 
 // indexed returns the matching keys of the index in order.

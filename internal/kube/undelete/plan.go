@@ -7,7 +7,7 @@
 //  3. Order the candidates (order.go).
 //  4. Make the manifest of each, or leave it out (manifest.go), for kubectl or for Plan.Apply.
 //
-// Invariant: only index.go scans the history for a plan, and it decodes the versions of a key at most once.
+// Invariant: only index.go decodes the history for a plan, and it decodes the versions of a key at most once.
 // A new rule adds a fact to the index, or a row to related.go, but no scan.
 //
 // # Limits besides those in docs/undelete.md

@@ -315,7 +315,7 @@ func TestScans(t *testing.T) {
 		key      string
 		revision int64
 		scans    int
-	}{{"namespaces/n", 0, 4}, {"secrets/n/s", 0, 4}, {"secrets/n/s", 3, 0}} {
+	}{{"namespaces/n", 0, 6}, {"secrets/n/s", 0, 4}, {"secrets/n/s", 3, 0}} {
 		for limit := range tt.scans + 1 {
 			store := serve(t, record(t, history))
 			store.Reader = &scanCounter{Reader: store.Reader, limit: limit}

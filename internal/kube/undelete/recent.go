@@ -3,6 +3,7 @@ package undelete
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -14,9 +15,12 @@ import (
 // Routine reports whether a tombstone, read with Selection.Before, is part of a cluster's normal
 // turnover: a controller had created the object, or it was short-lived.
 func Routine(store *objects.Store, e *objects.Entry) bool {
+	if e.Brief != nil {
+		return e.Brief.Turnover
+	}
 	last, err := store.DecodeUnmasked(e.Key, e.Before, e.Revision)
 	if err != nil {
-		return disposable(e)
+		return disposable(e) || errors.Is(err, past.ErrThinned)
 	}
 	_, left := new(manifest.Maker).Make(last)
 	return left != "" && (left != manifest.Ended || len(ownerRefs(last)) > 0) // any pod looks finished when it is deleted
@@ -25,7 +29,7 @@ func Routine(store *objects.Store, e *objects.Entry) bool {
 // Recent returns the last deletion of each selected object in revision order, except routine ones.
 // A namespace or definition stands for the objects that were deleted with it or before it.
 func Recent(ctx context.Context, store *objects.Store, s past.Selection) ([]*objects.LogLine, error) {
-	s.Before = true
+	s.Before, s.Pick = true, past.PickDeletions
 	lines, contents := make(map[string]*objects.LogLine), make(map[string][]string) // keys by namespace and by resource
 	err := store.Versions(ctx, s, func(v *past.Version) error {
 		e := store.ParseKey(v)

@@ -90,7 +90,7 @@ func (p *planner) indexRelated(ctx context.Context) error {
 			pending, ranges, keys = append(pending, r), append(ranges, r.within...), append(keys, needed...)
 		}
 	}
-	if err := p.loadKeys(ctx, objects.MergeRanges(ranges), keys...); err != nil {
+	if err := p.loadKeys(ctx, past.PickAll, objects.MergeRanges(ranges), keys...); err != nil {
 		for _, r := range pending {
 			if r.unknown == "" {
 				return err

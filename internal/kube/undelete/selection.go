@@ -198,7 +198,7 @@ func (p *planner) noteNoDependents() {
 
 // noteReplaced warns if a named object that a backup ends with has replaced a deleted one.
 func (p *planner) noteReplaced(ctx context.Context, t objects.Target) error {
-	err := p.loadKeys(ctx, []past.Range{t.Range}, t.From)
+	err := p.loadKeys(ctx, past.PickOutline, []past.Range{t.Range}, t.From)
 	h := p.index[t.From]
 	if old := h[:max(len(h)-1, 0)].writes(); len(old) > 0 {
 		p.warnf("%s was deleted and created again, and this is the new object; for the deleted one, use --revision=%d",

@@ -106,7 +106,7 @@ func (p *planner) findMissingClaims(ctx context.Context) {
 	}
 	setOf := func(key string) *candidate { return sets[strings.TrimRight(key, "0123456789")] }
 	omitted := func(key []byte) bool { return setOf(string(key)) != nil && p.byKey[string(key)] == nil }
-	if err := p.load(ctx, []past.Range{past.Prefix(claims)}, omitted); err != nil && !objects.Denied(err) {
+	if err := p.load(ctx, past.PickOutline, []past.Range{past.Prefix(claims)}, omitted); err != nil && !objects.Denied(err) {
 		p.warnUnknown(storageUnknown, err)
 	}
 	for _, key := range p.indexed(omitted) {

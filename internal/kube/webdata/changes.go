@@ -2,6 +2,7 @@
 package webdata
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -18,11 +20,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
-// Load calls fn with every stored version; see web.Place.
+// Load calls fn with the current keys and their recent versions; see web.Place.
 func Load(ctx context.Context, o *objects.Store, fn func(web.Write)) error {
-	return o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}, func(v *past.Version) error {
-		fn(classify(o, o.ParseKey(v)))
-		return nil
+	return o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true, Pick: past.PickOverview}, func(v *past.Version) error {
+		w := classify(o, o.ParseKey(v))
+		w.Deferred = v.Brief != nil
+		fn(w)
+		return ctx.Err()
 	})
 }
 
@@ -36,6 +40,13 @@ func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]we
 	}
 	selection := past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true}
 	selection.Match = func(key []byte) bool { return wanted[string(key)] != nil }
+	if slices.ContainsFunc(writes, func(w web.Write) bool { return w.Deferred }) {
+		selection.Ranges, selection.Match = nil, nil
+		for _, w := range writes {
+			selection.Ranges, selection.Revisions = append(selection.Ranges, past.Key(w.Key)), append(selection.Revisions, w.Revision)
+		}
+		slices.Sort(selection.Revisions)
+	}
 	managers := all.NewManagerHistory()
 	return changes, all.Versions(ctx, selection, func(v *past.Version) error {
 		e := managers.Parse(v)
@@ -89,8 +100,16 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 		w.Routine = e.Resource.Name != "" && !w.Quiet && undelete.Routine(o, e)
 		return w
 	}
+	if e.Brief != nil {
+		meta := kubemeta.Read(e.Value)
+		_, status := meta.Writer(kubemeta.Meta{}, e.Time.Unix())
+		w.Created, w.Terminating, w.StatusOnly = cmp.Or(meta.Created, w.Created), e.Brief.Deleting, e.Brief.Status || status
+		if e.Value == nil || !meta.Created.IsZero() && !meta.Deleting {
+			return w
+		}
+	}
 	short := objects.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}
-	now, err := short.DecodeUnmasked(e.Key, e.Value, e.Revision)
+	now, err := short.DecodeValue(e)
 	if err != nil {
 		return w
 	}
@@ -102,7 +121,7 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 	if w.Quiet || e.Before == nil || e.Created == e.Revision {
 		return w
 	}
-	if before, err := short.DecodeUnmasked(e.Key, e.Before, e.Revision); err == nil {
+	if before, err := short.DecodeBefore(e); err == nil {
 		fields := change.Compare(before.Fields, now.Fields)
 		w.StatusOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !objects.InStatus(f.Path) })
 	}

@@ -1,6 +1,7 @@
 package webdata
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +13,11 @@ import (
 
 // Health converts the report of keelson status.
 func Health(r *health.Report) (*web.Health, []web.Node) {
-	summary := &web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK, Facts: r.Notes}
+	summary := &web.Health{Verdict: r.Conclusion(), Well: r.Verdict == health.OK, Facts: slices.Clone(r.Notes)}
+	for _, w := range r.Warnings {
+		summary.Warnings = append(summary.Warnings, w.Note())
+		summary.Facts = slices.DeleteFunc(summary.Facts, func(note string) bool { return note == w.Note() })
+	}
 	for _, line := range r.Summary() {
 		summary.Rows = append(summary.Rows, [2]string{line.Topic, line.Text})
 	}

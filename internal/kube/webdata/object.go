@@ -125,7 +125,13 @@ const (
 func latestVersions(ctx context.Context, o *objects.Store, key string, pinned ...int64) (versions []*objects.Entry, omitted bool, err error) {
 	var updates []*objects.Entry // that may be omitted
 	managers := o.NewManagerHistory()
-	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true}, func(v *past.Version) error {
+	slices.Sort(pinned)
+	selection := past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true, Pick: past.PickLatest, Revisions: pinned}
+	err = o.Versions(ctx, selection, func(v *past.Version) error {
+		if v.Brief != nil {
+			omitted = true
+			return nil
+		}
 		e := managers.Parse(v)
 		e.Version.Key, e.Value, e.Before = []byte(key), bytes.Clone(v.Value), bytes.Clone(v.Before)
 		if n := len(updates); e.Deleted && n > 0 && updates[n-1] == versions[len(versions)-1] {
@@ -161,7 +167,7 @@ func listContents(ctx context.Context, o *objects.Store, namespace *web.Object) 
 		}
 	}
 	deleted := make(map[string]web.Change)
-	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true}
+	selection := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true, Pick: past.PickDeletions}
 	selection.Match = func(key []byte) bool { return o.ParseKey(&past.Version{Key: key}).Namespace == namespace.Name }
 	if err := o.Versions(ctx, selection, func(v *past.Version) error {
 		revision := v.Revision

@@ -200,33 +200,63 @@ var ignoredPaths = []string{"metadata.managedFields", "metadata.resourceVersion"
 
 // Compare returns the fields in which two objects differ.
 func Compare(before, after map[string]any) []Field {
+	if before == nil && after == nil {
+		return nil
+	}
 	var found []Field
 	compare(nil, before, after, func(f Field) { found = append(found, f) })
 	slices.SortStableFunc(found, func(a, b Field) int { return cmp.Compare(a.Path, b.Path) })
 	return found
 }
 
+// equal is reflect.DeepEqual, which takes ten times as long for decoded objects.
+func equal(x, y any) bool {
+	switch a := x.(type) {
+	case nil, string, int64, bool:
+		return x == y
+	case map[string]any:
+		b, ok := y.(map[string]any)
+		return ok && (a == nil) == (b == nil) && maps.EqualFunc(a, b, equal)
+	case []any:
+		b, ok := y.([]any)
+		return ok && (a == nil) == (b == nil) && slices.EqualFunc(a, b, equal)
+	}
+	return reflect.DeepEqual(x, y)
+}
+
+// compare is called for the whole objects, and for each part in which they differ.
 func compare(path []step, before, after any, differ func(Field)) {
-	if reflect.DeepEqual(before, after) || slices.Contains(ignoredPaths, formatPath(path)) {
+	if slices.Contains(ignoredPaths, formatPath(path)) {
 		return
 	}
 	a, isMap := before.(map[string]any)
 	b, areMaps := after.(map[string]any)
 	items := !isMap || !areMaps
+	var namesBefore, namesAfter []string
 	if items {
-		a, b = byName(before), byName(after)
+		a, namesBefore = byName(before)
+		b, namesAfter = byName(after)
 	}
 	if a == nil || b == nil {
 		differ(Field{formatPath(path), before, after, path})
 		return
 	}
 	// The order matters for init containers, variables and rules.
-	if items && !slices.Equal(sharedNames(before, b), sharedNames(after, a)) {
+	if !slices.Equal(sharedNames(namesBefore, b), sharedNames(namesAfter, a)) {
 		differ(Field{formatPath(path), before, after, path})
 	}
-	all := maps.Clone(a)
-	maps.Copy(all, b)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+	var names []string
+	for name, value := range a {
+		if !equal(value, b[name]) {
+			names = append(names, name)
+		}
+	}
+	for name, value := range b {
+		if _, both := a[name]; !both && value != nil {
+			names = append(names, name)
+		}
+	}
+	for _, name := range unique(names) {
 		compare(append(slices.Clip(path), step{name, items}), a[name], b[name], differ)
 	}
 }
@@ -247,40 +277,27 @@ func formatPath(path []step) string {
 	return b.String()
 }
 
-// itemNames returns the names of a list's items or, as for conditions, their types. It returns nil
+// byName indexes a list by the names of its items or, as for conditions, their types. It returns nil
 // if neither is unique.
-func itemNames(value any) []string {
+func byName(value any) (items map[string]any, names []string) {
 	list := nested.List(value)
 	for _, field := range []string{"name", "type"} {
-		var names []string
+		items, names = make(map[string]any, len(list)), make([]string, 0, len(list))
 		for _, item := range list {
 			if name := nested.String(item, field); name != "" {
-				names = append(names, name)
+				items[name], names = item, append(names, name)
 			}
 		}
-		if len(unique(slices.Clone(names))) == len(list) {
-			return names
+		if len(items) == len(list) && len(list) > 0 {
+			return items, names
 		}
 	}
-	return nil
-}
-
-// byName indexes a list by its itemNames; nil if it has none.
-func byName(value any) map[string]any {
-	names := itemNames(value)
-	if names == nil {
-		return nil
-	}
-	all := make(map[string]any)
-	for i, item := range nested.List(value) {
-		all[names[i]] = item
-	}
-	return all
+	return nil, nil
 }
 
 // sharedNames returns, in order, the names of a list's items that other has as well.
-func sharedNames(list any, other map[string]any) []string {
-	return slices.DeleteFunc(itemNames(list), func(name string) bool { return other[name] == nil })
+func sharedNames(names []string, other map[string]any) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return other[name] == nil })
 }
 
 func timeOf(value any) time.Time {
