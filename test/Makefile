@@ -133,6 +133,10 @@ node: $(call path,$(KEELSON_NODE_BIN))
 $(KEELSON_CACHE)/kubernetes-node-%/bin:
 	$(call conda,kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
 
+.PHONY: noise
+noise: ## run a noisy control plane on a small disk for KEELSON_SOAK; needs root (half an hour)
+	cd apiserver && KEELSON_TIER=noise $(GOTEST) -timeout 0 -v -run TestNoisyCluster .
+
 SOAK := KEELSON_TIER=soak $(GOTEST) -timeout 5h -v
 .PHONY: $(addprefix soak-,differential transfer crash hostile cluster galera postgres)
 
