@@ -9,6 +9,7 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -187,11 +188,7 @@ func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, f
 
 // firstAfter returns the index of the first version after a revision.
 func firstAfter(versions []storedVersion, revision int64) int {
-	next := slices.IndexFunc(versions, func(s storedVersion) bool { return s.revision > revision })
-	if next < 0 {
-		return len(versions)
-	}
-	return next
+	return sort.Search(len(versions), func(i int) bool { return versions[i].revision > revision })
 }
 
 // checkGap refuses a revision in a gap if a selected key was written later in the same gap. The
