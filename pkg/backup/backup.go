@@ -5,9 +5,9 @@
 //	               ─▶ keep it under its name, durably ─▶ remove older ones
 //
 // It makes one backup at a time. Before a backup is verified, no older one is removed except
-// for lack of disk space, and in a directory no file has its name. (In S3 the object has its name from the end of
-// the upload on. If it does not verify it is removed, and until that succeeds this
-// process does not count it as a backup.)
+// for lack of disk space, and in a directory no file has its name. (In S3 the object has its
+// name from the end of the upload on. If it does not verify it is removed, and until that
+// succeeds this process does not count it as a backup.)
 //
 // # Limits
 //
