@@ -101,7 +101,9 @@ func (a *Archive) organizeOnce(ctx context.Context) (more bool, err error) {
 	v := &View{blobs: a.blobs, segments: a.readable(c.segments), compacted: math.MaxInt64}
 	r := v.newReader(ctx)
 	defer r.close()
-	if group := nextMerge(v.segments, a.limits(c)); group != nil {
+	limits := a.limits(c)
+	limits.maxBytes = min(limits.maxBytes, a.allowance(c, headroom.History)/8) // a pack is on the disk twice while it is rewritten
+	if group := nextMerge(v.segments, limits); group != nil {
 		_, err = a.rewrite(ctx, r, group, nil)
 		return true, err
 	}

@@ -51,6 +51,7 @@ var wallClock = map[string]string{
 	"drivers/sqlite/scan.go:Unix":           "a page of a scan is read ahead, or is not",
 	"embed/backend.go:UTC":                  "when the database lost writes, for people",
 	"embed/certificates.go:Unix":            "a metric says when a certificate expires, which is by the wall clock",
+	"embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
 	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
 	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
 	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",

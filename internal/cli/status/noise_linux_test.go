@@ -104,22 +104,30 @@ func TestWarnings(t *testing.T) {
 func TestHeadroom(t *testing.T) {
 	t.Parallel()
 	disk := clitest.SmallDisk(t, "96m")
-	w := clitest.NewServer(t, "--data-dir="+disk+"/data", "--snapshot-dir="+disk+"/snapshots", "--snapshot-schedule=@every 1s",
-		"--snapshot-retention=100", "--history-retention=1h", "--compact-early")
+	flags := []string{"--data-dir=" + disk + "/data", "--history-retention=1h", "--compact-early"}
+	w := clitest.NewServer(t, flags...)
 	c := clitest.Connect(t, w.Endpoint)
+	leavesRoom := func() {
+		t.Helper()
+		if total, free, err := durable.Space(disk); err != nil || free < total/10 {
+			t.Fatalf("%d of %d bytes are free: %v", free, total, err)
+		}
+	}
 	testaid.Must(t, clitest.ErrOf(noise(t, c, "live#", 20, 200<<10)))
 	testaid.Must(t, clitest.ErrOf(c.Delete(t.Context(), "live0")))
-	for range 20 {
-		revision, err := noise(t, c, application, 20, 200<<10)
+	for range 50 {
+		revision, err := noise(t, c, application, 10, 200<<10)
 		testaid.Must(t, errors.Join(err, clitest.ErrOf(c.Compact(t.Context(), revision, clientv3.WithCompactPhysical()))))
 	}
+	leavesRoom()
+	clitest.Prints(t, clitest.ExitOK, "log --raw live0 --from="+w.Endpoint, "created", "deleted")
+
+	// One at a time: the margin of so small a disk does not hold the temporary files of both.
+	w.Restart(t, append(flags, "--history-retention=0", "--snapshot-dir="+disk+"/snapshots", "--snapshot-schedule=@every 1s", "--snapshot-retention=100")...)
 	w.AwaitLog("removed early")
 	revision, err := noise(t, c, "last", 1, 1)
 	testaid.Must(t, err)
 	w.AwaitLog(fmt.Sprintf(`"revision":%d,`, revision))
 	w.Stop(syscall.SIGTERM)
-	if total, free, err := durable.Space(disk); err != nil || free < total/10 {
-		t.Errorf("%d of %d bytes are free: %v", free, total, err)
-	}
-	clitest.Prints(t, clitest.ExitOK, "log --raw live0 --from="+disk+"/data", "created", "deleted")
+	leavesRoom()
 }
