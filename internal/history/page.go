@@ -68,7 +68,8 @@ func (p *page) add(it *item) error {
 	v := &it.version
 	m := &historypb.Version{
 		Key: []byte(it.key), ModRevision: v.Revision, Time: v.Time, Deleted: v.Is(pack.Deleted),
-		Brief: it.detail != full, Status: v.Is(pack.Status), Deleting: v.Is(pack.Deleting), Turnover: it.turnover,
+		Brief: it.detail != full, Status: v.Is(pack.Status), Deleting: v.Is(pack.Deleting), Turnover: it.turnover || v.Is(pack.Turnover),
+		Writer: []byte(v.Writer), Size: v.Size,
 	}
 	if v.Is(pack.Created) {
 		m.CreateRevision = v.Revision

@@ -21,11 +21,14 @@ const (
 type chooser func(versions []pack.Version, take func(i int, d detail))
 
 // onlyIfLong are the picks that a short history answers with all versions.
-var onlyIfLong = []historypb.Query_Pick{historypb.Query_OVERVIEW, historypb.Query_WRITES, historypb.Query_LATEST, historypb.Query_EDITS}
+var onlyIfLong = []historypb.Query_Pick{
+	historypb.Query_OVERVIEW, historypb.Query_WRITES, historypb.Query_LATEST, historypb.Query_EDITS, historypb.Query_ACTIVITY, historypb.Query_INDEX,
+}
 
 // rule returns how to answer a pick that history.proto describes, and for which keys it needs facts.
 func (a *answer) rule(pick historypb.Query_Pick) (choose chooser, needsFacts func(inLog []pack.Version) bool) {
 	changed := func(inLog []pack.Version) bool { return len(inLog) > 1 }
+	always := func([]pack.Version) bool { return true }
 	switch pick {
 	case historypb.Query_OUTLINE:
 		return outline, changed
@@ -36,9 +39,13 @@ func (a *answer) rule(pick historypb.Query_Pick) (choose chooser, needsFacts fun
 	case historypb.Query_LATEST:
 		return a.latest, changed
 	case historypb.Query_EDITS:
-		return edits, func([]pack.Version) bool { return true }
+		return edits, always
+	case historypb.Query_ACTIVITY:
+		return a.activity, always
+	case historypb.Query_INDEX:
+		return index, always
 	case historypb.Query_WRITES:
-		return nil, func([]pack.Version) bool { return true }
+		return nil, always
 	default:
 		return all, nil
 	}
@@ -62,6 +69,30 @@ func statusOnly(versions []pack.Version, i int) bool {
 func edits(versions []pack.Version, take func(int, detail)) {
 	for i := range versions {
 		if !statusOnly(versions, i) {
+			take(i, full)
+		}
+	}
+}
+
+func index(versions []pack.Version, take func(int, detail)) {
+	for i := range versions {
+		take(i, brief)
+	}
+}
+
+// busyEdits is how many edits of a key by one writer come in full, besides the last one.
+const busyEdits = 20
+
+func (a *answer) activity(versions []pack.Version, take func(int, detail)) {
+	edits := make(map[string]int)
+	for i := max(firstAfter(versions, a.After)-1, 0); i < len(versions); i++ { // a thinned run may reach past After
+		switch v := &versions[i]; {
+		case v.Is(pack.Deleted):
+			take(i, deletionDetail(versions, i))
+		case statusOnly(versions, i), v.Is(pack.Turnover), edits[v.Writer] > busyEdits && i < len(versions)-1 && v.Writer != "":
+			take(i, brief)
+		default:
+			edits[v.Writer]++
 			take(i, full)
 		}
 	}

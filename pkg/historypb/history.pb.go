@@ -45,20 +45,27 @@ const (
 	Query_LATEST Query_Pick = 7
 	// Without the versions that changed only an object's status. ALL for a short history.
 	Query_EDITS Query_Pick = 8
+	// All versions. Status updates, routine turnover and the repeated writes of one program to a
+	// busy key come in brief. ALL for a short history.
+	Query_ACTIVITY Query_Pick = 9
+	// All versions, in brief. ALL for a short history.
+	Query_INDEX Query_Pick = 10
 )
 
 // Enum value maps for Query_Pick.
 var (
 	Query_Pick_name = map[int32]string{
-		0: "ALL",
-		1: "STATE",
-		2: "OUTLINE",
-		3: "DELETIONS",
-		4: "OVERVIEW",
-		5: "WRITES",
-		6: "MOMENT",
-		7: "LATEST",
-		8: "EDITS",
+		0:  "ALL",
+		1:  "STATE",
+		2:  "OUTLINE",
+		3:  "DELETIONS",
+		4:  "OVERVIEW",
+		5:  "WRITES",
+		6:  "MOMENT",
+		7:  "LATEST",
+		8:  "EDITS",
+		9:  "ACTIVITY",
+		10: "INDEX",
 	}
 	Query_Pick_value = map[string]int32{
 		"ALL":       0,
@@ -70,6 +77,8 @@ var (
 		"MOMENT":    6,
 		"LATEST":    7,
 		"EDITS":     8,
+		"ACTIVITY":  9,
+		"INDEX":     10,
 	}
 )
 
@@ -576,8 +585,11 @@ type Version struct {
 	Status bool `protobuf:"varint,12,opt,name=status,proto3" json:"status,omitempty"`
 	// The deletion of the object has begun.
 	Deleting bool `protobuf:"varint,13,opt,name=deleting,proto3" json:"deleting,omitempty"`
-	// It deleted an object that a controller replaces routinely.
-	Turnover      bool `protobuf:"varint,14,opt,name=turnover,proto3" json:"turnover,omitempty"`
+	// It wrote or deleted an object that a controller replaces routinely.
+	Turnover bool `protobuf:"varint,14,opt,name=turnover,proto3" json:"turnover,omitempty"`
+	// The program that wrote it, if that is known, and the size of its value.
+	Writer        []byte `protobuf:"bytes,15,opt,name=writer,proto3" json:"writer,omitempty"`
+	Size          int32  `protobuf:"varint,16,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -710,6 +722,20 @@ func (x *Version) GetTurnover() bool {
 	return false
 }
 
+func (x *Version) GetWriter() []byte {
+	if x != nil {
+		return x.Writer
+	}
+	return nil
+}
+
+func (x *Version) GetSize() int32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 var File_pkg_historypb_history_proto protoreflect.FileDescriptor
 
 const file_pkg_historypb_history_proto_rawDesc = "" +
@@ -717,7 +743,7 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x1bpkg/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
 	"\x0fVersionsRequest\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\x12/\n" +
-	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xef\x02\n" +
+	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\x89\x03\n" +
 	"\x05Query\x122\n" +
 	"\x04pick\x18\x01 \x01(\x0e2\x1e.keelson.history.v1.Query.PickR\x04pick\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x14\n" +
@@ -727,7 +753,7 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\trevisions\x18\x06 \x03(\x03R\trevisions\x12\x12\n" +
 	"\x04time\x18\a \x01(\x03R\x04time\x12\x16\n" +
 	"\x06before\x18\b \x01(\bR\x06before\x12\x1b\n" +
-	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"s\n" +
+	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"\x8c\x01\n" +
 	"\x04Pick\x12\a\n" +
 	"\x03ALL\x10\x00\x12\t\n" +
 	"\x05STATE\x10\x01\x12\v\n" +
@@ -740,7 +766,10 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x06MOMENT\x10\x06\x12\n" +
 	"\n" +
 	"\x06LATEST\x10\a\x12\t\n" +
-	"\x05EDITS\x10\b\"6\n" +
+	"\x05EDITS\x10\b\x12\f\n" +
+	"\bACTIVITY\x10\t\x12\t\n" +
+	"\x05INDEX\x10\n" +
+	"\"6\n" +
 	"\x05Range\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xd1\x01\n" +
@@ -761,7 +790,7 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\acurrent\x18\x01 \x01(\x03R\acurrent\x12\x1c\n" +
 	"\tcompacted\x18\x02 \x01(\x03R\tcompacted\x12\x16\n" +
 	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\x12\x18\n" +
-	"\aqueries\x18\x04 \x01(\bR\aqueries\"\x8e\x03\n" +
+	"\aqueries\x18\x04 \x01(\bR\aqueries\"\xba\x03\n" +
 	"\aVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12!\n" +
@@ -777,7 +806,9 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x05brief\x18\v \x01(\bR\x05brief\x12\x16\n" +
 	"\x06status\x18\f \x01(\bR\x06status\x12\x1a\n" +
 	"\bdeleting\x18\r \x01(\bR\bdeleting\x12\x1a\n" +
-	"\bturnover\x18\x0e \x01(\bR\bturnoverB\t\n" +
+	"\bturnover\x18\x0e \x01(\bR\bturnover\x12\x16\n" +
+	"\x06writer\x18\x0f \x01(\fR\x06writer\x12\x12\n" +
+	"\x04size\x18\x10 \x01(\x05R\x04sizeB\t\n" +
 	"\a_before2b\n" +
 	"\aHistory\x12W\n" +
 	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"

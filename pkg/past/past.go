@@ -71,7 +71,10 @@ type Version struct {
 type Brief struct {
 	Status   bool // it wrote the status
 	Deleting bool // the object's deletion has begun
-	Turnover bool // it deleted an object that a controller replaces routinely
+	Turnover bool // it wrote or deleted an object that a controller replaces routinely
+
+	Writer string // empty if it is unknown
+	Size   int64  // of the value
 }
 
 // Tally counts the writes of one program.
@@ -93,6 +96,8 @@ const (
 	PickWrites    = Pick(historypb.Query_WRITES)
 	PickLatest    = Pick(historypb.Query_LATEST)
 	PickEdits     = Pick(historypb.Query_EDITS)
+	PickActivity  = Pick(historypb.Query_ACTIVITY)
+	PickIndex     = Pick(historypb.Query_INDEX)
 	PickMoment    = Pick(historypb.Query_MOMENT) // the versions around Selection.Since
 )
 
@@ -132,6 +137,7 @@ type Selection struct {
 	// The rest lets Reader.Versions skip versions. A source without an index returns them anyway.
 	Pick      Pick
 	Since     time.Time // earlier ones are not needed
+	Until     time.Time // nor later ones
 	After     int64     // nor those up to this revision
 	Revisions []int64   // if there are any, only these are needed; ascending
 }

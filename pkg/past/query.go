@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -56,18 +57,35 @@ func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Vers
 		Revisions: sel.Revisions, Time: sel.Since.Unix(), Before: sel.Before,
 	}
 	if !sel.Since.IsZero() && sel.Pick != PickMoment {
-		narrowed, others := r.knownRuns(sel)
-		moment := &historypb.Query{Pick: historypb.Query_MOMENT, Until: newest, Time: q.Time - 1}
-		if err := r.stream(ctx, slices.Concat(narrowed, others), moment, func(v *Version) error {
-			if v.Time.Unix() < q.Time {
-				q.After = max(q.After, v.Revision)
-			}
-			return nil
-		}); err != nil {
+		last, _, err := r.around(ctx, sel, q.Time-1)
+		if err != nil {
 			return err
 		}
+		q.After = max(q.After, last)
+	}
+	if !sel.Until.IsZero() {
+		_, next, err := r.around(ctx, sel, sel.Until.Add(time.Minute).Unix()) // an object's own time can precede the store's
+		if err != nil {
+			return err
+		}
+		q.Until = cmp.Or(next, newest)
 	}
 	return r.ask(ctx, sel, q, fn)
+}
+
+// around returns the last selected revision up to a Unix time and the first one after it; 0 if there is none.
+func (r *queryReader) around(ctx context.Context, sel Selection, at int64) (last, next int64, err error) {
+	newest, _ := r.Revisions()
+	narrowed, others := r.knownRuns(sel)
+	err = r.stream(ctx, slices.Concat(narrowed, others), &historypb.Query{Pick: historypb.Query_MOMENT, Until: newest, Time: at}, func(v *Version) error {
+		if v.Time.Unix() <= at {
+			last = max(last, v.Revision)
+		} else {
+			next = v.Revision
+		}
+		return nil
+	})
+	return last, next, err
 }
 
 func (r *queryReader) ask(ctx context.Context, sel Selection, q *historypb.Query, fn func(*Version) error) error {
@@ -242,7 +260,7 @@ func versionsIn(resp *historypb.VersionsResponse) iter.Seq[*Version] {
 				Time: timeOf(m.Time), Before: m.Before, Thinned: m.Thinned, ThinnedUntil: m.ThinnedUntil,
 			}
 			if m.Brief {
-				v.Brief = &Brief{Status: m.Status, Deleting: m.Deleting, Turnover: m.Turnover}
+				v.Brief = &Brief{Status: m.Status, Deleting: m.Deleting, Turnover: m.Turnover, Writer: string(m.Writer), Size: int64(m.Size)}
 			}
 			if !yield(v) {
 				return
