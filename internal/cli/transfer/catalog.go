@@ -89,7 +89,7 @@ func writerOf(flags *cli.DataFlags, data cli.Location) lineage.Writer {
 		return lineage.Writer{}
 	}
 	server := flags.Config.Server
-	return lineage.Here(server.Backup.MachineName, server.Name, cmp.Or(absolute(data.Directory()), data.Data.String()))
+	return lineage.Here(server.Backup.MachineName, server.Name, cmp.Or(cli.Absolute(data.Directory()), data.Data.String()))
 }
 
 const errNoLog advice.Code = "no-continuous-backup"

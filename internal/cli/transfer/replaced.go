@@ -60,7 +60,7 @@ func inspectReplaced(ctx context.Context, cmd *cobra.Command, at cli.Location) (
 
 // keptDir returns the directory for copies of replaced data.
 func keptDir(at cli.Location, flags *cli.DataFlags) string {
-	return absolute(cmp.Or(at.Directory(), flags.Config.Server.DataDir, "."))
+	return cli.Absolute(cmp.Or(at.Directory(), flags.Config.Server.DataDir, "."))
 }
 
 // keptName returns the path for keepCopy: a directory for the files, or else a snapshot.

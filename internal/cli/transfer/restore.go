@@ -107,7 +107,7 @@ func (r *recovery) parse(source string) error {
 	case r.data.Kind == cli.KindNone && (source == "" || r.Replace && !r.DryRun):
 		return errNoSettings
 	case typed("to"):
-		r.to = cli.DataLocation(drivers.Directory(absolute(r.rehearsal)))
+		r.to = cli.DataLocation(drivers.Directory(cli.Absolute(r.rehearsal)))
 	default:
 		if err := r.parseCluster(server.Cluster); err != nil {
 			return err

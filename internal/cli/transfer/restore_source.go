@@ -148,7 +148,7 @@ func (r *recovery) openOne(ctx context.Context, c catalog, address string) (rest
 	case err != nil:
 	case from.Kind == cli.KindFile, from.Kind == cli.KindS3:
 		b.Source, err = openSnapshot(ctx, r.cmd, from, r.to, false)
-	case dir == "" || absolute(dir) == r.to.Directory():
+	case dir == "" || cli.Absolute(dir) == r.to.Directory():
 		err = config.Usagef("%s is not a backup", from)
 	case layout.Lacks(dir, layout.Database):
 		err = catalog{locations: []string{address}}.errEmpty()

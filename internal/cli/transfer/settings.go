@@ -1,13 +1,10 @@
 package transfer
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -44,7 +41,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 // load completes the command line from the installed service, the variables and the configuration file.
 func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) {
 	s.Flags.VisitAll(func(f *pflag.Flag) {
-		if value := flagText(f); f.Changed && drivers.HasSecret(value) {
+		if value := cli.FlagText(f); f.Changed && drivers.HasSecret(value) {
 			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`
 		} else if f.Changed {
 			s.typed += " --" + f.Name + "=" + shellquote.Word(value)
@@ -64,55 +61,13 @@ func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) 
 	return err
 }
 
-func flagText(f *pflag.Flag) string {
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return strings.Join(list.GetSlice(), ",")
-	}
-	return f.Value.String()
-}
-
 // adoptService adds the flags and variables of the installed service, unless the user has named other data.
-func (s *serverSettings) adoptService(environ []string) ([]string, error) {
-	given := func(value, variable string) string {
-		return cmp.Or(value, cli.LookupEnviron(environ, config.EnvPrefix+variable), cli.LookupEnviron(environ, config.EtcdEnvPrefix+variable))
+func (s *serverSettings) adoptService(environ []string) (merged []string, err error) {
+	s.service, merged, err = s.FindService(environ)
+	if s.service != nil {
+		err = errors.Join(err, cli.ExportVariables(s.service))
 	}
-	file, dir := absolute(given(s.Config.ConfigFile, "CONFIG_FILE")), absolute(given(s.Config.Server.DataDir, "DATA_DIR"))
-	service, err := installed.Find(file)
-	if service == nil {
-		return environ, nil
-	}
-	its := cli.AddDataFlags(&cobra.Command{})
-	err = errors.Join(err, its.Flags.Parse(service.Args))
-	merged := slices.Clone(service.Environ)
-	its.Flags.Visit(func(f *pflag.Flag) { // as variables, so that the user's flags override them
-		merged = append(merged, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))+"="+flagText(f))
-	})
-	err = errors.Join(err, its.Config.Read(its.Flags, service.Environ))
-	server, datastore := its.Config.Server, given("", "DATASTORE")
-	if s.Flags.Changed("datastore") {
-		datastore = s.Config.Server.Datastore
-	}
-	switch {
-	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir),
-		datastore != "" && datastore != cmp.Or(server.Datastore, "sqlite"):
-		return environ, nil
-	case err == nil && !filepath.IsAbs(server.DataDir) && !strings.Contains(server.Datastore, "://"):
-		err = errors.New("its data directory is not an absolute path")
-	}
-	for _, pair := range service.Environ { // the clients of S3 and the databases read the process's variables
-		if name, value, _ := strings.Cut(pair, "="); !strings.HasPrefix(name, config.EnvPrefix) {
-			err = errors.Join(err, os.Setenv(name, value))
-		}
-	}
-	s.service = service
-	return append(merged, environ...), err
-}
-
-func absolute(path string) string {
-	if abs, err := filepath.Abs(path); err == nil && path != "" {
-		return abs
-	}
-	return path
+	return merged, err
 }
 
 // how returns the command that starts or stops the service, in parentheses, or "".

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+// FindService returns the installed service, unless the user has named other data, and environ with its flags and variables.
+func (d *DataFlags) FindService(environ []string) (*installed.Service, []string, error) {
+	given := func(value, variable string) string {
+		return cmp.Or(value, LookupEnviron(environ, config.EnvPrefix+variable), LookupEnviron(environ, config.EtcdEnvPrefix+variable))
+	}
+	file, dir := Absolute(given(d.Config.ConfigFile, "CONFIG_FILE")), Absolute(given(d.Config.Server.DataDir, "DATA_DIR"))
+	service, err := installed.Find(file)
+	if service == nil {
+		return nil, environ, nil
+	}
+	its := AddDataFlags(&cobra.Command{})
+	err = errors.Join(err, its.Flags.Parse(service.Args))
+	merged := slices.Clone(service.Environ)
+	its.Flags.Visit(func(f *pflag.Flag) { // as variables, so that the user's flags override them
+		merged = append(merged, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))+"="+FlagText(f))
+	})
+	err = errors.Join(err, its.Config.Read(its.Flags, service.Environ))
+	server, datastore := its.Config.Server, given("", "DATASTORE")
+	if d.Flags.Changed("datastore") {
+		datastore = d.Config.Server.Datastore
+	}
+	switch {
+	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir),
+		datastore != "" && datastore != cmp.Or(server.Datastore, "sqlite"):
+		return nil, environ, nil
+	case err == nil && !filepath.IsAbs(server.DataDir) && !strings.Contains(server.Datastore, "://"):
+		err = errors.New("its data directory is not an absolute path")
+	}
+	return service, append(merged, environ...), err
+}
+
+// ExportVariables sets the variables of a service in this process, where the clients of S3 and the databases read them.
+func ExportVariables(service *installed.Service) (err error) {
+	for _, pair := range service.Environ {
+		if name, value, _ := strings.Cut(pair, "="); !strings.HasPrefix(name, config.EnvPrefix) {
+			err = errors.Join(err, os.Setenv(name, value))
+		}
+	}
+	return err
+}
+
+// FlagText returns the value of a flag as it would be typed.
+func FlagText(f *pflag.Flag) string {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return strings.Join(list.GetSlice(), ",")
+	}
+	return f.Value.String()
+}
+
+// Absolute makes a path absolute, unless it is empty.
+func Absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}
