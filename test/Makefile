@@ -118,6 +118,7 @@ KEELSON_HELM ?= $(KEELSON_CACHE)/helm-$(HELM_VERSION)/bin/helm
 helm: $(KEELSON_HELM) $(KEELSON_MINIO)
 	$(MAKE) -C .. build
 	KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< KEELSON_MINIO=$(KEELSON_MINIO) $(GOTEST) -timeout 60m -v ./helm
+	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/helm-%/bin/helm:
 	$(call conda,helm-$*,kubernetes-helm=$*,KEELSON_HELM)

@@ -83,7 +83,7 @@ var timeOfDay = regexp.MustCompile(`^\s*\d+:[\d:.]+\s*$`)
 // day that has not come yet, and notes a date in the future. The cause may be a typo or another time zone.
 func NoteYesterday(cmd *cobra.Command) {
 	now := time.Now()
-	for _, name := range []string{"at", "to-at", "since"} {
+	for _, name := range []string{"at", "to-at", "since", "until"} {
 		text, _ := cmd.Flags().GetString(name) // empty if the command has no such flag
 		if t, err := ParseTime(text, now); err == nil && timeOfDay.MatchString(text) && t.Day() != now.Day() {
 			Notef(cmd, "it is now %s, so --%s=%s means yesterday: %s", now.Format("15:04:05 MST"), name, text, t.Format(time.RFC3339))

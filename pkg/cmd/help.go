@@ -24,9 +24,10 @@ Back up, move and repair data:
   check      check the data for damage
   repair     recover a damaged data directory
 
-Inspect Kubernetes objects, without an API server:
+Inspect and restore Kubernetes objects:
   get, ls    print or list objects, even from a backup
   log, diff  show what changed, when, and which program changed it
+  undo       return objects to how they were
   undelete   restore deleted objects
   top        show storage usage
   web        browse objects and changes in a web UI
@@ -40,7 +41,7 @@ Common server flags:
   --listen-client-urls=URLS   where clients connect (default
                               http://127.0.0.1:2379 and <data-dir>/keelson.sock)
   --continuous-backup=TARGET  ship every change to a directory or s3://…
-  --history-retention=TIME    keep old versions for log, diff and undelete
+  --history-retention=TIME    keep old versions for log, undo and undelete
   --config-file=FILE          read settings from a YAML file
 `
 

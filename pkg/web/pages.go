@@ -191,6 +191,10 @@ type changes struct {
 }
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("since") && p.opt.Timeline != nil {
+		p.timeline(w, r)
+		return
+	}
 	x := p.index.Load()
 	revision := x.revisionOf("")
 	form := r.URL.Query()

@@ -1,6 +1,11 @@
 // Package nested reads fields of decoded JSON, such as Kubernetes objects.
 package nested
 
+import (
+	"maps"
+	"slices"
+)
+
 // Get returns the value at path, or the zero value if it is missing or not a T.
 func Get[T any](value any, path ...string) T {
 	for _, name := range path {
@@ -19,3 +24,24 @@ func List(value any, path ...string) []any { return Get[[]any](value, path...) }
 
 // String returns the string at path, or "".
 func String(value any, path ...string) string { return Get[string](value, path...) }
+
+// Clone returns a deep copy of an object.
+func Clone(fields map[string]any) map[string]any { return Map(clone(fields)) }
+
+func clone(value any) any {
+	switch value := value.(type) {
+	case map[string]any:
+		value = maps.Clone(value)
+		for name := range value {
+			value[name] = clone(value[name])
+		}
+		return value
+	case []any:
+		value = slices.Clone(value)
+		for i := range value {
+			value[i] = clone(value[i])
+		}
+		return value
+	}
+	return value
+}

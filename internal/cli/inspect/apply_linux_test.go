@@ -61,6 +61,44 @@ func TestApplyChecksCluster(t *testing.T) {
 	}
 }
 
+// TestUndoAsks: undo writes only to its own cluster, with consent, and if the plan still holds then.
+func TestUndoAsks(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	s.Object("/registry/namespaces/kube-system", "v1", "Namespace", `"uid":"prod",`, "")
+	s.Object("/registry/configmaps/default/argo", "v1", "ConfigMap", `"uid":"argo",`, "")
+	for _, tt := range []struct {
+		uid, typed     string
+		adopts, writes bool
+	}{
+		{uid: "prod", typed: "y\n", writes: true},
+		{uid: "prod", typed: "\n"},
+		{uid: "test", typed: "y\n"},
+		{uid: "prod", typed: "y\n", adopts: true},
+	} {
+		var wrote atomic.Bool
+		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			uid := "argo"
+			switch {
+			case r.Method == http.MethodDelete && !r.URL.Query().Has("dryRun"):
+				wrote.Store(true)
+			case r.Method == http.MethodDelete && tt.adopts:
+				s.Object("/registry/persistentvolumeclaims/default/data", "v1", "PersistentVolumeClaim", ownedByArgo, "")
+			case strings.HasSuffix(r.URL.Path, "/kube-system"):
+				uid = tt.uid
+			}
+			fmt.Fprintf(w, `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"uid":%q,"resourceVersion":"3"},
+				"resources":[{"name":"configmaps","kind":"ConfigMap","namespaced":true}]}`, uid)
+		}))
+		t.Cleanup(api.Close)
+		cmd, tty := clitest.Command(t.TempDir(), "undo", "--revision=2", "--from="+s.Endpoint, "--kubeconfig="+kubeconfigFor(t, api)), terminalWith(t, tt.typed)
+		cmd.Stdin, cmd.Stderr = tty, tty
+		if err := cmd.Run(); (err == nil) != tt.writes || wrote.Load() != tt.writes {
+			t.Errorf("%+v: wrote is %v: %v", tt, wrote.Load(), err)
+		}
+	}
+}
+
 // terminalWith returns a terminal on which the user has typed a text.
 func terminalWith(t *testing.T, text string) *os.File {
 	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)

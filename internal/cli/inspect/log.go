@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
 )
 
 const logHelp = `Log prints every stored version of an object, of all objects in a namespace, or of keys,
@@ -31,11 +34,14 @@ the API server's clock. If an object does not tell the time, log prints the time
 recorded, the times of the backups before and after the change, or "unknown".
 
 In a running cluster most changes are status updates by controllers.
---no-status leaves them out.
+--no-status leaves them out. --summary groups the changes by object, and shows those of
+people and pipelines first.
 
 Events and leases appear only if you name them.`
 
-const logExamples = `  keelson log deploy/web -n shop
+const logExamples = `  keelson log -A --since=1h --summary
+  keelson log -n shop --since=10:00 --until=10:15 --by=helm
+  keelson log deploy/web -n shop
   keelson log deploy/web -n shop --no-status
   keelson log -n shop --since=10m
   keelson log ns/shop --from=backup.db
@@ -49,16 +55,18 @@ func newLog(environ []string) *cobra.Command {
 		Long:    logHelp,
 		Example: logExamples,
 	}
-	flags := source.AddObjectFlags(cmd, environ)
-	format := cmd.Flags().StringP("output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
-	noStatus := cmd.Flags().Bool("no-status", false, "omit changes to status")
-	cmd.Flags().StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
+	flags, l, f := source.AddObjectFlags(cmd, environ), &logger{cmd: cmd}, cmd.Flags()
+	f.StringVarP(&l.format, "output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
+	f.BoolVar(&l.noStatus, "no-status", false, "omit changes to status")
+	f.StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
+	untilText := f.String("until", "", "omit changes after this `time`")
+	f.StringSliceVar((*[]string)(&l.by), "by", nil, "only changes by these `writers`"+writersHelp)
+	summary := f.Bool("summary", false, "group the changes by object, with those of controllers last; -o wide lists all of those")
 	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		write, ok := logFormats[*format]
-		if !ok {
-			return config.Usagef("--output %s: use wide or json", *format)
+		if !slices.Contains([]string{"", "wide", "json"}, l.format) {
+			return config.Usagef("--output %s: use wide or json", l.format)
 		}
-		since, err := flags.SinceTime()
+		since, until, err := parsePeriod(flags.Since, *untilText, time.Now())
 		if err != nil {
 			return err
 		}
@@ -71,16 +79,13 @@ func newLog(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		selection, parts, printed := what.Selection(), 0, 0
-		selection.Since = since
-		stored, err := all.Log(ctx, selection, !*noStatus, func(lines []*objects.LogLine) error {
-			parts++
-			printed += len(lines)
-			return write(cmd.OutOrStdout(), lines, parts == 1)
-		})
-		if parts > 0 && errors.Is(err, rpctypes.ErrCompacted) { // starting over would repeat lines
-			return errors.New("the start of the history expired while it was read, so the output is incomplete: try again, or use --since")
-		} else if err != nil {
+		selection, list := what.Selection(), l.printVersions
+		selection.Since, selection.Until = since, until
+		if *summary {
+			list = l.printSummary
+		}
+		stored, err := list(ctx, all.Store, selection)
+		if err != nil {
 			return err
 		}
 		warnUnmatched(cmd, all)
@@ -88,7 +93,7 @@ func newLog(environ []string) *cobra.Command {
 		if !stored {
 			return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(cmd, what))
 		}
-		if hint := namespaceHint(cmd, what); printed == 0 && hint != "" {
+		if hint := namespaceHint(cmd, what); l.printed == 0 && hint != "" {
 			cli.Notef(cmd, "no changes found since that time%s", hint)
 		}
 		if compacted > 0 && (!all.Continuous || flags.Since == "" && !cmd.Flags().Changed("timeline") && compacted > 1) {
@@ -99,32 +104,108 @@ func newLog(environ []string) *cobra.Command {
 	return cmd
 }
 
-var logFormats = map[string]func(w io.Writer, lines []*objects.LogLine, header bool) error{
-	"":     func(w io.Writer, lines []*objects.LogLine, header bool) error { return printLog(w, lines, header, 3) },
-	"wide": func(w io.Writer, lines []*objects.LogLine, header bool) error { return printLog(w, lines, header, 0) },
-	"json": func(w io.Writer, lines []*objects.LogLine, _ bool) error {
-		for _, line := range lines {
-			text, err := json.Marshal(line)
-			if err != nil {
-				return err
-			}
-			if _, err := fmt.Fprintln(w, escape(string(text))); err != nil {
-				return err
-			}
-		}
-		return nil
-	},
+const writersHelp = ", as in the column BY of keelson log; kubectl stands for all its commands, and deletions are by unknown"
+
+// parsePeriod parses --since and --until. An empty text gives a zero time.
+func parsePeriod(from, to string, now time.Time) (since, until time.Time, err error) {
+	if from != "" {
+		since, err = cli.ParseTimeFlag("--since", from, now)
+	}
+	if to == "" || err != nil {
+		return since, until, err
+	}
+	if until, err = cli.ParseTimeFlag("--until", to, now); err == nil && until.Before(since) {
+		err = config.Usagef("the period ends at %s, before it begins at %s", objects.FormatTime(until), objects.FormatTime(since))
+	}
+	return since, until, err
 }
 
-// printLog prints at most this many fields of a change; 0 means all.
-func printLog(w io.Writer, lines []*objects.LogLine, header bool, most int) error {
-	buffer := bufio.NewWriter(w)
-	out := newColumns(buffer)
-	if header {
-		fmt.Fprintln(out, "REVISION\tTIME\tBY\tOBJECT\tCHANGE")
+type logger struct {
+	cmd      *cobra.Command
+	format   string
+	noStatus bool
+	by       objects.Writers
+	printed  int
+}
+
+const (
+	screenLines  = 50
+	routineLines = 5 // of a summary
+	logHeader    = "REVISION\tTIME\tBY\tOBJECT\tCHANGE"
+)
+
+// fields returns how many fields of a change to print; 0 means all.
+func (l *logger) fields() int {
+	if l.format == "wide" {
+		return 0
 	}
+	return 3
+}
+
+func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.Selection) (stored bool, err error) {
+	parts := 0
+	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*objects.LogLine) error {
+		lines = slices.DeleteFunc(lines, func(line *objects.LogLine) bool { return len(l.by) > 0 && !l.by.Match(line.By...) })
+		parts++
+		l.printed += len(lines)
+		if l.format == "json" {
+			return printJSONLines(l.cmd.OutOrStdout(), lines)
+		}
+		buffer := bufio.NewWriter(l.cmd.OutOrStdout())
+		out := newColumns(buffer)
+		if parts == 1 {
+			fmt.Fprintln(out, logHeader)
+		}
+		for _, line := range lines {
+			fmt.Fprintln(out, strings.Join(line.Cells(l.fields()), "\t"))
+		}
+		return errors.Join(out.Flush(), buffer.Flush())
+	})
+	if parts > 0 && errors.Is(err, rpctypes.ErrCompacted) { // starting over would repeat lines
+		return stored, errors.New("the start of the history expired while it was read, so the output is incomplete: try again, or use --since")
+	}
+	if _, terminal := l.cmd.OutOrStdout().(*cli.Terminal); terminal && l.printed > screenLines {
+		cli.Notef(l.cmd, "to see the changes of people and pipelines first, add --summary")
+	}
+	return stored, err
+}
+
+func (l *logger) printSummary(ctx context.Context, all *objects.Store, s past.Selection) (stored bool, err error) {
+	lines, stored, err := all.Summarize(ctx, s, !l.noStatus, l.by)
+	if err != nil {
+		return stored, err
+	}
+	l.printed = len(lines)
+	var rest string
+	switch l.format {
+	case "json":
+		return stored, printJSONLines(l.cmd.OutOrStdout(), lines)
+	case "":
+		lines, rest = objects.Abridge(lines, routineLines)
+	}
+	out := newColumns(l.cmd.OutOrStdout())
+	fmt.Fprintln(out, logHeader)
+	for i, a := range lines {
+		if a.Routine && (i == 0 || !lines[i-1].Routine) {
+			fmt.Fprintln(out, "\nControllers, the busiest first:")
+		}
+		fmt.Fprintln(out, strings.Join(append(a.Cells(0)[:4], escape(a.Describe(l.fields()))), "\t"))
+	}
+	if rest != "" {
+		fmt.Fprintf(out, "… and %s; -o wide lists them\n", rest)
+	}
+	return stored, out.Flush()
+}
+
+func printJSONLines[T any](w io.Writer, lines []T) error {
 	for _, line := range lines {
-		fmt.Fprintln(out, strings.Join(line.Cells(most), "\t"))
+		text, err := json.Marshal(line)
+		if err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(w, escape(string(text))); err != nil {
+			return err
+		}
 	}
-	return errors.Join(out.Flush(), buffer.Flush())
+	return nil
 }

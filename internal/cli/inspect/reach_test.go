@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
@@ -80,6 +82,18 @@ func TestOwnBackupInBucket(t *testing.T) {
 	s.Remove("/registry/configmaps/default/app")
 	s.CompactAll()
 	prints(t, clitest.ExitOK, advised(t, prints(t, clitest.ExitFailed, "undelete cm/app --from="+endpoint, "AWS_ENDPOINT_URL_S3")), "precious")
+
+	machine := installed.Root
+	t.Cleanup(func() { installed.Root = machine })
+	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("Environment=" + strings.Join(env, " ") +
+		"\nExecStart=keelson --data-dir=" + dir + "/data --continuous-backup=s3://backups/a")}}
+	withService := func(code int, line, want string) {
+		t.Setenv("AWS_ENDPOINT_URL_S3", "invalid://")
+		prints(t, code, line, want)
+	}
+	withService(clitest.ExitOK, "undelete cm/app --from="+endpoint, "precious")
+	withService(clitest.ExitOK, "undelete cm/app --from=s3://backups/a", "precious")
+	withService(clitest.ExitUsage, "undo --revision=2 --from="+endpoint, "recreate  configmap/app")
 }
 
 func TestNotFoundExplainsHistory(t *testing.T) {

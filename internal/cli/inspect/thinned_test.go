@@ -48,6 +48,7 @@ func TestThinned(t *testing.T) {
 	prints(t, clitest.ExitFailed, "get cm -o yaml --revision=30"+from, "precious", "configmap/noisy -n shop is left out", "~name: noisy")
 	prints(t, clitest.ExitUsage, "diff --summary --revision=30 --to-revision=40"+from, "configmap/noisy -n shop is left out")
 	prints(t, clitest.ExitFailed, "undelete cm/noisy --revision=30"+from, "thinned out", "~name: noisy")
+	prints(t, clitest.ExitUsage, "undo --revision=30"+from, "configmap/noisy -n shop: its exact state is unknown")
 	prints(t, clitest.ExitOK, "undelete cm/noisy"+from, "a: final")
 	prints(t, clitest.ExitOK, "undelete ns/shop"+from, "precious", "a: final", "at revision 53 was thinned out")
 	prints(t, clitest.ExitOK, "top --writes --from="+w.Endpoint, " 107 ", "~not counted")
@@ -64,10 +65,12 @@ func TestAgedWeb(t *testing.T) {
 	visit := func(from string) {
 		v := clitest.Visit(t, from)
 		for page, texts := range map[string][]string{
-			"/":                         {aged.Deleted, "kubectl-edit"},
-			"/changes":                  {"kubectl-edit", "metadata.labels.version"},
-			"/changes?routine":          {"pod/"},
-			"/object?key=" + aged.Large: {"status.summary"},
+			"/":                          {aged.Deleted, "kubectl-edit"},
+			"/changes":                   {"kubectl-edit", "metadata.labels.version"},
+			"/changes?since=12h":         {"kubectl-edit", "metadata.labels.version", "changes: status", "by people and pipelines"},
+			"/changes?since=&by=kubectl": {"kubectl-edit", "~kyverno"},
+			"/changes?routine":           {"pod/"},
+			"/object?key=" + aged.Large:  {"status.summary"},
 			"/object?key=/registry/namespaces/" + aged.Deleted: {"app-9", "keelson undelete"},
 		} {
 			if text := v.Get(page); !testaid.Shows(t, text, texts...) {
@@ -78,4 +81,5 @@ func TestAgedWeb(t *testing.T) {
 	visit(cfg.DataDir)
 	w.Restart(t, "--history-retention=30h") // the open page must not lock the directory
 	visit(w.Endpoint)
+	checkIncident(t, w.Endpoint)
 }

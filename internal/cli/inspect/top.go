@@ -1,9 +1,13 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,11 +22,15 @@ const topHelp = `Top shows storage usage by resource and namespace: the number a
 objects, and of old versions that the next compaction can free. The retained history is not
 counted. With --writes it shows how much each program has written since the last
 compaction, or the start of the retained history. Kubernetes does not record who deletes an
-object, so deletions appear under "unknown". In a long history, so do encrypted objects.`
+object, so deletions appear under "unknown". In a long history, so do encrypted objects.
+
+--since shows what has grown since a time, and counts the old versions in the history too.
+With --since or --objects, Leases and Events count only until they are compacted.`
 
 const topExamples = `  keelson top
   keelson top --from=backup.db --show=0
-  keelson top --writes`
+  keelson top --writes
+  keelson top --objects -n shop --since=12h -o json`
 
 func newTop(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
@@ -32,66 +40,154 @@ func newTop(environ []string) *cobra.Command {
 		Example: topExamples,
 		Args:    cli.NoArgs,
 	}
-	flags := source.AddFlags(cmd, environ)
-	writes := cmd.Flags().Bool("writes", false, "show how much each program has written since the last compaction, "+
+	flags, t, f := source.AddFlags(cmd, environ), &top{cmd: cmd}, cmd.Flags()
+	writes := f.Bool("writes", false, "show how much each program has written since the last compaction, "+
 		"or the start of the retained history")
-	show := cmd.Flags().Int("show", 20, "number of lines to print; 0 prints all")
-	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
-		if *show < 0 {
-			return config.Usagef("--show=%d: use 0 for all lines", *show)
+	f.IntVar(&t.show, "show", 20, "number of lines to print; 0 prints all")
+	f.BoolVar(&t.Objects, "objects", false, "name single objects, not resources")
+	f.StringVarP(&t.Namespace, "namespace", "n", "", "count only this `namespace`")
+	f.StringVar(&flags.Since, "since", "", "show the growth or the writes since this `time`: "+cli.TimeFormats)
+	f.StringVarP(&t.format, "output", "o", "", "`format`: json")
+	cmd.RunE = retrying(func(ctx context.Context, _ *cobra.Command, _ []string) (err error) {
+		if t.show < 0 {
+			return config.Usagef("--show=%d: use 0 for all lines", t.show)
 		}
-		flags.StoredOnly = !*writes
-		all, err := flags.Open(ctx, false)
+		if t.format != "" && t.format != "json" {
+			return config.Usagef("--output %s: use json", t.format)
+		}
+		if t.since, err = flags.SinceTime(); err != nil {
+			return err
+		}
+		flags.StoredOnly = !*writes && t.since.IsZero()
+		all, err := flags.Open(ctx, !t.since.IsZero())
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, all.Close()) }()
 		if *writes {
-			return printWrites(ctx, cmd, all.Store, *show)
+			return t.printWrites(ctx, all.Store)
 		}
-		return printSizes(ctx, cmd, all.Store, *show)
+		return t.printSizes(ctx, all.Store)
 	})
 	return cmd
 }
 
-func printSizes(ctx context.Context, cmd *cobra.Command, all *objects.Store, show int) error {
-	usage, err := all.Sizes(ctx)
+type top struct {
+	objects.Breakdown
+	cmd    *cobra.Command
+	show   int
+	since  time.Time
+	format string
+}
+
+// subject returns what a line names.
+func (t *top) subject() string {
+	if t.Objects {
+		return "object"
+	}
+	return "resource"
+}
+
+// start returns the revision of --since, or 0.
+func (t *top) start(ctx context.Context, all *objects.Store) (int64, error) {
+	if t.since.IsZero() {
+		return 0, nil
+	}
+	revision, err := all.RevisionAt(ctx, t.since, true, 0, func(format string, args ...any) { cli.Warnf(t.cmd, format, args...) })
+	if errors.Is(err, objects.ErrNotStored) {
+		cli.Notef(t.cmd, "%s, which is after --since, so earlier changes are not counted", all.HistoryStart())
+		_, oldest := all.Revisions()
+		return max(oldest, 1), nil
+	}
+	return revision, err
+}
+
+func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
+	start, err := t.start(ctx, all)
 	if err != nil {
 		return err
 	}
-	out := newColumns(cmd.OutOrStdout())
-	fmt.Fprintln(out, "RESOURCE\tNAMESPACE\tOBJECTS\tSIZE\tOLD VERSIONS\tTHEIR SIZE")
-	usage.Top(show, func(resource, namespace string, a objects.Amount) {
-		fmt.Fprintf(out, "%s\t%s\t%d\t%s\t%d\t%s\n", resource, namespace, a.Count, printable.Bytes(a.Bytes), a.OldCount, printable.Bytes(a.OldBytes))
+	usage, err := all.Sizes(ctx, t.Breakdown, start)
+	if err != nil {
+		return err
+	}
+	if t.format != "" {
+		return t.printJSON(usage, t.subject(), "namespace", func(a objects.Amount) map[string]any {
+			row := map[string]any{"objects": a.Count, "bytes": a.Bytes, "oldVersions": a.OldCount, "oldBytes": a.OldBytes}
+			if start != 0 {
+				row["growthBytes"] = a.Growth
+			}
+			return row
+		})
+	}
+	out := newColumns(t.cmd.OutOrStdout())
+	endLine := func(growth string) {
+		if start != 0 {
+			fmt.Fprint(out, "\t", growth)
+		}
+		fmt.Fprintln(out)
+	}
+	fmt.Fprint(out, strings.ToUpper(t.subject()), "\tNAMESPACE\tOBJECTS\tSIZE\tOLD VERSIONS\tTHEIR SIZE")
+	endLine("GROWTH")
+	usage.Top(t.show, func(name, namespace string, a objects.Amount) {
+		fmt.Fprintf(out, "%s\t%s\t%d\t%s\t%d\t%s", name, namespace, a.Count, printable.Bytes(a.Bytes), a.OldCount, printable.Bytes(a.OldBytes))
+		if a.Growth < 0 {
+			endLine("-" + printable.Bytes(-a.Growth))
+		} else {
+			endLine("+" + printable.Bytes(a.Growth))
+		}
 	})
 	return out.Flush()
 }
 
-func printWrites(ctx context.Context, cmd *cobra.Command, all *objects.Store, show int) error {
-	usage, first, last, err := all.Writes(ctx)
+func (t *top) printWrites(ctx context.Context, all *objects.Store) error {
+	usage, first, last, err := all.Writes(ctx, t.Breakdown, t.since)
 	if err != nil {
 		return err
+	}
+	if t.format != "" {
+		return t.printJSON(usage, "by", t.subject(), func(a objects.Amount) map[string]any { return map[string]any{"writes": a.Count, "bytes": a.Bytes} })
 	}
 	newest, compacted := all.Revisions()
 	period := "their times are unknown"
 	if !first.IsZero() {
 		period = fmt.Sprintf("%s until %s, %v", objects.FormatTime(first), objects.FormatTime(last), last.Sub(first))
 	}
-	if oldest := max(compacted, 1) + 1; oldest <= newest {
-		cli.Printf(cmd, "revisions %d to %d: %s", oldest, newest, period)
-	} else {
-		cli.Printf(cmd, "no writes after revision %d, where the history begins", newest)
+	switch oldest := max(compacted, 1) + 1; {
+	case oldest > newest:
+		cli.Printf(t.cmd, "no writes after revision %d, where the history begins", newest)
+	case t.since.IsZero():
+		cli.Printf(t.cmd, "revisions %d to %d: %s", oldest, newest, period)
+	case !first.IsZero():
+		cli.Printf(t.cmd, "%s", period)
 	}
-	out := newColumns(cmd.OutOrStdout())
-	fmt.Fprintln(out, "BY\tRESOURCE\tWRITES\tBYTES")
+	out := newColumns(t.cmd.OutOrStdout())
+	fmt.Fprintf(out, "BY\t%s\tWRITES\tBYTES\n", strings.ToUpper(t.subject()))
 	var total int64
-	usage.Top(show, func(by, resource string, a objects.Amount) {
-		fmt.Fprintf(out, "%s\t%s\t%d\t%s\n", by, resource, a.Count, printable.Bytes(a.Bytes))
+	usage.Top(t.show, func(by, name string, a objects.Amount) {
+		fmt.Fprintf(out, "%s\t%s\t%d\t%s\n", by, name, a.Count, printable.Bytes(a.Bytes))
 		total = a.Count // the last row has the sum
 	})
 	err = out.Flush()
-	if missing := newest - max(compacted, 1) - total; missing > 0 && all.Readable == nil && !all.Continuous {
-		cli.Notef(cmd, "%d revisions are not counted: they were skipped, or are Leases and Events that an older release has compacted", missing)
+	whole := all.Readable == nil && !all.Continuous && t.since.IsZero() && t.Breakdown == objects.Breakdown{}
+	if missing := newest - max(compacted, 1) - total; missing > 0 && whole {
+		cli.Notef(t.cmd, "%d revisions are not counted: they were skipped, or are Leases and Events that an older release has compacted", missing)
 	}
 	return err
+}
+
+// printJSON prints the largest amounts under the two names, and the total of all.
+func (t *top) printJSON(usage objects.Usage, first, second string, fields func(objects.Amount) map[string]any) error {
+	items, total := []map[string]any{}, objects.Amount{}
+	usage.Top(0, func(a, b string, amount objects.Amount) {
+		total = amount // the last row has the sum
+		if len(items) < min(cmp.Or(t.show, len(usage)), len(usage)) {
+			item := fields(amount)
+			item[first], item[second] = a, b
+			items = append(items, item)
+		}
+	})
+	out := json.NewEncoder(t.cmd.OutOrStdout())
+	out.SetIndent("", "  ")
+	return out.Encode(map[string]any{"items": items, "total": fields(total)})
 }

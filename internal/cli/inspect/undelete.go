@@ -45,7 +45,7 @@ const undeleteExamples = `  # List recent deletions, then preview and restore a 
   # One object, from a backup
   keelson undelete deploy/web -n shop --apply --from=backup.db
 
-  # With kubectl: restore a namespace, and undo a bad change
+  # With kubectl: restore a namespace, and go back to a past version
   keelson undelete ns/shop --show-secrets | kubectl create -f -
   keelson undelete deploy/web -n shop --at=10m | kubectl replace -f -`
 
@@ -64,6 +64,7 @@ func newUndelete(environ []string) *cobra.Command {
 	}
 	flags := source.AddObjectFlags(cmd, environ)
 	flags.AddStateFlags()
+	flags.AddSettingsFlag()
 	cmd.Flags().StringVar(&flags.Since, "since", "", "when listing, or restoring by type, leave out objects that were deleted before this `time`; "+
 		"also fetch a continuous backup only from the last full copy before it: "+cli.TimeFormats)
 	var request undelete.Request
@@ -116,7 +117,7 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 	}
 	args := cmd.Flags().Args()
 	r.Targets, err = all.Targets(ctx, args)
-	if err = cmp.Or(err, checkContextNamespace(cmd, api, r.Targets)); err != nil {
+	if err = cmp.Or(err, checkContextNamespace(cmd, api, r.Targets.Namespaced())); err != nil {
 		return nil, err
 	}
 	r.All = len(args) == 1 && slices.Contains(strings.Split(args[0], ","), objects.AllKinds)

@@ -46,6 +46,11 @@ func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*client.Client,
 	if !a.apply {
 		return nil, nil
 	}
+	return a.connect(cmd, environ)
+}
+
+// connect reads the kubeconfig.
+func (a *applyFlags) connect(cmd *cobra.Command, environ []string) (*client.Client, error) {
 	a.options.Environ, a.options.Stderr = environ, cmd.ErrOrStderr()
 	if in, ok := cmd.InOrStdin().(*os.File); ok && cli.IsTerminal(in) {
 		a.options.Terminal = in
@@ -59,8 +64,8 @@ func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*client.Client,
 
 // checkContextNamespace refuses to guess a namespace. kubectl would use that of the context, but
 // the same command without --apply reads no kubeconfig, and shows the objects of default.
-func checkContextNamespace(cmd *cobra.Command, api *client.Client, what objects.Targets) error {
-	if api == nil || api.Namespace == "default" || !what.Namespaced() || cmd.Flags().Changed("namespace") {
+func checkContextNamespace(cmd *cobra.Command, api *client.Client, namespaced bool) error {
+	if api == nil || api.Namespace == "default" || !namespaced || cmd.Flags().Changed("namespace") {
 		return nil
 	}
 	return config.Usagef("the context %s sets the namespace %s, but keelson does not use that setting; add -n %[2]s or -n default",

@@ -13,21 +13,27 @@ import (
 // sourceFlags say what to read, and how.
 var sourceFlags = []string{
 	"from", "user", "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag,
+	"config-file",
 }
 
-// SourceFlags returns the flags that make another command read the same sources.
-func (o *Reader) SourceFlags() string {
-	return o.formatFlags(func(name string) bool { return slices.Contains(sourceFlags, name) })
+// SourceFlags returns the flags that make another command read the same sources, except those that it lacks.
+func (o *Reader) SourceFlags(lacks ...string) string {
+	return o.formatFlags(func(name string) bool { return slices.Contains(sourceFlags, name) && !slices.Contains(lacks, name) })
 }
 
 // Command returns the running command for a shell, without passwords, and with further sources.
-func (o *Reader) Command(more ...string) string {
+func (o *Reader) Command(more ...string) string { return o.command(more, nil) }
+
+// CommandWithout is Command without some flags.
+func (o *Reader) CommandWithout(flags ...string) string { return o.command(nil, flags) }
+
+func (o *Reader) command(more, omitted []string) string {
 	line := o.cmd.CommandPath()
 	for _, arg := range o.cmd.Flags().Args() {
 		line += " " + shellquote.Word(arg)
 	}
 	line += o.formatFlags(func(name string) bool {
-		return !slices.Contains([]string{"from", "endpoints", "password", "to-user"}, name)
+		return !slices.Contains([]string{"from", "endpoints", "password", "to-user"}, name) && !slices.Contains(omitted, name)
 	})
 	if len(o.flags.From)+len(more) > 0 {
 		line += o.formatSources(slices.Concat(o.From, more))

@@ -42,6 +42,8 @@ type Flags struct {
 	window   continuous.Query // the part of a continuous backup that the command needs; zero: all
 	searched bool             // the server's retained history lacks the object, so a join need not copy it
 	servers  map[string]bool  // the sources that are servers, even without a scheme
+	settings *cli.DataFlags   // of the server, until they are read
+	adopted  *cli.DataFlags   // the same, if they apply to the sources
 	noticed  sync.Map         // the notices that were printed
 }
 
@@ -128,6 +130,7 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory",
 			escape(o.cmd.Flags().Arg(i)))
 	}
+	ctx = o.withBucket(ctx)
 	from, err := o.sources(ctx)
 	if err != nil {
 		return nil, err

@@ -124,11 +124,10 @@ func (o *Reader) Explain(ctx context.Context, err error) error {
 }
 
 // AddBackups makes the next Open read the server's backups as well, if they are directories on this
-// machine. A bucket's name alone could lead to another provider than the server's. With instead, they
-// take the place of the retained history.
+// machine, or buckets that its settings describe. With instead, they take the place of the retained history.
 func (o *Reader) AddBackups(ctx context.Context, instead bool) bool {
 	r := o.reach(ctx)
-	if len(r.backups) == 0 || r.away || slices.ContainsFunc(r.backups, objstore.IsS3) {
+	if len(r.backups) == 0 || r.away || !o.flags.adoptSettings(r.backups) && slices.ContainsFunc(r.backups, objstore.IsS3) {
 		return false
 	}
 	cli.Notef(o.cmd, "not in the server's history; searching its backups in %s", strings.Join(r.backups, " and "))

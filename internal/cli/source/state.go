@@ -1,7 +1,9 @@
 package source
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
@@ -72,4 +74,30 @@ func (o *Reader) resolveTime(ctx context.Context, text string) (revision int64, 
 		revision, err = o.RevisionAt(ctx, until, o.Raw || len(o.flags.namedKeys()) > 0, o.copiedBy(until), warn)
 	}
 	return revision, until, err
+}
+
+// OpenSince opens the sources from the state that --revision or --at selects up to now.
+func (o *Flags) OpenSince(ctx context.Context) (*Reader, error) {
+	m, err := o.state.moment("--at")
+	if err != nil {
+		return nil, err
+	}
+	o.window = continuous.Query{Since: m}
+	return o.Open(ctx, true)
+}
+
+// ExactRevision is SelectedRevision, but fails where that would warn.
+func (o *Reader) ExactRevision(ctx context.Context) (int64, error) {
+	m, err := o.flags.state.moment("--at")
+	if err != nil || m.Time.IsZero() {
+		return m.Revision, err
+	}
+	return o.ExactRevisionAt(ctx, m.Time)
+}
+
+// ExactRevisionAt returns the revision at a time, unless a gap or a wrong clock puts it in doubt.
+func (o *Reader) ExactRevisionAt(ctx context.Context, at time.Time) (int64, error) {
+	var doubt error
+	revision, err := o.RevisionAt(ctx, at, false, o.copiedBy(at), func(format string, args ...any) { doubt = fmt.Errorf(format, args...) })
+	return revision, cmp.Or(err, doubt)
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
@@ -40,17 +42,7 @@ func (o *Store) changeOf(e *Entry) (c change.Change) {
 		c.At = e.Time
 	}
 	if o.masksChange(e.Key, now) || beforeErr == nil && o.masksChange(e.Key, before) {
-		now.Mask()
-		before.Mask()
-		harmless := change.Compare(before.Fields, now.Fields)
-		for i, f := range c.Fields {
-			c.Fields[i].Before, c.Fields[i].After = maskedValue(f.Before), maskedValue(f.After)
-			if at := slices.IndexFunc(harmless, func(h change.Field) bool { return h.Path == f.Path }); at >= 0 {
-				c.Fields[i] = harmless[at]
-			} else if end := strings.IndexFunc(f.Path, unicode.IsControl); end >= 0 { // a damaged key can include its value
-				c.Fields[i].Path = f.Path[:end] + Masked
-			}
-		}
+		maskFields(c.Fields, before, now)
 	}
 	e.Object = now
 	return c
@@ -74,3 +66,31 @@ func bypassed(e *Entry, c change.Change, earlier time.Time) bool {
 	limit := c.At.Add(clockSkew)
 	return e.Time.After(limit) || e.After.After(limit)
 }
+
+// maskFields masks two versions of a Secret, and the fields in which they differ.
+func maskFields(fields []change.Field, before, now object.Object) {
+	now.Mask()
+	before.Mask()
+	harmless := change.Compare(before.Fields, now.Fields)
+	for i, f := range fields {
+		fields[i].Before, fields[i].After = maskedValue(f.Before), maskedValue(f.After)
+		if at := slices.IndexFunc(harmless, func(h change.Field) bool { return h.Path == f.Path }); at >= 0 {
+			fields[i] = harmless[at]
+		} else if end := strings.IndexFunc(f.Path, unicode.IsControl); end >= 0 { // a damaged key can include its value
+			fields[i].Path = f.Path[:end] + Masked
+		}
+	}
+}
+
+// Differences returns the fields in which two objects of a key differ, masked for printing.
+func (o *Store) Differences(key string, from, to map[string]any) []change.Field {
+	a, b := object.Object{Fields: nested.Clone(from)}, object.Object{Fields: nested.Clone(to)}
+	fields := change.Compare(a.Fields, b.Fields)
+	if o.masksChange(key, a) || o.masksChange(key, b) {
+		maskFields(fields, a, b)
+	}
+	return fields
+}
+
+// LastAppliedPath is the field in which kubectl apply repeats all the others.
+const LastAppliedPath = "metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]"

@@ -20,16 +20,25 @@ const (
 	logPartBytes = 16 << 20
 )
 
-// Log calls emit with a line for each selected version since s.Since, in revision order. A short log
+// Log calls emit with a line for each selected version from s.Since to s.Until, in revision order. A short log
 // takes one call. It reports whether the keys have any versions, however old.
 func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit func([]*LogLine) error) (stored bool, err error) {
 	var lines []*LogLine
-	bytes := 0
+	bytes, late := 0, false
 	flush := func() error {
 		slices.SortStableFunc(lines, func(a, b *LogLine) int { return cmp.Compare(a.Revision, b.Revision) })
 		part := lines
 		if !s.Since.IsZero() {
 			part = LinesSince(lines, s.Since)
+		}
+		if !s.Until.IsZero() {
+			limit := FormatTime(s.Until)
+			part = slices.DeleteFunc(part, func(l *LogLine) bool {
+				if at := cmp.Or(l.Time, l.After); at != "" { // otherwise the previous line dates it
+					late = at > limit
+				}
+				return late
+			})
 		}
 		lines, bytes = nil, 0
 		return emit(part)
@@ -41,8 +50,16 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 	_, compacted := o.Revisions()
 	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, s, func(v *past.Version) error {
-		e := managers.Parse(v)
-		line := o.LineOf(e)
+		var e *Entry
+		var line *LogLine
+		if v.Brief != nil && v.Thinned == 0 {
+			e = o.ParseKey(v)
+			line = briefLine(e)
+		} else {
+			e = managers.Parse(v)
+			line = o.LineOf(e)
+			line.generated = len(line.By) == 0 && e.Object.Fields != nil && Generated(e.Object) && (!e.Deleted || !Irreplaceable(e.Resource))
+		}
 		if (withStatus || line.DropStatus()) && (o.SelectedBefore(e, e.Before) || o.Selects(e)) {
 			lines, stored = append(lines, line), true
 			bytes += len(v.Value)
@@ -53,7 +70,7 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 		}
 		return ctx.Err()
 	})
-	if err == nil && !stored && !s.Since.IsZero() {
+	if err == nil && !stored && (!s.Since.IsZero() || !s.Until.IsZero()) {
 		stored, err = o.hasVersions(ctx, s)
 	}
 	if err != nil {
@@ -116,6 +133,10 @@ type LogLine struct {
 	// The line stands for this many versions up to ThinnedUntil, which a full history has given up.
 	Thinned      int64 `json:"thinned,omitempty"`
 	ThinnedUntil int64 `json:"thinnedUntil,omitempty"`
+
+	key       string
+	brief     bool // its fields were not read
+	generated bool // its writer is unknown, and the object is a controller's
 }
 
 type logField struct {
@@ -137,7 +158,7 @@ const (
 // LineOf describes a version, which must have been read with Selection.Before.
 func (o *Store) LineOf(e *Entry) *LogLine {
 	c := o.changeOf(e)
-	line := &LogLine{Revision: e.Revision, Since: e.Unseen, By: c.By, Namespace: e.Namespace, Name: e.Title(), Change: logChanged}
+	line := &LogLine{Revision: e.Revision, Since: e.Unseen, By: c.By, Namespace: e.Namespace, Name: e.Title(), Change: logChanged, key: e.Key}
 	line.date(e, c.At)
 	switch {
 	case e.Thinned > 0:
@@ -162,6 +183,32 @@ func (o *Store) LineOf(e *Entry) *LogLine {
 		line.Fields = append(line.Fields, logField{f.Path, f.Before, f.After})
 	}
 	return line
+}
+
+// briefLine describes a version that came without its values.
+func briefLine(e *Entry) *LogLine {
+	line := &LogLine{Revision: e.Revision, Namespace: e.Namespace, Name: e.Title(), Change: logChanged, key: e.Key, brief: true}
+	line.date(e, e.Time)
+	if e.Brief.Writer != "" {
+		line.By = []string{e.Brief.Writer}
+	} else {
+		line.generated = e.Brief.Turnover
+	}
+	switch {
+	case e.Deleted:
+		line.Change = logDeleted
+	case e.Created == e.Revision:
+		line.Change = logCreated
+	case e.Brief.Status:
+		line.Fields = []logField{{Path: "status"}}
+	}
+	return line
+}
+
+// IsEdit reports whether more has changed than the status or the field managers.
+func (l *LogLine) IsEdit() bool {
+	return l.Change != logChanged || l.Problem != "" || l.brief && len(l.Fields) == 0 ||
+		slices.ContainsFunc(l.Fields, func(f logField) bool { return !InStatus(f.Path) })
 }
 
 // date sets the time, or if at is zero, the limits that are known.
@@ -237,7 +284,7 @@ func (l *LogLine) Describe(most int) string {
 			break
 		}
 		text := f.Path
-		if before, after := shortValue(f.Before), shortValue(f.After); before != "" && after != "" {
+		if before, after := shortValue(f.Before), shortValue(f.After); before != "" && after != "" && (f.Before != nil || f.After != nil) {
 			text += ": " + before + " → " + after
 		}
 		texts = append(texts, text)
@@ -274,5 +321,5 @@ func (l *LogLine) Cells(most int) []string {
 	if l.Namespace != "" {
 		name += " -n " + l.Namespace
 	}
-	return []string{l.at(), l.when(), escape(cmp.Or(strings.Join(l.By, ","), unknown)), escape(name), escape(l.Describe(most))}
+	return []string{l.at(), l.when(), WriterText(l.By), escape(name), escape(l.Describe(most))}
 }

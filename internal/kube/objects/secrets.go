@@ -1,9 +1,11 @@
 package objects
 
 import (
+	"encoding/base64"
 	"errors"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
@@ -96,4 +98,30 @@ func maskedValue(value any) any {
 		return nil
 	}
 	return Masked
+}
+
+// MaskQuoted masks a Secret's values in a message of the API server, where an admission policy may have quoted them.
+func MaskQuoted(message string, data map[string]any) string {
+	var forms []string
+	for _, value := range data {
+		encoded := nested.String(value)
+		plain, _ := base64.StdEncoding.DecodeString(encoded) // what the API server cannot decode has no plain form
+		quoted := strconv.Quote(string(plain))
+		forms = append(forms, encoded, strings.TrimSpace(string(plain)), quoted[1:len(quoted)-1])
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may contain another
+	for _, form := range forms {
+		if len(form) >= 4 { // a shorter one would match by chance
+			message = strings.ReplaceAll(message, form, Masked)
+		}
+	}
+	return message
+}
+
+// DecryptAdvice returns a clause to append to a message if a key may fix err.
+func DecryptAdvice(err error) string {
+	if !errors.Is(err, object.ErrEncrypted) || errors.Is(err, object.ErrDamagedCiphertext) {
+		return ""
+	}
+	return "; keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,7 +17,8 @@ import (
 )
 
 const (
-	fieldManager = "keelson-undelete"
+	// FieldManager marks the objects that Run creates.
+	FieldManager = "keelson-undelete"
 
 	// waitTimeout limits each wait for the control plane.
 	waitTimeout = time.Minute
@@ -24,10 +26,28 @@ const (
 
 var (
 	errNotServed = errors.New("the API server does not serve")
-	errUnknown   = errors.New("outcome unknown")
+	// ErrUnknown means that a write may or may not have taken effect.
+	ErrUnknown = errors.New("outcome unknown")
 
 	errNamespacedOwner = errors.New("a cluster-scoped object cannot have a namespaced owner")
 )
+
+// API reads and writes objects of any kind. It is used by one goroutine.
+type API struct {
+	client  *client.Client
+	manager string
+	dryRun  bool
+
+	resources map[string]resource // by apiVersion and kind
+	writes    int
+	dropped   []string // the fields that the last write lost, until they are reported
+	warnings  []string // of the last write, until they are reported
+}
+
+// NewAPI returns an API that writes as a field manager. With dryRun, the API server validates but stores nothing.
+func NewAPI(client *client.Client, manager string, dryRun bool) *API {
+	return &API{client: client, manager: manager, dryRun: dryRun, resources: make(map[string]resource)}
+}
 
 // resource is what discovery says about a kind.
 type resource struct {
@@ -45,7 +65,7 @@ func (r resource) path(namespace, name string) string {
 }
 
 // find looks up a kind in discovery.
-func (r *restorer) find(ctx context.Context, apiVersion, kind string) (resource, error) {
+func (r *API) find(ctx context.Context, apiVersion, kind string) (resource, error) {
 	if found, ok := r.resources[apiVersion+" "+kind]; ok {
 		return found, nil
 	}
@@ -71,9 +91,41 @@ func (r *restorer) find(ctx context.Context, apiVersion, kind string) (resource,
 	return resource{}, fmt.Errorf("%w %s in %s", errNotServed, kind, apiVersion)
 }
 
+// sameAsV1 lists the beta versions, or kinds of them, that have the fields of v1. kube-apiserver
+// keeps storing them after it has stopped serving them, and older releases serve only them.
+var sameAsV1 = []string{
+	"admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicyBinding",
+	"admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicyBinding",
+	"certificates.k8s.io/v1beta1 ClusterTrustBundle", "networking.k8s.io/v1beta1 IPAddress", "networking.k8s.io/v1beta1 ServiceCIDR",
+	"resource.k8s.io/v1beta2", "storage.k8s.io/v1beta1 VolumeAttributesClass", "storagemigration.k8s.io/v1beta1",
+}
+
+// locate looks up the kind of a manifest. It may change the manifest to an equivalent version.
+func (r *API) locate(ctx context.Context, manifest map[string]any) (resource, error) {
+	apiVersion, kind := nested.String(manifest, "apiVersion"), nested.String(manifest, "kind")
+	found, err := r.find(ctx, apiVersion, kind)
+	if errors.Is(err, errNotServed) && (slices.Contains(sameAsV1, apiVersion) || slices.Contains(sameAsV1, apiVersion+" "+kind)) {
+		group, _, _ := strings.Cut(apiVersion, "/")
+		manifest["apiVersion"] = group + "/v1"
+		return r.find(ctx, group+"/v1", kind)
+	}
+	return found, err
+}
+
+// Read returns the object that a manifest names, or nil if it does not exist, and its path.
+func (r *API) Read(ctx context.Context, manifest map[string]any) (current map[string]any, path string, err error) {
+	found, err := r.locate(ctx, maps.Clone(manifest))
+	if err != nil {
+		return nil, "", err
+	}
+	path = found.path(nested.String(manifest, "metadata", "namespace"), nested.String(manifest, "metadata", "name"))
+	current, err = r.get(ctx, path)
+	return current, path, err
+}
+
 // findAnyVersion looks up the kind of an owner reference. If its version is not served, it
 // changes the reference to one that is, or the garbage collector could not follow it.
-func (r *restorer) findAnyVersion(ctx context.Context, ref map[string]any) (resource, error) {
+func (r *API) findAnyVersion(ctx context.Context, ref map[string]any) (resource, error) {
 	apiVersion, kind := nested.String(ref, "apiVersion"), nested.String(ref, "kind")
 	found, err := r.find(ctx, apiVersion, kind)
 	group, _, grouped := strings.Cut(apiVersion, "/")
@@ -110,7 +162,7 @@ func retry(ctx context.Context, temporary func(error) bool, try func() error) er
 }
 
 // do sends a request, and repeats it while the server sheds load.
-func (r *restorer) do(ctx context.Context, method, path string, body any) (answer map[string]any, err error) {
+func (r *API) do(ctx context.Context, method, path string, body any) (answer map[string]any, err error) {
 	err = retry(ctx, func(err error) bool { return client.Code(err) == http.StatusTooManyRequests }, func() (err error) {
 		answer, err = r.client.Do(ctx, method, path, body)
 		return err
@@ -119,7 +171,7 @@ func (r *restorer) do(ctx context.Context, method, path string, body any) (answe
 }
 
 // get returns an object, or nil if it does not exist.
-func (r *restorer) get(ctx context.Context, path string) (map[string]any, error) {
+func (r *API) get(ctx context.Context, path string) (map[string]any, error) {
 	found, err := r.do(ctx, http.MethodGet, path, nil)
 	if client.Code(err) == http.StatusNotFound {
 		err = nil
@@ -127,9 +179,10 @@ func (r *restorer) get(ctx context.Context, path string) (map[string]any, error)
 	return found, err
 }
 
-// write sends a change. Every change goes through it, so that a dry run makes none.
-func (r *restorer) write(ctx context.Context, method, path string, body any) (map[string]any, error) {
-	path += "?fieldManager=" + fieldManager
+// Write sends a change. Every change goes through it, so that a dry run makes none.
+func (r *API) Write(ctx context.Context, method, path string, body any) (map[string]any, error) {
+	path += "?fieldManager=" + r.manager
+	r.writes++
 	if r.dryRun {
 		path += "&dryRun=All"
 	}
@@ -140,9 +193,27 @@ func (r *restorer) write(ctx context.Context, method, path string, body any) (ma
 	// A webhook that cannot be reached is the one server error that is known to precede the write.
 	unsure := client.Code(err) >= http.StatusInternalServerError && !strings.Contains(err.Error(), "failed calling webhook")
 	if !r.dryRun && (unsure || errors.Is(err, client.ErrNoAnswer)) {
-		err = fmt.Errorf("%w: %w", errUnknown, err)
+		err = fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
 	return answer, err
+}
+
+// Delete deletes exactly this version of an object, and then its dependents.
+func (r *API) Delete(ctx context.Context, path string, current map[string]any) error {
+	options := map[string]any{
+		"preconditions":     map[string]any{"uid": uidOf(current), "resourceVersion": nested.String(current, "metadata", "resourceVersion")},
+		"propagationPolicy": "Background",
+	}
+	if r.dryRun { // the API server ignores the query of a deletion that has a body
+		options["dryRun"] = []string{"All"}
+	}
+	_, err := r.Write(ctx, http.MethodDelete, path, options)
+	return err
+}
+
+// Fatal reports whether all further requests would fail like this one.
+func Fatal(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer) || client.Code(err) == http.StatusUnauthorized
 }
 
 // update applies the merge patch that change derives from o.current, and starts over if the
@@ -168,7 +239,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 			}
 			body = json.RawMessage(text)
 		}
-		updated, err := r.write(ctx, http.MethodPatch, o.path()+subresource, body)
+		updated, err := r.Write(ctx, http.MethodPatch, o.path()+subresource, body)
 		if client.Code(err) == http.StatusConflict {
 			var readErr error
 			if updated, readErr = r.do(ctx, http.MethodGet, o.path(), nil); readErr != nil {

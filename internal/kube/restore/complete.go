@@ -125,7 +125,7 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 		r.dropped = append(r.dropped, lost("status", status, o.current["status"])...)
 	}
 	own := func(entry any) bool {
-		return nested.String(entry, "manager") == fieldManager && nested.String(entry, "subresource") == "status"
+		return nested.String(entry, "manager") == FieldManager && nested.String(entry, "subresource") == "status"
 	}
 	switch {
 	case err != nil:

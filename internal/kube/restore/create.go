@@ -33,7 +33,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	}
 	if metadata := nested.Map(o.Manifest, "metadata"); o.blank() && onlyNames(metadata) {
 		// The API server records no manager for an empty object, so a second run would not recognize it.
-		metadata["managedFields"] = []any{marker(o.Manifest["apiVersion"])}
+		metadata["managedFields"] = []any{Marker(FieldManager, o.Manifest["apiVersion"])}
 	}
 	var made map[string]any
 	var refused []string

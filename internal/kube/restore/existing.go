@@ -48,7 +48,7 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 	customized := func(fields map[string]any) bool { return manifest.Customized(object.Object{Fields: fields}) }
 	if o.is("ServiceAccount") && o.name() == "default" && !customized(o.current) && customized(o.Manifest) {
 		// Kubernetes creates this account in every new namespace.
-		updated, err := r.write(ctx, http.MethodPatch, o.path(), o.Manifest)
+		updated, err := r.Write(ctx, http.MethodPatch, o.path(), o.Manifest)
 		if err == nil {
 			o.current, o.created, o.updated = updated, true, true
 			r.did(o, "updated")

@@ -25,7 +25,7 @@ func formerManagers(stored map[string]any) []any { return managersOf(stored, "",
 func managersOf(stored map[string]any, subresources ...string) []any {
 	return slices.DeleteFunc(slices.Clone(nested.List(stored, "metadata", "managedFields")), func(entry any) bool {
 		// Apart from its marker, an earlier restore's entry is the only record of what the author had set.
-		return !slices.Contains(subresources, nested.String(entry, "subresource")) || nested.String(entry, "manager") == fieldManager && applies(entry)
+		return !slices.Contains(subresources, nested.String(entry, "subresource")) || nested.String(entry, "manager") == FieldManager && applies(entry)
 	})
 }
 
@@ -40,11 +40,11 @@ func (id entryID) in(entries []any) int {
 	return slices.IndexFunc(entries, func(entry any) bool { return idOf(entry) == id })
 }
 
-// marker returns an entry of managedFields that owns only the UID, so that a second run recognizes
+// Marker returns an entry of managedFields that owns only the UID, so that a second run recognizes
 // the object. Its operation is Apply, because undelete's own updates would drop it otherwise.
-func marker(apiVersion any) map[string]any {
+func Marker(manager string, apiVersion any) map[string]any {
 	return map[string]any{
-		"manager": fieldManager, "operation": "Apply", "apiVersion": apiVersion,
+		"manager": manager, "operation": "Apply", "apiVersion": apiVersion,
 		"fieldsType": "FieldsV1", "fieldsV1": map[string]any{"f:metadata": map[string]any{"f:uid": map[string]any{}}},
 	}
 }
@@ -63,12 +63,12 @@ func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
 	_, err := r.update(ctx, o, "", func() (patch map[string]any) {
 		entries := slices.Clone(nested.List(o.current, "metadata", "managedFields"))
 		for subresource, managers := range former {
-			own := entryID{fieldManager, "Update", subresource}.in(entries)
-			if own < 0 || (entryID{fieldManager, "Apply", subresource}).in(entries) >= 0 {
+			own := entryID{FieldManager, "Update", subresource}.in(entries)
+			if own < 0 || (entryID{FieldManager, "Apply", subresource}).in(entries) >= 0 {
 				continue
 			}
 			entry := maps.Clone(nested.Map(entries[own]))
-			maps.Copy(entry, marker(entry["apiVersion"]))
+			maps.Copy(entry, Marker(FieldManager, entry["apiVersion"]))
 			entries[own] = entry
 			for _, entry := range managers {
 				if idOf(entry).in(entries) < 0 { // otherwise it has written since
@@ -91,14 +91,14 @@ func (r *restorer) restoreLinkManagers(ctx context.Context, o *Object, old, uid 
 	path := []string{"fieldsV1", "f:metadata", "f:ownerReferences"}
 	oldKey, key := fmt.Sprintf(`k:{"uid":%q}`, old), fmt.Sprintf(`k:{"uid":%q}`, uid)
 	former := slices.DeleteFunc(formerManagers(o.Stored), func(entry any) bool {
-		return nested.Map(entry, path...)[oldKey] == nil || nested.String(entry, "manager") == fieldManager
+		return nested.Map(entry, path...)[oldKey] == nil || nested.String(entry, "manager") == FieldManager
 	})
 	if !slices.ContainsFunc(former, applies) {
 		return nil
 	}
 	_, err := r.update(ctx, o, "", func() map[string]any {
 		entries := nested.List(o.current, "metadata", "managedFields")
-		own := entryID{fieldManager, "Update"}.in(entries)
+		own := entryID{FieldManager, "Update"}.in(entries)
 		if own < 0 || nested.Map(entries[own], path...)[key] == nil {
 			return nil
 		}

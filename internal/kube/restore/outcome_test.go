@@ -17,7 +17,7 @@ func TestStatusOutcomes(t *testing.T) {
 		{true, "", "given its status"},
 		{true, "operator", "left WITHOUT its old status"},
 		{false, "operator", "has a status from a controller"},
-		{false, fieldManager, ""},
+		{false, FieldManager, ""},
 	} {
 		r, out := fakeRun(t, func(w http.ResponseWriter, r *http.Request) {
 			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "observedGeneration") {

@@ -94,7 +94,7 @@ func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[strin
 	}
 	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
 	uid, old := uidOf(owner), nested.String(ref, "uid")
-	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", fieldManager) {
+	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", FieldManager) {
 		return "", err
 	}
 	return uid, nil

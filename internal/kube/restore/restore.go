@@ -38,6 +38,7 @@ type Object struct {
 	VolumeAdvice string // added to the report of a claim whose volume is gone
 
 	Warnings []string // set by Run: those that the API server sent for its changes
+	Written  bool     // set by Run: it has sent a change
 
 	resource resource
 	current  map[string]any // in the cluster; nil if it does not exist
@@ -69,11 +70,9 @@ type Summary struct{ Created, Updated, Existing, Failed int }
 
 // restorer is one run.
 type restorer struct {
-	client *client.Client
-	dryRun bool
+	*API
 	report func(title, outcome string)
 
-	resources  map[string]resource     // by apiVersion and kind
 	restored   map[string]bool         // old UIDs of all objects of the run
 	volumes    map[string]bool         // names of the run's persistent volumes
 	namespaces map[string]bool         // those that the run has created
@@ -81,8 +80,6 @@ type restorer struct {
 	staying    map[string]bool         // paths of namespaces and definitions that are not being deleted
 	missing    map[prerequisite]string // the title of an object that failed
 	planned    []*Object               // what a dry run would have created so far
-	dropped    []string                // the fields that the last write lost, until they are reported
-	warnings   []string                // of the last write, until they are reported
 	uncounted  bool                    // waiting for a quota has timed out
 }
 
@@ -90,7 +87,7 @@ type restorer struct {
 // error says why it stopped early. With dryRun, the API server validates but stores nothing.
 func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
 	r := &restorer{
-		client: client, dryRun: dryRun, report: report, resources: make(map[string]resource), restored: make(map[string]bool),
+		API: NewAPI(client, FieldManager, dryRun), report: report, restored: make(map[string]bool),
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool),
 		staying: make(map[string]bool), missing: make(map[prerequisite]string),
 	}
@@ -125,11 +122,13 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun b
 // each runs a step for all objects. It stops at a failure that the remaining ones would share.
 func (r *restorer) each(ctx context.Context, objects []*Object, step func(context.Context, *Object) error) error {
 	for _, o := range objects {
+		writes := r.writes
 		err := step(ctx, o)
+		o.Written = o.Written || r.writes > writes
 		switch {
 		case err == nil:
 			continue
-		case errors.Is(err, errUnknown):
+		case errors.Is(err, ErrUnknown):
 			r.report(o.Title, err.Error())
 		default:
 			r.report(o.Title, "failed: "+err.Error())
@@ -137,20 +136,11 @@ func (r *restorer) each(ctx context.Context, objects []*Object, step func(contex
 		if o.failed = true; o.current == nil {
 			r.noteMissing(o)
 		}
-		if ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer) || client.Code(err) == http.StatusUnauthorized {
+		if Fatal(ctx, err) {
 			return err
 		}
 	}
 	return nil
-}
-
-// sameAsV1 lists the beta versions, or kinds of them, that have the fields of v1. kube-apiserver
-// keeps storing them after it has stopped serving them, and older releases serve only them.
-var sameAsV1 = []string{
-	"admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicyBinding",
-	"admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicy", "admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicyBinding",
-	"certificates.k8s.io/v1beta1 ClusterTrustBundle", "networking.k8s.io/v1beta1 IPAddress", "networking.k8s.io/v1beta1 ServiceCIDR",
-	"resource.k8s.io/v1beta2", "storage.k8s.io/v1beta1 VolumeAttributesClass", "storagemigration.k8s.io/v1beta1",
 }
 
 // restore creates an object unless it exists, and restores its status.
@@ -159,13 +149,9 @@ func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 	group, _, _ := strings.Cut(apiVersion, "/")
 	defined := r.defined[apiVersion+" "+o.kind()]
 	err = retry(ctx, func(err error) bool { return defined && !r.dryRun && errors.Is(err, errNotServed) }, func() (err error) {
-		o.resource, err = r.find(ctx, apiVersion, o.kind())
+		o.resource, err = r.locate(ctx, o.Manifest)
 		return err
 	})
-	if errors.Is(err, errNotServed) && (slices.Contains(sameAsV1, apiVersion) || slices.Contains(sameAsV1, apiVersion+" "+o.kind())) {
-		o.Manifest["apiVersion"] = group + "/v1"
-		o.resource, err = r.find(ctx, group+"/v1", o.kind())
-	}
 	if defined && r.dryRun && errors.Is(err, errNotServed) {
 		r.assumeCreated(o, "its definition")
 		return nil
@@ -235,7 +221,7 @@ func (r *restorer) did(o *Object, change string) {
 
 // ours reports whether this run or an earlier one created the object.
 func (o *Object) ours() bool {
-	return o.created || o.current != nil && uidOf(o.current) != o.UID && managedBy(o.current, "manager", fieldManager)
+	return o.created || o.current != nil && uidOf(o.current) != o.UID && managedBy(o.current, "manager", FieldManager)
 }
 
 // managedBy reports whether an entry of managedFields has the value in a field.

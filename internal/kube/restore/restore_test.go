@@ -66,7 +66,7 @@ func TestOwnerWithLowerCaseKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	r := restorer{client: client, resources: make(map[string]resource)}
+	r := restorer{API: NewAPI(client, FieldManager, false)}
 	uid, err := r.ownerUID(t.Context(), "shop", map[string]any{"apiVersion": "v1", "kind": "configmap", "name": "owner", "uid": "u"})
 	if uid != "u" || err != nil {
 		t.Errorf("got the UID %q, %v; want u", uid, err)
@@ -74,8 +74,8 @@ func TestOwnerWithLowerCaseKind(t *testing.T) {
 }
 
 func TestFormerManagersKeepAnEarlierRestore(t *testing.T) {
-	earlier := map[string]any{"manager": fieldManager, "operation": "Update"}
-	stored := map[string]any{"metadata": map[string]any{"managedFields": []any{marker("v1"), earlier}}}
+	earlier := map[string]any{"manager": FieldManager, "operation": "Update"}
+	stored := map[string]any{"metadata": map[string]any{"managedFields": []any{Marker(FieldManager, "v1"), earlier}}}
 	if got := formerManagers(stored); len(got) != 1 || Applied(stored) {
 		t.Errorf("the former managers are %v, want only %v", got, earlier)
 	}

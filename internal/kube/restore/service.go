@@ -48,7 +48,7 @@ func (r *restorer) post(ctx context.Context, o *Object) (made map[string]any, re
 				a.to[name] = a.from[name]
 			}
 		}
-		made, err = r.write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
+		made, err = r.Write(ctx, http.MethodPost, o.resource.path(o.namespace(), ""), o.body())
 		for _, a := range wanted {
 			for _, name := range a.names {
 				delete(a.to, name)
@@ -70,7 +70,7 @@ func (r *restorer) post(ctx context.Context, o *Object) (made map[string]any, re
 func (r *restorer) disown(ctx context.Context, o *Object) error {
 	_, err := r.update(ctx, o, "", func() (patch map[string]any) {
 		entries := nested.List(o.current, "metadata", "managedFields")
-		own := entryID{fieldManager, "Update"}.in(entries)
+		own := entryID{FieldManager, "Update"}.in(entries)
 		for _, a := range o.allocations() {
 			for _, name := range a.names {
 				if own >= 0 && nested.Map(entries[own], a.managed...)["f:"+name] != nil {

@@ -252,7 +252,7 @@ func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string
 		return nil
 	}
 	patch := json.RawMessage(Reservation(volume))
-	if _, err := r.write(ctx, http.MethodPatch, volumePath(name), patch); err != nil {
+	if _, err := r.Write(ctx, http.MethodPatch, volumePath(name), patch); err != nil {
 		return fmt.Errorf("reserving volume %s: %w", name, err)
 	}
 	r.did(claim, "given its retained volume "+name)

@@ -2,9 +2,7 @@ package undelete
 
 import (
 	"context"
-	"encoding/base64"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
@@ -94,11 +92,23 @@ type Result struct {
 	Advice   []string
 }
 
+// Clone returns a plan for another call of Apply, which modifies the objects.
+func (p *Plan) Clone() *Plan {
+	clone := *p
+	clone.Objects = nil
+	for _, o := range p.Objects {
+		o = new(*o)
+		o.Manifest, o.Stored = nested.Clone(o.Manifest), nested.Clone(o.Stored)
+		clone.Objects = append(clone.Objects, o)
+	}
+	return &clone
+}
+
 // Apply creates the objects through an API server; see restore.Run. Its reports are safe to print.
 func (p *Plan) Apply(ctx context.Context, api *client.Client, dryRun bool, report func(title, outcome string)) (r Result, err error) {
 	masked := func(title, outcome string) {
 		if result, cause, ok := strings.Cut(outcome, ": "); ok {
-			outcome = result + ": " + maskQuoted(cause, p.secrets[title])
+			outcome = result + ": " + objects.MaskQuoted(cause, p.secrets[title])
 		}
 		report(title, escape(outcome))
 	}
@@ -109,7 +119,7 @@ func (p *Plan) Apply(ctx context.Context, api *client.Client, dryRun bool, repor
 	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
 	for _, o := range p.Objects {
 		for _, text := range o.Warnings {
-			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(maskQuoted(text, p.secrets[o.Title])))
+			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(objects.MaskQuoted(text, p.secrets[o.Title])))
 		}
 	}
 	if p.ifCreated != "" && r.Created > 0 && !dryRun {
@@ -119,22 +129,4 @@ func (p *Plan) Apply(ctx context.Context, api *client.Client, dryRun bool, repor
 		r.Advice = append(r.Advice, p.ifExisting)
 	}
 	return r, err
-}
-
-// maskQuoted masks a Secret's values in a message of the API server, where an admission policy may have quoted them.
-func maskQuoted(message string, data map[string]any) string {
-	var forms []string
-	for _, value := range data {
-		encoded := nested.String(value)
-		plain, _ := base64.StdEncoding.DecodeString(encoded) // what the API server cannot decode has no plain form
-		quoted := strconv.Quote(string(plain))
-		forms = append(forms, encoded, strings.TrimSpace(string(plain)), quoted[1:len(quoted)-1])
-	}
-	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may contain another
-	for _, form := range forms {
-		if len(form) >= 4 { // a shorter one would match by chance
-			message = strings.ReplaceAll(message, form, objects.Masked)
-		}
-	}
-	return message
 }

@@ -233,7 +233,7 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 		follows := func(s scope) bool { return c.err != nil && first[s] != 0 && c.goneSince(first[s]) }
 		custom := follows(scope{"", true}) || follows(scope{c.namespace, true})
 		if custom || follows(scope{c.namespace, false}) || anywhere && follows(scope{"", false}) {
-			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, decryptAdvice(c.err))
+			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, objects.DecryptAdvice(c.err))
 		}
 		if custom && slices.Contains(workloadData, c.resource.Kind) {
 			p.byKey[c.key], p.candidates = c, append(p.candidates, c) // even if its successor is a candidate

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/pkg/object"
 )
 
 // ErrNotFound means that the history has no version of a named object. It is also an objects.ErrNotStored.
@@ -62,12 +61,4 @@ func (p *planner) incomplete() (err error) {
 	}
 	return errors.Join(err, fmt.Errorf("%s cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
 		"%s:\n%s", objects.Count(len(p.unreadable), "object", "objects"), p.keyAdvice, strings.Join(p.unreadable, "\n")))
-}
-
-// decryptAdvice returns a clause to append to a message if a key may fix err.
-func decryptAdvice(err error) string {
-	if !errors.Is(err, object.ErrEncrypted) || errors.Is(err, object.ErrDamagedCiphertext) {
-		return ""
-	}
-	return "; keelson cannot decrypt objects that a KMS encrypted; for other encrypted ones, use --encryption-provider-config with their keys"
 }

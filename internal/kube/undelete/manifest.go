@@ -27,7 +27,7 @@ func (p *planner) prepare(c *candidate) (e *objects.Entry, made object.Object) {
 		e.Err = nil
 	case e.Err != nil:
 		p.unreadable = append(p.unreadable, fmt.Sprintf("%s: %s", e.FullTitle(), e.Err))
-		p.keyAdvice = cmp.Or(p.keyAdvice, decryptAdvice(e.Err))
+		p.keyAdvice = cmp.Or(p.keyAdvice, objects.DecryptAdvice(e.Err))
 	case !p.Labels.Matches(e.Object):
 		p.noteUnselected(c, e)
 	case e.Resource.Name == "" && e.Object.Name() == "": // the API server's own records have no name

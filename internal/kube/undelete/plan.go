@@ -33,6 +33,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -49,6 +50,8 @@ type Request struct {
 	NoContents bool      // restore namespaces and definitions without the objects in them
 	Apply      bool      // plan for Plan.Apply, not for kubectl: nothing is masked, and existing objects may be completed
 	Hint       string    // ends the error if nothing is found
+
+	Chosen []*past.Version // with Revision and in place of Targets: exactly what to restore
 }
 
 func (r *Request) pastVersion() bool { return r.Revision != 0 }
@@ -84,7 +87,7 @@ type planner struct {
 	definitions map[string]object.Object // by key
 
 	unreadable []string
-	keyAdvice  string            // the decryptAdvice for any of them
+	keyAdvice  string            // the objects.DecryptAdvice for any of them
 	refused    []string          // named objects that are left out
 	replaces   []object.Resource // of the objects that this run may create, and for which a warning advises a different restore
 	lost       int               // number of deleted objects whose versions are compacted

@@ -14,6 +14,12 @@ import (
 
 // selectCandidates finds the versions that the request asks for.
 func (p *planner) selectCandidates(ctx context.Context) error {
+	if len(p.Chosen) > 0 {
+		for _, v := range p.Chosen {
+			p.add(p.newCandidate(string(v.Key), p.versionOf(v)))
+		}
+		return nil
+	}
 	var others objects.Targets
 	for _, t := range p.Targets {
 		if within := p.contents(t); within == nil {

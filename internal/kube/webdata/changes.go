@@ -145,3 +145,15 @@ func changeOf(o *objects.Store, e *objects.Entry) web.Change {
 	c.By, c.Text = strings.Join(line.By, ", "), line.Describe(3)
 	return c
 }
+
+// Activities returns the lines of keelson log --summary.
+func Activities(ctx context.Context, o *objects.Store, s past.Selection, by objects.Writers) (found []web.Activity, err error) {
+	all, _, err := o.Summarize(ctx, s, true, by)
+	for _, a := range all {
+		c := web.Change{Write: writeOf(o, o.ParseKey(&past.Version{Key: []byte(a.Key), Revision: a.Revision, Unseen: a.Since}))}
+		c.At, c.After, c.Until = parseStamp(a.Time), parseStamp(a.After), parseStamp(a.Until)
+		c.By, c.Text, c.Routine = strings.Join(a.By, ", "), a.Describe(3), a.Routine
+		found = append(found, web.Activity{Change: c, Times: a.Times})
+	}
+	return found, err
+}

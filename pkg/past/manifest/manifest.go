@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -78,7 +77,7 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	if left := m.skipReason(o); left == Requested || left != "" && (m.Include == nil || !m.Include(left)) {
 		return object.Object{}, left
 	}
-	fields, _ := clone(o.Fields).(map[string]any)
+	fields := nested.Clone(o.Fields)
 	metadata := nested.Map(fields, "metadata")
 	m.cleanMetadata(metadata)
 	if kind := BuiltinKind(o); kind == "" {
@@ -391,23 +390,4 @@ func filter(fields map[string]any, name string, keep func(item any) bool) {
 	if fields[name] = items; len(items) == 0 {
 		delete(fields, name)
 	}
-}
-
-// clone copies maps and lists.
-func clone(value any) any {
-	switch value := value.(type) {
-	case map[string]any:
-		value = maps.Clone(value)
-		for name := range value {
-			value[name] = clone(value[name])
-		}
-		return value
-	case []any:
-		value = slices.Clone(value)
-		for i := range value {
-			value[i] = clone(value[i])
-		}
-		return value
-	}
-	return value
 }

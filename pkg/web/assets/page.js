@@ -47,7 +47,7 @@ function prepare() {
     command.replaceChildren(...command.textContent.split(/( )/).map((part) => (part.trim() ? span(part) : part)));
   }
   for (const filter of main().querySelectorAll("select")) {
-    filter.form.querySelector("button").hidden = true;
+    filter.form.querySelector("button").hidden = !filter.form.querySelector("label input");
     filter.addEventListener("change", () => filter.form.submit());
   }
   for (const word of main().querySelectorAll(".word")) { // browsers do not wrap at dots and colons
@@ -107,13 +107,13 @@ const keys = {
   u: () => history.back(),
   o: () => location.assign("./"),
   l: () => location.assign("objects"),
-  c: () => location.assign("changes"),
+  c: () => document.getElementById("changes").click(),
   d: () => go("#diff"),
   y: () => copyCommand(),
   "?": () => help.showModal(),
 };
 addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey || help.open || event.target.closest("select")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || help.open || event.target.closest("select, main input")) return;
   if (event.target === search) {
     if (event.key === "Escape") search.blur();
     if (event.key === "ArrowDown") {
@@ -138,13 +138,14 @@ function lost() {
 // for the times on it.
 let shown = Date.now();
 async function follow() {
-  const { live, url, revision } = main().dataset;
+  const { page, live, url, revision } = main().dataset;
   if (live !== "true" || document.hidden || getSelection().toString()) return;
   const answer = await fetch(url);
   if (answer.status === 403) return lost();
   if (answer.ok !== (state.className === "live")) shown = 0; // the banner and Health must follow
   state.className = answer.ok ? "live" : "lost";
   state.textContent = answer.ok ? "live" : "the server does not answer";
+  if (page === "timeline") return; // it reads the history, and a plan must not change while it is read
   if (document.activeElement.closest("select")) return; // replacing it would close its menu
   if ((await answer.text()) === revision && Date.now() - shown < 30000) return;
   shown = Date.now();

@@ -71,10 +71,11 @@ func (b bench) run(ctx context.Context, versions, rounds int) error {
 		return err
 	}
 	ago := func(d time.Duration) string { return "=" + s.End.Add(-d).Format(time.RFC3339) }
-	times := strings.NewReplacer("=5s", ago(5*time.Second), "=5m", ago(5*time.Minute), "=1h", ago(time.Hour), "=12h", ago(12*time.Hour))
+	times := strings.NewReplacer("=5s", ago(5*time.Second), "=5m", ago(5*time.Minute), "=1h", ago(time.Hour), "=12h", ago(12*time.Hour), "=13h", ago(13*time.Hour))
 	fmt.Fprintf(os.Stdout, "| %d versions | time | CPU | own memory | resident |\n|---|---|---|---|---|\n", versions)
 	for _, question := range []string{
 		"log -A --since=5s", "log -A --since=5m", "log -n " + aged.Namespace + " --since=1h", "log deploy/app-1 -n " + aged.Namespace,
+		"log -A --since=1h --summary", "undo -n " + aged.Namespace + " --at=13h --dry-run --kubeconfig=/dev/null",
 		"undelete", "undelete ns/" + aged.Deleted, "undelete cm/app-0 -n " + aged.Namespace,
 		"diff -n " + aged.Namespace + " --at=12h", "top --writes", "web --listen=127.0.0.1:0",
 	} {
@@ -166,7 +167,8 @@ func (b bench) measure(ctx context.Context, args []string) (r result, err error)
 		}
 		r.took = time.Since(began)
 		stop()
-		if code := cmd.ProcessState.ExitCode(); code != 0 && (args[0] != "diff" || code != 1) {
+		planned := strings.Contains(stderr.String(), "has no current context") // undo has printed its plan
+		if code := cmd.ProcessState.ExitCode(); code != 0 && !planned && (args[0] != "diff" || code != 1) {
 			return fmt.Errorf("exit code %d: %s", code, &stderr)
 		}
 		return err

@@ -1,0 +1,234 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undo"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+const undoHelp = `Undo returns the objects of a running cluster to how they were. It reverts edited objects in
+place, recreates deleted ones, and deletes those created since. Without names, it covers
+a namespace and the objects of its Helm releases.
+
+It shows the plan, has the API server of your kubeconfig check it, and asks. If any part
+cannot be done, it changes nothing. It never overwrites a concurrent change, and can be
+interrupted and repeated. Afterwards it prints the command that undoes the undo.
+
+Undo leaves status and the work of controllers alone, and destroys no data. It lists what it
+leaves, and --include overrides that.`
+
+const undoExamples = `  # Find the bad change, and go back to before it
+  keelson log -A --since=1h --summary
+  keelson undo -n shop --at=10:14
+
+  # Preview the undo of one object
+  keelson undo deploy/web -n shop --at=10m --dry-run
+
+  # Take back only what one program did, in a script
+  keelson undo -A --at=1h --by=ci --yes`
+
+// undoer is one run of the command.
+type undoer struct {
+	applyFlags
+	cmd     *cobra.Command
+	flags   *source.Flags
+	partial bool
+	request undo.Request
+
+	// Set by plan.
+	namespaced    bool
+	again, revert string // the commands that continue and undo this one
+}
+
+func newUndo(environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "undo [TYPE[/NAME]…] --at=TIME",
+		Short:   "Return Kubernetes objects to how they were",
+		Long:    undoHelp,
+		Example: undoExamples,
+	}
+	u, f := &undoer{cmd: cmd, flags: source.AddObjectFlags(cmd, environ)}, cmd.Flags()
+	u.flags.AddStateFlags()
+	f.Lookup("at").Usage = "go back to this `time`: " + cli.TimeFormats
+	f.Lookup("revision").Usage = "go back to this `revision`"
+	f.Lookup("raw").Hidden = true
+	f.StringSliceVar((*[]string)(&u.request.By), "by", nil, "take back only the changes of these `writers`"+writersHelp)
+	include := f.StringSlice("include", nil, "also change what is left for these `reasons`: "+undoReasons)
+	f.BoolVar(&u.partial, "partial", false, "continue even if some objects cannot be taken back")
+	f.BoolVar(&u.dryRun, "dry-run", false, "show and check the plan, and change nothing")
+	f.BoolVar(&u.yes, "yes", false, "do not ask")
+	f.StringVar(&u.options.Kubeconfig, "kubeconfig", "", "the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
+	f.StringVar(&u.options.Context, "context", "", "the `name` of the kubeconfig's context (default its current context)")
+	u.flags.AddSettingsFlag()
+	cmd.RunE = func(*cobra.Command, []string) error {
+		if err := u.parse(*include); err != nil {
+			return err
+		}
+		plan, err := u.plan()
+		if err != nil {
+			return err
+		}
+		api, err := u.connect(cmd, environ)
+		if err != nil {
+			u.print(plan)
+			return err
+		}
+		defer api.Close()
+		if err := u.review(plan, api); err != nil || u.dryRun || len(plan.Steps) == 0 {
+			return err
+		}
+		if err := u.confirm(plan, api); err != nil {
+			return err
+		}
+		return u.execute(plan, api)
+	}
+	return cmd
+}
+
+const undoReasons = "data, finalizers, jobs or controlled"
+
+// parse refuses what other commands only warn of: an unset shell variable must not widen an undo.
+func (u *undoer) parse(include []string) error {
+	f := u.cmd.Flags()
+	for _, name := range []string{"at", "namespace", "selector", "by", "kubeconfig", "context"} {
+		if f.Changed(name) && strings.Trim(cli.FlagText(f.Lookup(name)), ", ") == "" {
+			return config.Usagef("--%s is empty", name)
+		}
+	}
+	for _, name := range include {
+		reason := undo.Reason(strings.TrimSpace(name))
+		if !slices.Contains(undo.Overridable, reason) {
+			return config.Usagef("--include=%s: use %s", name, undoReasons)
+		}
+		u.request.Include = append(u.request.Include, reason)
+	}
+	switch {
+	case f.Changed("at") == (f.Lookup("revision").Value.String() != "0"):
+		return config.Usagef("say how far to go back with either --at or --revision; keelson log --summary lists the changes")
+	case u.flags.AllNamespaces && f.Changed("namespace"):
+		return config.Usagef("use either -n or -A")
+	case u.flags.Raw || slices.ContainsFunc(f.Args(), u.flags.IsKey):
+		return config.Usagef("undo takes Kubernetes objects, not keys")
+	}
+	return nil
+}
+
+func (u *undoer) plan() (plan *undo.Plan, err error) {
+	err = retrying(func(ctx context.Context, _ *cobra.Command, args []string) (err error) {
+		plan, err = u.read(ctx, args)
+		return err
+	})(u.cmd, u.cmd.Flags().Args())
+	return plan, err
+}
+
+func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err error) {
+	all, err := u.flags.OpenSince(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
+	if !all.InUse || all.Stale {
+		return nil, errors.New("undo needs the cluster's current state: add its running server with --from")
+	}
+	r := &u.request
+	if !slices.Equal(args, []string{objects.AllKinds}) && len(args) > 0 {
+		if r.Targets, err = all.Targets(ctx, args); err != nil {
+			return nil, err
+		}
+	}
+	u.namespaced = r.Targets.Namespaced() || r.Targets == nil && !all.AllNamespaces
+	if r.Revision == 0 { // a relative time must not move between two plans
+		r.Revision, err = all.ExactRevision(ctx)
+	}
+	if err == nil {
+		plan, err = undo.New(ctx, all.Store, *r)
+	}
+	if (errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted)) && all.AddBackups(ctx, true) {
+		return u.read(ctx, args)
+	} else if err != nil {
+		return nil, err
+	}
+	u.again = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision"), r.Revision)
+	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision", "by", "include", "partial", "yes"), plan.Newest)
+	if slices.Contains(r.Include, undo.Controlled) || slices.ContainsFunc(r.By, objects.IsController) {
+		u.revert += " --include=controlled"
+	}
+	return plan, nil
+}
+
+// review checks and prints the plan. It fails if the plan must not be applied.
+func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
+	if err := checkContextNamespace(u.cmd, api, u.namespaced); err != nil {
+		return err
+	}
+	ctx, stop := cli.Interruptible(u.cmd)
+	defer stop()
+	err := plan.Check(ctx, api)
+	u.print(plan)
+	problems := objects.Count(len(plan.Problems), "object", "objects")
+	switch {
+	case errors.Is(err, undo.ErrOtherCluster):
+		return fmt.Errorf("nothing was changed: %s: %w; select the cluster with --context or --kubeconfig", escape(api.Server), err)
+	case err != nil:
+		return fmt.Errorf("nothing was changed, because the plan cannot be checked: %s: %s", escape(api.Server), escape(err.Error()))
+	case len(plan.Problems) > 0 && len(plan.Steps) == 0:
+		return fmt.Errorf("%s cannot be taken back", problems)
+	case len(plan.Problems) > 0 && !u.partial:
+		return fmt.Errorf("nothing was changed, because %s cannot be taken back; to take back the others, add --partial", problems)
+	case len(plan.Steps) == 0 && u.namespaced && !u.cmd.Flags().Changed("namespace"):
+		cli.Notef(u.cmd, "only the namespace default was compared; for others, use -n or -A")
+	case len(plan.Steps) == 0:
+		cli.Notef(u.cmd, "changes at the selected second or revision stay; to take one of those back, select an earlier one")
+	case u.dryRun:
+		cli.Notef(u.cmd, "dry run against the API server %s (context %s): nothing was changed", escape(api.Server), escape(api.Context))
+	}
+	return nil
+}
+
+func (u *undoer) print(plan *undo.Plan) {
+	fmt.Fprint(u.cmd.OutOrStdout(), planText(plan, u.request.Revision))
+}
+
+func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
+	target := fmt.Sprintf("the API server %s (context %s)", escape(api.Server), escape(api.Context))
+	switch {
+	case u.yes:
+		cli.Notef(u.cmd, "writing to %s", target)
+		return nil
+	case u.options.Terminal == nil || !cli.IsTerminal(u.cmd.ErrOrStderr()):
+		return config.Usagef("nothing was changed: without a terminal, add --yes")
+	case !cli.Confirm(u.options.Terminal, u.cmd.ErrOrStderr(), "Apply this plan to "+target+"?"):
+		return errors.New("canceled: nothing was changed")
+	}
+	newer, err := u.plan()
+	if err == nil && !plan.Within(newer) {
+		err = errors.New("nothing was changed, because the plan is out of date; for a new one, run:\n  " + u.again)
+	}
+	return err
+}
+
+func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
+	ctx, stop := cli.Interruptible(u.cmd)
+	defer stop()
+	failed, err := plan.Apply(ctx, api, func(title, outcome string) { cli.Printf(u.cmd, "%s: %s", title, outcome) })
+	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)
+	switch {
+	case err != nil:
+		return errors.New("the undo was interrupted; to continue, run:\n  " + u.again)
+	case failed > 0:
+		return fmt.Errorf("%s not taken back; fix the causes, and run:\n  %s", objects.Count(failed, "object was", "objects were"), u.again)
+	}
+	return nil
+}

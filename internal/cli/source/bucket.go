@@ -1,0 +1,75 @@
+package source
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/backup"
+)
+
+// AddSettingsFlag lets a command read the server's backups with the server's own settings, as restore does.
+func (o *Flags) AddSettingsFlag() {
+	o.settings = cli.AddDataFlags(new(cobra.Command))
+	file := o.settings.Flags.Lookup("config-file")
+	file.Usage = "the server's configuration `file`, for the settings of its backups (default that of the installed service)"
+	o.cmd.Flags().AddFlag(file)
+}
+
+// adoptSettings takes over the server's S3 settings, credentials and private keys, and reports whether it
+// has. They must name each bucket among the locations, since a bucket's name alone could lead to another provider.
+func (o *Flags) adoptSettings(locations []string) bool {
+	if o.settings == nil {
+		return o.adopted != nil
+	}
+	settings := o.settings
+	o.settings = nil // they can be read only once
+	service, environ, err := settings.FindService(o.environ)
+	if err == nil {
+		err = settings.Config.Read(settings.Flags, environ)
+	}
+	own := settings.Config.Server.Backup
+	foreign := func(location string) bool {
+		return objstore.IsS3(location) && bucketOf(location) != bucketOf(own.Continuous) && bucketOf(location) != bucketOf(own.Dir)
+	}
+	if err == nil && slices.ContainsFunc(locations, foreign) {
+		return false
+	}
+	if err == nil && service != nil {
+		err = cli.ExportVariables(service)
+	}
+	if file := settings.Flags.Lookup(cli.IdentityFlag).Value.String(); err == nil && file != "" && !o.cmd.Flags().Changed(cli.IdentityFlag) {
+		err = o.cmd.Flags().Set(cli.IdentityFlag, file)
+	}
+	if err != nil {
+		cli.Warnf(o.cmd, "cannot use the server's settings for its backups: %s", escape(err.Error()))
+		return false
+	}
+	o.adopted = settings
+	return true
+}
+
+func bucketOf(location string) string {
+	rest, ok := strings.CutPrefix(location, backup.S3Scheme)
+	if !ok {
+		return ""
+	}
+	bucket, _, _ := strings.Cut(rest, "/")
+	return bucket
+}
+
+// withBucket returns the context for reading the sources. A user who has set AWS variables keeps them.
+func (o *Flags) withBucket(ctx context.Context) context.Context {
+	own := slices.ContainsFunc(o.environ, func(pair string) bool { return strings.HasPrefix(pair, "AWS_") })
+	if slices.ContainsFunc(o.From, objstore.IsS3) && (!own || o.cmd.Flags().Changed("config-file")) {
+		o.adoptSettings(o.From)
+	}
+	if o.adopted == nil {
+		return ctx
+	}
+	return o.adopted.WithS3(ctx)
+}

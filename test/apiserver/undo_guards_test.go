@@ -1,0 +1,149 @@
+package apiserver
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"k8s.io/client-go/rest"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
+
+// TestUndoGuards tests what undo must leave alone or refuse, and follows its advice.
+func TestUndoGuards(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c := startForUndo(t)
+	for name, scenario := range map[string]func(incident){
+		"data": incident.keepsData, "autoscaler": incident.respectsAutoscaler, "immutable": incident.refusesImmutable,
+		"concurrent": incident.yieldsToOthers, "interrupted": incident.continues, "namespace": incident.restoresNamespace,
+		"random": func(i incident) { i.randomEdits(8) },
+	} {
+		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
+	}
+}
+
+func (i incident) keepsData() {
+	i.run(`k patch sts/db -p '{"spec":{"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Delete"}}}'
+		echo '{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"disk"},"spec":{"storageClassName":"own","accessModes":["ReadWriteOnce"],
+		"capacity":{"storage":"1Gi"},"hostPath":{"path":"/disk"},"persistentVolumeReclaimPolicy":"Delete"}}' | k create -f -`)
+	undo := i.undo()
+	i.run(`k scale sts/db --replicas=2; k patch cm/settings -p '{"metadata":{"finalizers":["a.io/b"]}}'
+		k patch pv/disk -p '{"metadata":{"labels":{"bad":"label"}},"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+		uid=$(k create cm owner -o jsonpath={.metadata.uid})
+		echo '{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"new","ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"owner","uid":"'$uid'"}]},
+		"spec":{"storageClassName":"own","accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}' | k create -f -`)
+	i.await("k get pvc/data-db-1 && k get pvc/new | grep Bound")
+	i.wantState(i.state(), i.run(undo, "Nothing to undo", "keeps spec.replicas", "it owns persistentvolumeclaim/new", "keeps the finalizer a.io/b"))
+	i.run(undo+" pv/disk", "reverted", "keeps spec.persistentVolumeReclaimPolicy")
+	i.run("k get pv/disk --show-labels", "Retain", "Bound", "data/new", "~bad=")
+	i.run(undo+" --include=data,finalizers", "MAY DESTROY DATA")
+	i.await("! k get pvc/new && ! k get cm/owner && ! k get cm/settings -o yaml | grep a.io/b")
+}
+
+func (i incident) respectsAutoscaler() {
+	const scaled = "k get deploy/web -o jsonpath={.spec.replicas} | grep -x "
+	before, withoutAutoscaler := i.state(), i.undo()
+	i.run("k autoscale deploy/web --min=4 --max=5")
+	i.await(scaled + "4")
+	undo := i.undo()
+	i.run("k scale deploy/web --replicas=0 && " + undo + " && " + scaled + "4")
+	i.run("k scale deploy/web --replicas=5 && k set image deploy/web web=bad && "+undo+" && "+scaled+"5", "keeps spec.replicas", "reverted")
+	i.wantState(before, i.run(withoutAutoscaler))
+}
+
+func (i incident) refusesImmutable() {
+	undo := i.undo()
+	i.run(`k patch cm/settings -p '{"immutable":true,"data":{"mode":"bad"}}' && k label svc/web bad=label && k create cm extra`)
+	i.wantState(i.state(), i.fails(undo, "field is immutable", "add --partial"))
+	i.fails(undo+" --partial", "1 object was not taken back")
+	i.run("k get cm,svc -o yaml", "mode: bad", "~bad: label", "~extra")
+}
+
+func (i incident) restoresNamespace() {
+	before, undo := i.state(), i.undo()
+	i.run("k delete ns $NS")
+	out := i.run(undo, "recreate  namespace/", "recreate  persistentvolumeclaim/data-db-0")
+	i.await("k get cm/kube-root-ca.crt sa/default")
+	i.wantState(before, out)
+	i.run(undo, "Nothing to undo")
+}
+
+// intercept returns the flag for a proxy that hands each real write to a function.
+func (i incident) intercept(write func(r *http.Request, send func())) string {
+	target, err := url.Parse(i.config.Host)
+	testaid.Must(i.t, err)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.Transport, err = rest.TransportFor(i.config)
+	testaid.Must(i.t, err)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet || r.URL.Query().Has("dryRun") {
+			proxy.ServeHTTP(w, r)
+			return
+		}
+		answer := httptest.NewRecorder()
+		write(r, func() { proxy.ServeHTTP(answer, r) })
+		maps.Copy(w.Header(), answer.Header())
+		w.WriteHeader(answer.Code)
+		_, _ = answer.Body.WriteTo(w)
+	}))
+	i.t.Cleanup(server.Close)
+	file := filepath.Join(i.t.TempDir(), "kubeconfig")
+	const text = `{current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: %q}}]}`
+	testaid.Must(i.t, os.WriteFile(file, fmt.Appendf(nil, text, server.URL), 0o600))
+	return " --kubeconfig=" + file
+}
+
+// yieldsToOthers writes each object between undo's last read and its write.
+func (i incident) yieldsToOthers() {
+	undo := i.undo()
+	i.run("k label cm/settings ship/argo bad=label && k create cm extra && k create cm second && k delete secret/password")
+	rivals := map[string]string{
+		"settings": "k label cm/settings rival=1", "extra": "k label cm/extra rival=2", "second": "k delete cm/second && k create cm second",
+		"secrets": "k create secret generic password", "argo": "k label ship/argo rival=3 --overwrite --field-manager=ship-operator",
+	}
+	i.fails(undo+i.intercept(func(r *http.Request, send func()) {
+		if out, err := i.shell(i.t, i.script(rivals[path.Base(r.URL.Path)])); err != nil {
+			i.t.Errorf("%v: %s", err, out)
+		}
+		send()
+	}), "4 objects were not taken back", "argo -n concurrent: reverted")
+	i.run("k get cm --show-labels", "bad=label,rival=1", "rival=2", "second")
+	i.run("k get ships --show-labels", "rival=3", "~bad=")
+}
+
+// continues loses each write twice: before the API server gets it, and after.
+func (i incident) continues() {
+	before := i.state()
+	var writes atomic.Int64
+	command := i.undo() + i.intercept(func(_ *http.Request, send func()) {
+		if writes.Add(1)%2 == 0 {
+			send()
+		}
+		panic(http.ErrAbortHandler)
+	})
+	i.run("k set env deploy/web MODE- && k delete svc/web sts/db && k create cm extra")
+	for runs := 0; ; runs++ {
+		out, err := i.shell(i.t, i.script(command))
+		if err == nil {
+			break
+		}
+		if runs == 40 || !strings.Contains(out, "outcome unknown") {
+			i.t.Fatalf("run %d: %v\n%s", runs, err, out)
+		}
+		command = lastLine(out)
+	}
+	i.wantState(before, command)
+	i.run(`sed 's/value: live/value: other/; s/postgres/mysql/' $DATA/shop/app.yaml | k apply --server-side -f -`)
+}

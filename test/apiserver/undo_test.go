@@ -1,0 +1,218 @@
+package apiserver
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+// incident is a namespace with the application of testdata/undo/shop, in a cluster with controllers.
+type incident struct {
+	*cluster
+	t         *testing.T
+	namespace string
+}
+
+func startForUndo(t *testing.T) *cluster {
+	c := startCluster(t, harness.Keelson)
+	c.startControllers(t)
+	c.kubectl(t, crd, "apply", "-f", "-")
+	harness.Eventually(t, "the new resource is served", func() bool {
+		_, err := c.tryKubectl("", "get", "ships")
+		return err == nil
+	})
+	return c
+}
+
+func (c *cluster) newIncident(t *testing.T, namespace, applyFlags string) incident {
+	i := incident{c, t, namespace}
+	i.run("k create ns $NS && k apply -f $DATA/shop " + applyFlags)
+	i.await("k get pvc/data-db-0 cm/kube-root-ca.crt sa/default")
+	return i
+}
+
+// script prepares a command line in which k is kubectl in the namespace $NS.
+func (i incident) script(line string) string {
+	data, err := filepath.Abs("testdata/undo")
+	testaid.Must(i.t, err)
+	return fmt.Sprintf(`set -e; NS=%s DATA=%q; k() { kubectl -n $NS "$@"; }; %s`, i.namespace, data, line)
+}
+
+func (i incident) run(line string, says ...string) string {
+	i.t.Helper()
+	out := i.mustShell(i.t, i.script(line))
+	if !testaid.Shows(i.t, out, says...) {
+		i.t.Errorf("%s: want %q, got:\n%s", line, says, out)
+	}
+	return out
+}
+
+func (i incident) fails(line string, says ...string) string {
+	i.t.Helper()
+	return i.run("if "+line+"; then exit 1; fi", says...)
+}
+
+func (i incident) await(line string) {
+	i.t.Helper()
+	harness.Eventually(i.t, line, func() bool {
+		_, err := i.shell(i.t, i.script(line))
+		return err == nil
+	})
+}
+
+// undo returns the command that goes back to now.
+func (i incident) undo() string {
+	var now struct{ Header struct{ Revision int64 } }
+	testaid.Must(i.t, json.Unmarshal([]byte(i.etcdctl(i.t, "get", "none", "-w", "json")), &now))
+	return fmt.Sprint("keelson undo -n $NS --yes --revision=", now.Header.Revision)
+}
+
+// state returns the objects by kubectl's account, without their status and identity.
+func (i incident) state() string {
+	var list struct{ Items []map[string]any }
+	text := i.kubectl(i.t, "", "-n", i.namespace, "get", "deploy,sts,svc,cm,secrets,pvc,sa,hpa,ships", "-o", "json")
+	testaid.Must(i.t, json.Unmarshal([]byte(text), &list))
+	var lines []string
+	for _, item := range list.Items {
+		metadata := item["metadata"].(map[string]any)
+		for _, field := range []string{"uid", "resourceVersion", "creationTimestamp", "generation"} {
+			delete(metadata, field)
+		}
+		annotations, _ := metadata["annotations"].(map[string]any)
+		delete(annotations, "deployment.kubernetes.io/revision")
+		if len(annotations) == 0 {
+			delete(metadata, "annotations")
+		}
+		delete(item, "status")
+		lines = append(lines, fmt.Sprintf("%#v", item))
+	}
+	return strings.ReplaceAll(strings.Join(lines, "\n"), "map[string]interface {}", "")
+}
+
+func (i incident) wantState(want, after string) {
+	i.t.Helper()
+	if got := i.state(); got != want {
+		x, y := strings.Split(got, "\n"), strings.Split(want, "\n")
+		x = slices.DeleteFunc(x, func(line string) bool { return strings.Contains(want, line) })
+		y = slices.DeleteFunc(y, func(line string) bool { return strings.Contains(got, line) })
+		i.t.Fatalf("got\n%s\nwant\n%s\nafter\n%s", strings.Join(x, "\n"), strings.Join(y, "\n"), after)
+	}
+}
+
+// lastLine returns the command that an output ends with.
+func lastLine(out string) string {
+	out = strings.TrimSpace(out)
+	return out[strings.LastIndex(out, "\n")+1:]
+}
+
+// takesBack makes a mistake, and checks a dry run, the undo, the undo of the undo, and two more runs.
+func (i incident) takesBack(mistake string, says ...string) {
+	i.t.Helper()
+	before, undo := i.state(), i.undo()
+	i.run(mistake)
+	after := i.state()
+	if after == before {
+		i.t.Fatalf("%s changes nothing", mistake)
+	}
+	i.wantState(after, i.run(undo+" --dry-run", says...))
+	out := i.run(undo, "~Y29ycmVjdC", "~correct horse", "~the API server changes")
+	i.wantState(before, out)
+	i.wantState(after, i.run(lastLine(out)+" --yes"))
+	i.wantState(before, i.run(undo))
+	i.run(undo, "Nothing to undo")
+}
+
+// TestUndo takes back the usual mistakes, and runs the commands of docs/undo.md.
+func TestUndo(t *testing.T) {
+	t.Parallel()
+	c := startForUndo(t)
+	t.Run("manual", func(t *testing.T) {
+		i := c.newIncident(t, "shop", "")
+		page, err := os.ReadFile("../../docs/undo.md")
+		testaid.Must(t, err)
+		before, at := i.state(), time.Now().Truncate(time.Second)
+		harness.Eventually(t, "the next second begins", func() bool { return time.Since(at) > time.Second })
+		take := func(prefix string) string {
+			return strings.ReplaceAll(string(regexp.MustCompile(prefix+".*").Find(page)), "10:14", at.Format(time.RFC3339))
+		}
+		i.run("k set image deploy/web web=web:1.29 --field-manager=ci && k delete cm/settings")
+		i.run(take("keelson log -A"), `image: "web:1.28" → "web:1.29"`, "Controllers")
+		i.run(take("keelson undo deploy/web"), `image: "web:1.29" → "web:1.28"`, "~settings")
+		undo := take("keelson undo -n shop")
+		i.fails(undo, "recreate  configmap/settings", "add --yes")
+		i.run(take("keelson undo -A")+" --yes", "web -n shop: reverted", "add unknown to --by", "~settings -n shop: created")
+		i.wantState(before, i.run(undo+" --yes --by=ci,unknown"))
+	})
+	t.Run("prune", func(t *testing.T) {
+		i := c.newIncident(t, "prune", "")
+		const uid = "k get deploy/web -o jsonpath={.metadata.uid}"
+		was := i.run(uid)
+		i.takesBack("k apply -f $DATA/blog --prune -l team", "recreate  statefulset.apps/db", "delete    configmap/theme", "earlier credentials")
+		i.run(uid, was)
+		i.run("k diff -f $DATA/shop")
+	})
+	t.Run("server-side", func(t *testing.T) {
+		i := c.newIncident(t, "server-side", "--server-side")
+		i.takesBack(`k patch ship/argo --type=merge -p '{"spec":{"masts":3}}'; k set env deploy/web MODE=test
+			k patch ship/argo --subresource=status --type=merge -p '{"status":{"afloat":true}}'`, "spec.masts: 3 → 1")
+		i.takesBack("k delete sts/db svc/db", "recreate  service/db", "~pod/")
+		i.await("k get pod/db-0")
+		// Another manager would cause a conflict, and keep the variable.
+		i.run(`sed 's/masts: 1/masts: 2/; s/name: MODE/name: OTHER/; s/postgres/mysql/' $DATA/shop/app.yaml | k apply --server-side -f -`)
+		i.run("k get ship/argo deploy/web -o yaml", "afloat: true", "OTHER", "~MODE")
+	})
+	t.Run("random", func(t *testing.T) { c.newIncident(t, "random", "").randomEdits(2) })
+}
+
+// randomEdits takes back random mistakes, each from the state that the previous one has left.
+func (i incident) randomEdits(rounds int) {
+	random := testaid.NewRandom(i.t)
+	names := []string{"deploy/web", "svc/web", "svc/db", "sts/db", "cm/settings", "cm/extra", "secret/password", "ship/argo"}
+	edits := []string{
+		"k label --overwrite $O l$N=$M", "k label $O l$N-", "k annotate --overwrite $O a$N=$M", "k delete $O", "k create cm extra --from-literal=k$N=$M",
+		"k scale deploy/web --replicas=$N", "k set env deploy/web V$N=$M", "k set env deploy/web MODE-", "k set image sts/db db=db:$N",
+		`k patch cm/settings -p '{"data":null}'`, `k patch secret/password -p "{\"stringData\":{\"password\":\"$M\"}}"`,
+		`k patch ship/argo --type=merge -p "{\"spec\":{\"masts\":1$N}}"`, `k patch svc/db -p "{\"spec\":{\"selector\":{\"v\":\"$N\"}}}"`,
+		"k apply -f $DATA/blog", "k apply --server-side --force-conflicts -f $DATA/blog", "k replace --force -f $DATA/blog",
+	}
+	for round := range rounds {
+		mistake := fmt.Sprint("k label sa/default --overwrite round=", round)
+		for range 6 { // an edit fails if its object is gone
+			mistake += fmt.Sprintf("\nO=%s N=%d M=%d; %s || true", names[random.IntN(len(names))], random.IntN(3), random.IntN(3), edits[random.IntN(len(edits))])
+		}
+		i.t.Log(mistake)
+		i.takesBack(mistake)
+		i.run(mistake + "\nk create --save-config -f $DATA/shop || true")
+	}
+}
+
+func TestUndoHelm(t *testing.T) {
+	tier.Scheduled(t, "helm")
+	i := startForUndo(t).newIncident(t, "shop", "")
+	const (
+		helm    = `"${KEELSON_HELM:?}" -n shop `
+		upgrade = helm + "upgrade --install app $DATA/chart --history-max=2 --set tag="
+		outside = helm + "history app && " + helm + "get manifest app && k get clusterrole/app -o jsonpath={.rules}"
+	)
+	i.run(upgrade + "first && " + upgrade + "good")
+	before := i.run(outside)
+	i.takesBack(upgrade+"bad", "revert    clusterrole", "delete    secret/sh.helm.release.v1.app.v3", "~credentials", "~Warnings")
+	i.run(outside, before)
+	i.takesBack(helm + "uninstall app")
+	i.run(outside, before)
+	undo := i.undo()
+	i.run(upgrade+"fixed", "REVISION: 3")
+	i.run("k get deploy/app -o yaml && k get cm", "ONLY_fixed", "~good", "~ONLY_bad", "~only-bad")
+	i.run(undo+" deploy/app --dry-run", "undo the whole namespace")
+	i.run(undo+" --by=helm,unknown && "+outside, before)
+}
