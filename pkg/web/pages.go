@@ -191,7 +191,7 @@ type changes struct {
 }
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Query().Has("since") && p.opt.Timeline != nil {
+	if r.URL.Query().Has("since") && p.opt.History != nil {
 		p.timeline(w, r)
 		return
 	}

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -11,6 +12,12 @@ import (
 	"strings"
 	"time"
 )
+
+// History answers questions about the past.
+type History interface {
+	// Timeline returns the selected changes. It may be called concurrently, and the page shows its error.
+	Timeline(ctx context.Context, q TimelineQuery) (*Timeline, error)
+}
 
 // TimelineQuery has the filters of the page of changes, as they were typed. Each may be empty.
 type TimelineQuery struct {
@@ -35,7 +42,7 @@ type Activity struct {
 
 // The sizes of the page.
 const (
-	chartBars   = 60
+	chartBars   = 80
 	routineRows = 20
 )
 
@@ -64,7 +71,7 @@ func (v timelineView) Before(c Change) string {
 func (p *Page) timeline(w http.ResponseWriter, r *http.Request) {
 	get := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
 	v, code := timelineView{TimelineQuery: TimelineQuery{get("namespace"), get("by"), get("since"), get("until"), get("at"), get("revision")}}, http.StatusOK
-	found, err := p.opt.Timeline(r.Context(), v.TimelineQuery)
+	found, err := p.opt.History.Timeline(r.Context(), v.TimelineQuery)
 	if err != nil {
 		found, v.Problem, code = new(Timeline), err.Error(), http.StatusUnprocessableEntity
 	}
@@ -110,7 +117,12 @@ func chartOf(t *Timeline) *chart {
 	if from > to {
 		return nil
 	}
-	width := (to-from)/chartBars + 1
+	// The bars have fixed boundaries, so that they stay in place as time passes.
+	width := int64(1)
+	for to/width-from/width >= chartBars {
+		width *= 2
+	}
+	from = min(from/width, to/width-chartBars/2) * width
 	c := &chart{From: time.Unix(from, 0), To: time.Unix(to, 0), Bars: make([]bar, (to-from)/width+1)}
 	for _, a := range t.Activities {
 		for _, at := range a.Times {

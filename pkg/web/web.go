@@ -159,8 +159,8 @@ type Options struct {
 
 	// Compacted, unless it is nil, is the revision at which the place's history starts.
 	Compacted *atomic.Int64
-	// Timeline, unless it is nil, supplies the page of the changes in a period.
-	Timeline func(context.Context, TimelineQuery) (*Timeline, error)
+	// History, unless it is nil, supplies the page of the changes in a period.
+	History History
 }
 
 // Page is the web interface of a Place.

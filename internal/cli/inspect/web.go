@@ -63,7 +63,7 @@ func newWeb(environ []string) *cobra.Command {
 		defer func() { err = errors.Join(err, shown.close()) }()
 		page, err := web.New(ctx, shown, web.Options{
 			Name: shown.reader.Location.String(), Live: shown.live, Origin: shown.reader.Origin(), Host: host,
-			Notice: &shown.notice, Health: &shown.health, Compacted: &shown.compacted, Timeline: shown.timeline,
+			Notice: &shown.notice, Health: &shown.health, Compacted: &shown.compacted, History: shown,
 		})
 		if err != nil {
 			return err

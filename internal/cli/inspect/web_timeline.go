@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
-// timeline implements web.Options.Timeline.
-func (s *webSource) timeline(ctx context.Context, q web.TimelineQuery) (*web.Timeline, error) {
+// Timeline implements web.History.
+func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (*web.Timeline, error) {
 	since, until, err := parsePeriod(q.Since, q.Until, time.Now().UTC())
 	if err != nil {
 		return nil, errors.New(advice.Detail(err, config.ErrUsage))

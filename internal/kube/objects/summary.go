@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -27,17 +26,20 @@ type Activity struct {
 const (
 	// busyChanges to one object mark a program as a controller, whatever its name.
 	busyChanges = 20
+	// A bad deployment must not share its line with the good one before it, unless there are many.
+	pauseSeconds = 5
+	maxBursts    = 5
 	// maxFields limits the memory for an object whose fields keep changing their names.
 	maxFields = 100
 )
 
-// Summarize is Log with a line for each object and person or pipeline, the oldest first. A line for
+// Summarize is Log with a line for each burst of changes by a person or pipeline to an object, the oldest first. A line for
 // each object that controllers have changed follows, the busiest first.
 func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool, by Writers) (all []*Activity, stored bool, err error) {
 	if len(o.Labels) == 0 { // a selector needs the values
 		s.Pick = past.PickActivity
 	}
-	groups := make(map[[2]string]*Activity)
+	groups := make(map[[2]string]*group)
 	stored, err = o.Log(ctx, s, withStatus, func(lines []*LogLine) error {
 		for _, l := range lines {
 			if l.Change == logOldest || len(by) > 0 && !by.Match(l.By...) {
@@ -49,15 +51,19 @@ func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool
 				id[1] = ""
 			}
 			if groups[id] == nil {
-				groups[id] = &Activity{LogLine: *l, Key: l.key, Routine: id[1] == ""}
-				groups[id].By, groups[id].Fields, groups[id].Thinned, groups[id].ThinnedUntil = nil, nil, 0, 0
+				groups[id] = &group{whole: newActivity(l, id[1] == "")}
 			}
 			groups[id].add(l)
 		}
 		return nil
 	})
-	for id, a := range groups {
-		a.Routine = a.Routine || a.Changes >= busyChanges && !deployers.MatchString(id[1])
+	for id, g := range groups {
+		g.whole.Routine = g.whole.Routine || g.whole.Changes >= busyChanges && !deployers.MatchString(id[1])
+		if g.whole.Routine || len(g.bursts) > maxBursts {
+			all = append(all, g.whole)
+		} else {
+			all = append(all, g.bursts...)
+		}
 	}
 	rank := func(a *Activity) int64 {
 		if a.Routine {
@@ -65,9 +71,34 @@ func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool
 		}
 		return math.MinInt64
 	}
-	return slices.SortedFunc(maps.Values(groups), func(a, b *Activity) int {
+	slices.SortFunc(all, func(a, b *Activity) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key))
-	}), stored, err
+	})
+	return all, stored, err
+}
+
+// group has the changes of one writer, or of all controllers, to one object.
+type group struct {
+	whole  *Activity
+	bursts []*Activity // the same changes, split at pauses
+}
+
+func (g *group) add(l *LogLine) {
+	g.whole.add(l)
+	if g.whole.Routine || len(g.bursts) > maxBursts {
+		return
+	}
+	times := g.whole.Times
+	if n := len(times); g.bursts == nil || n > 1 && times[n-1]-times[n-2] > pauseSeconds {
+		g.bursts = append(g.bursts, newActivity(l, false))
+	}
+	g.bursts[len(g.bursts)-1].add(l)
+}
+
+func newActivity(first *LogLine, routine bool) *Activity {
+	a := &Activity{LogLine: *first, Key: first.key, Routine: routine}
+	a.By, a.Fields, a.Thinned, a.ThinnedUntil = nil, nil, 0, 0
+	return a
 }
 
 func (a *Activity) add(l *LogLine) {
