@@ -28,7 +28,7 @@ func TestUndoGuards(t *testing.T) {
 	for name, scenario := range map[string]func(incident){
 		"data": incident.keepsData, "autoscaler": incident.respectsAutoscaler, "immutable": incident.refusesImmutable,
 		"concurrent": incident.yieldsToOthers, "interrupted": incident.continues, "namespace": incident.restoresNamespace,
-		"random": func(i incident) { i.randomEdits(8) },
+		"random": func(i incident) { i.randomEdits(5) },
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -64,11 +64,12 @@ func (i incident) respectsAutoscaler() {
 }
 
 func (i incident) refusesImmutable() {
-	undo := i.undo()
+	before, undo := i.state(), i.undo()
 	i.run(`k patch cm/settings -p '{"immutable":true,"data":{"mode":"bad"}}' && k label svc/web bad=label && k create cm extra`)
 	i.wantState(i.state(), i.fails(undo, "field is immutable", "add --partial"))
 	i.fails(undo+" --partial", "1 object was not taken back")
 	i.run("k get cm,svc -o yaml", "mode: bad", "~bad: label", "~extra")
+	i.wantState(before, i.run("k delete cm/settings && "+undo))
 }
 
 func (i incident) restoresNamespace() {

@@ -214,5 +214,9 @@ func TestUndoHelm(t *testing.T) {
 	i.run(upgrade+"fixed", "REVISION: 3")
 	i.run("k get deploy/app -o yaml && k get cm", "ONLY_fixed", "~good", "~ONLY_bad", "~only-bad")
 	i.run(undo+" deploy/app --dry-run", "undo the whole namespace")
+	i.run(undo+" --by=helm --dry-run", "delete    secret/sh.helm")
 	i.run(undo+" --by=helm,unknown && "+outside, before)
+	i.run(upgrade + "bad --history-max=0")
+	middle := i.run("k get cm/only-bad -o jsonpath={.metadata.resourceVersion}")
+	i.run(lastLine(i.fails("keelson undo -n shop --yes --revision="+middle, "only a part of the release"))+" && "+outside, before)
 }

@@ -53,7 +53,7 @@ func TestObjectsPage(t *testing.T) {
 	says(objectsTop, "keelson get deploy/web", "kind: Deployment", "image: \"2\"")
 	says(objectsTop, "keelson ls", "deployment.apps/web")
 	says(objectsTop, "keelson log", "created", `metadata.labels.image: "1" → "2"`)
-	says(objectsTop, "keelson log -A", "deployment.apps/web", "created")
+	says(objectsTop, "keelson log -A", "created\n", "   metadata.labels.image")
 	says(objectsTop, "keelson top --objects", "deployment.apps/web", "GROWTH")
 	says(objectsTop, "keelson diff", "no revision known to be")
 	says(objectsTop, "keelson top --writes", "deployments.apps")

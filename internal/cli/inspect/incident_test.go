@@ -58,3 +58,13 @@ func checkIncident(t *testing.T, server string) {
 		t.Errorf("an invalid time is not explained:\n%s", page)
 	}
 }
+
+func TestSummaryOfUnknownWriters(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	for _, labels := range []string{`"role":"db"`, ""} {
+		s.Object("/registry/minions/one", "v1", "Node", managed("kubelet", "00")+`"labels":{`+labels+`},`, "")
+	}
+	s.Remove("/registry/minions/one")
+	prints(t, clitest.ExitOK, "log -A --summary --by=unknown --from="+s.Endpoint, `role: "db" → none`, "deleted", "!Controllers")
+}

@@ -95,8 +95,10 @@ func (t *top) start(ctx context.Context, all *objects.Store) (int64, error) {
 	}
 	revision, err := all.RevisionAt(ctx, t.since, true, 0, func(format string, args ...any) { cli.Warnf(t.cmd, format, args...) })
 	if errors.Is(err, objects.ErrNotStored) {
-		cli.Notef(t.cmd, "%s, which is after --since, so earlier changes are not counted", all.HistoryStart())
 		_, oldest := all.Revisions()
+		if oldest > 1 {
+			cli.Notef(t.cmd, "%s, which is after --since, so earlier changes are not counted", all.HistoryStart())
+		}
 		return max(oldest, 1), nil
 	}
 	return revision, err

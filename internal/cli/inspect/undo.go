@@ -155,6 +155,9 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	if err == nil {
 		plan, err = undo.New(ctx, all.Store, *r)
 	}
+	if mid, ok := errors.AsType[*undo.MidReleaseError](err); ok {
+		return nil, fmt.Errorf("%w; to go back to before it began, run:\n  %s --revision=%d", err, all.CommandWithout("at", "revision"), mid.Before)
+	}
 	if (errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted)) && all.AddBackups(ctx, true) {
 		return u.read(ctx, args)
 	} else if err != nil {
@@ -186,9 +189,12 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 	case len(plan.Problems) > 0 && len(plan.Steps) == 0:
 		return fmt.Errorf("%s cannot be taken back", problems)
 	case len(plan.Problems) > 0 && !u.partial:
-		return fmt.Errorf("nothing was changed, because %s cannot be taken back; to take back the others, add --partial", problems)
+		return fmt.Errorf("nothing was changed, because %s cannot be taken back; fix the causes (docs/undo.md#when-undo-refuses), "+
+			"or add --partial to take back the others", problems)
 	case len(plan.Steps) == 0 && u.namespaced && !u.cmd.Flags().Changed("namespace"):
 		cli.Notef(u.cmd, "only the namespace default was compared; for others, use -n or -A")
+	case len(plan.Steps) == 0 && len(u.request.By) > 0:
+		cli.Notef(u.cmd, "keelson log --summary lists the writers and the times of their changes")
 	case len(plan.Steps) == 0:
 		cli.Notef(u.cmd, "changes at the selected second or revision stay; to take one of those back, select an earlier one")
 	case u.dryRun:

@@ -17,7 +17,7 @@ var leftHeadings = []struct {
 	{undo.Owners, "Left, because undo does not change the owners of an object:"},
 	{undo.Finalizers, "Left, because a controller may have to clean up (--include=finalizers overrides this):"},
 	{undo.Jobs, "Left, because they would run again (--include=jobs overrides this):"},
-	{undo.Unattributed, "Left, because Kubernetes does not record who deletes an object or a field (add unknown to --by to include them):"},
+	{undo.Unattributed, "Left, because Kubernetes has not recorded their writer (add unknown to --by to include them):"},
 	{undo.Data, "Left to protect data (--include=data overrides this):"},
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/webdata"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
@@ -39,6 +40,9 @@ func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (*web.Tim
 		}
 		if err := s.addPlan(ctx, all, q, t); err != nil {
 			t.Plan = "There is no plan: " + err.Error()
+			if errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted) {
+				t.Plan += "\nIn a terminal, keelson undo also searches the server's backups."
+			}
 		}
 		return nil
 	})
@@ -65,10 +69,15 @@ func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.Timel
 		return fmt.Errorf("%q is not a revision", q.Revision)
 	}
 	plan, err := undo.New(ctx, all.Store, r)
+	for mid := new(undo.MidReleaseError); errors.As(err, &mid); {
+		r.Revision, t.Moment = mid.Before, time.Time{}
+		t.Plan = "This plan goes further back, because " + mid.Error() + ".\n"
+		plan, err = undo.New(ctx, all.Store, r)
+	}
 	if err != nil {
 		return err
 	}
-	t.Plan = planText(plan, r.Revision)
+	t.Plan += planText(plan, r.Revision)
 	if len(plan.Steps) == 0 {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -99,5 +98,8 @@ func (o *Reader) ExactRevision(ctx context.Context) (int64, error) {
 func (o *Reader) ExactRevisionAt(ctx context.Context, at time.Time) (int64, error) {
 	var doubt error
 	revision, err := o.RevisionAt(ctx, at, false, o.copiedBy(at), func(format string, args ...any) { doubt = fmt.Errorf(format, args...) })
-	return revision, cmp.Or(err, doubt)
+	if err == nil && doubt != nil {
+		err = fmt.Errorf("the exact state at that time is unknown: %w; for the last known state, use --revision=%d", doubt, revision)
+	}
+	return revision, err
 }

@@ -58,7 +58,7 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 		} else {
 			e = managers.Parse(v)
 			line = o.LineOf(e)
-			line.generated = len(line.By) == 0 && e.Object.Fields != nil && Generated(e.Object) && (!e.Deleted || !Irreplaceable(e.Resource))
+			line.generated = len(line.By) == 0 && presumablyRoutine(e)
 		}
 		if (withStatus || line.DropStatus()) && (o.SelectedBefore(e, e.Before) || o.Selects(e)) {
 			lines, stored = append(lines, line), true
@@ -136,7 +136,7 @@ type LogLine struct {
 
 	key       string
 	brief     bool // its fields were not read
-	generated bool // its writer is unknown, and the object is a controller's
+	generated bool // its writer is unknown, but presumably a controller
 }
 
 type logField struct {

@@ -88,11 +88,17 @@ func (g *group) add(l *LogLine) {
 	if g.whole.Routine || len(g.bursts) > maxBursts {
 		return
 	}
-	times := g.whole.Times
-	if n := len(times); g.bursts == nil || n > 1 && times[n-1]-times[n-2] > pauseSeconds {
+	if g.bursts == nil || g.endsBurst(l) {
 		g.bursts = append(g.bursts, newActivity(l, false))
 	}
 	g.bursts[len(g.bursts)-1].add(l)
+}
+
+// endsBurst reports whether the newest change follows a pause, or would mix edits with a creation or deletion.
+func (g *group) endsBurst(l *LogLine) bool {
+	times, n, last := g.whole.Times, len(g.whole.Times), g.bursts[len(g.bursts)-1].Change
+	paused := n > 1 && times[n-1]-times[n-2] > pauseSeconds
+	return last != logDeleting && (paused || (l.Change == logChanged) != (last == logChanged))
 }
 
 func newActivity(first *LogLine, routine bool) *Activity {
@@ -143,7 +149,7 @@ func (a *Activity) addField(f logField) {
 
 // Describe is LogLine.Describe with the number of changes.
 func (a *Activity) Describe(most int) string {
-	if a.Changes == 1 || a.Change == logDeleted && !a.Routine {
+	if a.Changes == 1 {
 		return a.LogLine.Describe(most)
 	}
 	return fmt.Sprintf("%d changes: %s", a.Changes, a.LogLine.Describe(most))

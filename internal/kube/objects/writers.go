@@ -85,9 +85,14 @@ func Disposable(o object.Object) bool {
 	return left != "" && (left != manifest.Ended || Owned(o.Fields))
 }
 
-// Generated reports whether a controller has created an object.
-func Generated(o object.Object) bool {
-	return Owned(o.Fields) || OnlyControllers(Managers(o.Fields)) || Disposable(o)
+// presumablyRoutine judges a decoded change without a known writer by its object.
+func presumablyRoutine(e *Entry) bool {
+	switch o := e.Object; {
+	case o.Fields == nil, e.Deleted && Irreplaceable(e.Resource), e.Resource.Kind == "Node":
+		return false
+	default:
+		return Owned(o.Fields) || OnlyControllers(Managers(o.Fields)) || Disposable(o)
+	}
 }
 
 // Irreplaceable reports whether a controller's replacement for a deleted object would have other contents.

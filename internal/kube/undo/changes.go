@@ -195,46 +195,6 @@ func (p *planner) add(ctx context.Context, all differences, wanted func(*differe
 	return err
 }
 
-var errGap = errors.New("some of its changes are missing from the history, so their writers are unknown")
-
-// attribute returns the differences that the requested writers have begun, each from just before their first change.
-func (p *planner) attribute(ctx context.Context, all differences) (differences, error) {
-	s := past.Selection{Ranges: []past.Range{past.Prefix(p.Prefix)}, Before: true, Pick: past.PickEdits, After: p.Revision}
-	s.Match = func(key []byte) bool { return all[string(key)] != nil }
-	theirs, unattributed, managers := make(differences), make(differences), p.NewManagerHistory()
-	err := p.Versions(ctx, s, func(v *past.Version) error {
-		if max(v.Revision, v.ThinnedUntil) <= p.Revision {
-			return nil
-		}
-		key, line := string(v.Key), p.LineOf(managers.Parse(v))
-		switch d := all[key]; {
-		case d.err != nil, v.Thinned > 0, v.Unseen != 0:
-			d.err, theirs[key] = cmp.Or(d.err, errGap), d
-		case !line.IsEdit():
-		case p.By.Match(line.By...) && theirs[key] == nil:
-			d = &difference{Entry: d.Entry, latest: d.latest}
-			if v.Before != nil {
-				d.earlier = &past.Version{Key: []byte(key), Value: bytes.Clone(v.Before), Revision: v.Revision - 1}
-				d.earlier.Created = cmp.Or(all[key].earlier, v).Created
-			}
-			theirs[key] = p.decode(d)
-		case p.By.Match(line.By...), objects.OnlyControllers(line.By):
-		case theirs[key] != nil:
-			text := fmt.Sprintf("conflict with a later change by %s at revision %d (%s)", objects.WriterText(line.By), v.Revision, line.Describe(3))
-			theirs[key].conflict = cmp.Or(theirs[key].conflict, text)
-		case len(line.By) == 0:
-			unattributed[key] = d
-		}
-		return nil
-	})
-	for _, d := range unattributed.sorted() {
-		if theirs[d.Key] == nil && !d.routine() {
-			p.leave(Unattributed, d, d.event())
-		}
-	}
-	return theirs, err
-}
-
 func uidOf(fields map[string]any) string { return nested.String(fields, "metadata", "uid") }
 
 func ownersOf(fields map[string]any) []any { return nested.List(fields, "metadata", "ownerReferences") }

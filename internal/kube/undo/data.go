@@ -57,6 +57,31 @@ func (p *planner) lossByDeletion(g *graph, d *difference) string {
 	return ""
 }
 
+// keepDependencies spares what the objects that stay for their data still need, such as a database's password.
+func (p *planner) keepDependencies(context.Context) error {
+	p.plan.Steps = slices.DeleteFunc(p.plan.Steps, func(s *Step) bool {
+		i := slices.IndexFunc(p.kept, func(kept *difference) bool { return s.Action == Delete && kept.mayNeed(s.difference) })
+		if i >= 0 {
+			p.leave(Data, s.difference, "not deleted: "+p.kept[i].title()+" stays, and may need it")
+		}
+		return i >= 0
+	})
+	return nil
+}
+
+func (d *difference) mayNeed(other *difference) bool {
+	if d.Namespace != other.Namespace && d.Namespace != "" && other.Namespace != "" || d.now["spec"] == nil {
+		return false
+	}
+	switch other.Resource.Kind {
+	case "NetworkPolicy":
+		return d.Namespace != "" && !holdsData(d.Resource)
+	case "Secret", "ConfigMap", "ServiceAccount", "Service", "StorageClass", "PriorityClass":
+		return d.Resource.Kind != "CustomResourceDefinition" && strings.Contains(valueText(d.now["spec"]), ":"+valueText(other.Name))
+	}
+	return false
+}
+
 // protectData keeps the fields whose earlier values could destroy data. kind is empty for a custom resource.
 func (r *reversion) protectData(kind string) {
 	keep := func(path ...string) {

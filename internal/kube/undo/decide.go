@@ -102,6 +102,7 @@ func (p *planner) planDeletion(ctx context.Context, d *difference) error {
 	switch {
 	case loss != "" && !p.includes(Data):
 		p.leave(Data, d, "not deleted: "+loss)
+		p.kept = append(p.kept, d)
 	case d.conflict != "":
 		p.refuse(d, d.conflict)
 	default:
@@ -136,6 +137,7 @@ func (p *planner) planRevert(ctx context.Context, d *difference) error {
 		}
 		if n := g.dependent(uidOf(d.now), func(n *node) bool { return n.data && !n.disposable && n.created > p.Revision }); n != nil {
 			p.leave(Data, d, "not reverted: its controller could delete the new "+n.title)
+			p.kept = append(p.kept, d)
 			return nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
@@ -23,12 +24,45 @@ func releaseOf(fields map[string]any) release {
 	return release{nested.String(annotations, "meta.helm.sh/release-namespace"), nested.String(annotations, "meta.helm.sh/release-name")}
 }
 
+// recordOf returns the release whose record a key holds, or zero. The value may be encrypted.
+func recordOf(d *difference) release {
+	name, ok := strings.CutPrefix(d.Name, recordPrefix)
+	if !ok {
+		return release{}
+	}
+	return release{d.Namespace, strings.TrimSuffix(name, path.Ext(name))}
+}
+
+// MidReleaseError means that Helm was at work at the requested revision. In that state, it would refuse the next upgrade.
+type MidReleaseError struct {
+	Release string
+	Before  int64 // the revision before Helm began
+}
+
+func (e *MidReleaseError) Error() string {
+	return "at that moment, Helm had changed only a part of the release " + printable.Line(e.Release)
+}
+
+func (p *planner) checkReleases(context.Context) error {
+	for _, d := range p.selected.sorted() {
+		then, now := nested.String(d.then, "metadata", "labels", "status"), nested.String(d.now, "metadata", "labels", "status")
+		switch r := recordOf(d); {
+		case r == release{}, then == now:
+		case then == "uninstalling":
+			return &MidReleaseError{r.name, min(d.earlier.Revision, p.Revision) - 1}
+		case strings.HasPrefix(then, "pending-") && d.now != nil: // otherwise it was stuck, and an undo may have removed it
+			return &MidReleaseError{r.name, min(d.earlier.Created, p.Revision) - 1}
+		}
+	}
+	return nil
+}
+
 // selectReleases adds the objects that the changed releases of a namespace have outside it, such as ClusterRoles.
 func (p *planner) selectReleases(ctx context.Context) error {
 	changed := make(map[release]bool)
 	for _, d := range p.selected {
-		if strings.HasPrefix(d.Name, recordPrefix) {
-			changed[release{d.Namespace, nested.String(d.either(), "metadata", "labels", "name")}] = true
+		if r := recordOf(d); r != (release{}) {
+			changed[r] = true
 		}
 	}
 	if len(changed) == 0 || len(p.Targets)+len(p.Labels) > 0 || p.AllNamespaces {

@@ -2,7 +2,7 @@
 //
 // New makes a Plan from the store alone:
 //
-//  1. Find the objects that differ from that state (changes.go), also among those of a Helm release (helm.go).
+//  1. Find the objects that differ from that state (changes.go, helm.go), and who changed them (writers.go).
 //  2. Decide what to do with each (decide.go). Deleted objects go to package undelete (recreate.go).
 //  3. Work out what a reverted object looks like (revert.go), without the fields of controllers
 //     (ownership.go) or those that protect data (data.go).
@@ -94,6 +94,7 @@ type planner struct {
 	plan Plan
 
 	selected differences
+	kept     []*difference          // to protect data
 	around   map[string]differences // all differences by namespace; "" is the cluster
 	graphs   map[string]*graph      // likewise
 }
@@ -104,7 +105,8 @@ func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
 	p.plan = Plan{Left: make(map[Reason][]string), request: r}
 	p.plan.Newest, _ = store.Revisions()
 	for _, stage := range []func(context.Context) error{
-		p.selectChanges, p.selectReleases, p.findAutoscalers, p.decideAll, p.planRecreation, p.warnOfReleases, p.identifyCluster,
+		p.selectChanges, p.checkReleases, p.selectReleases,
+		p.findAutoscalers, p.decideAll, p.keepDependencies, p.planRecreation, p.warnOfReleases, p.identifyCluster,
 	} {
 		if err := stage(ctx); err != nil {
 			return nil, err
