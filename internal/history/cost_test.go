@@ -120,7 +120,7 @@ func TestCost(t *testing.T) {
 	plan, err := undelete.New(ctx, o, undelete.Request{Targets: targets, Apply: true})
 	reads("undelete", 600, err == nil && len(plan.Objects) == 51, err)
 
-	usage, _, _, err := o.Writes(ctx)
+	usage, _, _, err := o.Writes(ctx, objects.Breakdown{}, time.Time{})
 	var total int64
 	for _, amount := range usage {
 		total += amount.Count
