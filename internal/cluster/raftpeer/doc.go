@@ -1,6 +1,6 @@
 // Package raftpeer is the gRPC transport between the nodes of a Raft cluster.
 //
-// Each peer gets two streams, one for entries and one for all other messages, so that a
+// Each peer gets two connections, one for entries and one for all other messages, so that a
 // heartbeat never waits behind a large batch. Raft tolerates the reordering. A message that
 // cannot be sent is dropped, and Raft is told that the peer is unreachable.
 //

@@ -3,6 +3,7 @@ package raftpeer
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -16,10 +17,10 @@ import (
 func TestWrongNodeAtFormerAddress(t *testing.T) {
 	t.Parallel()
 	wrong, _ := newPeers(t, 3)
-	var caller atomic.Value
+	var callers sync.Map
 	_, address := serve(t, func(_ any, s grpc.ServerStream) error {
 		from, _ := grpcpeer.FromContext(s.Context())
-		caller.Store(from.Addr.String())
+		callers.Store(from.Addr.String(), true)
 		return wrong.receive(s)
 	})
 	_, port, _ := net.SplitHostPort(address)
@@ -31,15 +32,25 @@ func TestWrongNodeAtFormerAddress(t *testing.T) {
 	if err := peers.Set(2, "node.invalid:"+port); err != nil {
 		t.Fatal(err)
 	}
-	route := peers.peers[2].route
+	route := peers.peers[2].others.route
+	reaches := func(d *dialed) bool {
+		if d == nil {
+			return false
+		}
+		_, called := callers.Load(d.conn.LocalAddr().String())
+		return called
+	}
 	var last *dialed
 	testaid.Eventually(t, "the wrong node is reached", func() bool {
 		last = route.last.Load()
-		return last != nil && caller.Load() == last.conn.LocalAddr().String()
+		return reaches(last)
 	})
 	if route.moved(t.Context(), last) {
 		t.Error("the name has not changed, but the node counts as moved")
 	}
 	current.Store("127.0.0.2")
-	testaid.Eventually(t, "there is a new connection", func() bool { return caller.Load() != last.conn.LocalAddr().String() })
+	testaid.Eventually(t, "there is a new connection", func() bool {
+		next := route.last.Load()
+		return next != last && reaches(next)
+	})
 }

@@ -27,22 +27,23 @@ import (
 type peer struct {
 	id        uint64
 	addresses []string
-	conn      *grpc.ClientConn
-	creds     *recordingCreds // of conn
-	route     *route          // of conn
 	traffic   *traffic
 	stuck     atomic.Bool                 // the node takes no entries; see Disks
 	refused   atomic.Bool                 // the node had no room for the last snapshot
 	damaged   atomic.Pointer[damagePause] // nil unless the last snapshot was damaged
-	entries   queue
+	entries   queue                       // its connection also carries snapshots and forwarded requests
 	others    queue
 	ctx       context.Context // of all streams; ends with close
 	cancel    context.CancelFunc
 	done      sync.WaitGroup
 }
 
-// queue holds outgoing messages. It outlives the streams that send them.
+// queue holds outgoing messages, and has a connection for them. It outlives the streams that send them.
 type queue struct {
+	conn  *grpc.ClientConn
+	creds *recordingCreds // of conn
+	route *route          // of conn
+
 	waiting chan *raftpb.Message
 	sending sync.Mutex     // held while a message is handed to the stream
 	stream  *messageStream // sending; nil while there is none
@@ -73,9 +74,28 @@ func streamBytes(m *raftpb.Message) int { return 5 + proto.Size(m) }
 
 // dial connects to node id. The caller holds ps.mu.
 func (ps *Peers) dial(id uint64, addresses []string) (*peer, error) {
-	creds := recording(ps.opt.Credentials)
-	route := &route{dialer: ps.dialer, doubts: make(chan struct{}, 1)}
-	conn, err := dial(addresses, creds, grpc.WithContextDialer(route.connect),
+	p := &peer{id: id, addresses: addresses, traffic: ps.trafficWith(id)}
+	if err := ps.open(&p.entries, addresses); err != nil {
+		return nil, err
+	}
+	if err := ps.open(&p.others, addresses); err != nil {
+		return nil, errors.Join(err, p.entries.conn.Close())
+	}
+	p.ctx, p.cancel = context.WithCancel(ps.outgoing(context.Background(), id))
+	for _, q := range []*queue{&p.entries, &p.others} {
+		p.done.Go(func() { ps.pump(p, q) })
+		p.done.Go(func() { ps.ping(p, q) })
+		p.done.Go(func() { q.route.watch(p.ctx) })
+	}
+	return p, nil
+}
+
+// open sets up a queue and its connection.
+func (ps *Peers) open(q *queue, addresses []string) (err error) {
+	q.waiting = make(chan *raftpb.Message, queued)
+	q.creds = recording(ps.opt.Credentials)
+	q.route = &route{dialer: ps.dialer, doubts: make(chan struct{}, 1)}
+	q.conn, err = dial(addresses, q.creds, grpc.WithContextDialer(q.route.connect),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: sendTimeout,
@@ -84,20 +104,7 @@ func (ps *Peers) dial(id uint64, addresses []string) (*peer, error) {
 		grpc.WithInitialWindowSize(answerWindow), grpc.WithInitialConnWindowSize(answerWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 	)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(ps.outgoing(context.Background(), id))
-	p := &peer{
-		id: id, addresses: addresses, conn: conn, creds: creds, route: route, traffic: ps.trafficWith(id), ctx: ctx, cancel: cancel,
-	}
-	for _, q := range []*queue{&p.entries, &p.others} {
-		q.waiting = make(chan *raftpb.Message, queued)
-		p.done.Go(func() { ps.pump(p, q) })
-	}
-	p.done.Go(func() { ps.ping(p) })
-	p.done.Go(func() { route.watch(ctx) })
-	return p, nil
+	return err
 }
 
 // put queues m, and reports false if the queue is full.
@@ -160,7 +167,7 @@ func (q *queue) use(s *messageStream) {
 func (p *peer) close() error {
 	p.cancel()
 	p.done.Wait()
-	return p.conn.Close()
+	return errors.Join(p.entries.conn.Close(), p.others.conn.Close())
 }
 
 // pump sends the messages in q until p closes, and reopens the stream when it fails.
@@ -188,7 +195,7 @@ func (ps *Peers) pump(p *peer, q *queue) {
 			return // this node was removed, and the leader may never tell it
 		}
 		why := code.String()
-		if failed := p.creds.failed(); failed != nil && code == codes.Unavailable {
+		if failed := q.creds.failed(); failed != nil && code == codes.Unavailable {
 			why, err = failed.Error(), failed
 		} else if known, ok := status.FromError(err); ok { // without gRPC's code
 			err = errors.New(known.Message())
@@ -199,7 +206,7 @@ func (ps *Peers) pump(p *peer, q *queue) {
 			logger.WithError(err).Warn("cannot connect to the node; trying again")
 			lost = why
 		}
-		p.route.doubt()
+		q.route.doubt()
 		ps.lost(p.id)
 		ps.checkGone(p.ctx, p.id)
 		// Messages that have waited are out of date. gRPC pauses between two
@@ -226,7 +233,7 @@ func (p *peer) stream(ctx context.Context, q *queue, moved func() bool, connecte
 	if q == &p.others {
 		ctx = metadata.AppendToOutgoingContext(ctx, headerCredit, "")
 	}
-	opened, err := p.conn.NewStream(ctx, twoWay, messagesMethod)
+	opened, err := q.conn.NewStream(ctx, twoWay, messagesMethod)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
+	grpcpeer "google.golang.org/grpc/peer"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // stubNode accepts all messages, and writes an endless snapshot.
@@ -147,5 +151,33 @@ func TestSendDoesNotWait(t *testing.T) {
 				<-sent
 			}
 		})
+	}
+}
+
+// TestHeartbeatsHaveOwnConnection: TCP delivers in order, so a second stream is not enough.
+func TestHeartbeatsHaveOwnConnection(t *testing.T) {
+	t.Parallel()
+	var senders sync.Map // by type of message
+	_, address := serve(t, func(_ any, s grpc.ServerStream) error {
+		from, _ := grpcpeer.FromContext(s.Context())
+		for {
+			m := new(raftpb.Message)
+			if err := s.RecvMsg(m); err != nil {
+				return err
+			}
+			senders.Store(m.GetType(), from.Addr.String())
+		}
+	})
+	peers, _ := connectTo(t, address)
+	senderOf := func(typ raftpb.MessageType) (sender any) {
+		testaid.Eventually(t, typ.String()+" arrives", func() bool {
+			peers.Send([]*raftpb.Message{{Type: &typ, From: new(uint64(1)), To: new(uint64(2))}})
+			sender, _ = senders.Load(typ)
+			return sender != nil
+		})
+		return sender
+	}
+	if entries := senderOf(raftpb.MsgApp); entries == senderOf(raftpb.MsgHeartbeat) {
+		t.Errorf("entries and heartbeats both come from %s", entries)
 	}
 }

@@ -130,7 +130,7 @@ func (p *peer) writeSnapshot(ctx context.Context, node Snapshots, timeout time.D
 			err = errStalled
 		}
 	}()
-	s, err := p.conn.NewStream(ctx, oneWay, snapshotMethod)
+	s, err := p.entries.conn.NewStream(ctx, oneWay, snapshotMethod)
 	if err != nil {
 		return err
 	}

@@ -90,17 +90,17 @@ func (ps *Peers) failed(id uint64) {
 	}
 }
 
-// ping measures the round-trip time to p periodically, until p closes.
-func (ps *Peers) ping(p *peer) {
+// ping measures the round-trip time to p periodically, until p closes. That also reveals a dead connection before Raft needs it.
+func (ps *Peers) ping(p *peer, q *queue) {
 	for {
 		pause := pingInterval / 10
-		if p.conn.GetState() == connectivity.Ready { // otherwise the time would include connecting
+		if q.conn.GetState() == connectivity.Ready { // otherwise the time would include connecting
 			pause = pingInterval
 			ctx, cancel := context.WithTimeout(p.ctx, sendTimeout)
 			start := time.Now()
-			err := p.conn.Invoke(ctx, pingMethod, new(wrapperspb.BytesValue), new(wrapperspb.BytesValue))
+			err := q.conn.Invoke(ctx, pingMethod, new(wrapperspb.BytesValue), new(wrapperspb.BytesValue))
 			cancel()
-			if err == nil {
+			if err == nil && q == &p.others {
 				ps.opt.OnRoundTrip(p.id, time.Since(start))
 			}
 		}
@@ -145,7 +145,7 @@ func (ps *Peers) Disks(ctx context.Context) map[uint64]DiskState {
 	for i, p := range peers {
 		asking.Go(func() {
 			answer := new(wrapperspb.BytesValue)
-			if p.conn.Invoke(ctx, pingMethod, new(wrapperspb.BytesValue), answer) == nil {
+			if p.others.conn.Invoke(ctx, pingMethod, new(wrapperspb.BytesValue), answer) == nil {
 				answers[i] = answer
 			}
 		})

@@ -282,7 +282,7 @@ func (ps *Peers) Conn(id uint64) *grpc.ClientConn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if p := ps.peers[id]; p != nil {
-		return p.conn
+		return p.entries.conn
 	}
 	return nil
 }
