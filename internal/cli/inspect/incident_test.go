@@ -17,7 +17,7 @@ import (
 
 // checkIncident compares the answers that come from the index of an aged store with its full log.
 func checkIncident(t *testing.T, server string) {
-	ago := func(hours time.Duration) string { return time.Now().Add(-hours * time.Hour).Format(time.RFC3339) }
+	ago := func(hours int) string { return time.Now().Add(-time.Duration(hours) * time.Hour).Format(time.RFC3339) }
 	scope, until := " --from="+server+" --since="+ago(20), " --until="+ago(2)
 	count := func(line string) (all, edits int) {
 		stdout, _, _ := clitest.Run(t, nil, strings.Fields(line+" -o json")...)

@@ -112,7 +112,7 @@ func (o *Store) Sizes(ctx context.Context, b Breakdown, since int64) (Usage, err
 			a.Growth = a.Bytes
 		}
 		usage.add(name, e.Namespace, a)
-		return nil
+		return ctx.Err()
 	}
 	s := past.In(past.Prefix(""))
 	if since != 0 {
