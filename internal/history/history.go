@@ -208,7 +208,7 @@ func (a *answer) moment(ctx context.Context) error {
 		for i := range versions {
 			if v := &versions[i]; v.Time > a.Time && v.Revision >= a.history.Oldest {
 				over = min(over, v.Revision)
-			} else if v.Time != 0 && v.Time <= a.Time {
+			} else if v.Time != 0 && v.Time <= a.Time && v.Thinned == 0 { // with more packs, a run may begin earlier
 				under = max(under, v.Revision)
 			}
 		}

@@ -170,12 +170,17 @@ func (m *model) open() past.Reader {
 // TestModel compares the answers with what was written, while noise fills the history many times.
 func TestModel(t *testing.T) {
 	history.SetWindow(t, 40)
+	const splitRun = "a time within a run that spans packs"
 	for name, datastore := range map[string]func(*testing.T) string{
 		"SQLite":     func(*testing.T) string { return "" },
 		"PostgreSQL": func(t *testing.T) string { return pgtest.ForTest(t).URL("postgres") },
 		"MySQL":      func(t *testing.T) string { return mytest.ForTest(t).URL("history") },
+		splitRun:     func(*testing.T) string { return "" },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == splitRun {
+				t.Setenv("KEELSON_SEED", "1798729870364457194")
+			}
 			m := &model{T: t, random: testaid.NewRandom(t), current: make(map[string][]byte)}
 			m.clock.Store(time.Now().Unix())
 			cfg := config(t)
