@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -95,6 +96,10 @@ func TestTenants(t *testing.T) {
 			}
 			ways := strings.Split(strings.TrimSpace(intrusions), "\n")
 			for i, name := range names {
+				// The time limit is for a hang, so progress restarts it.
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				t.Cleanup(cancel)
+				e.ctx = ctx
 				var tenant *env
 				if cluster {
 					e.transcript("- login " + name + " x")
