@@ -20,11 +20,8 @@ func (j *Journaled) FailAppend(persisted bool) {
 	}
 }
 
-// Hold lets each batch that fits go to the journal, and brings it to the database only
-// when it must be there.
-func (j *Journaled) Hold() {
-	j.quickly, j.behind.Delay, j.newest = time.Hour, time.Hour, time.Now()
-}
+// Hold brings batches to the database only when they must be there.
+func (j *Journaled) Hold() { j.behind.Delay = time.Hour }
 
 // Pause stops the writing to the database in the background, until resume is called.
 func (j *Journaled) Pause() (resume func()) {
@@ -39,7 +36,7 @@ func (j *Journaled) Pending() int {
 	return pending
 }
 
-// Idle makes each batch look as if it came long after the one before.
+// Idle lets only lazy batches collect.
 func (j *Journaled) Idle(lazyDelay time.Duration) {
-	j.quickly, j.behind.Delay, j.behind.lazyDelay = 0, 0, lazyDelay
+	j.behind.Delay, j.behind.lazyDelay = 0, lazyDelay
 }

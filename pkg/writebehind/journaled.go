@@ -6,14 +6,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// quickly is how soon a batch must follow the one before to go to the journal, and how long
-// the database may lack it.
-const quickly = 100 * time.Millisecond
+// journalDelay is how long the database may lack an ordinary batch. A transaction costs the disk as
+// much as ten journal entries. docs/sql.md and docs/backup.md state this lag.
+const journalDelay = 10 * time.Second
 
 // retryWait is the time between attempts to write to a database that another program has
 // locked.
@@ -22,16 +21,13 @@ const retryWait = time.Second
 // Journaled is the log of a server alone. Without SyncLazily, Append returns when a batch is
 // durable:
 //
-//	small, and soon after the one before ─▶ in the journal; run brings it to the database
-//	small, and lazy (package lazy)       ─▶ the same, but run waits for up to lazyDelay
-//	any other                            ─▶ in the database, with all that it lacks
+//	small ─▶ in the journal; run brings it to the database within journalDelay or lazyDelay
+//	large ─▶ in the database, with all that it lacks
 //
 // Readers get what the database lacks from memory.
 type Journaled struct {
 	local   *sqlite.Log
 	behind  *Log               // with the newest batches
-	quickly time.Duration      // the constant, but in tests
-	newest  time.Time          // when the newest Append ended; belongs to Append, or to syncLoop if there is one
 	syncer  *syncer            // nil without SyncLazily
 	cancel  context.CancelFunc // ends run; nil before Load
 	stopped sync.WaitGroup     // run
@@ -43,8 +39,8 @@ var _ eventlog.Log = (*Journaled)(nil)
 
 // NewJournaled returns the log in local, which nobody else writes to. Close closes local.
 func NewJournaled(local *sqlite.Log) *Journaled {
-	j := &Journaled{local: local, behind: New(local, eventlog.Head{}), quickly: quickly}
-	j.behind.Delay, j.behind.Patient = quickly, func() bool { return true }
+	j := &Journaled{local: local, behind: New(local, eventlog.Head{})}
+	j.behind.Delay, j.behind.Patient = journalDelay, func() bool { return true }
 	return j
 }
 
@@ -108,8 +104,7 @@ func (j *Journaled) append(ctx context.Context, batch *eventlog.Batch) error {
 	if j.syncer != nil {
 		return j.appendLazily(ctx, batch)
 	}
-	defer func() { j.newest = time.Now() }()
-	if (time.Since(j.newest) < j.quickly || lazy.All(batch.Records)) && !j.behind.Starved() {
+	if !j.behind.Starved() {
 		data, err := j.local.Journal(ctx, batch)
 		if err != nil {
 			return err

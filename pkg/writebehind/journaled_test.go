@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	_ "modernc.org/sqlite" // the driver of the SQL shell
@@ -125,6 +126,31 @@ func TestIdleRenewals(t *testing.T) {
 		h.check(h.crashed(), "after kill -9", nil)
 		then()
 		testaid.Eventually(t, "the database has everything", func() bool { return h.log.Pending() == 0 })
+	}
+}
+
+// TestSteadyWrites: writes that are far apart share a transaction, which follows within 10 s or at a clean stop.
+func TestSteadyWrites(t *testing.T) {
+	for _, lazily := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := &history{t: t, random: rand.New(rand.NewPCG(1, 0)), log: open(t, t.TempDir())}
+			if lazily {
+				testaid.Must(t, h.log.SyncLazily(t.Context(), time.Hour))
+			}
+			_, err := h.log.Load(t.Context(), func(*eventlog.Record) error { return nil })
+			testaid.Must(t, err)
+			var pending []int
+			for range 6 {
+				h.append(1, 1000)
+				time.Sleep(2 * time.Second)
+				synctest.Wait()
+				pending = append(pending, h.log.Pending())
+			}
+			testaid.Must(t, h.log.Close())
+			if !slices.Equal(pending, []int{1, 2, 3, 4, 0, 1}) || h.log.Pending() > 0 {
+				t.Errorf("lazily: %t: the database has lacked %v batches, and %d after the stop", lazily, pending, h.log.Pending())
+			}
+		})
 	}
 }
 

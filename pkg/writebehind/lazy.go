@@ -113,7 +113,6 @@ func (j *Journaled) syncLoop(ctx context.Context) {
 			continue
 		}
 		s.began.Store(nil)
-		j.newest = time.Now()
 	}
 }
 
@@ -124,7 +123,7 @@ func (j *Journaled) syncOnce(ctx context.Context, position eventlog.Position) er
 	if err != nil || batch == nil || batch.Position() > position {
 		return err
 	}
-	if batch.Position() == position && time.Since(j.newest) < j.quickly {
+	if batch.Position() == position {
 		data, err := j.local.Journal(ctx, batch)
 		if err != nil && !errors.Is(err, eventlog.ErrFull) {
 			return err

@@ -27,10 +27,11 @@ const (
 	// pendingBytes is how much may be pending. Beyond that, Room waits.
 	pendingBytes = 8 << 20
 
-	// lazyDelay is how long lazy batches may collect, and lazyBatches how many: half of what the
-	// journal holds. A transaction for each would write ten times as much to the disk.
-	lazyDelay   = time.Minute
-	lazyBatches = 256
+	// writtenBatches may collect: half of what the journal holds.
+	writtenBatches = 256
+
+	// lazyDelay is how long lazy batches may collect.
+	lazyDelay = time.Minute
 )
 
 // fullPause is the time between attempts to write to a full disk.
@@ -167,7 +168,7 @@ func (w *Log) Add(data []byte, batch *eventlog.Batch, own bool) (stale, err erro
 	w.pending += len(data)
 	w.advance(batch)
 	switch {
-	case w.pending >= writtenBytes, patient && len(w.batches)-w.written == lazyBatches:
+	case w.pending >= writtenBytes, len(w.batches)-w.written == writtenBatches:
 		w.schedule(0)
 	case patient:
 		w.schedule(w.lazyDelay)

@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
-// A transaction for each small batch costs several times what the batch itself does. Lazy
-// batches, and those in quick succession, go to a journal first (Log.Journal), and to the
+// A transaction for each small batch costs several times what the batch itself does. Small
+// batches therefore go to a journal first (Log.Journal), and to the
 // database a little later, many in one transaction (package writebehind). The journal is
 // a small file, and an entry is one write of whole pages. Package sqlitefile has the format,
 // and tells damage from a power cut.
@@ -141,7 +141,10 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 func (j *journal) allocate(end int64) {
 	if end > j.allocated {
 		j.allocated = min(end+journalStep, j.pages)
-		_, _ = j.file.WriteAt(make([]byte, (j.allocated-end)*pageSize), end*pageSize) // optional; the sync reports a bad disk
+		// After one large write, Linux would cache these pages as a unit, and count them all for each entry.
+		for zeros := make([]byte, pageSize); end < j.allocated; end++ {
+			_, _ = j.file.WriteAt(zeros, end*pageSize) // optional; the sync reports a bad disk
+		}
 	}
 }
 
