@@ -37,6 +37,9 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 		return databaseCopy(path).Source(ctx, aside, logger)
 	}
 	log, err := open(ctx, dir, logger)
+	if errors.Is(err, sqlite.ErrLocked) {
+		return nil, fmt.Errorf("%w: stop that process, or read the running server by its address", err)
+	}
 	if errors.Is(err, syscall.EROFS) { // often a failing disk, which should not be mounted for writing
 		return nil, fmt.Errorf("%w: while keelson is stopped, copy the whole directory to a writable disk, and use the copy", err)
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -98,7 +97,7 @@ func (o *Reader) openReader(ctx context.Context, from part, second bool) (past.R
 		return o.openServer(ctx, at, second, cli.ElectionWait)
 	}
 	src, err := o.flags.Access.Open(ctx, o.cmd, at, second)
-	if errors.Is(err, eventlog.ErrLocked) || errors.Is(err, kine.ErrRunning) {
+	if errors.Is(err, kine.ErrRunning) {
 		err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, defaultServer)
 	}
 	if err != nil {

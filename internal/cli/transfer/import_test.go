@@ -101,7 +101,7 @@ func TestMovesCopy(t *testing.T) {
 	socket := testaid.ShortDir(t) + "/k.sock"
 	p := clitest.StartProcess(t, dir, nil, "--data-dir="+dir, "--listen-client-urls=unix://"+socket)
 	p.Says(clitest.Ready)
-	clitest.PrintsLine(t, clitest.ExitFailed, "in use by another process", "import", "--from", original, "--dry-run")
+	clitest.PrintsLine(t, clitest.ExitFailed, "stop that process, or read the running server", "import", "--from", original, "--dry-run")
 	link := filepath.Join(here, "current.db")
 	testaid.Must(t, os.Symlink(original, link))
 	clitest.PrintsLine(t, clitest.ExitFailed, "in use by another process", "import", "--from", link, "--dry-run")
