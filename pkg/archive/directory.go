@@ -1,9 +1,11 @@
 package archive
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -37,6 +39,10 @@ const partSuffix = ".tmp"
 
 // Put implements Blobs.
 func (d *directory) Put(_ context.Context, name string, data []byte) error {
+	return d.put(name, bytes.NewReader(data))
+}
+
+func (d *directory) put(name string, data io.Reader) error {
 	if err := os.Mkdir(d.path, 0o700); err == nil {
 		err = durable.Sync(d.data)
 		if err != nil {
@@ -46,7 +52,7 @@ func (d *directory) Put(_ context.Context, name string, data []byte) error {
 		return err
 	}
 	path := filepath.Join(d.path, name)
-	err := durable.Write(path, data)
+	err := durable.WriteFrom(path, data)
 	if err != nil {
 		_ = os.Remove(path + partSuffix)
 	}

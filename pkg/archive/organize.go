@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"math/big"
 	"slices"
@@ -16,7 +17,7 @@ const (
 	// The retention is divided into periods, and a pack stays within one, since it expires as a whole.
 	periods      = 24
 	maxPackBytes = 16 << 20
-	maxMerged    = 8
+	maxMerged    = 16
 	// Smaller plain segments wait for more, which spares an idle cluster's disk.
 	minPackBytes = 16 << 10
 	// In a shared database, plain segments outlive their packing by this long, because other
@@ -101,8 +102,10 @@ func (a *Archive) organizeOnce(ctx context.Context) (more bool, err error) {
 	v := &View{blobs: a.blobs, segments: a.readable(c.segments), compacted: math.MaxInt64}
 	r := v.newReader(ctx)
 	defer r.close()
+	r.spool.dir, _ = a.blobs.(*directory)
+	defer r.spool.close()
 	limits := a.limits(c)
-	limits.maxBytes = min(limits.maxBytes, a.allowance(c, headroom.History)/8) // a pack is on the disk twice while it is rewritten
+	limits.maxBytes = min(limits.maxBytes, a.allowance(c, headroom.History)/8) // a pack is on the disk several times while it is rewritten
 	if group := nextMerge(v.segments, limits); group != nil {
 		_, err = a.rewrite(ctx, r, group, nil)
 		return true, err
@@ -139,12 +142,16 @@ func (a *Archive) rewrite(ctx context.Context, r *reader, group []segment, thin 
 	if err != nil {
 		return 0, err
 	}
-	data, err := pack.Merge(ctx, earlier, packs, func(v *pack.Version) bool { return thin != nil && thin.Bit(int(v.Ref)) == 1 })
+	output := spool{dir: r.spool.dir}
+	defer output.close()
+	merged, err := output.add(func(values io.Writer) ([]byte, error) {
+		return pack.Merge(ctx, values, earlier, packs, func(v *pack.Version) bool { return thin != nil && thin.Bit(int(v.Ref)) == 1 })
+	})
 	if err != nil {
 		return 0, err
 	}
 	last := group[len(group)-1]
-	p := segment{packed: true, first: last.number, number: last.number, after: last.after, began: group[0].firstWritten(), written: last.written, bytes: int64(len(data))}
+	p := segment{packed: true, first: last.number, number: last.number, after: last.after, began: group[0].firstWritten(), written: last.written, bytes: merged.size()}
 	for _, s := range group { // servers that lost the lock may have left overlapping ones
 		p.first, p.after = min(p.first, s.firstNumber()), min(p.after, s.after)
 		p.through, p.thinnings = max(p.through, s.through), max(p.thinnings, s.thinnings)
@@ -154,7 +161,7 @@ func (a *Archive) rewrite(ctx context.Context, r *reader, group []segment, thin 
 	}
 	bounded, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	if err := a.blobs.Put(bounded, p.name(), data); err != nil {
+	if err := merged.store(bounded, a.blobs, p.name()); err != nil {
 		return 0, err
 	}
 	a.stamps[p] = a.stamps[last]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -26,6 +27,7 @@ type reader struct {
 	opened  map[segment]*pack.Pack
 	decoder codec.Decoder
 	payload []byte
+	spool   spool
 }
 
 func (v *View) newReader(ctx context.Context) *reader {
@@ -96,7 +98,7 @@ func (r *reader) open(segments []segment) (packs []*pack.Pack, err error) {
 	return packs, nil
 }
 
-// openOne indexes a plain segment in memory.
+// openOne indexes a plain segment in the spool.
 func (r *reader) openOne(s segment) (*pack.Pack, error) {
 	file := pack.File{
 		Size: s.bytes, Decoder: &r.decoder, Until: r.compacted,
@@ -106,22 +108,22 @@ func (r *reader) openOne(s segment) (*pack.Pack, error) {
 	if s.packed {
 		return pack.Open(file)
 	}
-	data := r.indexed[s]
-	if data == nil {
+	p := r.indexed[s]
+	if p == nil {
 		payload, err := r.unseal(s)
 		if err != nil {
 			return nil, err
 		}
-		if data, err = pack.FromSegment(payload); err != nil {
+		p, err = r.spool.add(func(values io.Writer) ([]byte, error) { return pack.FromSegment(values, payload) })
+		if err != nil {
 			return nil, r.blame(s, err)
 		}
 		if r.indexed == nil {
-			r.indexed = make(map[segment][]byte)
+			r.indexed = make(map[segment]*spooled)
 		}
-		r.indexed[s] = data
+		r.indexed[s] = p
 	}
-	file.Size = int64(len(data))
-	file.ReadAt = func(offset, length int64) ([]byte, error) { return sliceOf(data, offset, length), nil }
+	file.Size, file.ReadAt = p.size(), p.slice
 	return pack.Open(file)
 }
 

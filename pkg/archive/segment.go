@@ -11,7 +11,7 @@ import (
 
 // segmentBytes is about how much a plain segment has before it is compressed. Package segment has the
 // format of its content; everything else is in the name.
-const segmentBytes = 4 << 20
+const segmentBytes = 1 << 20
 
 // segment is what the name of a segment says.
 type segment struct {
@@ -153,7 +153,7 @@ type View struct {
 	oldest    int64
 	compacted int64
 	gap       bool
-	indexed   map[segment][]byte // plain segments as packs
+	indexed   map[segment]*spooled // plain segments as packs
 }
 
 // NewView returns what blobs has for data with this compact revision. It changes nothing.

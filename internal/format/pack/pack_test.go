@@ -53,7 +53,9 @@ func sample(t testing.TB, n int64) (records []eventlog.Record, data []byte) {
 		}
 		records, payload = append(records, r), segment.Append(payload, &r)
 	}
-	data, err := FromSegment(payload)
+	var values bytes.Buffer
+	data, err := FromSegment(&values, payload)
+	data = append(data, values.Bytes()...)
 	testaid.Must(t, err)
 	return records, data
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"io"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/format/delta"
@@ -40,6 +41,15 @@ func (s *section) seal(e *segment.Encoder, last []byte) {
 	s.directory = append(appendNumbers(s.directory, int64(len(data)), s.versions), last...)
 	s.open, s.versions = s.open[:0], 0
 	s.blocks++
+}
+
+// drain moves the sealed blocks to w.
+func (s *section) drain(w io.Writer) (err error) {
+	if len(s.sealed) > 0 {
+		_, err = w.Write(s.sealed)
+		s.sealed = s.sealed[:0]
+	}
+	return err
 }
 
 // builder makes one pack.
@@ -140,6 +150,7 @@ func (b *builder) endKey() {
 	}
 }
 
+// finish returns what precedes the values.
 func (b *builder) finish() []byte {
 	b.endKey()
 	b.endValues()
@@ -152,11 +163,11 @@ func (b *builder) finish() []byte {
 	directory = append(appendNumbers(directory, b.index.blocks), b.index.directory...)
 	directory = append(appendNumbers(directory, int64(len(tallies)), b.values.blocks), b.values.directory...)
 	directory = b.sealer.Seal(directory)
-	return slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(directory))), directory, b.index.sealed, tallies, b.values.sealed)
+	return slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(directory))), directory, b.index.sealed, tallies)
 }
 
-// FromSegment returns the pack for the payload of a plain segment.
-func FromSegment(payload []byte) ([]byte, error) {
+// FromSegment makes the pack for the payload of a plain segment. It is head, followed by what is written to values.
+func FromSegment(values io.Writer, payload []byte) (head []byte, err error) {
 	b := newBuilder()
 	var records []*eventlog.Record
 	for len(payload) > 0 {
@@ -175,13 +186,16 @@ func FromSegment(payload []byte) ([]byte, error) {
 	var d Describer
 	for _, r := range records {
 		b.add(string(r.Key), d.Describe(r), r)
+		if err := b.values.drain(values); err != nil {
+			return nil, err
+		}
 	}
-	return b.finish(), nil
+	return b.finish(), b.values.drain(values)
 }
 
-// Merge returns one pack with the contents of several, except the versions that the earlier ones have too.
-// It thins out the versions that thin selects.
-func Merge(ctx context.Context, earlier, packs []*Pack, thin func(*Version) bool) ([]byte, error) {
+// Merge makes one pack with the contents of several, except the versions that the earlier ones have too.
+// It thins out the versions that thin selects. The pack is head, followed by what Merge writes to values.
+func Merge(ctx context.Context, values io.Writer, earlier, packs []*Pack, thin func(*Version) bool) (head []byte, err error) {
 	b := newBuilder()
 	readers := make(map[*Pack]*Values)
 	for _, p := range packs {
@@ -190,7 +204,7 @@ func Merge(ctx context.Context, earlier, packs []*Pack, thin func(*Version) bool
 			return nil, err
 		}
 	}
-	err := Scan(ctx, slices.Concat(earlier, packs), Everything, nil, func(key string, versions []Version) error {
+	err = Scan(ctx, slices.Concat(earlier, packs), Everything, nil, func(key string, versions []Version) error {
 		for _, v := range versions {
 			if readers[v.Pack] == nil {
 				continue
@@ -204,11 +218,14 @@ func Merge(ctx context.Context, earlier, packs []*Pack, thin func(*Version) bool
 				return err
 			}
 			b.add(key, v, &r)
+			if err := b.values.drain(values); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return b.finish(), nil
+	return b.finish(), b.values.drain(values)
 }
