@@ -55,7 +55,7 @@ var full = Parts{
 	Replies:   512 * mib,
 	Events:    128 * mib,
 	Stream:    4 * mib,
-	Recent:    8 * mib,
+	Recent:    2 * mib,
 }
 
 // Divide returns the budgets for a limit; zero or less means no limit. The budgets are not

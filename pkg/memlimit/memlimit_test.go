@@ -115,7 +115,7 @@ func TestDivide(t *testing.T) {
 		{64, Parts{Collector: 20, Values: 2, Grown: 2, Queue: 1, Previous: 0, Requests: 2, Responses: 5, Response: 10, Bodies: 0, Replies: 1, Events: 1, Stream: 0, Recent: 0}},
 		{128, Parts{Collector: 80, Values: 10, Grown: 10, Queue: 5, Previous: 2, Requests: 10, Responses: 20, Response: 40, Bodies: 2, Replies: 5, Events: 5, Stream: 1, Recent: 1}},
 		{192, Parts{Collector: 140, Values: 17, Grown: 17, Queue: 8, Previous: 4, Requests: 17, Responses: 35, Response: 70, Bodies: 4, Replies: 8, Events: 8, Stream: 2, Recent: 2}},
-		{1 << 10, Parts{Collector: 920, Values: 32, Grown: 32, Queue: 57, Previous: 28, Requests: 115, Responses: 230, Response: 460, Bodies: 28, Replies: 57, Events: 57, Stream: 4, Recent: 8}},
+		{1 << 10, Parts{Collector: 920, Values: 32, Grown: 32, Queue: 57, Previous: 28, Requests: 115, Responses: 230, Response: 460, Bodies: 28, Replies: 57, Events: 57, Stream: 4, Recent: 2}},
 	} {
 		got := Divide(c.limit * mib)
 		sum := got.Grown + got.Queue + got.Previous + got.Requests + got.Responses + got.Bodies + got.Replies + got.Events + got.Recent

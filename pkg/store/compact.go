@@ -229,6 +229,7 @@ func (d *deleter) run(ctx context.Context) error {
 
 // delete deletes seqs. It tries again until it succeeds, ctx ends, or the log fails.
 func (d *deleter) delete(ctx context.Context, seqs []int64) error {
+	defer jobs.BeginChore()()
 	defer d.save(ctx)()
 	for said := false; len(seqs) > 0 && ctx.Err() == nil; said = true {
 		err := d.log.Compact(ctx, seqs)

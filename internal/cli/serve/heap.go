@@ -7,14 +7,16 @@ import (
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 const (
-	// By default the heap grows to twice the live data. From largeHeap on it may grow only by
-	// half. A smaller heap would save little, and be collected too often.
-	largeHeap        = 24 << 20
-	smallHeapPercent = 100
-	largeHeapPercent = 50
+	// The heap may grow by half of the live data. A smaller heap than largeHeap would be collected
+	// too often under load, so it may grow as much as that one while clients cause busyBytes a second.
+	heapPercent = 50
+	largeHeap   = 24 << 20
+	busyBytes   = 4 << 20
 
 	// The server is quiet during a period of quietPeriod seconds in which it allocates less
 	// than quietBytes. After quietPeriods of them the value cache has expired.
@@ -23,8 +25,7 @@ const (
 	quietBytes   = 8 << 20
 
 	// A small heap takes only milliseconds to collect. So its garbage is returned early, in a
-	// second with less than idleBytes of allocations, and at most once in trimSeconds. A lower
-	// GOGC would save as much, but slow down the next burst.
+	// second with less than idleBytes of allocations, and at most once in trimSeconds.
 	idleBytes   = 256 << 10
 	trimSeconds = 45
 )
@@ -34,17 +35,21 @@ type heapPolicy struct {
 	seconds   int
 	allocated uint64 // at the start of the period
 	quiet     int    // consecutive quiet periods
+	busy      bool
+	rate      uint64 // the allocations of the last second
 
 	lastSecond, lastTrim uint64 // the sum of allocations at these times
 	nextTrim             int    // the earliest second
 }
 
-// step is called every second with the live heap and the sum of all allocations. It returns
-// the GOGC to use, and whether to return free memory to the operating system now.
-func (p *heapPolicy) step(live, allocated uint64) (percent int, release bool) {
-	percent = smallHeapPercent
-	if live >= largeHeap {
-		percent = largeHeapPercent
+// step is called every second with the live heap, the sum of all allocations, and whether a chore
+// has run. It returns the GOGC to use, and whether to return free memory to the operating system now.
+func (p *heapPolicy) step(live, allocated uint64, chore bool) (percent int, release bool) {
+	p.rate, p.lastSecond = allocated-p.lastSecond, allocated
+	p.busy = p.rate >= busyBytes && (p.busy || !chore)
+	percent = heapPercent
+	if p.busy && live < largeHeap {
+		percent = heapPercent * largeHeap / max(int(live), largeHeap/4)
 	}
 	if p.seconds++; p.seconds%quietPeriod != 0 {
 		return percent, false
@@ -58,9 +63,7 @@ func (p *heapPolicy) step(live, allocated uint64) (percent int, release bool) {
 
 // trim is called after step, and reports whether to collect a small heap early.
 func (p *heapPolicy) trim(live, allocated uint64) bool {
-	idle := allocated-p.lastSecond < idleBytes
-	p.lastSecond = allocated
-	if !idle || live >= largeHeap || p.seconds < p.nextTrim || allocated-p.lastTrim < live/3 {
+	if p.rate >= idleBytes || live >= largeHeap || p.seconds < p.nextTrim || allocated-p.lastTrim < live/3 {
 		return false
 	}
 	p.lastTrim, p.nextTrim = allocated, p.seconds+trimSeconds
@@ -75,7 +78,7 @@ var stopHeapProfile = sync.OnceFunc(func() { runtime.MemProfileRate = 0 })
 func manageHeap(done <-chan struct{}) {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	var policy heapPolicy
-	current := smallHeapPercent
+	current, choreRan := 0, jobs.WatchChores()
 	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-tick:
@@ -84,7 +87,7 @@ func manageHeap(done <-chan struct{}) {
 		}
 		metrics.Read(samples)
 		live, allocated := samples[0].Value.Uint64(), samples[1].Value.Uint64()
-		percent, release := policy.step(live, allocated)
+		percent, release := policy.step(live, allocated, choreRan())
 		if percent != current && os.Getenv("GOGC") == "" {
 			current = percent
 			debug.SetGCPercent(percent)

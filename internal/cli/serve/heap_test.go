@@ -16,16 +16,27 @@ func TestHeapPolicy(t *testing.T) {
 		if second <= 30 || second == 90 || second == 500 {
 			allocated += 50 << 20
 		}
-		if _, release := p.step(0, allocated); release {
+		if _, release := p.step(0, allocated, false); release {
 			released = append(released, second)
 		}
 	}
 	if want := []int{190, 600}; !slices.Equal(released, want) {
 		t.Errorf("memory is returned at %v s, want %v", released, want)
 	}
-	for live, want := range map[uint64]int{10 << 20: 100, 1 << 30: 50} {
-		if got, _ := p.step(live, allocated); got != want {
-			t.Errorf("GOGC is %d with %d MiB of live data, want %d", got, live>>20, want)
+}
+
+// TestHeapPercent: only clients' load gives a small heap more room.
+func TestHeapPercent(t *testing.T) {
+	var p heapPolicy
+	var allocated uint64
+	for second, c := range []struct {
+		liveMiB, allocatedMiB uint64
+		chore                 bool
+		want                  int
+	}{{8, 1, false, 50}, {8, 90, true, 50}, {8, 90, false, 150}, {8, 90, true, 150}, {0, 90, false, 200}, {900, 90, false, 50}, {8, 1, false, 50}} {
+		allocated += c.allocatedMiB << 20
+		if got, _ := p.step(c.liveMiB<<20, allocated, c.chore); got != c.want {
+			t.Errorf("second %d: GOGC is %d, want %d", second, got, c.want)
 		}
 	}
 }
@@ -45,7 +56,7 @@ func TestHeapTrim(t *testing.T) {
 		allocated := uint64(30 << 20) // by the start
 		for second := 1; second < 100; second++ {
 			allocated += tt.perSecond
-			if p.step(tt.live, allocated); p.trim(tt.live, allocated) {
+			if p.step(tt.live, allocated, false); p.trim(tt.live, allocated) {
 				trimmed = append(trimmed, second)
 			}
 		}
