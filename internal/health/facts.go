@@ -97,6 +97,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 		}
 	})
 	n.Stalled = m.value("keelson_disk_stalled") > 0
+	n.LazyDegraded = m.value("keelson_sqlite_lazy_sync_degraded") > 0
 	n.Damaged = int(m.value("keelson_damaged_values"))
 	m.Each("keelson_background_failing", func(l map[string]string, failing float64) {
 		if failing > 0 {

@@ -44,6 +44,7 @@ func (r *Report) Judge() {
 		r.judgeResources(&r.Nodes[i])
 		r.judgeMemory(&r.Nodes[i])
 		r.judgeRetention(&r.Nodes[i])
+		r.judgeLazySync(&r.Nodes[i])
 	}
 	r.judgeSpace()
 	r.judgeProtection()

@@ -126,6 +126,7 @@ type Node struct {
 	LostWrites   *time.Time           `json:"lost_writes,omitempty"`  // when it last found that a shared database had lost writes
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Stalled      bool                 `json:"disk_stalled,omitempty"`
+	LazyDegraded bool                 `json:"lazy_sync_degraded,omitempty"`
 	Damaged      int                  `json:"damaged_values,omitempty"`
 	Backup       *Backup              `json:"backup,omitempty"`
 	Continuous   *Continuous          `json:"continuous_backup,omitempty"`

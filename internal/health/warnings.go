@@ -46,6 +46,13 @@ func (r *Report) judgeExposure() {
 	r.warn("unprotected", n, "every copy of the data is on one disk.", next)
 }
 
+func (r *Report) judgeLazySync(n *Node) {
+	if n.LazyDegraded {
+		r.warn("lazy-sync", n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",
+			"Free 8 MiB there, but delete no file named keelson-*. If this has not cleared a minute later, restart keelson.")
+	}
+}
+
 // judgeRetention warns if the history or the backups last shorter or longer than their settings say.
 func (r *Report) judgeRetention(n *Node) {
 	const (

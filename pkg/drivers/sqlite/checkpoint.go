@@ -108,6 +108,8 @@ type Stats struct {
 	// Options.Synchronous is not SynchronousFull. With SynchronousFull, the file and its
 	// WAL together are durable.
 	Checkpointed eventlog.Position
+	// SpillFull: the shared memory had no space in BeginSpill, or a moment ago.
+	SpillFull bool
 }
 
 // Stats returns the current figures. It is cheap.
@@ -120,6 +122,7 @@ func (l *Log) Stats() Stats {
 		Checkpoints:    l.checkpoints.done.Load(),
 		CheckpointTime: time.Duration(l.checkpoints.took.Load()),
 		Checkpointed:   eventlog.Position(l.checkpoints.reached.Load()),
+		SpillFull:      l.spill.displaced.Load() || l.spill.failing(),
 	}
 }
 

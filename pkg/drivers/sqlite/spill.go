@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
@@ -29,11 +31,20 @@ const spillBytes = 8 << 20
 type spill struct {
 	noted bool // in the schema version; belongs to the holder of writer's token
 
+	failed    atomic.Pointer[time.Time] // when an entry last could not be written
+	displaced atomic.Bool               // the shared memory was full at the start, so the spill is on the disk
+
 	mu      sync.Mutex // never held during an fsync
 	file    *os.File   // mu; nil if there is no spill
 	salt    uint64     // mu
 	ring               // mu; of spillBlocks
 	emptied time.Time  // mu; when the file was last truncated
+}
+
+// failing reports whether an entry has failed recently. Others may fit into a page that the file already has.
+func (s *spill) failing() bool {
+	at := s.failed.Load()
+	return at != nil && time.Since(*at) < 30*time.Second
 }
 
 // BeginSpill prepares for Spill. From now until Close, a power cut makes the next Open raise the
@@ -82,6 +93,10 @@ func (l *Log) Spill(batch *eventlog.Batch) []byte {
 	sqlitefile.SealEntry(entry, s.salt, batch.Position(), len(entry)-entryHeader)
 	if _, err := s.file.WriteAt(entry, block*spillBlock); err != nil {
 		_, _ = s.file.WriteAt(make([]byte, entryHeader), block*spillBlock) // in case the missing bytes were there already
+		if !s.failing() {
+			l.logger.WithError(err).Warn(remedy.LazyFlag + " cannot write its file, so lease renewals and Events wait for the disk; it resumes once " + filepath.Dir(s.file.Name()) + " has space")
+		}
+		s.failed.Store(new(now))
 		return nil
 	}
 	s.pending, s.next = append(s.pending, entryRef{int64(batch.Position()), block}), block+blocks

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // The spill is a file in shared memory. On a disk, the kernel would write it back, commit each
@@ -87,7 +88,12 @@ func (l *Log) createSpill() (*os.File, uint64, error) {
 			}
 		}
 	}
-	l.logger.WithError(why).Warn(remedy.LazyFlag + " cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; in a container, mount the host's " + sharedMemory)
+	fix := "in a container, mount the host's " + sharedMemory
+	if space.IsFull(why) {
+		fix = "free 8 MiB there, and restart keelson"
+		l.spill.displaced.Store(true)
+	}
+	l.logger.WithError(why).Warn(remedy.LazyFlag + " cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; " + fix)
 	file, err := os.OpenFile(l.path+spillSuffix, os.O_RDWR, 0)
 	return file, salt, err
 }
