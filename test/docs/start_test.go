@@ -17,7 +17,9 @@ func TestStartEdge(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	g := newGuide(t, "docs/start/edge.md", 2)
-	m, start := g.machines[0], g.page.File(t, "Start keelson")
+	m := g.machines[0]
+	m.Run(g.page.File(t, "Start keelson"))
+	start := g.page.File(t, "Start keelson")
 	m.service(start)
 	m.Run(g.page.File(t, "Start Kubernetes"))
 	g.page.Leave(t, "there is no k3s", "Start Kubernetes", "curl")
@@ -25,6 +27,7 @@ func TestStartEdge(t *testing.T) {
 	m.Link("kine", harness.Tool(t, "kine"))
 	m.Run("kine --endpoint=" + endpoint) // k3s parses it with kine, which exits if it names an etcd
 	m.createNamespace(endpoint)
+	m.Run("test -e /var/lib/keelson/keelson.db-lazy")
 	g.shows("Check")
 	g.shows("Rehearse a restore")
 

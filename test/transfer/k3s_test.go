@@ -57,6 +57,7 @@ func TestK3s(t *testing.T) {
 			k.failStart = true
 			k.shell(migrate+" --yes", false, old, "runs on "+old+" again")
 			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
+			k.shell("grep ^lazy-sync: /etc/keelson/keelson.yaml", old == "SQLite", "keelson", "")
 			k.shell(migrate, true, "keelson", "already runs on keelson")
 			k.shell(status+" --timeout=1m --endpoints="+keelsonURL, true, "keelson", "No problem found")
 			k.shell("keelson snapshot status var/backups/log", true, "keelson", "imported data") // the first attempt began the backup
@@ -133,7 +134,9 @@ func (k *k3s) systemctl(args string) bool {
 		return k.service != nil
 	case "start keelson", "enable --now keelson":
 		if k.service == nil {
-			k.write("/keelson.yaml", k.here(docspage.Read(k.t, "packaging/keelson.yaml")))
+			settings, err := os.ReadFile(k.path("/etc/keelson/keelson.yaml"))
+			testaid.Must(k.t, err)
+			k.write("/keelson.yaml", k.here(string(settings)))
 			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=",
 				"--continuous-backup="+k.path("/var/backups/log"), "--listen-metrics-urls=http://127.0.0.1:0")
 			k.waits(k.service, "unix", k.path(keelsonSocket))

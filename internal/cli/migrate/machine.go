@@ -61,6 +61,7 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	return &switchover.Machine{
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
 		Timeout: timeout, Exec: execute, API: request, OldState: oldState,
+		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed,
 		Revision: func(ctx context.Context) (int64, error) {
 			s, err := state(ctx)
 			return s.Revision, err

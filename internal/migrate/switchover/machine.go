@@ -27,6 +27,10 @@ type Machine struct {
 	Quota   int64
 	Timeout time.Duration // for a component to start or stop
 
+	ConfigFile string // keelson's; empty if the service has none
+	// HasSetting reports whether the operator has given the service this flag, in any way.
+	HasSetting func(name string) bool
+
 	// Exec runs systemctl, chown or a keelson command, and returns its output.
 	Exec func(ctx context.Context, args ...string) (string, error)
 	// API sends a request to Kubernetes.

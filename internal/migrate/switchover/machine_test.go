@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	apiManifest  = "/etc/kubernetes/manifests/kube-apiserver.yaml"
-	etcdManifest = "/etc/kubernetes/manifests/etcd.yaml"
-	k3sConfig    = "/etc/rancher/k3s/config.yaml"
+	apiManifest   = "/etc/kubernetes/manifests/kube-apiserver.yaml"
+	etcdManifest  = "/etc/kubernetes/manifests/etcd.yaml"
+	k3sConfig     = "/etc/rancher/k3s/config.yaml"
+	keelsonConfig = "/etc/keelson/keelson.yaml"
 
 	// A layout is named by its old datastore.
 	sqlite  = "/var/lib/rancher/k3s/server/db/state.db"
@@ -87,6 +88,9 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 	t.Cleanup(func() { _ = os.RemoveAll(root) })
 	m.Machine = switchover.Machine{Root: root, DataDir: root + keelson, Exec: m.exec, API: m.api,
 		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
+	m.ConfigFile = root + keelsonConfig
+	m.HasSetting = func(name string) bool { return strings.Contains(m.read(keelsonConfig), "\n"+name+": ") }
+	m.write(keelsonConfig, "data-dir: "+keelson+"\n")
 	m.IsBlank = func(context.Context) bool { return false }
 	m.CheckBackups = func(context.Context, string) error { return nil }
 	m.OldState = func(context.Context, string) (snapshotState, error) {

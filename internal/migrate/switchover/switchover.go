@@ -91,8 +91,11 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 		transfer = Step{fmt.Sprintf("export %s to %s", p.DataDir, p.Old), p.exportData}
 		enable = Step{"disable keelson, and keep its data", p.disableKeelson}
 	}
+	if p.toKeelson && toKeelson && !p.OnKeelson {
+		steps = p.settingSteps()
+	}
 	if p.OnKeelson != toKeelson {
-		steps = []Step{{"stop " + stop, p.stop}, transfer}
+		steps = append(steps, Step{"stop " + stop, p.stop}, transfer)
 	} else if p.detached {
 		steps = []Step{{"stop " + stop, p.stop}}
 	}
