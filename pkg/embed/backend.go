@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -39,8 +40,9 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
-	// Of the newest log; nil unless the database is shared. It belongs to keep while that runs.
-	turns eventlog.TurnFunc
+	// Of the newest log; nil unless a shared database has them. They belong to keep while that runs.
+	turns  eventlog.TurnFunc
+	rebase rebase.Func
 
 	jobs        *jobs.Monitor
 	commits     *commitMetrics
@@ -84,6 +86,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
 	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
+	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
 	var err error
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err

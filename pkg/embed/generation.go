@@ -50,7 +50,7 @@ func (b *backend) newGeneration(data driver.Log) *generation {
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()
 	b := g.backend
-	log, turns := b.set.backups.Tap(g.data, b.turns)
+	log, turns, rebased := b.set.backups.Tap(g.data, b.turns, b.rebase)
 	var syncLog func(context.Context, eventlog.Position) error
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
 		syncLog = b.timedSync(log)
@@ -73,6 +73,7 @@ func (g *generation) load(ctx context.Context) error {
 		TokenTTL:       time.Duration(b.set.AuthTokenTTL) * time.Second,
 		Admit:          b.responses.Admit,
 		AppendInTurn:   turns,
+		AppendRebased:  rebased,
 		OnCommit:       b.committed,
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,

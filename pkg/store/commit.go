@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -84,9 +86,12 @@ type group struct {
 func (s *Store) commit(ctx context.Context, g *group) error {
 	g.fence, g.trace = -1, newBatchTrace(g.requests)
 	inTurn := s.opt.AppendInTurn != nil && s.contention.high()
-	for idle, lost := 0, 0; ; {
-		base, attempt := s.current().position, s.attempt
-		if inTurn {
+	rebased := s.rebases() && len(g.requests) <= rebase.MaxRecords && s.contention.rebasing.try()
+	for idle, lost := 0, 0; ; rebased = false {
+		base, attempt, start := s.current().position, s.attempt, time.Now()
+		if rebased {
+			attempt, inTurn = s.attemptRebased, false
+		} else if inTurn {
 			attempt = s.attemptInTurn
 		}
 		err := attempt(ctx, g)
@@ -95,7 +100,9 @@ func (s *Store) commit(ctx context.Context, g *group) error {
 		}
 		switch {
 		case err == nil:
+			expected := s.queue.len() + len(g.requests)
 			completeRequests(g.requests, nil)
+			s.linger(expected, time.Since(start))
 			return nil
 		case isFinal(err) || errors.Is(err, eventlog.ErrUnknown):
 			return s.failBatch(g.requests, err)
@@ -141,6 +148,11 @@ func (s *Store) attempt(ctx context.Context, g *group) error {
 	if err := s.evaluate(ctx, ev, g, maxRounds); err != nil {
 		return err
 	}
+	return s.appendEvaluated(ctx, ev, g)
+}
+
+// appendEvaluated commits ev, the evaluation of g, if the head is still its base.
+func (s *Store) appendEvaluated(ctx context.Context, ev *evaluation, g *group) error {
 	return s.publishAfter(ctx, ev, g.requests, func() error {
 		if len(ev.records) == 0 {
 			return s.checkFence(ctx, ev, g)
@@ -202,11 +214,9 @@ func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds i
 			continue
 		default:
 		}
-		first := len(ev.fills)
 		for round := 0; ; round++ {
-			ev.requestValues = r.read
-			ev.begin()
-			if r.err = r.eval(ev); r.err == nil {
+			ev.run(r)
+			if r.err == nil {
 				break
 			}
 			var need *needValues
@@ -223,14 +233,22 @@ func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds i
 			}
 			r.addValues(need.seqs, read)
 		}
-		r.fills = ev.fills[first:len(ev.fills):len(ev.fills)]
-		if r.err != nil && ev.sub > 0 {
-			panic(fmt.Sprintf("store: a request failed after it had changed something: %v", r.err))
-		}
 	}
 	s.compactEarly(ev)
 	g.trace.beginAppend(ev)
 	return nil
+}
+
+// run evaluates r once.
+func (ev *evaluation) run(r *request) {
+	first := len(ev.fills)
+	ev.requestValues = r.read
+	ev.begin()
+	r.err = r.eval(ev)
+	r.fills = slices.Clip(ev.fills[first:])
+	if r.err != nil && ev.sub > 0 {
+		panic(fmt.Sprintf("store: a request failed after it had changed something: %v", r.err))
+	}
 }
 
 // publishAfter publishes the state of ev once step has succeeded. During step, it reads the
@@ -348,65 +366,6 @@ func (s *Store) checkFence(ctx context.Context, ev *evaluation, g *group) error 
 
 func (ev *evaluation) batch() *eventlog.Batch {
 	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: ev.base, Records: ev.records}
-}
-
-// outcome returns the result of an append that returned err, and looks it up if it is unknown.
-func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) error {
-	if errors.Is(err, eventlog.ErrUnknown) && !errors.Is(err, eventlog.ErrFailed) {
-		s.opt.Logger.WithError(err).Warn("the log did not say whether a batch is durable; looking it up")
-		err = s.resolve(ctx, batch, err)
-	}
-	s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
-	return err
-}
-
-var errNotFound = eventlog.Sentinel("a lookup did not find it", eventlog.ErrStale)
-
-// An unknown batch is looked up this often. The first pause is resolvePause, and each
-// further one is twice as long.
-const (
-	resolveTries = 10
-	resolvePause = 10 * time.Millisecond
-)
-
-// resolve finds out whether batch, whose Append returned the ErrUnknown cause, is in the log. It
-// returns nil if so. errNotFound means that the batch is not there and may be evaluated
-// again, and ErrUnknown that the log does not answer.
-func (s *Store) resolve(ctx context.Context, batch *eventlog.Batch, cause error) error {
-	var err error
-	for try := range resolveTries {
-		var found bool
-		found, err = s.lookUp(ctx, batch)
-		switch {
-		case err == nil && found:
-			return nil
-		case err == nil:
-			return fmt.Errorf("%w after this error: %s", errNotFound, cause.Error())
-		case isFinal(err):
-			return fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
-		}
-		select {
-		case <-time.After(resolvePause << try):
-		case <-s.stopping: // each further try could take the log's whole timeout
-			return fmt.Errorf("%w: the store stopped while looking it up: %w", eventlog.ErrUnknown, err)
-		}
-	}
-	return fmt.Errorf("%w: looking it up: %w", eventlog.ErrUnknown, err)
-}
-
-// lookUp reports whether batch is in the log. It starts at the published state, which may be
-// before the batch's base: the log detects lost writes only if it is read without gaps.
-func (s *Store) lookUp(ctx context.Context, batch *eventlog.Batch) (bool, error) {
-	for after := s.current().position; ; {
-		found, err := s.log.Tail(ctx, after, 1+int(batch.Base-after))
-		if err != nil || len(found) == 0 {
-			return false, err
-		}
-		if i := int(batch.Base - after); i < len(found) {
-			return found[i].ID == batch.ID, nil
-		}
-		after += eventlog.Position(len(found))
-	}
 }
 
 // publish makes the state of an appended batch visible, and tells the listener.

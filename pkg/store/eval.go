@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -35,6 +36,8 @@ type evaluation struct {
 	requestValues map[int64][]byte // values read for the present request
 	cached        func(seq int64) ([]byte, bool)
 
+	terms *rebase.Terms // nil unless the batch may be rebased
+
 	time  int64 // of the batch, in Unix seconds
 	quota quota
 	user  string // who makes the present request; empty while authentication is off
@@ -56,7 +59,7 @@ type quota struct {
 
 // The cost of a change in bytes, as etcd counts it.
 const (
-	putOverhead = 256
+	putOverhead = rebase.Overhead
 	leaseCost   = 64
 )
 
@@ -199,7 +202,11 @@ func (ev *evaluation) charge(cost int64) error {
 	if q.live {
 		q.inUse = ev.state.liveBytes
 	}
-	if q.limit > 0 && q.inUse+cost >= q.limit {
+	if q.limit <= 0 {
+		return nil
+	}
+	ev.limitHeadroom(q.limit - q.inUse - cost)
+	if q.inUse+cost >= q.limit {
 		ev.emit(eventlog.Record{Kind: eventlog.KindAlarmRaise, Member: q.member, Alarm: int32(pb.AlarmType_NOSPACE), TTL: q.limit, Version: cost})
 		return ErrNoSpace
 	}
@@ -230,6 +237,8 @@ func (ev *evaluation) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 			return &pb.PutResponse{Header: ev.header()}, nil
 		}
 		ev.main = revision
+	} else {
+		ev.confine(r.Key, r.Lease)
 	}
 	return ev.applyPut(r), nil
 }
@@ -295,6 +304,9 @@ func (ev *evaluation) filledKV(e *entry, v *version) *mvccpb.KeyValue {
 func (ev *evaluation) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	if err := ev.checkNotCorrupt(); err != nil {
 		return nil, err
+	}
+	if len(r.RangeEnd) == 0 {
+		ev.confine(r.Key, 0)
 	}
 	return ev.applyDelete(r), nil
 }

@@ -13,8 +13,9 @@ import (
 // follow applies some of the batches that other instances have written. It leaves the rest to
 // the next call: the tail of a busy log is never empty, and writes may be waiting.
 func (s *Store) follow(ctx context.Context) error {
-	if s.contention.takingTurns && s.contention.high() && s.wanted.Load() <= int64(s.Position()) {
-		return nil // a needless read would make the next write miss its place in the queue
+	if s.opt.AppendInTurn != nil && s.wanted.Load() <= int64(s.Position()) {
+		jobs.Report(ctx, jobs.Follow, nil)
+		return nil // a needless read would hold up the next write for a round trip
 	}
 	found, err := s.readTail(ctx)
 	if found {
@@ -88,6 +89,7 @@ func (s *Store) publishReplayed(ctx context.Context, ev *evaluation) error {
 	} else if err = s.isolateDamage(ctx, ev, nil, missing, err); err != nil {
 		return err
 	}
+	s.contention.foreign = time.Now()
 	s.publish(ev)
 	return nil
 }

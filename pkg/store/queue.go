@@ -53,6 +53,7 @@ type queue struct {
 
 	mu       sync.Mutex
 	requests []*request
+	awaited  int // see await
 	closed   bool
 	err      error // why the committer must stop: see fail
 }
@@ -79,10 +80,32 @@ func (q *queue) push(r *request) error {
 		return ErrStopped
 	}
 	q.requests = append(q.requests, r)
-	if len(q.requests) == 1 {
+	if len(q.requests) == 1 || len(q.requests) == q.awaited {
 		q.wakeUp()
 	}
 	return nil
+}
+
+func (q *queue) len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.requests)
+}
+
+// await reports whether n requests are queued within limit. Only the committer may call it.
+func (q *queue) await(n int, limit time.Duration) bool {
+	defer q.wakeUp() // it may have taken a signal that had another cause
+	q.mu.Lock()
+	q.awaited = n
+	q.mu.Unlock()
+	for late := time.After(limit); q.len() < n; {
+		select {
+		case <-q.wake:
+		case <-late:
+			return false
+		}
+	}
+	return true
 }
 
 // take removes all requests from the queue and returns them.

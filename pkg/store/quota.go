@@ -68,7 +68,9 @@ func (ev *evaluation) chargeUser(key string, cost int64) error {
 	if _, there := ev.lookup(key); !there {
 		limit -= limit / updateReserveDivisor
 	}
-	if used := ev.state.bytesBetween(from, to); used+cost >= limit {
+	used := ev.state.bytesBetween(from, to)
+	ev.limitHeadroom(limit - used - cost)
+	if used+cost >= limit {
 		return &quotaError{Usage{ev.user, from, to, used, quota}}
 	}
 	return nil

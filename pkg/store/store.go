@@ -28,6 +28,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -92,6 +93,8 @@ type Options struct {
 	// AppendInTurn is used while other servers compete for the log. Without it, a busy server
 	// can starve this one.
 	AppendInTurn eventlog.TurnFunc
+	// AppendRebased, if the log has it, spares most of these turns.
+	AppendRebased rebase.Func
 	// OnCommit is called for every batch that this store has given to the log, with the
 	// number of its requests and records, and how long the log took.
 	OnCommit func(requests, records int, took time.Duration)

@@ -30,17 +30,21 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 		batch = own.batch()
 		return batch, nil
 	})
-	appended := batch != nil && len(batch.Records) > 0
-	if appended {
+	if batch != nil && len(batch.Records) > 0 {
 		err = s.outcome(ctx, g, batch, start, err)
 	}
 	if err != nil {
 		return err
 	}
-	s.contention.hadTurn(len(others.records) > 0, start)
-	return s.publishAfter(ctx, own, g.requests, func() error {
+	s.contention.wrote(len(others.records) > 0, start)
+	return s.publishBoth(ctx, others, own, g.requests)
+}
+
+// publishBoth publishes the batches of other instances, and then the one that was stored after them.
+func (s *Store) publishBoth(ctx context.Context, others, own *evaluation, requests []*request) error {
+	return s.publishAfter(ctx, own, requests, func() error {
 		err := s.publishReplayed(ctx, others)
-		if err != nil && appended {
+		if err != nil && len(own.records) > 0 {
 			return fmt.Errorf("%w: reading values: %w", eventlog.ErrUnknown, err)
 		}
 		return err
@@ -53,36 +57,4 @@ func (s *Store) extend(g *group) {
 		g.requests = append(g.requests, more...)
 		g.fence, g.trace = -1, newBatchTrace(g.requests)
 	}
-}
-
-// contention guesses whether a plain append would lose against another instance. A wrong guess
-// costs a round trip or two. Its periods are multiples of the log's response time, so they
-// suit any distance.
-type contention struct {
-	takingTurns bool      // the newest batches came from a turn
-	until       time.Time // the end of the contention
-	recent      time.Time // another instance's batch before this time follows closely on the last one
-}
-
-func (c *contention) high() bool { return time.Now().Before(c.until) }
-
-// followed records that a read of the log, begun at start, has found batches.
-func (c *contention) followed(batches int, start time.Time) {
-	c.takingTurns = false
-	dense := batches > 1 || start.Before(c.recent)
-	if c.recent = soonAfter(start); dense {
-		c.until = c.recent
-	}
-}
-
-// hadTurn records whether the turn that was requested at start was needed.
-func (c *contention) hadTurn(needed bool, start time.Time) {
-	if *c = (contention{takingTurns: needed}); needed {
-		c.until = soonAfter(start)
-		c.recent = c.until
-	}
-}
-
-func soonAfter(start time.Time) time.Time {
-	return time.Now().Add(min(2*time.Since(start), time.Second))
 }

@@ -26,6 +26,7 @@ func (ev *evaluation) txn(r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if _, err := ev.checkTxn(r, path, &txnCheck{left: left}); err != nil {
 		return nil, err
 	}
+	ev.confineTxn(r)
 	resp, _ := ev.applyTxn(r, path)
 	resp.Header = ev.header()
 	return resp, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -96,6 +97,17 @@ func (t *Tap) Turns(turn eventlog.TurnFunc) eventlog.TurnFunc {
 			t.add(own)
 		}
 		return nil
+	}
+}
+
+// Rebased is Turns for a rebase.Func.
+func (t *Tap) Rebased(appendRebased rebase.Func) rebase.Func {
+	return func(ctx context.Context, b *eventlog.Batch, terms rebase.Terms) ([]eventlog.Batch, error) {
+		stored, err := appendRebased(ctx, b, terms)
+		for i := range stored {
+			t.add(&stored[i])
+		}
+		return stored, err
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -23,10 +24,10 @@ import (
 // tapBytes is the memory for batches that are not shipped yet.
 const tapBytes = 16 << 20
 
-// Tap returns the log and the turns that the store of a new generation must use. turns may be nil.
-func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc) (eventlog.Log, eventlog.TurnFunc) {
+// Tap returns the log and the functions that the store of a new generation must use. The functions may be nil.
+func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc, rebased rebase.Func) (eventlog.Log, eventlog.TurnFunc, rebase.Func) {
 	if s.logStore == nil {
-		return log, turns
+		return log, turns, rebased
 	}
 	limit := int64(tapBytes)
 	if s.MemoryBytes > 0 {
@@ -36,7 +37,10 @@ func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc) (eventlog.Log, 
 	if turns != nil {
 		turns = s.tap.Turns(turns)
 	}
-	return s.tap, turns
+	if rebased != nil {
+		rebased = s.tap.Rebased(rebased)
+	}
+	return s.tap, turns, rebased
 }
 
 // Ship starts the continuous backup of the generation that was tapped last.

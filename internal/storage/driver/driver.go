@@ -18,6 +18,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -76,6 +77,8 @@ type Config struct {
 	// OnTurns, if set, receives from each Backend.Open of a shared database the way to append to
 	// the new log under contention.
 	OnTurns func(eventlog.TurnFunc)
+	// OnRebase is the same for a database that can rebase batches.
+	OnRebase func(rebase.Func)
 
 	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
 	// origin of restored data, which cannot take over that origin's continuous backup without it.

@@ -37,6 +37,7 @@ type Append struct {
 	Rows        []eventlog.Row // of Records; the first has the batch id
 	Bytes       int64          // counted against the quota
 	InTurn      bool           // the connection has begun a turn, which the append commits
+	Rebase      *Rebase        // nil if the head must be Base
 }
 
 func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
@@ -203,6 +204,7 @@ func (l *Log) doubt() {
 
 // appended records that a is in the log. total is the result of Conn.Append.
 func (l *Log) appended(a *Append, total int64) {
+	l.slowTurn.Store(false)
 	l.mu.Lock()
 	l.seen.Learn(a.Place, true)
 	l.guard = a.Guard // a failover may have lowered it

@@ -33,6 +33,12 @@
 // The lock is held for one round trip and the commit. It only provides fairness: the append
 // still compares, so instances that take no turns remain safe beside those that do.
 //
+// # Rebasing
+//
+// On PostgreSQL, most batches need no turn. One round trip queues for the same lock, checks that
+// the missed batches have changed only other keys, appends after them, returns them and commits
+// (rebase.go). The lock is held for the commit alone.
+//
 // # An unknown commit
 //
 // When the connection breaks, the statement may be committed, lost, or still in flight. Tail

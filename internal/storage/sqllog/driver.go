@@ -175,6 +175,7 @@ type Reader interface {
 // Writer changes the database.
 type Writer interface {
 	// Append commits a durably, or returns ErrRefused if the head is not a's base and guard.
+	// With a.Rebase, the head may be after the base.
 	// total is the number of bytes ever appended, or 0 if the database does not return it.
 	// Unless an error is Final, NotDone or ErrUnavailable, the outcome is unknown.
 	Append(ctx context.Context, a *Append) (total int64, err error)

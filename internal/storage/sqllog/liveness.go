@@ -59,10 +59,12 @@ type RowFunc func(dest ...any) error
 // Scan implements Row.
 func (f RowFunc) Scan(dest ...any) error { return f(dest...) }
 
+func sweepInterval() time.Duration { return min(heartbeat.Limit()/10, TurnSilence) }
+
 // watchLocks looks for dead sessions while a call is slow, since it may be waiting for one of
 // their locks. The caller calls done when the call returns.
 func (l *Log) watchLocks() (done func()) {
-	interval, returned := heartbeat.Limit()/10, make(chan struct{})
+	interval, returned := sweepInterval(), make(chan struct{})
 	timer := time.AfterFunc(interval, func() {
 		l.Spawn(func() {
 			for {
@@ -86,7 +88,7 @@ func (l *Log) watchLocks() (done func()) {
 // suspectLocks looks for dead sessions after a call has failed. A short timeout on the server
 // ends a call that waits for one of them before watchLocks acts.
 func (l *Log) suspectLocks() {
-	l.Spawn(func() { l.endDeadSessions(context.Background(), heartbeat.Limit()/10) })
+	l.Spawn(func() { l.endDeadSessions(context.Background(), sweepInterval()) })
 }
 
 // endDeadSessions calls Pool.EndDeadSessions unless that was done within interval.

@@ -57,8 +57,9 @@ type Log struct {
 	*sharedlog.Status
 	Config
 
-	Instance string      // identifies this Log among the instances
-	Others   atomic.Bool // there are other instances
+	Instance string       // identifies this Log among the instances
+	Others   atomic.Bool  // there are other instances
+	Rebased  atomic.Int64 // counts the batches that AppendRebased has moved
 
 	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
 	readers, scans, scanStarts chan struct{}
@@ -70,7 +71,7 @@ type Log struct {
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
-	slowTurn  atomic.Bool                   // see turnSilence
+	slowTurn  atomic.Bool                   // see TurnSilence
 	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume

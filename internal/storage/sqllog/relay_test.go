@@ -24,6 +24,11 @@ type relay struct {
 
 	breakAt atomic.Pointer[string] // the next connection that sends these words is closed
 
+	// A connection stops in one direction once all have carried pauseAfter bytes, until resume is closed.
+	pauseAfter     atomic.Int64
+	paused, resume chan struct{}
+	ended          <-chan struct{} // with the test
+
 	delay    atomic.Int64 // nanoseconds added to each message from the client
 	messages atomic.Int64 // from the client; for small ones, that is the number of round trips
 }
@@ -52,7 +57,7 @@ func newRelay(t *testing.T, target string) *relay {
 	u.RawQuery = query.Encode()
 	listener, err := net.Listen("unix", from)
 	testaid.Must(t, err)
-	r := &relay{url: u.String(), cut: make(chan struct{})}
+	r := &relay{url: u.String(), cut: make(chan struct{}), paused: make(chan struct{}), resume: make(chan struct{}), ended: t.Context().Done()}
 	var pumps sync.WaitGroup
 	t.Cleanup(func() {
 		_ = listener.Close()
@@ -84,6 +89,20 @@ func newRelay(t *testing.T, target string) *relay {
 	return r
 }
 
+// pause counts n bytes of a large message.
+func (r *relay) pause(n int) {
+	if n < 1024 {
+		return
+	}
+	if left := r.pauseAfter.Add(-int64(n)); left <= 0 && left > -int64(n) {
+		close(r.paused)
+		select {
+		case <-r.resume:
+		case <-r.ended:
+		}
+	}
+}
+
 // up sets last if this connection carries the words.
 func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
 	buffer := make([]byte, 1<<16)
@@ -93,6 +112,7 @@ func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
 			return
 		}
 		r.messages.Add(1)
+		r.pause(n)
 		time.Sleep(time.Duration(r.delay.Load()))
 		data := buffer[:n]
 		if words := r.breakAt.Load(); words != nil && bytes.Contains(data, []byte(*words)) && r.breakAt.CompareAndSwap(words, nil) {
@@ -122,6 +142,7 @@ func (r *relay) down(server, client net.Conn, last *atomic.Bool) {
 		if err != nil {
 			return
 		}
+		r.pause(n)
 		_, _ = client.Write(buffer[:n]) // up notices a failure
 	}
 }

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// turnSilence is how long a frozen instance keeps its turn. An instance whose last turn
+	// TurnSilence is how long a frozen instance keeps its turn. An instance whose last turn
 	// was cut short may just be slow, so its next one gets heartbeat.Limit.
-	turnSilence = time.Second
+	TurnSilence = time.Second
 
 	// maxTurnLag is how many batches an instance may be behind if they take several pages. It
 	// catches up further before it makes others wait.
@@ -113,7 +113,7 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 
 // readMissed begins the turn, and reads up to the head.
 func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
-	past, silence := l.Seen(), turnSilence
+	past, silence := l.Seen(), TurnSilence
 	if l.slowTurn.Load() {
 		silence = heartbeat.Limit()
 	}

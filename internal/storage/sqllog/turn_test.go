@@ -51,14 +51,15 @@ func keysOf(t *testing.T, log eventlog.Log) (keys []string) {
 // eachDeployment is eachDatabase, and also runs test behind a transaction pooler.
 func eachDeployment(t *testing.T, test func(*testing.T, database)) {
 	eachDatabase(t, test)
-	t.Run("pooler", func(t *testing.T) {
-		d := sharedServer(t, "postgres").fresh()
-		direct, dir := d.url, pgtest.PgBouncer(t, d.pg, "transaction")
-		d.url = func(name string) string {
-			return withParams(direct(name), "host", dir, "port", "5432", "sslmode", "disable", "default_query_exec_mode", "exec")
-		}
-		test(t, d)
-	})
+	t.Run("pooler", func(t *testing.T) { test(t, sharedServer(t, "postgres").fresh().behindPooler(t)) })
+}
+
+func (d database) behindPooler(t *testing.T) database {
+	direct, dir := d.url, pgtest.PgBouncer(t, d.pg, "transaction")
+	d.url = func(name string) string {
+		return withParams(direct(name), "host", dir, "port", "5432", "sslmode", "disable", "default_query_exec_mode", "exec")
+	}
+	return d
 }
 
 // instance is a running store.
@@ -274,7 +275,7 @@ func TestRejectedRequest(t *testing.T) {
 				var started, done sync.WaitGroup
 				started.Add(9)
 				in := d.startDistant(t, func() {
-					if started.Wait(); contended { // the requests queue up behind the store's first Tail
+					if started.Wait(); contended { // the requests queue up behind the first of them
 						_ = busy.put(t.Context(), "busy", 1)
 					}
 				})

@@ -44,7 +44,8 @@ const (
 			CASE WHEN EXISTS (SELECT 1 FROM moved) THEN ` + hearWarnings + ` ELSE ` + unawaited + ` END`
 )
 
-func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
+// appendAtBase runs appendBatch. total is nil if a was refused.
+func (c conn) appendAtBase(ctx context.Context, a *sqllog.Append) (total *int64, err error) {
 	n := len(a.Rows)
 	seqs, revisions := make([]int64, n), make([]int64, n)
 	headers, keys, values := make([][]byte, n), make([][]byte, n), make([][]byte, n)
@@ -57,13 +58,22 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	if a.InTurn {
 		queryRow = c.queryRowAndCommit
 	}
+	err = queryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
+		seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
+	if err == nil && total != nil && *total < 0 {
+		return nil, c.l.set.notDurable()
+	}
+	return total, err
+}
+
+func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
+	send := c.appendAtBase
+	if a.Rebase != nil {
+		send = c.appendRebased
+	}
 	var total *int64
-	err := commitAppend(c.pg, func() error {
-		err := queryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
-			seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
-		if err == nil && total != nil && *total < 0 {
-			return c.l.set.notDurable()
-		}
+	err := commitAppend(c.pg, func() (err error) {
+		total, err = send(ctx, a)
 		return err
 	})
 	switch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -63,6 +64,7 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 			return l.core.ClusterID(ctx, initial)
 		},
 		Turns:      func(l *Log) eventlog.TurnFunc { return l.AppendInTurn },
+		Rebase:     func(l *Log) rebase.Func { return l.core.AppendRebased },
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil

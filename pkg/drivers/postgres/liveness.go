@@ -59,6 +59,9 @@ const ownMark = "/* keelson */ "
 // the sessions of the login role.
 const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_role(session_user, 'USAGE')"
 
+// blockingLimit is a little less than the time at which a waiting instance looks for the second time.
+const blockingLimit = sqllog.TurnSilence * 3 / 2
+
 // endDeadSessions covers what no timeout of the server does: a session is "active" while it
 // waits for the Sync message after a statement, for the rest of a COPY, or for its client to
 // read. The statement ends such sessions if they hold a lock of this schema and their statement
@@ -66,7 +69,9 @@ const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_ro
 // the mark. Only the start of a statement counts, because track_activity_query_size may cut it
 // to 99 bytes. Other roles' sessions are invisible to it.
 //
-// A session that stops reading during its turn blocks all writes, so it gets the shorter limit.
+// A session that has the turn or the head's lock blocks all writes. If another one waits for it, it
+// gets only blockingLimit. An instance that was cut short may just be slow, so it marks its next
+// turn, which gets heartbeat.Limit.
 //
 // It also ends a listener whose socket is full, which would pin the server's queue of
 // notifications and block every DROP DATABASE. A live instance just listens again.
@@ -84,6 +89,14 @@ const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM 
 	)) END
 	OR CASE WHEN a.wait_event = 'ClientWrite' AND a.datname = current_database() AND a.query_start < now() - interval '%[1]d ms'
 		THEN a.pid = ANY(ARRAY(SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND (classid::bigint << 32 | objid::bigint) = %[6]d)) END
+	OR CASE WHEN (a.wait_event = 'ClientWrite' OR a.wait_event = 'ClientRead' AND a.state = 'active') AND a.datname = current_database()
+		AND a.query LIKE '` + ownMark + `%%' AND a.query_start < now() - interval '%[7]d ms' THEN a.pid = ANY(ARRAY(
+		SELECT l.pid FROM pg_locks l LEFT JOIN pg_class c ON c.oid = l.relation LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE n.nspname = '%[5]s' AND c.relname = 'head' AND l.mode LIKE 'Row%%'
+			OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) = %[6]d
+		INTERSECT SELECT unnest(pg_blocking_pids(pid)) FROM pg_locks WHERE NOT granted
+		EXCEPT SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND (classid::bigint << 32 | objid::bigint) = %[8]d
+	)) END
 	OR a.state = 'idle' AND a.wait_event = 'ClientWrite' AND a.datname = current_database() AND a.query = 'LISTEN "keelson_%[5]s"'`
 
 // selectHiddenBlockers finds invisible sessions for which a statement on this schema has long been waiting.
@@ -124,7 +137,8 @@ func (l *Log) warnOfDeadSessions(ctx context.Context, c *pgx.Conn, query string)
 func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 	schema := p.l.set.schema // needs no escaping; without parameters, the statement is planned only once
 	query := fmt.Sprintf(endDeadSessions, heartbeat.Limit().Milliseconds(), heartbeat.ReaderLimit().Milliseconds(),
-		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema, turnLock(schema))
+		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema, turnLock(schema),
+		blockingLimit.Milliseconds(), slowTurnLock(schema))
 	err = p.l.with(ctx, func(c *pgx.Conn) error {
 		if isCockroach(c) {
 			return nil

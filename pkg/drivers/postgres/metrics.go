@@ -17,6 +17,7 @@ type Stats struct {
 	Waits                 int64 // acquires that found no free connection
 	WaitTime              time.Duration
 	Unnotified            int64 // appends that were not announced, because the database refused the notification
+	Rebased               int64 // batches that were appended after unread ones, without a turn
 	Listening             bool  // notifications arrive
 	Lessor                bool  // this instance expires leases
 }
@@ -30,7 +31,7 @@ func (l *Log) Stats() Stats {
 	return Stats{
 		MaxConns: int(s.MaxConns()), Conns: int(s.TotalConns()), Used: int(s.AcquiredConns()),
 		Opened: s.NewConnsCount(), Acquires: s.AcquireCount(), Waits: s.EmptyAcquireCount(), WaitTime: s.EmptyAcquireWaitTime(),
-		Unnotified: missed, Listening: l.listening.Load(), Lessor: l.Leading(),
+		Unnotified: missed, Rebased: l.core.Rebased.Load(), Listening: l.listening.Load(), Lessor: l.Leading(),
 	}
 }
 
@@ -43,6 +44,7 @@ func metrics(stats func() Stats) []prometheus.Collector {
 		m.Func("pool_opened_total", "Connections that the pool has made.", func() float64 { return float64(stats().Opened) }),
 		m.Func("pool_acquires_total", "How often a connection was taken from the pool.", func() float64 { return float64(stats().Acquires) }),
 		m.Func("unnotified_appends_total", "Batches of writes that were not announced to other instances, because the database refused the notification.", func() float64 { return float64(stats().Unnotified) }),
+		m.Func("rebased_appends_total", "Batches of writes that the database accepted although other instances had written meanwhile.", func() float64 { return float64(stats().Rebased) }),
 		m.Bool("listening", "Whether this instance receives notifications of other instances' writes. Without notifications, it polls more often.", func() bool { return stats().Listening }),
 	)
 }

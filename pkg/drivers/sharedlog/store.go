@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -25,7 +26,9 @@ type Store[L interface {
 	// is new. Open reports the ID to Config.
 	ClusterID func(log L, ctx context.Context, initial uint64) (uint64, error)
 	// Turns, if set, returns the function that Open passes to Config.OnTurns.
-	Turns  func(log L) eventlog.TurnFunc
+	Turns func(log L) eventlog.TurnFunc
+	// Rebase is the same for Config.OnRebase.
+	Rebase func(log L) rebase.Func
 	Config *driver.Config
 }
 
@@ -48,6 +51,9 @@ func (s *Store[L]) Open(ctx context.Context, before driver.Log) (driver.Log, err
 	}
 	if s.Turns != nil && s.Config.OnTurns != nil {
 		s.Config.OnTurns(s.Turns(log))
+	}
+	if s.Rebase != nil && s.Config.OnRebase != nil {
+		s.Config.OnRebase(s.Rebase(log))
 	}
 	return log, nil
 }

@@ -1,0 +1,96 @@
+package sqllog_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// transfer is a write that sends or receives a large value while it has the head's lock.
+type transfer struct{ rebased, sending bool }
+
+// start returns when the transfer is stuck in r, or nil if it has ended earlier. The survivor can append after p.head.
+func (c transfer) start(t *testing.T, p *pair, r *relay, prepare func(eventlog.Log)) <-chan error {
+	t.Helper()
+	own, missed := putsAt(p.head, "own"), putsAt(p.head, "missed")
+	var write func(context.Context) error
+	if c.rebased {
+		_, appendRebased := p.loadRebasing(t, r.url)
+		write = func(ctx context.Context) error {
+			_, err := appendRebased(ctx, own, termsOf(own))
+			return err
+		}
+	} else {
+		log := p.load(t, r.url, sharedtest.Quiet())
+		prepare(log)
+		own = putsAt(headOf(missed), "own")
+		write = func(ctx context.Context) error {
+			return log.(sqllog.Operations).AppendInTurn(ctx, missed.Base, func([]eventlog.Batch) (*eventlog.Batch, error) { return own, nil })
+		}
+	}
+	map[bool]*eventlog.Batch{true: own, false: missed}[c.sending].Records[0].Value = make([]byte, 3<<20)
+	testaid.Must(t, p.survivor.Append(t.Context(), missed))
+	p.head = headOf(missed)
+	r.pauseAfter.Store(512 << 10)
+	result := make(chan error, 1)
+	var writing sync.WaitGroup
+	t.Cleanup(writing.Wait)
+	writing.Go(func() { result <- write(t.Context()) })
+	select {
+	case <-r.paused:
+	case err := <-result:
+		t.Log(err)
+		return nil
+	}
+	return result
+}
+
+// TestFrozenTransfer: an instance that freezes within a large message loses the lock long before heartbeat.Limit.
+func TestFrozenTransfer(t *testing.T) {
+	heartbeat.SetLimit(time.Hour)
+	t.Cleanup(func() { heartbeat.SetLimit(0) })
+	eachDeployment(t, func(t *testing.T, d database) {
+		t.Parallel()
+		for name, c := range map[string]transfer{"turn receives": {}, "turn sends": {sending: true}, "rebase receives": {rebased: true}, "rebase sends": {true, true}} {
+			if d.pg == nil && c.rebased {
+				continue
+			}
+			t.Run(name, func(t *testing.T) {
+				var p *pair
+				testaid.Eventually(t, "the transfer begins before a busy machine has cost it the lock", func() bool {
+					p = newPair(t, d.fresh())
+					return c.start(t, p, newRelay(t, p.url(p.name)), func(eventlog.Log) {}) != nil
+				})
+				testaid.Must(t, p.put(t.Context(), p.survivor))
+			})
+		}
+	})
+}
+
+// TestSlowTransfer: after an instance has lost its turn, the others wait for its next one.
+func TestSlowTransfer(t *testing.T) {
+	tier.Full(t)
+	heartbeat.SetLimit(time.Hour)
+	defer heartbeat.SetLimit(0)
+	p := newPair(t, sharedServer(t, "postgres").fresh())
+	r := newRelay(t, p.url(p.name))
+	result := transfer{}.start(t, p, r, func(log eventlog.Log) {
+		if putInTurn(t.Context(), log, 1, "lost", func() { p.exec(t, "SELECT FROM NAME.head FOR UPDATE") }) == nil {
+			t.Fatal("the turn was not cut short")
+		}
+	})
+	if result == nil {
+		t.FailNow()
+	}
+	time.AfterFunc(4*sqllog.TurnSilence, func() { close(r.resume) })
+	testaid.Must(t, putInTurn(t.Context(), p.survivor, p.head.Position, "waiting", nil))
+	testaid.Must(t, <-result)
+}

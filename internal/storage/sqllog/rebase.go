@@ -1,0 +1,67 @@
+package sqllog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// Rebase lets an Append follow the batches of other instances.
+type Rebase struct {
+	rebase.Terms
+	*rebase.Headers
+	Past sharedlog.Past // the database must have lost none of it
+
+	Missed []eventlog.Row // set by Conn.Append
+}
+
+// errNotRebased leaves everything unusual to a turn, or to Tail and Append.
+var errNotRebased = fmt.Errorf("%w: the batch cannot be rebased", eventlog.ErrStale)
+
+// AppendRebased is a rebase.Func, for drivers whose Conn.Append supports Append.Rebase.
+func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms rebase.Terms) (stored []eventlog.Batch, err error) {
+	err = l.write(ctx, func() error {
+		past := l.Seen()
+		a, err := l.prepareAt(batch, past.Given)
+		if err != nil {
+			return err
+		}
+		a.Rebase = &Rebase{Terms: terms, Headers: rebase.NewHeaders(batch, a.Rows), Past: past}
+		if a.Rebase.Headers == nil {
+			return errNotRebased
+		}
+		total, err := l.send(ctx, a)
+		if errors.Is(err, ErrRefused) || errors.Is(err, eventlog.ErrRejected) {
+			return errNotRebased
+		}
+		if err == nil {
+			stored, err = l.concludeRebase(batch, a, total)
+		}
+		return err
+	})
+	return stored, err
+}
+
+// concludeRebase records that a, which encodes batch, is in the log.
+func (l *Log) concludeRebase(batch *eventlog.Batch, a *Append, total int64) ([]eventlog.Batch, error) {
+	rows := a.Rebase.Missed
+	missed := eventlog.Batcher{Limit: math.MaxInt, Position: a.Base.Position, Next: a.Base.Seq + 1}
+	for i := range rows {
+		if _, err := missed.Add(&rows[i]); err != nil {
+			return nil, Unknown(err) // the lookup reports the damage
+		}
+	}
+	moved := rebase.Move(batch, len(missed.Batches), len(rows))
+	a.Place = sharedlog.PlaceOf(&moved)
+	l.presence.confirm()
+	l.appended(a, total)
+	if len(rows) > 0 {
+		l.Rebased.Add(1)
+	}
+	return append(missed.Batches, moved), nil
+}

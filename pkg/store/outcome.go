@@ -1,0 +1,77 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// outcome returns the result of an append that returned err, and looks it up if it is unknown.
+func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) error {
+	if isUnknown(err) {
+		_, err = s.resolve(ctx, batch.ID, batch.Position(), err)
+	}
+	s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
+	return err
+}
+
+var errNotFound = eventlog.Sentinel("a lookup did not find it", eventlog.ErrStale)
+
+// An unknown batch is looked up this often. The first pause is resolvePause, and each
+// further one is twice as long.
+const (
+	resolveTries = 10
+	resolvePause = 10 * time.Millisecond
+)
+
+// isUnknown reports whether the outcome of an append that returned err must be looked up.
+func isUnknown(err error) bool {
+	return errors.Is(err, eventlog.ErrUnknown) && !errors.Is(err, eventlog.ErrFailed)
+}
+
+// resolve is lookUp with retries, for a batch whose append returned the ErrUnknown cause. errNotFound
+// means that the batch is not there and may be evaluated again, and ErrUnknown that the log does not answer.
+func (s *Store) resolve(ctx context.Context, id eventlog.BatchID, last eventlog.Position, cause error) (found []eventlog.Batch, err error) {
+	s.opt.Logger.WithError(cause).Warn("the log did not say whether a batch is durable; looking it up")
+	for try := range resolveTries {
+		found, err = s.lookUp(ctx, id, last)
+		switch {
+		case found != nil:
+			return found, nil
+		case err == nil:
+			return nil, fmt.Errorf("%w after this error: %s", errNotFound, cause.Error())
+		case isFinal(err):
+			return nil, fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
+		}
+		select {
+		case <-time.After(resolvePause << try):
+		case <-s.stopping: // each further try could take the log's whole timeout
+			return nil, fmt.Errorf("%w: the store stopped while looking it up: %w", eventlog.ErrUnknown, err)
+		}
+	}
+	return nil, fmt.Errorf("%w: looking it up: %w", eventlog.ErrUnknown, err)
+}
+
+// lookUp returns the unpublished batches through the one with this id, or nil if that is not at
+// position last or before. It reads them all, because the log detects lost writes only if it is
+// read without gaps.
+func (s *Store) lookUp(ctx context.Context, id eventlog.BatchID, last eventlog.Position) (read []eventlog.Batch, _ error) {
+	for after := s.current().position; after < last; {
+		batches, err := s.log.Tail(ctx, after, int(last-after))
+		if err != nil || len(batches) == 0 {
+			return nil, err
+		}
+		after += eventlog.Position(len(batches))
+		s.Notify(after) // other instances may now compact them
+		for _, b := range batches {
+			read = append(read, b)
+			if b.ID == id {
+				return read, nil
+			}
+		}
+	}
+	return nil, nil
+}
