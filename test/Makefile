@@ -41,7 +41,11 @@ $(PLAIN):
 $(MODULES):
 	cd $@ && $(GOTEST) ./...
 
-image packages upstream:
+upstream:
+	$(GOTEST) -timeout 90m -v ./upstream
+	$(GOTEST) $(call marked,$@) ./postgres
+
+image packages:
 	$(GOTEST) -timeout 90m -v ./$@
 
 etcdctl:

@@ -5,8 +5,8 @@
 // compacts, and counts revisions from there, so that a failing sequence can shrink to its
 // cause.
 //
-// If keelson is a cluster (KEELSON_TEST_DATASTORE=cluster), a sequence watches one node,
-// and its requests move from node to node.
+// With KEELSON_TEST_DATASTORE=cluster or postgres, keelson has three nodes. A sequence watches
+// one of them, and its requests move from node to node.
 package differential
 
 import (
@@ -17,6 +17,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -58,12 +59,18 @@ type node struct {
 	maint pb.MaintenanceClient
 }
 
+var onPostgres = os.Getenv("KEELSON_TEST_DATASTORE") == "postgres"
+
 func newSide(t *testing.T, backend harness.Backend) *side {
 	t.Helper()
-	srv := harness.StartServer(t, backend, "--watch-progress-notify-interval=100ms")
-	s := &side{}
-	for _, n := range srv.Nodes {
-		s.nodes = append(s.nodes, newNode(t, n))
+	s, servers, args := &side{}, 1, []string{"--watch-progress-notify-interval=100ms"}
+	if backend == harness.Keelson && onPostgres {
+		servers, args = 3, append(args, harness.DatastoreArgs(t)...)
+	}
+	for range servers {
+		for _, n := range harness.StartServer(t, backend, args...).Nodes {
+			s.nodes = append(s.nodes, newNode(t, n))
+		}
 	}
 	s.node, s.watched = s.nodes[0], s.nodes[0]
 	return s
@@ -270,7 +277,7 @@ func (s *sequence) step() {
 	}
 	switch s.pick("step", 120, 80, 1, 2, 2, 1) {
 	case 0:
-		s.send(s.request())
+		s.sendOvertaken(s.request())
 	case 1:
 		s.watchStep()
 	case 2:
@@ -282,6 +289,24 @@ func (s *sequence) step() {
 	case 5:
 		s.pickedLease()
 	}
+}
+
+// sendOvertaken precedes a write with a put through another server, which the write has then probably missed.
+func (s *sequence) sendOvertaken(req proto.Message) {
+	_, writes := req.(interface{ GetPrevKv() bool })
+	if txn, ok := req.(*pb.TxnRequest); ok {
+		writes = slices.ContainsFunc(txn.Success, func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil })
+	}
+	if !onPostgres || !writes || s.keelson.node == s.keelson.watched {
+		s.send(req)
+		return
+	}
+	next := s.keelson.node
+	s.keelson.node = s.keelson.watched
+	s.send(&pb.PutRequest{Key: []byte("base")})
+	s.keelson.node = next
+	s.send(req)
+	s.call(&pb.RangeRequest{Key: []byte("base")}) // an invalid request has not made the server catch up
 }
 
 func (s *sequence) send(req proto.Message) {

@@ -106,6 +106,9 @@ func testInstances(t *testing.T, c *cluster, rnd *rand.Rand) {
 	compacting := faults.NewClient(t, c.endpoints()...)
 	load.Go(func(ctx context.Context) { compact(ctx, t, compacting, told) })
 
+	if c.db != nil {
+		c.instances[0].awaitRebased(t)
+	}
 	for range faults.Rounds(t) {
 		for _, at := range rnd.Perm(len(harms)) {
 			harms[at].inflict(t, c, rnd, load)
