@@ -29,10 +29,10 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m single:14m start:4m distant:7m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
+BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:4m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
 
 .PHONY: all
-all: prepare ## measure the published tables, and write them into README.md; needs root (45 minutes)
+all: prepare ## measure the published tables, and write them into README.md; needs root (an hour)
 	@for step in $(BENCH_STEPS); do \
 		name=$${step%:*}; echo "$$(date +%T) $$name"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
@@ -93,6 +93,10 @@ BENCH_EDGE ?= -readme README.md
 edge: $(call path,$(KEELSON_KUBERNETES_BIN)) ## compare disk wear, memory and a stalled disk below idle control planes; needs root and strace (13 minutes)
 	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -programs $< $(BENCH_EDGE) edge
 
+.PHONY: steady
+steady: ## compare disk wear and memory at 5 and 50 updates a second; needs root (11 minutes)
+	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -readme README.md steady
+
 $(KEELSON_CACHE)/kubernetes-server-%/bin:
 	$(call conda,kubernetes-server-$*,kubernetes-server=$*,KEELSON_KUBERNETES_BIN)
 
@@ -122,6 +126,10 @@ postgres: ## compare keelson with kine on PostgreSQL (2 minutes)
 .PHONY: distant
 distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away with kine (4 minutes)
 	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md
+
+.PHONY: light
+light: ## the same at 50 writes a second, 2 and 10 ms away (2 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -distances 2ms,10ms -rate 50
 
 .PHONY: idle
 idle: ## the same with one idle server beside two busy ones (3 minutes)

@@ -28,7 +28,7 @@ const clients = 30
 type settings struct {
 	distances, database, dir, readme string
 	puts, idle                       bool
-	rounds                           int
+	rounds, rate                     int
 	window                           time.Duration
 }
 
@@ -38,6 +38,7 @@ func main() {
 	flag.StringVar(&s.database, "database", "pg", "pg for PostgreSQL, or my for MariaDB")
 	flag.BoolVar(&s.puts, "puts", false, "send plain puts instead of kube-apiserver's transactions")
 	flag.BoolVar(&s.idle, "idle", false, "give one of three servers only a write about every 20 ms, to see whether the others starve it")
+	flag.IntVar(&s.rate, "rate", 0, "send about this many writes a second, at random moments, instead of as many as possible")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often each row is measured")
 	flag.DurationVar(&s.window, "duration", 5*time.Second, "how long each measurement takes")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; the database's user must have access")
@@ -84,8 +85,11 @@ func run(s settings) error {
 	if s.idle {
 		layouts, timed, name = slices.Delete(layouts, 1, 2), "idle", "idle-"
 	}
+	if s.rate > 0 {
+		layouts, name = []layout{layouts[0], layouts[len(layouts)-1]}, "light-"
+	}
 	table := report.Caption("%d alternating rounds of %s", s.rounds, s.window) +
-		report.Header(2, "round trip", "servers", "writes/s", "p99 of the "+timed+" server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
+		report.Header(2, "round trip", "servers", "writes/s", "mean, ms", "p99 of the "+timed+" server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
 	fmt.Fprint(os.Stdout, table)
 	for text := range strings.SplitSeq(s.distances, ",") {
 		distance, err := time.ParseDuration(text)
@@ -114,7 +118,7 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 			return "", err
 		}
 		defer server.Kill()
-		rows[i] = row{server: server, puts: s.puts, idle: s.idle}
+		rows[i] = row{server: server, puts: s.puts, idle: s.idle, rate: s.rate}
 		if _, err := rows[i].write(ctx, time.Second/2); err != nil { // opens the connections
 			return "", err
 		}
@@ -129,17 +133,17 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 	var text strings.Builder
 	for _, r := range rows {
 		text.WriteString(report.Row(fmt.Sprintf("%g ms", distance.Seconds()*1000), fmt.Sprintf("%d `%s`", r.server.Processes(), r.server.Name),
-			report.Spread(r.rates), report.Spread(r.p99), report.Spread(r.cpu), report.Spread(r.memory), fmt.Sprint(r.failed)))
+			report.Spread(r.rates), report.Spread(r.mean), report.Spread(r.p99), report.Spread(r.cpu), report.Spread(r.memory), fmt.Sprint(r.failed)))
 	}
 	return text.String(), nil
 }
 
 // row has the measurements of one layout.
 type row struct {
-	server                  *systems.Server
-	puts, idle              bool
-	rates, p99, cpu, memory []float64 // by round
-	failed                  int
+	server                        *systems.Server
+	puts, idle                    bool
+	rates, mean, p99, cpu, memory []float64 // by round
+	rate, failed                  int
 }
 
 // write spreads the clients over the servers. With idle, the first server gets none of them, but
@@ -154,6 +158,11 @@ func (r *row) write(ctx context.Context, d time.Duration) ([]workload.Writes, er
 			return nil, err
 		}
 		n, pause := clients/len(results), func() time.Duration { return 0 }
+		if r.rate > 0 {
+			pause = func() time.Duration {
+				return time.Duration(rand.ExpFloat64() * float64(clients*time.Second) / float64(r.rate))
+			}
+		}
 		if r.idle && i == 0 {
 			n, pause = 1, func() time.Duration { return rand.N(40 * time.Millisecond) }
 		} else if r.idle {
@@ -182,15 +191,19 @@ func (r *row) measure(ctx context.Context, d time.Duration) error {
 		return err
 	}
 	var writes float64
-	var p99 time.Duration
+	var sum, p99 time.Duration
 	for i, w := range results {
 		writes += float64(len(w.Took) - w.Failed)
+		for _, took := range w.Took {
+			sum += took
+		}
 		if !r.idle || i == 0 {
 			slices.Sort(w.Took)
 			p99 = max(p99, report.Percentile(w.Took, 99))
 		}
 	}
 	r.rates, r.p99 = append(r.rates, writes/took.Seconds()), append(r.p99, p99.Seconds()*1000)
+	r.mean = append(r.mean, sum.Seconds()*1000/writes)
 	r.cpu, r.memory = append(r.cpu, float64((after.CPU-before.CPU).Microseconds())/writes), append(r.memory, float64(after.RSS)/(1<<20))
 	return nil
 }

@@ -87,10 +87,7 @@ func runEdge(ctx context.Context, s settings) (err error) {
 	planes, err := startDatastores(ctx, cmp.Or(s.systems, edgeSystems), dir)
 	defer func() {
 		stop()
-		for _, p := range planes {
-			err = errors.Join(err, p.close())
-		}
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, closeAll(planes, dir))
 	}()
 	if err != nil {
 		return err
@@ -162,6 +159,13 @@ func startDatastores(ctx context.Context, names, root string) (planes []*control
 		planes = append(planes, p)
 	}
 	return planes, nil
+}
+
+func closeAll(planes []*controlPlane, dir string) (err error) {
+	for _, p := range planes {
+		err = errors.Join(err, p.close())
+	}
+	return errors.Join(err, os.RemoveAll(dir))
 }
 
 func progress(text string) { fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), text) }

@@ -24,6 +24,7 @@ const usage = `kube measures through a real kube-apiserver.
   go run ./kube [flags] reads    the latency of consistent GETs and LISTs
   go run ./kube [flags] tasks    how long two kubectl commands take
   go run ./kube [flags] edge     disk wear, CPU time and memory below an idle control plane; needs root
+  go run ./kube [flags] steady   the same at 5 and 50 updates a second, with etcd's client; needs root
   go run ./kube [flags] prepare  only build the programs for reads and tasks
 
 Flags:
@@ -50,13 +51,16 @@ var suites = map[string]suite{
 	"prepare": {controllers: true},
 }
 
+// onDevices are the measurements that give each system its own disk.
+var onDevices = map[string]func(context.Context, settings) error{"edge": runEdge, "steady": runSteady}
+
 func main() {
 	var s settings
-	flag.StringVar(&s.systems, "systems", "", "`names`, separated by commas; except for edge, * matches any text (default: those in README.md)")
+	flag.StringVar(&s.systems, "systems", "", "`names`, separated by commas; for reads and tasks, * matches any text (default: those in README.md)")
 	flag.StringVar(&s.versions, "versions", harness.KubeReleases[0].Name(), "`releases` of Kubernetes, separated by commas")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
-	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge)")
+	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge and steady)")
 	flag.StringVar(&s.programs, "programs", "", "for edge, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often reads and tasks are measured on each system")
 	flag.Usage = func() {
@@ -64,7 +68,7 @@ func main() {
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	if _, ok := suites[flag.Arg(0)]; !ok && flag.Arg(0) != "edge" || flag.NArg() != 1 || s.rounds < 1 {
+	if _, ok := suites[flag.Arg(0)]; !ok && onDevices[flag.Arg(0)] == nil || flag.NArg() != 1 || s.rounds < 1 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -77,8 +81,8 @@ func main() {
 func run(name string, s settings) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if name == "edge" {
-		return runEdge(ctx, s)
+	if measure := onDevices[name]; measure != nil {
+		return measure(ctx, s)
 	}
 	s.window = cmp.Or(s.window, 5*time.Second)
 	suite := suites[name]

@@ -77,10 +77,15 @@ func (p *controlPlane) startKubernetes(ctx context.Context, release harness.Kube
 		return errors.Join(err, p.failure())
 	}
 	kubeconfig := "--kubeconfig=" + a.path("kubeconfig")
-	start("kube-scheduler", kubeconfig, "--secure-port=0")
-	start("kube-controller-manager", kubeconfig, "--secure-port=0", "--flex-volume-plugin-dir="+a.path("plugins"),
+	elect := fmt.Sprint("--leader-elect=", p.elects())
+	start("kube-scheduler", kubeconfig, elect, "--secure-port=0")
+	start("kube-controller-manager", kubeconfig, elect, "--secure-port=0", "--flex-volume-plugin-dir="+a.path("plugins"),
 		"--service-account-private-key-file="+a.path("accounts.key"))
-	for _, path := range []string{leasesIn("kube-system") + "/kube-scheduler", "/api/v1/namespaces/kube-node-lease/serviceaccounts/default"} {
+	awaited := []string{"/api/v1/namespaces/kube-node-lease/serviceaccounts/default"}
+	if p.elects() {
+		awaited = append(awaited, leasesIn("kube-system")+"/kube-scheduler")
+	}
+	for _, path := range awaited {
 		if err := retry(starting, func() error { _, err := a.call(starting, http.MethodGet, path, ""); return err }); err != nil {
 			return errors.Join(err, p.failure())
 		}
@@ -88,11 +93,14 @@ func (p *controlPlane) startKubernetes(ctx context.Context, release harness.Kube
 	return p.startHeartbeats(ctx)
 }
 
+// elects reports whether k3s would turn on leader election. It does, except on its own SQLite.
+func (p *controlPlane) elects() bool { return p.name != "kine" }
+
 func leasesIn(namespace string) string {
 	return "/apis/coordination.k8s.io/v1/namespaces/" + namespace + "/leases"
 }
 
-// startHeartbeats sends the writes of the parts of k3s that do not run: the kubelet and the cloud controller.
+// startHeartbeats sends the writes of the parts of k3s that do not run: the kubelet, the cloud controller and its own controllers.
 func (p *controlPlane) startHeartbeats(ctx context.Context) error {
 	const (
 		renewal = `{"spec": {"holderIdentity": "edge", "leaseDurationSeconds": 40, "renewTime": %q}}`
@@ -105,7 +113,11 @@ func (p *controlPlane) startHeartbeats(ctx context.Context) error {
 		{"/api/v1/nodes", "edge", "/status", status, 5 * time.Minute},
 		{leasesIn("kube-node-lease"), "edge", "", renewal, 10 * time.Second},
 		{leasesIn("kube-system"), "k3s-cloud-controller-manager", "", renewal, 2 * time.Second},
+		{leasesIn("kube-system"), "k3s", "", renewal, 2 * time.Second},
 	} {
+		if h.collection == leasesIn("kube-system") && !p.elects() {
+			continue
+		}
 		if err := p.api.create(ctx, h.collection, h.name); err != nil {
 			return err
 		}

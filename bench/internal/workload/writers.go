@@ -16,14 +16,18 @@ type Writes struct {
 }
 
 // WritePods lets n clients create, update and delete pods of 1 KiB for d, or with puts, overwrite one.
-// Each waits for pause between its writes. A write gets as long as leader election allows.
+// Each waits for pause before each write. A write gets as long as leader election allows.
 func WritePods(ctx context.Context, c *clientv3.Client, n int, puts bool, d time.Duration, pause func() time.Duration) (w Writes) {
 	var mu sync.Mutex
 	var clients sync.WaitGroup
 	end := time.Now().Add(d)
 	for range n {
 		clients.Go(func() {
-			for pod := (&object{key: prefix + rand.Text()}); time.Now().Before(end) && ctx.Err() == nil; {
+			for pod := (&object{key: prefix + rand.Text()}); ctx.Err() == nil; {
+				time.Sleep(min(pause(), time.Until(end)))
+				if !time.Now().Before(end) {
+					return
+				}
 				if pod.revision == 0 && !puts {
 					pod = &object{key: prefix + rand.Text()}
 				}
@@ -42,7 +46,6 @@ func WritePods(ctx context.Context, c *clientv3.Client, n int, puts bool, d time
 					w.Failed++
 				}
 				mu.Unlock()
-				time.Sleep(pause())
 			}
 		})
 	}
