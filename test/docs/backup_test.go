@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
@@ -20,6 +21,9 @@ func TestBackupsByHand(t *testing.T) {
 	m.Run("etcdctl --endpoints=unix:///run/keelson/keelson.sock put greeting hello")
 	m.Run(p.Take(t, byHand, "keelson snapshot save backup.db --endpoints"))
 	m.Run(p.Take(t, byHand, "etcdctl snapshot save") + " etcdctl.db --endpoints=unix:///run/keelson/keelson.sock")
+	harness.Eventually(t, "the database has caught up with the journal", func() bool {
+		return m.Run("sqlite3 -readonly /var/lib/keelson/keelson.db 'SELECT count(*) FROM live'") == "1\n"
+	})
 	m.Run("umask 022\n" + p.Take(t, byHand, "(umask"))
 	if open := m.Run("find /backup -type f -perm -004"); strings.TrimSpace(open) != "" {
 		t.Errorf("every user can read %s", open)

@@ -107,8 +107,8 @@ func TestMovesCopy(t *testing.T) {
 	clitest.PrintsLine(t, clitest.ExitFailed, "in use by another process", "import", "--from", link, "--dry-run")
 
 	client := clitest.Connect(t, "unix://"+socket)
-	for range 20 {
-		_, err := client.Put(t.Context(), "new", "new")
+	for range 6 { // too large for the journal
+		_, err := client.Put(t.Context(), "new", strings.Repeat("n", 300<<10))
 		testaid.Must(t, err)
 	}
 	other := filepath.Join(here, "other.db")
