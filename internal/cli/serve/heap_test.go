@@ -56,7 +56,8 @@ func TestHeapTrim(t *testing.T) {
 		allocated := uint64(30 << 20) // by the start
 		for second := 1; second < 100; second++ {
 			allocated += tt.perSecond
-			if p.step(tt.live, allocated, false); p.trim(tt.live, allocated) {
+			p.step(tt.live, allocated, false)
+			if p.trim(tt.live, allocated) {
 				trimmed = append(trimmed, second)
 			}
 		}

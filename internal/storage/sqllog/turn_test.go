@@ -275,7 +275,8 @@ func TestRejectedRequest(t *testing.T) {
 				var started, done sync.WaitGroup
 				started.Add(9)
 				in := d.startDistant(t, func() {
-					if started.Wait(); contended { // the requests queue up behind the first of them
+					started.Wait()
+					if contended { // the requests queue up behind the first of them
 						_ = busy.put(t.Context(), "busy", 1)
 					}
 				})
