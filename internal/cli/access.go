@@ -167,7 +167,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location
 	bar.Wait = p.StartWait(ctx)
 	defer bar.End()
 	var file *os.File
-	err := backup.Fetch(ctx, p.Address, S3Options(ctx), func(size int64) (io.Writer, error) {
+	err := backup.Fetch(ctx, p.Address, S3Options(ctx, p.Address), func(size int64) (io.Writer, error) {
 		var err error
 		file, err = a.TempDir.File(size)
 		return file, err

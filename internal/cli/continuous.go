@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,37 +29,6 @@ type Backups struct {
 	Names      []string
 }
 
-type s3Key struct{}
-
-// WithS3 returns a context in which the server's S3 settings come before the AWS variables.
-func (d *DataFlags) WithS3(ctx context.Context) context.Context {
-	c, opt := d.Config.Server.Backup, s3FromEnvironment()
-	if strings.HasPrefix(c.S3Endpoint, "http://") {
-		opt.CAFile = "" // AWS_CA_BUNDLE is for other servers
-	}
-	opt.Endpoint, opt.Region, opt.PathStyle, opt.SSE = c.S3Endpoint, c.S3Region, c.S3PathStyle, c.S3SSE
-	opt.CAFile = cmp.Or(c.S3CAFile, opt.CAFile)
-	return context.WithValue(ctx, s3Key{}, opt)
-}
-
-// S3Options returns the options from WithS3, or else those that the AWS variables describe.
-func S3Options(ctx context.Context) backup.S3Options {
-	if opt, ok := ctx.Value(s3Key{}).(backup.S3Options); ok {
-		return opt
-	}
-	return s3FromEnvironment()
-}
-
-// s3FromEnvironment lets AWS_CA_BUNDLE add to the system's CAs, as it does for the server. An
-// unreadable file stays in CAFile, so that it is reported.
-func s3FromEnvironment() backup.S3Options {
-	opt := objstore.S3FromEnvironment()
-	if _, err := os.ReadFile(opt.CAFile); err == nil {
-		opt.CAFile = ""
-	}
-	return opt
-}
-
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.
 func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (found Backups, err error) {
 	isS3 := objstore.IsS3(location)
@@ -75,7 +43,7 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 			return found, nil // opening the file reports it
 		}
 	}
-	bucket, err := objstore.Open(location, S3Options(ctx))
+	bucket, err := objstore.Open(location, S3Options(ctx, location))
 	if err != nil {
 		return found, config.Usagef("%s", err)
 	}
@@ -115,7 +83,7 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 
 // isObject reports whether an s3:// URL names an object that can be read.
 func isObject(ctx context.Context, url string) (exists bool) {
-	_ = backup.Fetch(ctx, url, S3Options(ctx), func(int64) (io.Writer, error) {
+	_ = backup.Fetch(ctx, url, S3Options(ctx, url), func(int64) (io.Writer, error) {
 		exists = true
 		return nil, io.EOF // skips the download
 	}, nil)

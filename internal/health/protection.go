@@ -38,6 +38,7 @@ type Storage struct {
 	Oldest     time.Time `json:"oldest,omitzero"`
 
 	Undeletable bool `json:"undeletable,omitempty"` // it refuses deletions
+	Versioned   bool `json:"versioned,omitempty"`   // it keeps deleted objects, and is not known to expire them
 }
 
 // settingsOnlyKey requests a report that costs nothing. Older releases send a full one.

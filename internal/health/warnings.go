@@ -79,4 +79,8 @@ func (r *Report) judgeRetention(n *Node) {
 	if c := n.Continuous; c != nil && c.Active && c.Undeletable {
 		r.warn("backup-undeletable", n, "old parts of the continuous backup cannot be deleted, so they pile up.", allow+"This clears with the next deletion.")
 	}
+	if n.Backup != nil && n.Backup.Versioned || n.Continuous != nil && n.Continuous.Versioned {
+		r.warn("backup-versioned", n, "the bucket is versioned, so it keeps expired backups and their Secrets.",
+			"Add a lifecycle rule that expires noncurrent versions, and allow s3:GetLifecycleConfiguration. This clears within 15 minutes.")
+	}
 }

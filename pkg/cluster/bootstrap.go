@@ -186,5 +186,5 @@ func (n *Node) witnessUsed(ctx context.Context) (bool, error) {
 	defer slow.Stop()
 	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
 	defer cancel()
-	return witnessbucket.Open(n.set.Witness).HasRecords(ctx)
+	return witnessbucket.Open(n.set.Witness, n.set.s3).HasRecords(ctx)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -19,6 +20,7 @@ import (
 // settings is a ClusterConfig that was understood.
 type settings struct {
 	driver.ClusterConfig
+	s3       s3config.Options
 	identity raftlog.Identity // of the node that the data is of, if known
 	known    bool
 	members  []raftlog.Member // of InitialCluster, by name and peer URLs
@@ -34,7 +36,7 @@ type settings struct {
 
 // resolve returns the settings of the node in dir, or nil if that is none.
 func resolve(dir string, cfg *driver.Config) (*settings, error) {
-	c := &settings{ClusterConfig: cfg.Cluster}
+	c := &settings{ClusterConfig: cfg.Cluster, s3: cfg.S3}
 	var err error
 	if c.identity, c.known, err = raftlog.Identify(dir); err != nil {
 		return nil, durable.Explain(err, dir)
@@ -54,7 +56,7 @@ func resolve(dir string, cfg *driver.Config) (*settings, error) {
 			return nil, err
 		}
 	}
-	if c.Witness, err = witnessbucket.ParseLocation(c.Witness); err != nil {
+	if c.Witness, err = witnessbucket.ParseLocation(c.Witness, c.s3); err != nil {
 		return nil, fmt.Errorf("--witness: %w", err)
 	}
 	if err := c.check(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -144,6 +145,7 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		SnapshotCount:     n.set.SnapshotCount,
 		Space:             n.space,
 		Logger:            n.log,
+		OpenWitness:       witnessbucket.Opener(n.set.s3),
 	}
 	starting := !n.opened
 	if starting {

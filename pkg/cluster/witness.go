@@ -65,7 +65,7 @@ type witnessQuestion struct {
 
 // serveWitness answers the leader. This node accesses no location but that of its own flag.
 func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
-	n.witness.bucket = sync.OnceValue(func() *witnessbucket.Bucket { return witnessbucket.Open(n.set.Witness) })
+	n.witness.bucket = sync.OnceValue(func() *witnessbucket.Bucket { return witnessbucket.Open(n.set.Witness, n.set.s3) })
 	agree := func(ctx context.Context, q witnessQuestion) (_ struct{}, err error) {
 		switch {
 		case n.set.Witness == "":
@@ -267,7 +267,7 @@ func (n *Node) CheckWitness(ctx context.Context) witness.State {
 	}
 	s.OwnDisk = s.ID != 0 && s.Err == nil && witnessbucket.IsLocal(ctx, s.Location)
 	s.SeaweedFS = witnessbucket.IsSeaweedFS(s.Location)
-	s.Loopback = witnessbucket.IsLoopback(s.Location)
+	s.Loopback = witnessbucket.IsLoopback(s.Location, n.set.s3)
 	if s.ID != 0 && n.set.Witness != s.Location {
 		s.Wanted = n.set.Witness
 		if problem := n.witness.problem.Load(); problem != nil {

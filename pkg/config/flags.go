@@ -162,6 +162,8 @@ func (c *Config) backupFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.S3Region, "snapshot-s3-region", "", "`name` of the bucket's region (default AWS_REGION; if that is unset, keelson detects the region on AWS, and uses us-east-1 elsewhere)")
 	f.StringVar(&b.S3CAFile, "snapshot-s3-ca-file", "", "CA `file` for verifying the S3 server's certificate (default: the system's CAs and AWS_CA_BUNDLE)")
 	f.BoolVar(&b.S3PathStyle, "snapshot-s3-path-style", false, "put the bucket in the URL path instead of the host name")
+	f.BoolVar(&b.S3HostStyle, "snapshot-s3-host-style", false, "put the bucket in the host name, which is the default only for Amazon, Google and Alibaba")
+	f.StringVar(&b.S3EnvFile, "snapshot-s3-env-file", "", "`file` with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and optionally the variables for the endpoint and the region")
 }
 
 func (c *Config) continuousFlags(f *pflag.FlagSet) {

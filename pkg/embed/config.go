@@ -333,6 +333,7 @@ func (s *settings) resolveData() (err error) {
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
 	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
+	s.data.S3 = service.S3Options(&s.Backup)
 	switch s.data.LazySync = s.LazySync; {
 	case s.LazySync < 0:
 		return fmt.Errorf("--lazy-sync %s is negative: use a time such as 1m, or 0 to sync every write", s.LazySync)

@@ -62,9 +62,11 @@ func (s *Server) describeProtection(n *health.Node) {
 	}
 	if n.Backup != nil {
 		n.Backup.Location, n.Backup.BesideData = s.set.backups.SnapshotLocation()
+		n.Backup.Versioned = s.set.backups.KeepsDeleted(n.Backup.Location)
 	}
 	if n.Continuous != nil {
 		n.Continuous.IntervalSeconds = s.set.Backup.ContinuousInterval.Seconds()
 		n.Continuous.Location, n.Continuous.BesideData = s.set.backups.ContinuousLocation()
+		n.Continuous.Versioned = s.set.backups.KeepsDeleted(n.Continuous.Location)
 	}
 }

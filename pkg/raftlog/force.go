@@ -112,7 +112,7 @@ func (s stored) fenceWitness(ctx context.Context, opt Options) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
-	if err := witness.NewStore(opt.openWitness(w.Location), s.id.Cluster, w.ID).Fence(ctx, s.id.Node, s.state.GetTerm()); err != nil {
+	if err := witness.NewStore(opt.OpenWitness(w.Location), s.id.Cluster, w.ID).Fence(ctx, s.id.Node, s.state.GetTerm()); err != nil {
 		opt.Logger.WithError(err).WithField("witness", w.Location).
 			Warn("cannot revoke the witness's vote: make sure that the other node stays off, or it may accept writes that are lost later")
 		return

@@ -90,7 +90,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 		applies:   newMailbox[*raftpb.Message](),
 		changes:   newProgress(0),
 		logger:    opt.Logger,
-		witness:   witnessing{cluster: opt.Cluster, open: opt.openWitness, requests: newMailbox[witnessRequest](), synced: d.lastSynced},
+		witness:   witnessing{cluster: opt.Cluster, open: opt.OpenWitness, requests: newMailbox[witnessRequest](), synced: d.lastSynced},
 	}
 	n.raw, err = raft.NewRawNode(&raft.Config{
 		ID:                        opt.ID,

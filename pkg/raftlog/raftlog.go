@@ -89,7 +89,8 @@ type Options struct {
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
 
-	openWitness func(location string) witness.Bucket // witness.Open, except in the simulation
+	// OpenWitness lets pkg/cluster pass its S3 settings. If it is nil, only the AWS variables apply.
+	OpenWitness func(location string) witness.Bucket
 }
 
 // writeDelay is how long applied batches may collect before the database gets them.
@@ -202,8 +203,8 @@ func (opt *Options) complete() error {
 	if opt.OnMembers == nil {
 		opt.OnMembers = func(Members) {}
 	}
-	if opt.openWitness == nil {
-		opt.openWitness = witness.Open
+	if opt.OpenWitness == nil {
+		opt.OpenWitness = witness.Open
 	}
 	if opt.SnapshotCount == 0 {
 		opt.SnapshotCount = DefaultSnapshotCount

@@ -106,7 +106,7 @@ func (h *host) start() {
 	log, err := Open(context.Background(), Options{
 		Dir: h.dir(), Cluster: 7, ID: h.id, Members: h.founders, Transport: p, OnMembers: p.connect,
 		HeartbeatInterval: simTick, ElectionTimeout: simElection, SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger),
-		openWitness: func(string) witness.Bucket { return mount{h} },
+		OpenWitness: func(string) witness.Bucket { return mount{h} },
 	})
 	h.must(err)
 	p.log, h.process = log, p

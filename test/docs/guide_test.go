@@ -36,7 +36,7 @@ func newGuide(t *testing.T, name string, n int) *guide {
 	for i, address := range addresses[:n] {
 		table = append(table, fmt.Sprint("10.0.0.", i+1), address)
 	}
-	variables := regexp.MustCompile(`EnvironmentFile=-(.*)`).FindStringSubmatch(docspage.Read(t, "packaging/systemd/keelson.service"))[1]
+	variables := regexp.MustCompile(`(\S+/s3.env) `).FindStringSubmatch(docspage.Read(t, "packaging/systemd/keelson.service"))[1]
 	backup, hosts := g.page.File(t, "Set up the backup"), harness.TempDir(t)
 	for i, address := range addresses[:n] {
 		m := &machine{t: t, name: fmt.Sprint("cp", i+1), address: fmt.Sprint("10.0.0.", i+1)}

@@ -64,6 +64,10 @@ func (s *Service) restoreCommand(file string) string {
 	add("AWS_ENDPOINT_URL_S3", s.S3Endpoint)
 	add("AWS_REGION", s.S3Region)
 	add("AWS_CA_BUNDLE", absolute(s.S3CAFile))
+	add("KEELSON_SNAPSHOT_S3_ENV_FILE", absolute(s.S3EnvFile))
+	if s.S3HostStyle {
+		add("KEELSON_SNAPSHOT_S3_HOST_STYLE", "true")
+	}
 	if strings.HasPrefix(strings.ToLower(s.Datastore), "postgres") {
 		// They complete the URL. Without them, an operator's shell may replace another database.
 		for _, name := range []string{"PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGUSER", "PGSERVICE"} {

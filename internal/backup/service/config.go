@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/backup"
 )
 
@@ -50,15 +51,23 @@ type Config struct {
 
 	RestoreOrigin string // --restore-origin: "own" restores only this machine's backups at startup; "any" if empty
 	MachineName   string // --machine-name: identifies the machine in backups; detected if empty
+
+	S3HostStyle bool   // --snapshot-s3-host-style
+	S3EnvFile   string // --snapshot-s3-env-file: has AWS variables
 }
 
-func (c *Config) s3Options() objstore.S3Options {
-	return objstore.S3Options{Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, PathStyle: c.S3PathStyle, SSE: c.S3SSE}
+// S3Options returns the S3 settings in c, which apply to every bucket.
+func S3Options(c *Config) s3config.Options {
+	return s3config.Options{
+		Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, SSE: c.S3SSE,
+		PathStyle: c.S3PathStyle, HostStyle: c.S3HostStyle, EnvFile: c.S3EnvFile,
+	}
 }
 
-// strayS3 reports whether S3 settings exist although the continuous backup does not use them.
-func (c *Config) strayS3() bool {
-	return c.s3Options() != objstore.S3Options{} && !objstore.IsS3(c.Continuous)
+// strayS3 reports whether S3 settings exist although neither the continuous backup nor a witness can use them.
+// A witness that is being moved or removed may still be in a bucket.
+func (s *Service) strayS3() bool {
+	return S3Options(&s.Config) != s3config.Options{} && !objstore.IsS3(s.Continuous) && s.Cluster.Witness == ""
 }
 
 func (s *Service) parseContinuous() (err error) {
@@ -81,7 +90,7 @@ func (s *Service) parseContinuous() (err error) {
 	case s.ContinuousRetention < time.Hour:
 		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", s.ContinuousRetention)
 	}
-	s.logStore, err = objstore.Open(s.Continuous, s.s3Options())
+	s.logStore, err = objstore.Open(s.Continuous, S3Options(&s.Config))
 	return flagError(continuousFlag, err)
 }
 
@@ -89,7 +98,7 @@ func (s *Service) parseSnapshots() (err error) {
 	if s.Schedule == "" {
 		if s.Dir != "" || s.Retention != DefaultRetention || s.strayS3() {
 			return errors.New("--snapshot-dir, --snapshot-retention and --snapshot-s3-… need --snapshot-schedule, such as @daily; " +
-				"--snapshot-s3-… also applies to a --continuous-backup in S3")
+				"--snapshot-s3-… also applies to a --continuous-backup or --witness in S3")
 		}
 		return nil
 	}
@@ -101,7 +110,7 @@ func (s *Service) parseSnapshots() (err error) {
 	}
 	switch {
 	case objstore.IsS3(s.Dir):
-		s.snapshotStore, err = objstore.Open(s.Dir, s.s3Options())
+		s.snapshotStore, err = objstore.Open(s.Dir, S3Options(&s.Config))
 		return flagError("--snapshot-dir and --snapshot-s3-…", err)
 	case s.strayS3():
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")

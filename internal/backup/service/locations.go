@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"syscall"
 	"time"
 
@@ -31,4 +32,25 @@ func (s *Service) locate(store objstore.Store) (location string, besideData bool
 	case <-time.After(250 * time.Millisecond): // a share may hang
 		return location, false
 	}
+}
+
+// KeepsDeleted reports whether a location is in a versioned bucket that is not known to expire deleted objects.
+func (s *Service) KeepsDeleted(location string) bool {
+	_, keeps := s.versioned.Load(location)
+	return keeps
+}
+
+func (s *Service) watchVersions(ctx context.Context, in objstore.Store) {
+	bucket, ok := in.(*objstore.S3)
+	if !ok {
+		return
+	}
+	objstore.WatchVersions(ctx, bucket, func(keeps bool) {
+		if !keeps {
+			s.versioned.Delete(in.String())
+		} else if _, known := s.versioned.Swap(in.String(), true); !known {
+			s.Log.WithField("place", in.String()).Warn("the bucket is versioned, so it keeps expired backups and their Secrets: " +
+				"add a lifecycle rule that expires noncurrent versions, and allow s3:GetLifecycleConfiguration")
+		}
+	})
 }

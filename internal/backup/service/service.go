@@ -76,7 +76,8 @@ type Service struct {
 	keeper   *lineage.Keeper // nil without backups
 	checked  chan struct{}   // closed once the keeper has looked at a location
 
-	locating singleflight.Group
+	locating  singleflight.Group
+	versioned sync.Map // the locations whose bucket keeps deleted objects
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
 	schedule      backup.Schedule
@@ -143,6 +144,7 @@ func (s *Service) Start(ctx context.Context) {
 		checked := sync.OnceFunc(func() { close(s.checked) })
 		for _, in := range s.stores() {
 			watching.Go(func() { s.watchLineage(ctx, in, checked) })
+			watching.Go(func() { s.watchVersions(ctx, in) })
 		}
 		if s.scheduler != nil {
 			_ = s.scheduler.Run(ctx) // the result is always nil

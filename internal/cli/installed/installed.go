@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // Service is an installed server.
@@ -32,7 +34,11 @@ func (s *Service) Command(verb string) string {
 // Root is the machine's file system. Tests replace it.
 var Root = os.DirFS("/")
 
-const packagedConfig = "/etc/keelson/keelson.yaml"
+const (
+	packagedConfig = "/etc/keelson/keelson.yaml"
+	// cleanedCopy is made from s3.env when a packaged unit starts, so it may be missing or outdated.
+	cleanedCopy = "-/run/%N.env"
+)
 
 var (
 	unitDirs     = []string{"lib", "usr/lib", "usr/local/lib", "run", "etc"} // the last one wins
@@ -56,12 +62,16 @@ func Find(configFile string) (*Service, error) {
 		s.Environ = append(s.Environ, words(line)...)
 	}
 	for _, file := range unit["EnvironmentFile"] {
-		pairs, readErr := assignments(strings.TrimLeft(file, "-/"))
+		if file == cleanedCopy {
+			file = "-/etc/keelson/" + strings.TrimPrefix(instance+"-s3.env", "-")
+		}
+		text, readErr := fs.ReadFile(Root, strings.TrimLeft(file, "-/"))
 		if !strings.HasPrefix(file, "-") || !errors.Is(readErr, fs.ErrNotExist) {
 			err = errors.Join(err, readErr)
 		}
-		for _, pair := range pairs {
-			s.Environ = append(s.Environ, pair[1]+"="+quoted.ReplaceAllString(pair[2], "$1$2"))
+		variables := s3config.ParseEnv(string(text))
+		for _, name := range slices.Sorted(maps.Keys(variables)) {
+			s.Environ = append(s.Environ, name+"="+variables[name])
 		}
 	}
 	for _, name := range unit["User"] {

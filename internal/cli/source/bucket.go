@@ -9,7 +9,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // AddSettingsFlag lets a command read the server's backups with the server's own settings, as restore does.
@@ -32,10 +31,7 @@ func (o *Flags) adoptSettings(locations []string) bool {
 	if err == nil {
 		err = settings.Config.Read(settings.Flags, environ)
 	}
-	own := settings.Config.Server.Backup
-	foreign := func(location string) bool {
-		return objstore.IsS3(location) && bucketOf(location) != bucketOf(own.Continuous) && bucketOf(location) != bucketOf(own.Dir)
-	}
+	foreign := func(location string) bool { return objstore.IsS3(location) && !settings.UsesBucket(location) }
 	if err == nil && slices.ContainsFunc(locations, foreign) {
 		return false
 	}
@@ -51,15 +47,6 @@ func (o *Flags) adoptSettings(locations []string) bool {
 	}
 	o.adopted = settings
 	return true
-}
-
-func bucketOf(location string) string {
-	rest, ok := strings.CutPrefix(location, backup.S3Scheme)
-	if !ok {
-		return ""
-	}
-	bucket, _, _ := strings.Cut(rest, "/")
-	return bucket
 }
 
 // withBucket returns the context for reading the sources. A user who has set AWS variables keeps them.

@@ -228,7 +228,7 @@ func backupsInS3(ctx context.Context, text string) ([]part, error) {
 		return nil, config.Usagef("%s: %s", text, err)
 	}
 	defer cli.Location{Kind: cli.KindS3, Address: dir}.StartWait(ctx).End()
-	objects, err := backup.List(ctx, dir, cli.S3Options(ctx))
+	objects, err := backup.List(ctx, dir, cli.S3Options(ctx, dir))
 	switch {
 	case err != nil && dir == text:
 		return nil, nil // an object that may be read, but not listed

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
@@ -55,7 +54,7 @@ func (v *fleetView) check(cmd *cobra.Command, args []string) (err error) {
 }
 
 func (v *fleetView) run(ctx context.Context, cmd *cobra.Command, location string) error {
-	root, err := objstore.Open(strings.TrimPrefix(location, "file://"), cli.S3Options(ctx))
+	root, err := objstore.Open(strings.TrimPrefix(location, "file://"), cli.S3Options(ctx, location))
 	if err != nil {
 		return config.Usagef("%s", err)
 	}

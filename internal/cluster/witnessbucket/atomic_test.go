@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 func TestStorageThatIsNotAtomic(t *testing.T) {
@@ -34,7 +35,7 @@ func TestStorageThatIsNotAtomic(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
 	for status, want := range map[int64]error{http.StatusOK: objstore.ErrNotAtomic, http.StatusPreconditionFailed: nil, http.StatusConflict: nil} {
-		b := Open("s3://bucket/prefix")
+		b := Open("s3://bucket/prefix", s3config.Options{})
 		full.Store(true)
 		if err := b.CheckAtomic(t.Context()); err == nil || errors.Is(err, objstore.ErrNotAtomic) {
 			t.Errorf("while the storage is full: %v", err)

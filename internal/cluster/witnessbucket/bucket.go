@@ -18,9 +18,15 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
-func init() { witness.Open = func(location string) witness.Bucket { return Open(location) } }
+func init() { witness.Open = Opener(s3config.Options{}) }
+
+// Opener returns Open with these settings, for a Raft log.
+func Opener(s3 s3config.Options) func(location string) witness.Bucket {
+	return func(location string) witness.Bucket { return Open(location, s3) }
+}
 
 // probeLifetime is how long a probe counts. Permissions and gateways change while a node runs.
 const probeLifetime = 5 * time.Second
@@ -47,9 +53,9 @@ type Bucket struct {
 }
 
 // Open returns the bucket at a directory or an s3:// URL, without accessing it.
-func Open(location string) *Bucket {
+func Open(location string, s3 s3config.Options) *Bucket {
 	b := &Bucket{slots: slots{mounts: func() string { return mountsOf(location) }}}
-	if b.objects, b.err = objstore.Open(location, objstore.S3FromEnvironment()); b.err != nil {
+	if b.objects, b.err = objstore.Open(location, s3); b.err != nil {
 		return b
 	}
 	switch objects := b.objects.(type) {

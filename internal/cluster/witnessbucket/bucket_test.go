@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -43,7 +44,7 @@ func TestHasRecordsDistrustsListingWithoutProbe(t *testing.T) {
 	})
 	for _, listed := range []string{"<Contents><Key>site/keelson-probe</Key></Contents>", ""} {
 		contents.Store(listed)
-		if used, err := Open("s3://bucket/site").HasRecords(t.Context()); used || (err != nil) != (listed == "") {
+		if used, err := Open("s3://bucket/site", s3config.Options{}).HasRecords(t.Context()); used || (err != nil) != (listed == "") {
 			t.Errorf("with the listing %q: %v, %v", listed, used, err)
 		}
 	}
@@ -60,7 +61,7 @@ func TestHasRecordsReadsReadOnlyStorage(t *testing.T) {
 	})
 	for listed, want := range map[string]bool{"witness-0000000000000001-0000000000000002-0000000001": true, "witness-README": false} {
 		name.Store(listed)
-		if used, err := Open("s3://bucket/site").HasRecords(t.Context()); used != want || (err == nil) != want {
+		if used, err := Open("s3://bucket/site", s3config.Options{}).HasRecords(t.Context()); used != want || (err == nil) != want {
 			t.Errorf("with %s: %v, %v", listed, used, err)
 		}
 	}
@@ -81,13 +82,13 @@ func TestBucketInFIPSMode(t *testing.T) {
 			t.Errorf("the checksum is %q", sum)
 		}
 	})
-	testaid.Must(t, Open("s3://bucket/site").objects.Create(t.Context(), "record", []byte("abc")))
+	testaid.Must(t, Open("s3://bucket/site", s3config.Options{}).objects.Create(t.Context(), "record", []byte("abc")))
 }
 
 // A share can be unmounted between the check and the write.
 func TestWriteMakesNoDirectory(t *testing.T) {
 	share := filepath.Join(t.TempDir(), "share")
-	err := Open(share).createAny(t.Context())
+	err := Open(share, s3config.Options{}).createAny(t.Context())
 	if _, missing := os.Stat(share); err == nil || missing == nil {
 		t.Errorf("the write has made the directory: %v", err)
 	}
@@ -105,7 +106,7 @@ func TestIsLoopback(t *testing.T) {
 	cases[host+":1"] = true
 	for endpoint, want := range cases {
 		t.Setenv("AWS_ENDPOINT_URL_S3", endpoint)
-		if IsLoopback("s3://bucket") != want || IsLoopback("/share") {
+		if IsLoopback("s3://bucket", s3config.Options{}) != want || IsLoopback("/share", s3config.Options{}) {
 			t.Errorf("%s: want %v, and false for a directory", endpoint, want)
 		}
 	}
@@ -122,7 +123,7 @@ func TestUnconditionalStorageIsRefused(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := witness.NewStore(Open("s3://bucket/prefix"), 1, 2)
+	s := witness.NewStore(Open("s3://bucket/prefix", s3config.Options{}), 1, 2)
 	_, err := s.Read(t.Context())
 	if !errors.Is(err, objstore.ErrUnconditional) || !errors.Is(s.Swap(t.Context(), witness.Record{}), objstore.ErrUnconditional) {
 		t.Errorf("got %v", err)
@@ -153,7 +154,7 @@ func TestStorageThatChanges(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := Open("s3://bucket/prefix")
+	s := Open("s3://bucket/prefix", s3config.Options{})
 	for _, change := range []string{"sound", "read-only", "sound", "unconditional", "sound", "full", "sound"} {
 		mode.Store(change)
 		if change == "full" { // only a new object reveals it
@@ -170,7 +171,7 @@ func TestStorageThatChanges(t *testing.T) {
 }
 
 func TestCallThatHangs(t *testing.T) {
-	s := Open(t.TempDir())
+	s := Open(t.TempDir(), s3config.Options{})
 	hang := make(chan struct{})
 	defer close(hang)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -186,7 +187,7 @@ func TestParseLocation(t *testing.T) {
 		"s3://bucket/a%231%3f%2541%0a": "s3://bucket/a%231%3F%2541%0A", "s3://bucket/a%20ü": "s3://bucket/a ü",
 		"share": "error", "~/share": "error", "off": "error", "nfs://host/share": "error", "S3://bucket": "error", "s3://key:secret@bucket": "error",
 	} {
-		got, err := ParseLocation(text)
+		got, err := ParseLocation(text, s3config.Options{})
 		if err != nil && !strings.Contains(err.Error(), "secret") && !strings.HasPrefix(err.Error(), "backup") {
 			got = "error"
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 type readOnly struct{ objstore.Bucket }
@@ -23,7 +24,7 @@ type readOnly struct{ objstore.Bucket }
 func (readOnly) Create(context.Context, string, []byte) error { return syscall.EROFS }
 
 func TestCheckTrustsNoEarlierProbe(t *testing.T) {
-	opened := Open(t.TempDir())
+	opened := Open(t.TempDir(), s3config.Options{})
 	s := witness.NewStore(opened, 1, 2)
 	if err := s.Swap(t.Context(), witness.Record{}); err != nil {
 		t.Fatal(err)
@@ -46,7 +47,7 @@ func (b linkless) Create(ctx context.Context, name string, _ []byte) error {
 
 func TestCheckLinksNewName(t *testing.T) {
 	dir := t.TempDir()
-	opened := Open(dir)
+	opened := Open(dir, s3config.Options{})
 	s := witness.NewStore(opened, 1, 2)
 	if err := s.Swap(t.Context(), witness.Record{}); err != nil {
 		t.Fatal(err)
@@ -79,14 +80,14 @@ func TestCheckReadsItsWriteBack(t *testing.T) {
 			_, _ = w.Write([]byte("<Error><Code>NoSuchKey</Code></Error>"))
 		}
 	})
-	r, err := witness.NewStore(Open("s3://bucket/site"), 1, 2).Check(t.Context())
+	r, err := witness.NewStore(Open("s3://bucket/site", s3config.Options{}), 1, 2).Check(t.Context())
 	if r.Serial != 1 || err == nil || !strings.Contains(err.Error(), "read keelson-probe-") {
 		t.Errorf("got %+v, %v", r, err)
 	}
 }
 
 func TestCheckFindsFence(t *testing.T) {
-	s := witness.NewStore(Open(t.TempDir()), 1, 2)
+	s := witness.NewStore(Open(t.TempDir(), s3config.Options{}), 1, 2)
 	if err := errors.Join(s.Swap(t.Context(), witness.Record{}), s.Fence(t.Context(), 3, 4)); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +124,7 @@ func TestCheckFindsUnwritableStorage(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
-	s := witness.NewStore(Open("s3://bucket/prefix"), 1, 2)
+	s := witness.NewStore(Open("s3://bucket/prefix", s3config.Options{}), 1, 2)
 	for _, c := range [][2]int64{
 		{http.StatusInsufficientStorage, http.StatusInsufficientStorage},
 		{http.StatusForbidden, http.StatusOK},                          // a policy requires the condition
@@ -163,7 +164,7 @@ func TestRecognizesSeaweedFS(t *testing.T) {
 		t.Setenv("AWS_ENDPOINT_URL_S3", server.URL)
 		t.Setenv("AWS_ACCESS_KEY_ID", "key")
 		t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-		if err := Open("s3://bucket/" + name).Probe(t.Context()); IsSeaweedFS("s3://bucket/"+name) != want {
+		if err := Open("s3://bucket/"+name, s3config.Options{}).Probe(t.Context()); IsSeaweedFS("s3://bucket/"+name) != want {
 			t.Error(name, err)
 		}
 	}

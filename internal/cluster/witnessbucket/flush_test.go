@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -59,20 +60,20 @@ func (s *lazyS3) serve(t *testing.T) {
 
 func TestSwapWithRetransmittedWrites(t *testing.T) {
 	(&lazyS3{objects: map[string][]byte{}, repeats: true}).serve(t)
-	testaid.Must(t, witness.NewStore(Open("s3://bucket/prefix"), 1, 2).Swap(t.Context(), witness.Record{}))
+	testaid.Must(t, witness.NewStore(Open("s3://bucket/prefix", s3config.Options{}), 1, 2).Swap(t.Context(), witness.Record{}))
 }
 
 func TestSwapSurvivesPowerCutOfBucket(t *testing.T) {
 	s3 := &lazyS3{objects: map[string][]byte{}}
 	s3.serve(t)
-	s := witness.NewStore(Open("s3://bucket/prefix"), 1, 2)
+	s := witness.NewStore(Open("s3://bucket/prefix", s3config.Options{}), 1, 2)
 	testaid.Must(t, errors.Join(s.Swap(t.Context(), witness.Record{}), s.Swap(t.Context(), witness.Record{Serial: 1, Pin: 3})))
 
 	s3.mu.Lock()
 	delete(s3.objects, s3.newest)
 	s3.full = true
 	s3.mu.Unlock()
-	if r, err := witness.NewStore(Open("s3://bucket/prefix"), 1, 2).Read(t.Context()); err != nil || r.Pin != 3 {
+	if r, err := witness.NewStore(Open("s3://bucket/prefix", s3config.Options{}), 1, 2).Read(t.Context()); err != nil || r.Pin != 3 {
 		t.Fatalf("after the power cut: %+v, %v", r, err)
 	}
 	if err := s.Swap(t.Context(), witness.Record{Serial: 2}); err == nil || errors.Is(err, witness.ErrConflict) {

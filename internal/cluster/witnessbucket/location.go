@@ -13,14 +13,15 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // ParseLocation returns the form of --witness in which nodes compare it. It accesses no storage.
-func ParseLocation(text string) (string, error) {
+func ParseLocation(text string, s3 s3config.Options) (string, error) {
 	if text == "" || text == witness.None {
 		return text, nil
 	}
-	b, err := objstore.Open(text, objstore.S3FromEnvironment())
+	b, err := objstore.Open(text, s3)
 	if err != nil {
 		return "", errors.New(advice.Detail(err, objstore.ErrUsage))
 	}
@@ -32,12 +33,9 @@ func ParseLocation(text string) (string, error) {
 
 // IsLoopback reports whether location is a bucket whose endpoint is an address of this machine,
 // its host name, or a name that has led to it. It makes no DNS lookup, which could hang.
-func IsLoopback(location string) bool {
-	endpoint := objstore.EndpointFromEnvironment()
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "//" + endpoint
-	}
-	u, err := url.Parse(endpoint)
+func IsLoopback(location string, s3 s3config.Options) bool {
+	settings, _ := s3.Resolve() // the bucket's calls report an error
+	u, err := url.Parse(settings.Endpoint)
 	if !objstore.IsS3(location) || err != nil {
 		return false
 	}

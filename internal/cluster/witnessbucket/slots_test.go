@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 func TestHungCallsDoNotBlockANewMount(t *testing.T) {
-	s, mounts := Open(t.TempDir()), ""
+	s, mounts := Open(t.TempDir(), s3config.Options{}), ""
 	s.slots.mounts = func() string { return mounts }
 	hang := make(chan struct{})
 	defer close(hang)

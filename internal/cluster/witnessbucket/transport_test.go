@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -39,7 +40,7 @@ func serveEmptyBucket(t *testing.T) *atomic.Int64 {
 
 func TestNoConnectionWaitsForFailover(t *testing.T) {
 	connections := serveEmptyBucket(t)
-	s := Open("s3://bucket/prefix")
+	s := Open("s3://bucket/prefix", s3config.Options{})
 	transport := s.s3.Transport()
 	if transport.IdleConnTimeout != idleTimeout {
 		t.Errorf("idle connections stay for %v", transport.IdleConnTimeout)
@@ -70,7 +71,7 @@ func TestIsLoopbackByName(t *testing.T) {
 	testaid.Must(t, err)
 	testaid.Must(t, conn.Close())
 	for endpoint, want := range map[string]bool{"https://own.test": true, "https://other.test": false} {
-		if t.Setenv("AWS_ENDPOINT_URL_S3", endpoint); IsLoopback("s3://bucket") != want {
+		if t.Setenv("AWS_ENDPOINT_URL_S3", endpoint); IsLoopback("s3://bucket", s3config.Options{}) != want {
 			t.Errorf("%s: want %v", endpoint, want)
 		}
 	}

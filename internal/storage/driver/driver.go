@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -69,6 +70,9 @@ type Config struct {
 	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
 	ReusePort              bool // of the peer URLs; see listen.SocketOptions
 	LocalClients           bool // every client URL is a unix socket
+
+	// S3 has the settings for a witness in a bucket.
+	S3 s3config.Options
 
 	// OnClusterID, if set, receives the cluster ID of the data from each Backend.Open. The ID
 	// can change with the data: after a restore, or when a new node receives the database.

@@ -67,6 +67,9 @@ func (s *S3) explain(what string, err error) error {
 		return nil
 	}
 	err = fmt.Errorf("%s: %s: %w", s, what, err)
+	if r := response(err); r.Region != "" && s.region != "" && r.Region != s.region && r.StatusCode <= http.StatusBadRequest {
+		return advice.Hint(err, ": the bucket is in the region %s, not %s: correct AWS_REGION, the region setting or the endpoint", r.Region, s.region)
+	}
 	switch response(err).Code {
 	case "NoSuchBucket":
 		return advice.Hint(err, ": check the bucket's name and the endpoint; for a new backup, create the bucket first")

@@ -4,10 +4,8 @@
 package objstore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -70,18 +68,13 @@ func ResemblesS3(location string) bool {
 	return strings.HasPrefix(strings.ToLower(location), "s3:") || strings.HasPrefix(location, "s3//")
 }
 
-// S3FromEnvironment returns the options of the storage that the AWS variables describe. A server
-// without TLS needs no AWS_CA_BUNDLE, which may be set for others.
-func S3FromEnvironment() S3Options {
-	if strings.HasPrefix(EndpointFromEnvironment(), "http://") {
-		return S3Options{}
+// BucketOf returns the bucket of an s3:// URL, or "" for another location.
+func BucketOf(location string) string {
+	if !IsS3(location) {
+		return ""
 	}
-	return S3Options{CAFile: os.Getenv("AWS_CA_BUNDLE")}
-}
-
-// EndpointFromEnvironment returns the server that the AWS variables name, or "".
-func EndpointFromEnvironment() string {
-	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	bucket, _, _ := strings.Cut(strings.TrimPrefix(location, S3Scheme), "/")
+	return bucket
 }
 
 // Await returns the result of fn, or abandons it when ctx ends: a call to a network share can block

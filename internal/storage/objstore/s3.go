@@ -20,20 +20,12 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
-// S3Options say where in S3-compatible storage backups are kept. The credentials come
-// from the environment (AWS_ACCESS_KEY_ID and so on), from AWS's files or from the
-// machine's role, and are read again each time.
-type S3Options struct {
-	URL       string        // s3://bucket/prefix
-	Endpoint  string        // URL of the server; empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or AWS
-	Region    string        // empty: AWS_REGION, AWS_DEFAULT_REGION or what the server says
-	CAFile    string        // for the server's certificate; empty: the system's CAs and AWS_CA_BUNDLE
-	PathStyle bool          // the bucket is in the path, not in the host's name
-	Patience  time.Duration // how long to wait for a server that does nothing; 0: a minute
-	SSE       string        // server-side encryption: AES256, aws:kms or aws:kms:KEY-ID; empty: the bucket's default
-}
+// S3Options say where in S3-compatible storage backups are kept.
+type S3Options = s3config.Options
 
 const (
 	// S3Scheme begins the URL of a bucket.
@@ -62,16 +54,23 @@ type S3 struct {
 	host           string
 	secure         bool
 	aws            bool
+	dualStack      bool
+	envFile        string
 	region         string
 	lookup         minio.BucketLookupType
 	onServer       *func(string) // a pointer keeps S3 comparable, as it was released
+	hidden         chan struct{} // has a value once a deletion has only hidden its object
 	transport      *http.Transport
 	sse            encrypt.ServerSide
 	cached         *atomic.Pointer[cachedClient]
 }
 
 // NewS3 checks opt without asking the server. The error is ErrUsage.
-func NewS3(opt S3Options) (*S3, error) {
+func NewS3(given S3Options) (*S3, error) {
+	opt, err := given.Resolve()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s", ErrUsage, err.Error()) // a missing file must not pass for a missing backup
+	}
 	u, err := url.Parse(opt.URL)
 	if err != nil || u.Scheme+"://" != S3Scheme || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 		// Do not repeat the URL: it may contain a secret.
@@ -80,15 +79,19 @@ func NewS3(opt S3Options) (*S3, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
 	}
-	s := &S3{bucket: u.Host, prefix: path.Clean("/" + u.Path)[1:], cached: new(atomic.Pointer[cachedClient])}
+	s := &S3{
+		bucket: u.Host, prefix: path.Clean("/" + u.Path)[1:], region: opt.Region, envFile: opt.EnvFile,
+		hidden: make(chan struct{}, 1), cached: new(atomic.Pointer[cachedClient]),
+	}
 	if s.sse, err = parseSSE(opt.SSE); err != nil {
 		return nil, err
 	}
-	s.region = cmp.Or(opt.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	if opt.PathStyle {
 		s.lookup = minio.BucketLookupPath
+	} else if opt.HostStyle {
+		s.lookup = minio.BucketLookupDNS
 	}
-	if err := s.setEndpoint(cmp.Or(opt.Endpoint, EndpointFromEnvironment())); err != nil {
+	if err := s.setEndpoint(opt.Endpoint); err != nil {
 		return nil, err
 	}
 	if err := s.setTransport(opt); err != nil {
@@ -100,27 +103,33 @@ func NewS3(opt S3Options) (*S3, error) {
 	return s, nil
 }
 
+var amazonHost = regexp.MustCompile(`\.amazonaws\.(com|com\.cn|eu)$`)
+
 func (s *S3) setEndpoint(endpoint string) error {
 	if endpoint == "" {
-		s.host, s.secure, s.aws = "s3.amazonaws.com", true, true
+		s.host, s.secure, s.aws, s.dualStack = "s3.amazonaws.com", true, true, true
 		return nil
-	}
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "https://" + endpoint
 	}
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.User != nil || u.Path != "" && u.Path != "/" || u.Scheme != "http" && u.Scheme != "https" {
 		return fmt.Errorf("%w: the endpoint is not a URL such as https://s3.example.com:9000", ErrUsage)
 	}
 	s.host, s.secure = u.Host, u.Scheme == "https"
-	s.aws = strings.HasSuffix(u.Hostname(), ".amazonaws.com") || strings.HasSuffix(u.Hostname(), ".amazonaws.com.cn")
+	if s.lookup == minio.BucketLookupDNS && net.ParseIP(u.Hostname()) != nil {
+		return fmt.Errorf("%w: host style needs an endpoint with a name, not an IP address", ErrUsage)
+	}
+	s.aws = amazonHost.MatchString(u.Hostname())
 	if !s.aws {
 		s.region = cmp.Or(s.region, defaultRegion)
+		return nil
 	}
+	// minio rebuilds Amazon's host names from these two. A private DNS zone or a proxy knows only the one that was written.
+	s.region = cmp.Or(s3utils.GetRegionFromURL(*u), s.region)
+	s.dualStack = strings.Contains(u.Host, ".dualstack.")
 	return nil
 }
 
-func (s *S3) setTransport(opt S3Options) error {
+func (s *S3) setTransport(opt s3config.Resolved) error {
 	transport, err := minio.DefaultTransport(s.secure)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUsage, err)
@@ -148,8 +157,7 @@ func (s *S3) setTransport(opt S3Options) error {
 			return fmt.Errorf("%w: %s has no certificate", ErrUsage, opt.CAFile)
 		}
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
-	} else if pem, err := os.ReadFile(os.Getenv("AWS_CA_BUNDLE")); err == nil && s.secure {
-		// The variable may be set for other programs, so it only adds trust.
+	} else if pem, err := os.ReadFile(opt.Bundle); err == nil {
 		if pool, err := x509.SystemCertPool(); err == nil && pool.AppendCertsFromPEM(pem) {
 			transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
 		}
@@ -200,10 +208,27 @@ func (s *S3) String() string {
 func (s *S3) object(name string) string { return path.Join(s.prefix, name) }
 
 func (s *S3) connect(c *credentials.Credentials, transport http.RoundTripper) (*minio.Client, error) {
-	return minio.New(s.host, &minio.Options{
-		Creds: c, Secure: s.secure, Transport: checkedListings{transport, s.onServer}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
+	client, err := minio.New(s.host, &minio.Options{
+		Creds: c, Secure: s.secure, Transport: checkedListings{transport, s.observe}, Region: s.region, BucketLookup: s.lookup, MaxRetries: s3Tries,
 		CustomMD5: newContentMD5,
 	})
+	if err == nil {
+		client.SetS3EnableDualstack(s.dualStack)
+	}
+	return client, err
+}
+
+// observe learns about the storage from the headers of a response.
+func (s *S3) observe(method string, h http.Header) {
+	if s.onServer != nil {
+		(*s.onServer)(h.Get("Server"))
+	}
+	if hidesObject(method, h) {
+		select {
+		case s.hidden <- struct{}{}:
+		default:
+		}
+	}
 }
 
 func (s *S3) putOptions() minio.PutObjectOptions {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // maxReads limits how many hung processes can pile up, since minio cannot end them.
@@ -69,6 +71,13 @@ func (p *patientFiles) RetrieveWithCredContext(cc *credentials.CredContext) (cre
 
 // login returns a client with the first credentials found.
 func (s *S3) login(ctx context.Context, transport http.RoundTripper) (*minio.Client, error) {
+	file, err := s3config.ReadEnvFile(s.envFile)
+	if err != nil {
+		return nil, fmt.Errorf("%s: read the credentials: %s", s, err.Error()) // must not pass for a missing object
+	}
+	if id, secret := file["AWS_ACCESS_KEY_ID"], file["AWS_SECRET_ACCESS_KEY"]; id != "" && secret != "" {
+		return s.connect(credentials.NewStaticV4(id, secret, file["AWS_SESSION_TOKEN"]), transport)
+	}
 	var errs []error
 	for _, p := range s.providers() {
 		value, err := p.RetrieveWithCredContext(&credentials.CredContext{Client: http.DefaultClient, Context: ctx})
@@ -79,8 +88,12 @@ func (s *S3) login(ctx context.Context, transport http.RoundTripper) (*minio.Cli
 			errs = append(errs, explainProvider(p, err))
 		}
 	}
+	where := ", or AWS_SHARED_CREDENTIALS_FILE; the systemd service reads them from /etc/keelson/s3.env"
+	if s.envFile != "" {
+		where = " in " + s.envFile
+	}
 	return nil, errors.Join(append([]error{
-		fmt.Errorf("%s: no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE", s),
+		fmt.Errorf("%s: no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY%s", s, where),
 	}, errs...)...)
 }
 

@@ -24,14 +24,14 @@ var (
 // document. minio decodes any XML, such as a proxy's maintenance page, as an empty bucket.
 type checkedListings struct {
 	http.RoundTripper
-	onServer *func(string) // see OnServer
+	observe func(method string, response http.Header)
 }
 
 // RoundTrip implements http.RoundTripper.
 func (c checkedListings) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := c.RoundTripper.RoundTrip(r)
-	if err == nil && c.onServer != nil {
-		(*c.onServer)(resp.Header.Get("Server"))
+	if err == nil {
+		c.observe(r.Method, resp.Header)
 	}
 	if err != nil || resp.StatusCode != http.StatusOK || !r.URL.Query().Has("list-type") {
 		return resp, err

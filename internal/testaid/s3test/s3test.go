@@ -82,3 +82,18 @@ func (s *Storage) Objects(t *testing.T) []string {
 	}
 	return keys
 }
+
+// EnableVersioning makes Bucket versioned, with one lifecycle rule, given as XML. It replaces any fault.
+func (s *Storage) EnableVersioning(t *testing.T, rule string) {
+	t.Helper()
+	if err := s.Backend.SetVersioningConfiguration(Bucket, gofakes3.VersioningConfiguration{Status: gofakes3.VersioningEnabled}); err != nil {
+		t.Fatal(err)
+	}
+	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
+		asked := r.URL.Query().Has("lifecycle")
+		if asked {
+			_, _ = io.WriteString(w, "<LifecycleConfiguration><Rule>"+rule+"</Rule></LifecycleConfiguration>")
+		}
+		return asked
+	})
+}

@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
+	"github.com/keelson-io/keelson/pkg/config"
+)
+
+type s3Key struct{}
+
+// WithS3 returns a context in which the server's S3 settings come before the AWS variables.
+func (d *DataFlags) WithS3(ctx context.Context) context.Context {
+	return context.WithValue(ctx, s3Key{}, d.s3Options())
+}
+
+func (d *DataFlags) s3Options() s3config.Options { return service.S3Options(&d.Config.Server.Backup) }
+
+// UsesBucket reports whether the server keeps backups in the bucket of an s3:// URL. For another
+// bucket, its settings could lead to the wrong provider.
+func (d *DataFlags) UsesBucket(location string) bool {
+	own, bucket := d.Config.Server.Backup, objstore.BucketOf(location)
+	return bucket == objstore.BucketOf(own.Continuous) || bucket == objstore.BucketOf(own.Dir)
+}
+
+// S3Options returns the settings for a location: those from WithS3, or else from keelson's variables,
+// or else those of the server on this machine.
+func S3Options(ctx context.Context, location string) s3config.Options {
+	if !objstore.IsS3(location) {
+		return s3config.Options{}
+	}
+	given, _ := ctx.Value(s3Key{}).(s3config.Options)
+	opt := cmp.Or(given, s3FromVariables())
+	if opt == (s3config.Options{}) {
+		opt = adoptS3(location)
+	}
+	resolved, _ := opt.Resolve() // opening the location reports an error
+	if _, err := os.ReadFile(resolved.Bundle); err != nil && resolved.Bundle != "" {
+		opt.CAFile = resolved.Bundle // unlike a server, a command reports that it is unreadable
+	}
+	return opt
+}
+
+func s3FromVariables() s3config.Options {
+	d := AddDataFlags(new(cobra.Command))
+	other := func(pair string) bool { return !strings.HasPrefix(pair, config.EnvPrefix+"SNAPSHOT_S3_") }
+	if d.Config.Read(d.Flags, slices.DeleteFunc(os.Environ(), other)) != nil {
+		return s3config.Options{}
+	}
+	return d.s3Options()
+}
+
+// ownStorage matches the variables by which a user selects an account or a provider.
+var ownStorage = regexp.MustCompile(`^AWS_(ACCESS_KEY_ID|PROFILE|SHARED_CREDENTIALS_FILE|ENDPOINT_URL|ENDPOINT_URL_S3)=.`)
+
+// adoptS3 exports the installed service's credentials and returns its settings, if they are for this
+// bucket and the user has set none.
+func adoptS3(location string) (none s3config.Options) {
+	d := AddDataFlags(new(cobra.Command))
+	unit, environ, err := d.FindService(nil)
+	if unit == nil || err != nil || d.Config.Read(d.Flags, environ) != nil || !d.UsesBucket(location) {
+		return none
+	}
+	byUser := func(pair string) bool { return ownStorage.MatchString(pair) && !slices.Contains(unit.Environ, pair) }
+	if slices.ContainsFunc(os.Environ(), byUser) {
+		return none
+	}
+	// The command may write to another database than the service's.
+	unit.Environ = slices.DeleteFunc(unit.Environ, func(pair string) bool { return !strings.HasPrefix(pair, "AWS_") })
+	if ExportVariables(unit) != nil {
+		return none
+	}
+	return d.s3Options()
+}
