@@ -45,6 +45,7 @@ func (r *Report) Judge() {
 		r.judgeMemory(&r.Nodes[i])
 		r.judgeRetention(&r.Nodes[i])
 		r.judgeLazySync(&r.Nodes[i])
+		r.judgeClients(&r.Nodes[i])
 	}
 	r.judgeSpace()
 	r.judgeProtection()

@@ -107,7 +107,7 @@ func (r *Report) judgeProtection() {
 // hideLocations removes what a tenant must not learn.
 func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
-		r.Nodes[i].Origin, r.Nodes[i].Largest = nil, nil
+		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient = nil, nil, nil
 		if n.Backup != nil {
 			n.Backup.Location = ""
 		}

@@ -113,6 +113,8 @@ type Node struct {
 	MemoryNeeded  int64 `json:"memory_needed_bytes,omitempty"`  // only while memory is short
 	MemoryAllowed int64 `json:"memory_allowed_bytes,omitempty"` // only if the server plans to use more
 
+	ExpiringClient *ClientCertificate `json:"expiring_client,omitempty"` // the first to expire; hidden from tenants
+
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
 	TokenIDs     []string             `json:"token_ids,omitempty"`    // of --token-file; not secret
@@ -144,6 +146,12 @@ type Node struct {
 	NamesWitness *bool    `json:"names_witness,omitempty"` // whether its --witness has a location; nil if unknown
 
 	which string // tells it from a node with the same name
+}
+
+// ClientCertificate is the certificate with which a client is connected.
+type ClientCertificate struct {
+	Subject string    `json:"subject"`
+	Expires time.Time `json:"expires"`
 }
 
 // Disk is the file system of a data directory.

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -50,6 +51,14 @@ func (r *Report) judgeLazySync(n *Node) {
 	if n.LazyDegraded {
 		r.warn("lazy-sync", n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",
 			"Free 8 MiB there, but delete no file named keelson-*. If this has not cleared a minute later, restart keelson.")
+	}
+}
+
+// judgeClients only warns, since the client may have a new certificate for its next connection.
+func (r *Report) judgeClients(n *Node) {
+	if c := n.ExpiringClient; c != nil {
+		r.warn("client-certificate", n, fmt.Sprintf("the certificate of the client %q %s.", c.Subject, expiry(c.Expires.Sub(r.Time))),
+			"Renew it, and restart that client. kubeadm does not renew it for you: see docs/kubernetes/kubeadm.md.")
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -48,14 +50,31 @@ func (s *Server) watchCertificates() {
 	}
 	tick := time.NewTicker(certInterval)
 	defer tick.Stop()
+	var warnings jobs.Limiter
 	for {
 		select {
 		case <-tick.C:
 			_ = s.CheckCertificates() // which logs it
+			if c := s.expiringClient(); c != nil && warnings.Allow("", 24*time.Hour) {
+				s.log.WithField("subject", c.Subject).WithField("expires", c.Expires.Format(time.RFC3339)).
+					Warn("a client's certificate expires soon or has expired: renew it, and restart that client")
+			}
 		case <-s.closing:
 			return
 		}
 	}
+}
+
+// expiringClient returns nil unless the certificate of a connected client expires soon.
+func (s *Server) expiringClient() *health.ClientCertificate {
+	if s.certs == nil {
+		return nil
+	}
+	cert := s.certs.ExpiringClient()
+	if cert == nil {
+		return nil
+	}
+	return &health.ClientCertificate{Subject: cert.Subject.String(), Expires: cert.NotAfter.UTC()}
 }
 
 // expiryCollector shows when the certificates in use expire.

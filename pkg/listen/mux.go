@@ -327,7 +327,9 @@ func (m *Mux) sniffTLS(raw net.Conn, certs *Certs) (net.Conn, *chanListener, err
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, nil, certs.explain(err, false)
 	}
-	switch conn.ConnectionState().NegotiatedProtocol {
+	state := conn.ConnectionState()
+	certs.trackClient(raw, state)
+	switch state.NegotiatedProtocol {
 	case "h2":
 		if !slices.Contains(offered, "http/1.1") {
 			return conn, m.grpc, nil
@@ -362,6 +364,7 @@ type countedConn struct {
 	mux     *Mux
 	pending *list.Element
 	closed  atomic.Bool
+	onClose func() // may be set before a server gets the connection
 }
 
 // gRPC writes what there is to send at once, unless that is less than minYieldBytes:
@@ -386,6 +389,9 @@ func (c *countedConn) Close() error {
 	err := c.Conn.Close()
 	if !c.closed.Swap(true) {
 		c.mux.releaseSlot()
+		if c.onClose != nil {
+			c.onClose()
+		}
 	}
 	return err
 }
