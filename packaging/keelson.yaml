@@ -35,9 +35,8 @@ restore-origin: own
 # can lose the last minute of them. All other writes stay durable.
 #lazy-sync: 1m
 
-# Serve clients on other machines. trusted-ca-file requires a client certificate; without it,
-# anyone who can reach the port has full access.
-#listen-client-urls: unix:///run/keelson/keelson.sock,https://0.0.0.0:2379
+# To serve clients on other machines, append ,https://0.0.0.0:2379 to listen-client-urls above, and set these.
+# trusted-ca-file requires a client certificate; without it, anyone who can reach the port has full access.
 #advertise-client-urls: https://keelson.example.com:2379
 #cert-file: /etc/keelson/server.crt
 #key-file: /etc/keelson/server.key

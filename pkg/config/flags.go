@@ -58,6 +58,7 @@ func (c *Config) clientFlags(f *pflag.FlagSet) {
 	listVar(f, &s.ListenMetricsURLs, "listen-metrics-urls", "additional `URLs` that serve only /metrics and the health checks")
 	f.Var((*modeValue)(&s.SocketMode), "unix-socket-mode", "permissions of unix sockets, as an octal `mode` (default 0600, or 0660 with --unix-socket-group)")
 	f.StringVar(&s.SocketGroup, "unix-socket-group", "", "`group` that owns the unix sockets, as a name or a number")
+	f.StringVar(&s.SocketUser, "unix-socket-user", "", "one more `user` who may connect to the unix sockets on Linux, as a name or a number")
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
 	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "serve the JSON API under /v3/ on the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"

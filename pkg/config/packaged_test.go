@@ -37,7 +37,10 @@ func TestPackagedFile(t *testing.T) {
 		tried++
 		changed := text
 		for _, s := range settings {
-			changed = regexp.MustCompile(`(?m)^`+s[2]+`:.*`).ReplaceAllString(changed, "") + s[1] + "\n"
+			changed += s[1] + "\n"
+		}
+		if url := regexp.MustCompile(`append (\S+) to listen-client-urls`).FindStringSubmatch(paragraph); url != nil {
+			changed = regexp.MustCompile(`(?m)^listen-client-urls:.*`).ReplaceAllString(changed, "${0}"+url[1])
 		}
 		t.Run(settings[0][2], func(t *testing.T) { load(t, changed) })
 	}

@@ -74,6 +74,7 @@ type Config struct {
 
 	SocketMode  fs.FileMode // --unix-socket-mode: 0600, with a group 0660
 	SocketGroup string      // --unix-socket-group: name or number
+	SocketUser  string      // --unix-socket-user: name or number
 	// SocketReusePort lets other processes listen at the same addresses
 	// (--socket-reuse-port).
 	SocketReusePort bool

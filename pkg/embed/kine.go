@@ -112,7 +112,7 @@ func checkAddresses(ctx context.Context, c *Config) error {
 	if err != nil {
 		return err
 	}
-	opt := listen.SocketOptions{Mode: c.SocketMode, Group: c.SocketGroup, ReusePort: c.SocketReusePort}
+	opt := listen.SocketOptions{Mode: c.SocketMode, Group: c.SocketGroup, User: c.SocketUser, ReusePort: c.SocketReusePort}
 	var held []net.Listener // until the end, since the addresses may overlap
 	defer func() {
 		for _, l := range held {

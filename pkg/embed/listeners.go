@@ -42,7 +42,7 @@ func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) er
 		if s.shareListener(u, metrics) {
 			continue
 		}
-		opt := listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, ReusePort: s.set.SocketReusePort}
+		opt := listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, User: s.set.SocketUser, ReusePort: s.set.SocketReusePort}
 		l, err := listen.Patiently(ctx, u, opt, s.log)
 		for space.IsFull(err) && s.backend.data.MakeRoom() { // a unix socket takes an inode
 			l, err = listen.Patiently(ctx, u, opt, s.log)

@@ -31,7 +31,7 @@ func (s *Server) explainWaits(ctx context.Context) (stop func()) {
 		}
 		serving.Go(func() { _ = server.Serve(mux.HTTP()) })
 		for _, u := range s.set.client {
-			l, err := listen.Listen(ctx, u, listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup})
+			l, err := listen.Listen(ctx, u, listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, User: s.set.SocketUser})
 			if err != nil {
 				continue // listenAll reports it
 			}

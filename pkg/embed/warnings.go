@@ -98,7 +98,7 @@ func (s *Server) logIfEmpty() {
 
 // warnOfSocketDir warns if other users may access a socket but not its directory.
 func (s *Server) warnOfSocketDir(u listen.URL) {
-	if u.Network() != "unix" || s.set.SocketGroup == "" && s.set.SocketMode&0o066 == 0 {
+	if u.Network() != "unix" || s.set.SocketGroup == "" && s.set.SocketUser == "" && s.set.SocketMode&0o066 == 0 {
 		return
 	}
 	dir := filepath.Dir(u.Address)

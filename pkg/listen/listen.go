@@ -42,6 +42,8 @@ type SocketOptions struct {
 	Group string      // name or number; empty leaves the process's group
 
 	ReusePort bool // of TCP: others that say so, too, may have the port
+
+	User string // one more user who may connect, by name or number
 }
 
 // Listen opens the socket of u, without TLS. A unix socket that nobody serves
@@ -99,6 +101,11 @@ func listenUnix(ctx context.Context, path string, opt SocketOptions) (net.Listen
 	}
 	if err := os.Chmod(path, mode); err != nil {
 		return nil, errors.Join(fmt.Errorf("set the mode of unix socket %s: %w", path, err), l.Close())
+	}
+	if opt.User != "" {
+		if err := admitUser(path, opt.User, mode); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
 	}
 	return l, nil
 }
