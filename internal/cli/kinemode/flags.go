@@ -50,7 +50,8 @@ type settings struct {
 	profiling, plainMetrics              bool
 	debug, version                       bool
 
-	idle []string // the idleFlags that were given
+	idle []string          // the idleFlags that were given
+	own  map[string]string // the values of keelson's own flags, by name
 }
 
 // flags returns the flags that keelson obeys. Like kine, it uses Go's flag syntax.
@@ -80,7 +81,7 @@ func (s *settings) flags() *flag.FlagSet {
 var help = `Run as a replacement for kine, with kine's flags and defaults. A keelson binary named kine does the same.
 The first start takes over kine's data, and any kine that still runs on it fails from then on. To return to kine, use keelson export.
 
-Every flag is also a variable, such as KINE_LISTEN_ADDRESS. Set keelson's own options with their variables, such as KEELSON_SNAPSHOT_SCHEDULE.
+Every flag is also a variable, such as KINE_LISTEN_ADDRESS. keelson's own flags and variables also work, such as --snapshot-schedule.
 
 These flags are accepted without effect: --` + strings.Join(idleFlags, ", --") + "."
 
@@ -106,6 +107,7 @@ func parse(args, environ []string) (*settings, error) {
 	}
 	f.BoolVar(&s.version, "version", false, "")
 	f.BoolVar(&s.version, "v", false, "")
+	s.addOwnFlags(f)
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return nil, err
@@ -128,6 +130,17 @@ func parse(args, environ []string) (*settings, error) {
 
 // translate returns keelson's configuration except for the datastore.
 func (s *settings) translate(environ []string) (*config.Config, error) {
+	c, err := s.load(s.withOwnFlags(environ))
+	if err != nil {
+		return nil, config.Usagef("%s", s.asTyped(err.Error()))
+	}
+	for i, warning := range c.Warnings {
+		c.Warnings[i] = s.asTyped(warning)
+	}
+	return c, nil
+}
+
+func (s *settings) load(environ []string) (*config.Config, error) {
 	_, err := takeover.Parse(s.endpoint, s.database)
 	if err != nil {
 		return nil, config.Usagef("--endpoint: %s", err)
