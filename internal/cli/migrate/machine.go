@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"os/user"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -61,7 +63,7 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	return &switchover.Machine{
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
 		Timeout: timeout, Exec: execute, API: request, OldState: oldState,
-		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed,
+		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
 		Revision: func(ctx context.Context) (int64, error) {
 			s, err := state(ctx)
 			return s.Revision, err
@@ -82,6 +84,22 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 			return err
 		},
 	}, nil
+}
+
+func hasUser(name string) bool {
+	_, err := user.Lookup(name)
+	return err == nil
+}
+
+func backupLocations(c embed.BackupConfig, dataDir string) (locations []string) {
+	isSet := func(value string) bool { return value != "" && value != "none" }
+	if isSet(c.Schedule) {
+		locations = append(locations, cmp.Or(c.Dir, filepath.Join(dataDir, layout.Snapshots)))
+	}
+	if isSet(c.Continuous) {
+		locations = append(locations, c.Continuous)
+	}
+	return locations
 }
 
 func oldState(ctx context.Context, path string) (snapshot.State, error) {

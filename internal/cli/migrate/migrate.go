@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
-const help = `Migrate moves a running k3s or kubeadm cluster from SQLite or etcd to the keelson
+const help = `Migrate moves a running k3s, k0s or kubeadm cluster from SQLite or etcd to the keelson
 service on this machine. Run it as root on the cluster's only control plane node. It prints
 its plan and asks before it changes anything.
 
@@ -41,7 +41,7 @@ type options struct {
 func Command() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
-		Use: "migrate", Short: "Move this machine's k3s or kubeadm cluster to keelson, or back", Long: help, Example: examples, Args: cli.NoArgs,
+		Use: "migrate", Short: "Move this machine's k3s, k0s or kubeadm cluster to keelson, or back", Long: help, Example: examples, Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd, o) },
 	}
 	cmd.Flags().SortFlags = false
@@ -77,14 +77,7 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "The cluster already runs on %s.", target)
 		return nil
 	}
-	if p.Unfinished {
-		cli.Printf(cmd, "An earlier migration was interrupted.")
-	}
-	cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
-	for i, step := range p.Steps() {
-		cli.Printf(cmd, "  %d. %s", i+1, step.Text)
-	}
-	cli.Printf(cmd, "The API will be down for about %.0f min. Pods keep running, but controllers with leader election restart.", p.Downtime().Minutes())
+	printPlan(cmd, p)
 	if o.dryRun {
 		cli.Printf(cmd, "Nothing was changed.")
 		return nil
@@ -106,8 +99,23 @@ func run(cmd *cobra.Command, o options) error {
 	cli.Printf(cmd, "The cluster runs on %s after %.0f s.", target, time.Since(began).Seconds())
 	if !o.back {
 		cli.Printf(cmd, "Check it with keelson status, or undo the move with keelson migrate --back.")
+		cli.Printf(cmd, "%s", p.Growth())
 	}
 	return nil
+}
+
+func printPlan(cmd *cobra.Command, p *switchover.Plan) {
+	if p.Unfinished {
+		cli.Printf(cmd, "An earlier migration was interrupted.")
+	}
+	cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
+	for i, step := range p.Steps() {
+		cli.Printf(cmd, "  %d. %s", i+1, step.Text)
+	}
+	cli.Printf(cmd, "The API will be down for about %.0f min. Pods keep running, but controllers with leader election restart.", p.Downtime().Minutes())
+	for _, note := range p.Notes {
+		cli.Printf(cmd, "%s", note)
+	}
 }
 
 // explain adds the state of the cluster, and what to do next.
@@ -128,6 +136,8 @@ func explain(p *switchover.Plan, err error) error {
 	case errors.Is(err, switchover.ErrSwitched):
 		return advice.Hint(err, "\nIf you have finished the interrupted migration by hand, delete %s. "+
 			"To continue with the data in %s instead, undo that setting, and run this command again.", switchover.JournalFile, p.Datastore(false))
+	case errors.Is(err, switchover.ErrExpired):
+		return advice.Hint(err, " Renew etcd's certificates as follows, and run this command again:\n  %s", switchover.RenewCommand)
 	case errors.Is(err, switchover.ErrSeveral):
 		return advice.Hint(err, " For several control planes, follow docs/migration.md#other-setups")
 	case errors.Is(err, switchover.ErrLayout):
@@ -140,7 +150,7 @@ func explain(p *switchover.Plan, err error) error {
 	case errors.Is(err, switchover.ErrEndpoint) && p.OnKeelson:
 		return advice.Hint(err, " Remove that setting, and run this command again.")
 	case errors.Is(err, switchover.ErrEndpoint):
-		return advice.Hint(err, " If keelson already has the cluster's data, there is nothing to do. Otherwise remove that setting, restart k3s, and run this command again.")
+		return advice.Hint(err, " If keelson already has the cluster's data, there is nothing to do. Otherwise remove that setting, restart k3s or k0s, and run this command again.")
 	case errors.Is(err, switchover.ErrQuota):
 		return advice.Hint(err, " Set quota-backend-bytes: %dGiB in %s", 3*p.Bytes>>30+1, configFile)
 	}

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
+	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -18,8 +18,7 @@ const (
 	k3sConfig     = "/etc/rancher/k3s/config.yaml"
 	k3sDropIn     = k3sConfig + ".d/keelson.yaml"
 	k3sUnit       = "/etc/systemd/system/k3s.service"
-	k3sUnitDropIn = k3sUnit + ".d/keelson.conf"
-	k3sHold       = "AssertPathExists=/run-keelson-migrate-again-to-finish"
+	k3sFinalizer  = "wrangler.cattle.io/managed-etcd-controller"
 )
 
 // k3sCustom matches the flags, keys and variables that move k3s's files, or that compete with the
@@ -34,7 +33,21 @@ var k3sDefault = regexp.MustCompile(`[\w-]+['"]?[ =:]+(""|''|['"]?(/var/lib/ranc
 // namesKeelson matches a setting that names keelson's socket.
 var namesKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
 
-type k3s struct{ *Plan }
+type k3s struct{ unit }
+
+func (k k3s) describe(toKeelson bool) description {
+	d := description{kubeconfig: k3sKubeconfig, stops: "k3s", edits: "add " + k3sDropIn, growth: "k3s.md#several-servers-or-an-older-k3s"}
+	if !toKeelson {
+		d.edits = "remove " + k3sDropIn
+	} else if k.Etcd {
+		d.edits += ", and remove etcd's finalizer from the Nodes"
+	}
+	return d
+}
+
+func (k k3s) isDetached() bool { return !exists(k.Root + k3sDropIn) }
+
+func (k k3s) checkBack(ctx context.Context) error { return k.checkSettings(ctx) }
 
 func (k k3s) inspect(ctx context.Context) error {
 	if k.systemctl(ctx, "is-active k3s") != nil {
@@ -45,25 +58,39 @@ func (k k3s) inspect(ctx context.Context) error {
 	if k.Etcd = exists(filepath.Join(k.Old, etcddir.Log)); !k.Etcd {
 		k.Old = k.Root + k3sData + "/state.db"
 	}
-	return k.checkSettings(ctx)
-}
-
-// checkSettings checks that only the drop-in file decides which datastore k3s uses.
-func (k k3s) checkSettings(ctx context.Context) error {
-	unit, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
-	if err != nil {
+	if err := k.checkSettings(ctx); err != nil || !k.Etcd {
 		return err
 	}
-	settings := map[string]string{"k3s.service": unit}
+	settings, err := k.settings(ctx)
+	k.Notes = append(k.Notes, k3sSnapshotNote(settings))
+	return err
+}
+
+// settings returns the text of each source of k3s's settings.
+func (k k3s) settings(ctx context.Context) (map[string]string, error) {
+	service, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
+	if err != nil {
+		return nil, err
+	}
+	settings := map[string]string{"k3s.service": service}
 	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*.y*ml", k3sUnit + ".env", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
 		files, _ := filepath.Glob(k.Root + pattern)
 		for _, file := range files {
 			text, err := os.ReadFile(file)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			settings[file] = string(text)
 		}
+	}
+	return settings, nil
+}
+
+// checkSettings checks that only the drop-in file decides which datastore k3s uses.
+func (k k3s) checkSettings(ctx context.Context) error {
+	settings, err := k.settings(ctx)
+	if err != nil {
+		return err
 	}
 	if k.OnKeelson {
 		delete(settings, k.Root+k3sDropIn)
@@ -80,8 +107,7 @@ func (k k3s) checkSettings(ctx context.Context) error {
 }
 
 func (k k3s) checkUnswitched(ctx context.Context) error {
-	unit, _ := os.ReadFile(k.Root + k3sUnitDropIn) // without it, nothing holds k3s
-	if strings.Contains(string(unit), k3sHold) {
+	if k.isHeld() {
 		return nil
 	}
 	err := k.checkSettings(ctx)
@@ -91,32 +117,31 @@ func (k k3s) checkUnswitched(ctx context.Context) error {
 	return err
 }
 
-// extendUnit writes a drop-in file for k3s.service. systemd warns of private ones.
-func (k k3s) extendUnit(lines string) error {
-	return errors.Join(write(k.Root+k3sUnitDropIn, "[Unit]\n"+lines+"\n"), os.Chmod(k.Root+k3sUnitDropIn, 0o644))
-}
-
-// stop leaves the pods running, because k3s's unit has KillMode=process.
-func (k k3s) stop(ctx context.Context) error {
-	if err := k.extendUnit(k3sHold); err != nil {
-		return err
-	}
-	return k.systemctl(ctx, "daemon-reload", "stop k3s")
-}
-
 func (k k3s) start(ctx context.Context) (err error) {
 	if k.OnKeelson {
-		if err = write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n"); err == nil {
-			err = k.extendUnit("Wants=keelson.service\nAfter=keelson.service")
-		}
-	} else if err = remove(k.Root + k3sDropIn); err == nil {
-		err = remove(k.Root + k3sUnitDropIn)
+		err = write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n")
+	} else {
+		err = remove(k.Root + k3sDropIn)
 	}
 	if err != nil {
 		return err
 	}
-	if err := k.systemctl(ctx, "daemon-reload", "start k3s"); err != nil {
+	if err := k.release(ctx, afterKeelson); err != nil || !k.OnKeelson || !k.Etcd {
 		return err
 	}
-	return k.awaitAPI(ctx)
+	return k.await(ctx, "the removal of etcd's finalizer", func() error { return k.removeFinalizers(ctx) })
+}
+
+// removeFinalizers keeps the Nodes deletable. The finalizer's controller runs only with embedded
+// etcd, and adds it again after the way back.
+func (k k3s) removeFinalizers(ctx context.Context) error {
+	nodes, err := k.list(ctx, "/api/v1/nodes")
+	for _, node := range nodes {
+		m := node.Metadata
+		if i := slices.Index(m.Finalizers, k3sFinalizer); i >= 0 {
+			patch := map[string]any{"resourceVersion": m.ResourceVersion, "finalizers": slices.Delete(m.Finalizers, i, i+1)}
+			err = errors.Join(err, k.patch(ctx, "/api/v1/nodes/"+m.Name, map[string]any{"metadata": patch}))
+		}
+	}
+	return err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -23,6 +22,10 @@ const (
 	stoppedAPI      = "/etc/kubernetes/kube-apiserver.yaml.keelson-migrate"
 	stoppedEtcd     = "/etc/kubernetes/etcd.yaml" + aside
 	kubeadmConfig   = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config"
+
+	// joinGuard is a file without which the kubelet does not start kube-apiserver. A joining control plane node
+	// copies the socket's URL, and would otherwise serve its own empty keelson under this cluster's CA.
+	joinGuard = "/etc/kubernetes/keelson-has-this-cluster"
 )
 
 var (
@@ -32,6 +35,15 @@ var (
 )
 
 type kubeadm struct{ *Plan }
+
+func (kubeadm) describe(bool) description {
+	return description{
+		kubeconfig: adminKubeconfig, stops: "kube-apiserver and its datastore", edits: "update its manifest and the ConfigMap kubeadm-config",
+		growth: "kubeadm.md#add-a-control-plane-node",
+	}
+}
+
+func (k kubeadm) isDetached() bool { return k.Unfinished && exists(k.Root+etcdManifest) }
 
 func (k kubeadm) inspect(ctx context.Context) error {
 	api, apiErr := os.ReadFile(k.Root + apiManifest)
@@ -94,6 +106,11 @@ func (k kubeadm) start(ctx context.Context) error {
 			return err
 		}
 	}
+	if k.OnKeelson {
+		if err := write(k.Root+joinGuard, "kube-apiserver needs this file. Create it on another node only if that node's keelson has this cluster's data.\n"); err != nil {
+			return err
+		}
+	}
 	if !exists(k.Root + apiManifest) {
 		if err := k.restoreManifest(); err != nil {
 			return err
@@ -102,7 +119,10 @@ func (k kubeadm) start(ctx context.Context) error {
 	if err := k.awaitAPI(ctx); err != nil {
 		return err
 	}
-	return k.await(ctx, "the update of kubeadm-config", func() error { return k.updateConfig(ctx) })
+	if err := k.await(ctx, "the update of kubeadm-config", func() error { return k.updateConfig(ctx) }); err != nil || k.OnKeelson {
+		return err
+	}
+	return remove(k.Root + joinGuard)
 }
 
 // restoreManifest edits kube-apiserver's manifest. A saved copy would undo later upgrades.
@@ -124,8 +144,8 @@ func (k kubeadm) restoreManifest() error {
 	for _, flag := range flags {
 		command.Content = append(command.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: flag})
 	}
-	k.setVolume(container, "volumeMounts", "mountPath: "+socketDir)
-	k.setVolume(at(pod, "spec"), "volumes", "hostPath: {type: Directory, path: "+socketDir+"}")
+	k.setVolumes(container, "volumeMounts", "mountPath: PATH")
+	k.setVolumes(at(pod, "spec"), "volumes", "hostPath: {type: TYPE, path: PATH}")
 	edited, err := format(pod)
 	if err != nil {
 		return err
@@ -153,61 +173,21 @@ func (k kubeadm) updateConfig(ctx context.Context) error {
 		section = "external: {endpoints: ['" + endpoint + "']}"
 	}
 	*at(config, "etcd") = *parse(section)
-	k.setVolume(ensure(config, "apiServer", "{}"), "extraVolumes", "pathType: Directory, hostPath: "+socketDir+", mountPath: "+socketDir)
+	k.setVolumes(ensure(config, "apiServer", "{}"), "extraVolumes", "pathType: TYPE, hostPath: PATH, mountPath: PATH")
 	text, err := format(config)
-	if err == nil {
-		_, err = k.API(ctx, adminKubeconfig, http.MethodPatch, kubeadmConfig, map[string]any{"data": map[string]any{"ClusterConfiguration": text}})
+	if err != nil {
+		return err
 	}
-	return err
+	return k.patch(ctx, kubeadmConfig, map[string]any{"data": map[string]any{"ClusterConfiguration": text}})
 }
 
-// setVolume adds the socket's entry to a list, or removes it.
-func (k kubeadm) setVolume(parent *yaml.Node, key, fields string) {
+// setVolumes adds the entries for the socket and the guard to a list, or removes them.
+func (k kubeadm) setVolumes(parent *yaml.Node, key, fields string) {
 	list := ensure(parent, key, "[]")
-	list.Content = slices.DeleteFunc(list.Content, func(item *yaml.Node) bool { return at(item, "name").Value == "keelson" })
-	if k.OnKeelson {
-		list.Content = append(list.Content, parse("{name: keelson, "+fields+"}"))
-	}
-}
-
-// parse returns a zero node for invalid YAML. Nodes keep the operator's comments.
-func parse(text string) *yaml.Node {
-	var document yaml.Node
-	if yaml.Unmarshal([]byte(text), &document) != nil || len(document.Content) == 0 {
-		return new(yaml.Node)
-	}
-	return document.Content[0]
-}
-
-// format indents as kubeadm does.
-func format(node *yaml.Node) (string, error) {
-	var text strings.Builder
-	e := yaml.NewEncoder(&text)
-	e.SetIndent(2)
-	e.CompactSeqIndent()
-	err := errors.Join(e.Encode(node), e.Close())
-	return text.String(), err
-}
-
-// at follows keys of maps and names of list items. It returns a zero node if one is missing.
-func at(node *yaml.Node, path ...string) *yaml.Node {
-	if len(path) == 0 {
-		return node
-	}
-	for i, child := range node.Content {
-		if node.Kind == yaml.MappingNode && i%2 == 1 && node.Content[i-1].Value == path[0] ||
-			node.Kind == yaml.SequenceNode && at(child, "name").Value == path[0] {
-			return at(child, path[1:]...)
+	for _, v := range []struct{ name, kind, path string }{{"keelson", "Directory", socketDir}, {"keelson-guard", "File", joinGuard}} {
+		list.Content = slices.DeleteFunc(list.Content, func(entry *yaml.Node) bool { return at(entry, "name").Value == v.name })
+		if k.OnKeelson {
+			list.Content = append(list.Content, parse("{name: "+v.name+", "+strings.NewReplacer("TYPE", v.kind, "PATH", v.path).Replace(fields)+"}"))
 		}
 	}
-	return new(yaml.Node)
-}
-
-func ensure(node *yaml.Node, key, empty string) *yaml.Node {
-	if value := at(node, key); value.IsZero() {
-		node.Content = append(node.Content, parse(key), parse(empty))
-	} else if value.Kind == yaml.ScalarNode { // null
-		*value = *parse(empty)
-	}
-	return at(node, key)
 }

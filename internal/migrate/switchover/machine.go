@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -27,11 +28,14 @@ type Machine struct {
 	Quota   int64
 	Timeout time.Duration // for a component to start or stop
 
-	ConfigFile string // keelson's; empty if the service has none
+	Backups    []string // the locations of keelson's backups
+	ConfigFile string   // keelson's; empty if the service has none
 	// HasSetting reports whether the operator has given the service this flag, in any way.
 	HasSetting func(name string) bool
+	// HasUser reports whether the machine has an account with this name.
+	HasUser func(name string) bool
 
-	// Exec runs systemctl, chown or a keelson command, and returns its output.
+	// Exec runs systemctl, chown, crictl or a keelson command, and returns its output.
 	Exec func(ctx context.Context, args ...string) (string, error)
 	// API sends a request to Kubernetes.
 	API func(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error)
@@ -78,11 +82,33 @@ func (m *Machine) await(ctx context.Context, what string, try func() error) erro
 }
 
 func (p *Plan) get(ctx context.Context, path string) (map[string]any, error) {
-	kubeconfig := k3sKubeconfig
-	if p.Kubeadm {
-		kubeconfig = adminKubeconfig
+	return p.API(ctx, p.distribution().describe(true).kubeconfig, http.MethodGet, path, nil)
+}
+
+func (p *Plan) patch(ctx context.Context, path string, change map[string]any) error {
+	_, err := p.API(ctx, p.distribution().describe(true).kubeconfig, http.MethodPatch, path, change)
+	return err
+}
+
+// item has the fields of a Node or a Lease that a migration needs.
+type item struct {
+	Metadata struct {
+		Name, ResourceVersion string
+		Finalizers            []string
 	}
-	return p.API(ctx, kubeconfig, http.MethodGet, path, nil)
+	Spec struct{ HolderIdentity string }
+}
+
+func (p *Plan) list(ctx context.Context, path string) (items []item, _ error) {
+	answer, err := p.get(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(answer["items"])
+	if err == nil {
+		err = json.Unmarshal(text, &items)
+	}
+	return items, err
 }
 
 func (p *Plan) clusterUID(ctx context.Context) (string, error) {

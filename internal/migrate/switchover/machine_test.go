@@ -24,11 +24,14 @@ const (
 	apiManifest   = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 	etcdManifest  = "/etc/kubernetes/manifests/etcd.yaml"
 	k3sConfig     = "/etc/rancher/k3s/config.yaml"
+	k0sConfig     = "/etc/k0s/k0s.yaml"
 	keelsonConfig = "/etc/keelson/keelson.yaml"
 
 	// A layout is named by its old datastore.
 	sqlite  = "/var/lib/rancher/k3s/server/db/state.db"
 	k3sEtcd = "/var/lib/rancher/k3s/server/db/etcd"
+	k0sKine = "/var/lib/k0s/db/state.db"
+	k0sEtcd = "/var/lib/k0s/etcd"
 	kubeadm = "/var/lib/etcd"
 	keelson = "/var/lib/keelson"
 	storeID = keelson + "/snapshot-id"
@@ -53,6 +56,7 @@ type machine struct {
 	switchover.Machine
 	t        *testing.T
 	old      string
+	service  string // of k3s or k0s
 	snapshot []byte
 	active   map[string]bool
 	enabled  bool // keelson.service
@@ -77,7 +81,7 @@ func newSnapshot(t *testing.T) []byte {
 
 func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 	m := &machine{
-		t: t, old: old, snapshot: snapshot, active: map[string]bool{"k3s": true, "keelson": true}, written: "ww", fault: func() error { return nil },
+		t: t, old: old, service: "k3s", snapshot: snapshot, active: map[string]bool{"k3s": true, "keelson": true}, written: "ww", fault: func() error { return nil },
 		unit:   "ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server --cluster-init --disable metrics-server ; }",
 		config: "etcd: {local: {dataDir: /var/lib/etcd}}\n", version: "v1.34.9+k3s1", built: "2026-06-20T10:00:00Z", nodes: 1,
 	}
@@ -90,6 +94,7 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
 	m.ConfigFile = root + keelsonConfig
 	m.HasSetting = func(name string) bool { return strings.Contains(m.read(keelsonConfig), "\n"+name+": ") }
+	m.HasUser = func(string) bool { return true }
 	m.write(keelsonConfig, "data-dir: "+keelson+"\n")
 	m.IsBlank = func(context.Context) bool { return false }
 	m.CheckBackups = func(context.Context, string) error { return nil }
@@ -97,14 +102,24 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 		return snapshotState{Revision: int64(len(m.load(old)))}, nil
 	}
 	m.store(keelson, "1")
-	if old != sqlite {
+	if old != sqlite && old != k0sKine {
 		m.write(old+"/member/wal/0.wal", "")
 		m.write(old+"/member/snap/db", string(snapshot[:len(snapshot)-sha256.Size]))
 	}
-	if m.store(old, m.written); old == kubeadm {
+	m.store(old, m.written)
+	switch old {
+	case kubeadm:
 		m.write(apiManifest, apiPod)
 		m.write(etcdManifest, "spec: {volumes: [{name: etcd-data, hostPath: {path: /var/lib/etcd}}]}")
-	} else {
+	case k0sKine, k0sEtcd:
+		m.service, m.version = "k0scontroller", "v1.34.10+k0s"
+		m.active[m.service] = true
+		m.unit = fmt.Sprintf("ExecStart={ argv[]=/usr/local/bin/k0s controller --data-dir=/var/lib/k0s --single=%t ; }", old == k0sKine)
+		m.write("/var/lib/k0s/pki/admin.conf", "")
+		if old == k0sEtcd {
+			m.write(k0sConfig, "# The operator's comment.\nspec:\n  storage:\n    etcd: {peerAddress: 10.0.0.5}\n  telemetry: {enabled: false}\n")
+		}
+	default:
 		m.write(k3sConfig, "# datastore-endpoint: none\ndisable:\n- metrics-server\n")
 	}
 	return m
@@ -126,7 +141,7 @@ func (m *machine) update(path string, change func(string) string) (data string) 
 	case keelson:
 		path += "/keelson.db"
 		fallthrough
-	case sqlite:
+	case sqlite, k0sKine:
 		m.write(path, change(m.read(path)))
 		return m.read(path)
 	case m.old:
@@ -147,8 +162,8 @@ func (m *machine) store(path, data string) { m.update(path, func(string) string 
 
 // serve returns the datastore that the API runs on, if any, and checks it and writes to it.
 func (m *machine) serve() string {
-	running, oldRunning := m.active["k3s"], true
-	switched := m.read(k3sConfig+".d/keelson.yaml") != ""
+	running, oldRunning := m.active[m.service], true
+	switched := m.read(k3sConfig+".d/keelson.yaml") != "" || strings.Contains(m.read(k0sConfig), "keelson.sock")
 	if _, err := os.Stat(m.Root + k3sEtcd + "/member/wal"); err == nil {
 		switched = false
 	}
@@ -172,11 +187,11 @@ func (m *machine) serve() string {
 }
 
 func (m *machine) held() bool {
-	return strings.Contains(m.read("/etc/systemd/system/k3s.service.d/keelson.conf"), "Assert")
+	return strings.Contains(m.read("/etc/systemd/system/"+m.service+".service.d/keelson.conf"), "Assert")
 }
 
 func (m *machine) reboot() {
-	m.active = map[string]bool{"keelson": m.enabled, "k3s": !m.held()}
+	m.active = map[string]bool{"keelson": m.enabled, m.service: !m.held()}
 	m.serve()
 }
 
@@ -193,7 +208,7 @@ func (m *machine) exec(_ context.Context, args ...string) (out string, err error
 		m.enabled = verb == "enable"
 		m.active[unit] = m.enabled
 	case "start", "stop":
-		m.active[unit] = verb == "start" && (unit != "k3s" || !m.held())
+		m.active[unit] = verb == "start" && (unit != m.service || !m.held())
 		if verb == "start" && unit == "keelson" && m.read(storeID) == "" {
 			m.stores++
 			m.write(storeID, fmt.Sprint(m.stores))
@@ -209,7 +224,7 @@ func (m *machine) exec(_ context.Context, args ...string) (out string, err error
 		if verb == "import" {
 			testaid.Must(m.t, os.RemoveAll(m.Root+storeID))
 		}
-		if to := path(1); to == keelson || to == sqlite {
+		if to := path(1); to == keelson || to == m.old {
 			m.store(to, m.load(path(2)))
 		} else {
 			m.write(to, string(m.snapshot))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ const (
 	ErrOccupied   advice.Code = "target-has-data"
 	ErrBackups    advice.Code = "backups-of-another-store"
 	ErrQuota      advice.Code = "quota-too-small"
+	ErrExpired    advice.Code = "etcd-certificate-expired"
 	ErrOldUsed    advice.Code = "old-datastore-used"
 	ErrSwitched   advice.Code = "switched-by-hand"
 	ErrRolledBack advice.Code = "rolled-back"
@@ -37,8 +39,9 @@ const oldestMinor = 31 // of Kubernetes
 type Plan struct {
 	*Machine
 	journal
-	Bytes     int64  // the size of the current data
-	Kept      string // a copy of the data that Run has replaced in keelson, if any
+	Bytes     int64    // the size of the current data
+	Kept      string   // a copy of the data that Run has replaced in keelson, if any
+	Notes     []string // consequences that the operator should know beforehand
 	toKeelson bool
 	detached  bool // keelson has the data, but the API is set up for the old datastore
 }
@@ -53,11 +56,9 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	if p.OnKeelson && !p.Unfinished && !p.retired() { // the cluster was reinstalled, or moved back by hand
 		p.journal = journal{}
 	}
-	p.detached = p.OnKeelson && !exists(m.Root+k3sDropIn)
-	if p.Kubeadm {
-		p.detached = p.OnKeelson && p.Unfinished && exists(m.Root+etcdManifest)
-	}
-	switch p.measure(); {
+	p.detached = p.OnKeelson && p.distribution().isDetached()
+	p.measure()
+	switch {
 	case !toKeelson && p.Old == "":
 		return p, ErrLayout.Errorf("there is no migration to undo on this machine")
 	case p.Unfinished:
@@ -70,10 +71,8 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	if err := p.checkAlone(ctx); errors.Is(err, ErrSeveral) { // the way back also works without the API
 		return p, err
 	}
-	if !p.Kubeadm {
-		if err := (k3s{p}).checkSettings(ctx); err != nil {
-			return p, err
-		}
+	if err := p.distribution().checkBack(ctx); err != nil {
+		return p, err
 	}
 	if old := p.oldFiles()[0] + aside; p.Etcd && !exists(old) {
 		return p, ErrLayout.Errorf("%s is missing", old)
@@ -81,11 +80,24 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	return p, durable.CheckRoom(filepath.Dir(p.oldFiles()[0]), 2*p.Bytes, 0)
 }
 
+// detect returns a new journal for the distribution on this machine.
+func (m *Machine) detect() (journal, error) {
+	var found []journal
+	for sign, j := range map[string]journal{apiManifest: {Kubeadm: true}, k3sData: {}, k0sKubeconfig: {K0s: k0sConfig}} {
+		if exists(m.Root + sign) {
+			found = append(found, j)
+		}
+	}
+	if len(found) != 1 {
+		return journal{}, ErrLayout.Errorf("this machine must have either kubeadm's %s, k3s's %s or k0s's %s", apiManifest, k3sData, k0sKubeconfig)
+	}
+	return found[0], nil
+}
+
 func (p *Plan) checkForward(ctx context.Context) (err error) {
 	earlier := p.journal
-	p.journal = journal{Kubeadm: exists(p.Root + apiManifest)}
-	if p.Kubeadm == exists(p.Root+k3sData) {
-		return ErrLayout.Errorf("this machine must have either kubeadm's %s or k3s's %s", apiManifest, k3sData)
+	if p.journal, err = p.detect(); err != nil {
+		return err
 	}
 	if p.UID, err = p.clusterUID(ctx); err != nil {
 		return fmt.Errorf("the cluster must be running: %w", err)
@@ -96,7 +108,9 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 	if err := cmp.Or(p.checkAlone(ctx), p.distribution().inspect(ctx), p.checkVersion(ctx)); err != nil {
 		return err
 	}
-	if p.measure(); p.Bytes == 0 || p.Etcd && !etcddir.Is(p.Old) {
+	p.Notes = append(p.Notes, p.backupNote())
+	p.measure()
+	if p.Bytes == 0 || p.Etcd && !etcddir.Is(p.Old) {
 		return ErrLayout.Errorf("%s has no data of %s", p.Old, p.Datastore(false))
 	}
 	for _, file := range p.oldFiles() {
@@ -121,15 +135,26 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 
 func (p *Plan) checkAlone(ctx context.Context) error {
 	for _, role := range []string{"control-plane", "etcd"} {
-		answer, err := p.get(ctx, "/api/v1/nodes?labelSelector=node-role.kubernetes.io/"+role)
+		nodes, err := p.list(ctx, "/api/v1/nodes?labelSelector=node-role.kubernetes.io/"+role)
 		if err != nil {
 			return err
 		}
-		if nodes, _ := answer["items"].([]any); len(nodes) > 1 {
+		if len(nodes) > 1 {
 			return ErrSeveral.Errorf("the cluster has %d %s nodes", len(nodes), role)
 		}
 	}
-	return nil
+	if p.K0s == "" {
+		return nil
+	}
+	// The controllers of k0s need not be nodes.
+	leases, err := p.list(ctx, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases")
+	leases = slices.DeleteFunc(leases, func(l item) bool {
+		return !strings.HasPrefix(l.Metadata.Name, "k0s-ctrl-") || l.Spec.HolderIdentity == ""
+	})
+	if len(leases) > 1 {
+		return ErrSeveral.Errorf("%d controllers hold a Lease named k0s-ctrl-* in kube-node-lease", len(leases))
+	}
+	return err
 }
 
 func (p *Plan) checkVersion(ctx context.Context) error {
@@ -142,7 +167,7 @@ func (p *Plan) checkVersion(ctx context.Context) error {
 		return fmt.Errorf("the cluster runs Kubernetes %s: upgrade it to 1.%d or later first", name, oldestMinor)
 	}
 	// Reproducible builds claim to be from 1970.
-	if built := fmt.Sprint(version["buildDate"]); !p.Kubeadm && built > "2000" && built < "2026-06" {
+	if built := fmt.Sprint(version["buildDate"]); strings.Contains(name, "+k3s") && built > "2000" && built < "2026-06" {
 		return ErrLayout.Errorf("k3s %s cannot use keelson's socket: upgrade to a release from June 2026 or later", name)
 	}
 	return nil
@@ -179,8 +204,11 @@ func (p *Plan) Datastore(keelson bool) string {
 }
 
 func (p *Plan) distribution() distribution {
-	if p.Kubeadm {
+	switch {
+	case p.Kubeadm:
 		return kubeadm{p}
+	case p.K0s != "":
+		return k0s{unit{p, "k0scontroller"}}
 	}
-	return k3s{p}
+	return k3s{unit{p, "k3s"}}
 }

@@ -43,7 +43,7 @@ func (m *machine) startByHand() {
 		m.shell("cd etc/kubernetes; mv etcd.yaml.* manifests/etcd.yaml; mv kube-apiserver.yaml.* manifests/kube-apiserver.yaml")
 	}
 	m.shell("rm -rf etc/systemd")
-	m.active["k3s"] = true
+	m.active[m.service] = true
 }
 
 // refuses checks both directions, and returns a refused plan.
@@ -75,7 +75,7 @@ func TestResumeAfterOldDatastoreWasUsed(t *testing.T) {
 				if keep == "old" {
 					m.shell("rm ." + switchover.JournalFile + "; mv ." + keelson + " elsewhere")
 				} else {
-					m.active["k3s"] = false
+					m.active[m.service] = false
 					m.shell(p.SetAside())
 					m.written = m.load(keelson)
 				}

@@ -16,34 +16,51 @@ import (
 )
 
 // settingSteps returns the changes to keelson's settings without which the node would be worse off.
-func (p *Plan) settingSteps() []Step {
-	// On SQLite, k3s syncs almost nothing and elects no leaders. With an external datastore it renews four leases every 2 s.
-	if p.Etcd || p.ConfigFile == "" || p.HasSetting("lazy-sync") {
-		return nil
+func (p *Plan) settingSteps() (steps []Step) {
+	set := func(key, value, why string) {
+		if p.ConfigFile != "" && !p.HasSetting(key) {
+			text := "set " + key + ": " + value + " in " + p.ConfigFile + ": " + why
+			steps = append(steps, Step{text, func(context.Context) error { return p.addSetting(key, value) }})
+		}
 	}
-	return []Step{{
-		"set lazy-sync: 1m in " + p.ConfigFile + ": as now, a power cut can lose lease renewals and Events",
-		func(context.Context) error { return p.addSetting("lazy-sync", "1m") },
-	}}
+	// On SQLite, k3s and k0s sync almost nothing and elect no leaders. With an external datastore they renew leases every 2 s.
+	if !p.Etcd {
+		set("lazy-sync", "1m", "as now, a power cut can lose lease renewals and Events")
+	}
+	if p.K0s != "" && p.HasUser(k0sAPIUser) { // otherwise k0s uses root
+		set("unix-socket-user", k0sAPIUser, "k0s runs the API as that user")
+	}
+	return steps
 }
 
-// addSetting adds a key to keelson's configuration file, and keeps the file's owner and mode.
+// addSetting adds a key to keelson's configuration file.
 func (p *Plan) addSetting(key, value string) error {
-	path, err := filepath.EvalSymlinks(p.ConfigFile)
+	text, err := os.ReadFile(p.ConfigFile)
 	if err != nil {
-		return err
-	}
-	text, readErr := os.ReadFile(path)
-	info, err := os.Stat(path)
-	if err = errors.Join(readErr, err); err != nil {
 		return err
 	}
 	edited, err := withSetting(string(text), key, value)
 	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return fmt.Errorf("%s: %w", p.ConfigFile, err)
+	}
+	return rewrite(p.ConfigFile, edited)
+}
+
+// rewrite is write for an operator's file: it follows a link, and keeps the owner and the mode.
+func rewrite(path, text string) error {
+	if !exists(path) {
+		return write(path, text)
+	}
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
 	}
 	owner, next := info.Sys().(*syscall.Stat_t), path+".new"
-	if err := errors.Join(write(next, edited), os.Chown(next, int(owner.Uid), int(owner.Gid)), os.Chmod(next, info.Mode()), durable.Sync(next)); err != nil {
+	if err := errors.Join(write(next, text), os.Chown(next, int(owner.Uid), int(owner.Gid)), os.Chmod(next, info.Mode()), durable.Sync(next)); err != nil {
 		return err
 	}
 	return rename(next, path)

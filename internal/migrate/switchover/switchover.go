@@ -1,4 +1,4 @@
-// Package switchover moves the only control plane of a k3s or kubeadm cluster to the packaged
+// Package switchover moves the only control plane of a k3s, k0s or kubeadm cluster to the packaged
 // keelson service, and back.
 //
 // A journal says which datastore has the current data. Both directions take the same steps:
@@ -36,12 +36,13 @@ const JournalFile = "/var/lib/keelson-migrate/journal.json"
 
 // journal is the stored state of a migration.
 type journal struct {
-	Kubeadm   bool     // otherwise k3s
+	Kubeadm   bool     // otherwise k3s, unless K0s is set
 	Etcd      bool     // otherwise SQLite
 	Old       string   // etcd's data directory, or the SQLite file
 	UID       string   // of the namespace kube-system; it identifies the cluster
 	EtcdFlags []string // kube-apiserver's original flags
-	EtcdYAML  string   // the original etcd section of kubeadm's configuration
+	EtcdYAML  string   // the original etcd section of kubeadm's configuration, or storage section of k0s's
+	K0s       string   `json:",omitempty"` // k0s's configuration file
 
 	OnKeelson  bool   // keelson has the current data
 	Unfinished bool   // the API may be stopped
@@ -54,14 +55,26 @@ type journal struct {
 
 // distribution controls Kubernetes. Its methods are idempotent, and their changes are durable.
 type distribution interface {
+	// describe returns the names that a migration in this direction uses.
+	describe(toKeelson bool) description
 	// inspect describes the old datastore in the journal, or returns ErrLayout.
 	inspect(ctx context.Context) error
+	// isDetached reports whether the API is set up for the old datastore, although keelson has the data.
+	isDetached() bool
+	// checkBack fails if the API could not start on the old datastore, which may have been unused for years.
+	checkBack(ctx context.Context) error
 	// checkUnswitched fails if the API can run on another datastore than the old one.
 	checkUnswitched(ctx context.Context) error
 	// stop stops the API and the old datastore until start, even across a reboot.
 	stop(ctx context.Context) error
 	// start returns when the API runs on the datastore that the journal names.
 	start(ctx context.Context) error
+}
+
+type description struct {
+	kubeconfig   string
+	stops, edits string // what stop and start do, for the plan
+	growth       string // the section of the manual on further control planes
 }
 
 // Step is a part of a migration.
@@ -79,12 +92,7 @@ func (p *Plan) Steps() []Step {
 }
 
 func (p *Plan) steps(toKeelson bool) (steps []Step) {
-	stop, edit := "k3s", "add "+k3sDropIn
-	if p.Kubeadm {
-		stop, edit = "kube-apiserver and its datastore", "update its manifest and the ConfigMap kubeadm-config"
-	} else if !toKeelson {
-		edit = "remove " + k3sDropIn
-	}
+	d := p.distribution().describe(toKeelson)
 	transfer := Step{fmt.Sprintf("import %s into %s, and verify the copy", p.Old, p.DataDir), p.importData}
 	enable := Step{"enable keelson, and keep the old data as " + p.oldFiles()[0] + aside, p.enableKeelson}
 	if !toKeelson {
@@ -95,11 +103,11 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 		steps = p.settingSteps()
 	}
 	if p.OnKeelson != toKeelson {
-		steps = append(steps, Step{"stop " + stop, p.stop}, transfer)
+		steps = append(steps, Step{"stop " + d.stops, p.stop}, transfer)
 	} else if p.detached {
-		steps = []Step{{"stop " + stop, p.stop}}
+		steps = []Step{{"stop " + d.stops, p.stop}}
 	}
-	return append(steps, enable, Step{"start the API on " + p.Datastore(toKeelson) + ": " + edit, p.distribution().start})
+	return append(steps, enable, Step{"start the API on " + p.Datastore(toKeelson) + ": " + d.edits, p.distribution().start})
 }
 
 // Run carries out the plan, and announces each step. If a step fails or ctx is canceled, it rolls
@@ -254,7 +262,15 @@ func (p *Plan) oldFiles() []string {
 	return []string{p.Old, p.Old + "-wal", p.Old + "-shm"}
 }
 
+// hasFileTombstone reports whether a file takes the link's place. k0s changes the owner of everything
+// in etcd's directory, even with an external etcd, and fails on a dangling link.
+func (p *Plan) hasFileTombstone() bool { return p.K0s != "" && p.Etcd }
+
 func (p *Plan) retired() bool {
+	if p.hasFileTombstone() {
+		text, _ := os.ReadFile(p.oldFiles()[0])
+		return string(text) == tombstone
+	}
 	target, _ := os.Readlink(p.oldFiles()[0])
 	return target == tombstone
 }
@@ -268,6 +284,9 @@ func (p *Plan) retireOld() error {
 		if err := rename(file, file+aside); err != nil {
 			return err
 		}
+	}
+	if p.hasFileTombstone() {
+		return write(files[0], tombstone)
 	}
 	return errors.Join(os.Symlink(tombstone, files[0]), durable.Sync(filepath.Dir(files[0])))
 }

@@ -20,7 +20,7 @@ import (
 
 const ownEndpoint = `datastore-endpoint: "unix:///run/keelson/keelson.sock"`
 
-var layouts = map[string]string{"k3s on SQLite": sqlite, "k3s on etcd": k3sEtcd, "kubeadm": kubeadm}
+var layouts = map[string]string{"k3s on SQLite": sqlite, "k3s on etcd": k3sEtcd, "kubeadm": kubeadm, "k0s on kine": k0sKine, "k0s on etcd": k0sEtcd}
 
 func (m *machine) plan(toKeelson bool) *switchover.Plan {
 	m.t.Helper()
@@ -124,10 +124,14 @@ func (m *machine) files() (all string) {
 func TestFiles(t *testing.T) {
 	snapshot := newSnapshot(t)
 	var out strings.Builder
-	for _, old := range []string{sqlite, kubeadm} {
+	for _, old := range []string{sqlite, kubeadm, k0sKine, k0sEtcd} {
 		m := newMachine(t, old, snapshot)
 		for _, toKeelson := range []bool{true, false} {
-			for _, step := range m.plan(toKeelson).Steps() {
+			p := m.plan(toKeelson)
+			for _, note := range p.Notes {
+				fmt.Fprintln(&out, "!", note)
+			}
+			for _, step := range p.Steps() {
 				fmt.Fprintln(&out, "#", strings.ReplaceAll(step.Text, m.Root, ""))
 			}
 			if m.migrate(toKeelson); old == kubeadm {
@@ -172,6 +176,14 @@ func TestRefusals(t *testing.T) {
 			m.migrate(false)
 			m.uid = "other"
 		}, switchover.ErrOccupied},
+		"k0s on PostgreSQL":        {k0sKine, file(k0sConfig, "spec: {storage: {type: kine, kine: {dataSource: 'postgres://db'}}}"), layout},
+		"k0s on an external etcd":  {k0sEtcd, file(k0sConfig, "spec: {storage: {etcd: {externalCluster: {}}}}"), layout},
+		"k0s with another prefix":  {k0sEtcd, file(k0sConfig, "spec: {api: {extraArgs: {etcd-prefix: /a}}}"), layout},
+		"k0s in another directory": {k0sEtcd, func(m *machine) { m.unit = " --data-dir /k0s" }, layout},
+		"two controllers": {k0sEtcd, func(m *machine) {
+			const lease = `{"metadata": {"name": "k0s-ctrl-a"}, "spec": {"holderIdentity": "a"}}`
+			m.answer("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases", `{"items": [`+lease+","+lease+"]}")
+		}, switchover.ErrSeveral},
 		"joined server":    {k3sEtcd, file(k3sConfig, "server: https://a:6443"), layout},
 		"leftover":         {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
 		"keelson has data": {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},

@@ -1,0 +1,143 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	k0sData       = "/var/lib/k0s"
+	k0sSQLite     = k0sData + "/db/state.db"
+	k0sKubeconfig = k0sData + "/pki/admin.conf"
+	k0sConfig     = "/etc/k0s/k0s.yaml"
+	k0sAPIUser    = "kube-apiserver"
+
+	// k0sDefaults means the same as no configuration file.
+	k0sDefaults = "# Created by keelson migrate.\napiVersion: k0s.k0sproject.io/v1beta1\nkind: ClusterConfig\nspec: {}\n"
+	k0sStorage  = "type: etcd\netcd:\n  externalCluster:\n    endpoints: ['" + endpoint + "']\n    etcdPrefix: /registry\n"
+
+	// k0sGuard keeps a new cluster from serving the old one's Secrets. k0s reset deletes the CA, but neither
+	// k0s.yaml nor keelson's data. The verb is for the name of the drop-in file.
+	k0sGuard = "\n[Service]\nExecStartPre=/bin/sh -c 'test -e " + k0sData + "/pki/ca.crt || ! keelson get namespace/kube-system --from=" + endpoint +
+		` >/dev/null 2>&1 || { echo "keelson still has a cluster whose CA is gone. Restore ` + k0sData + `/pki, ` +
+		`or run systemctl stop k0scontroller keelson and keelson reset. To skip this check, delete %s"; exit 1; }'`
+)
+
+var (
+	k0sConfigFlag = regexp.MustCompile(` (?:-c|--config)[ =](\S+)`)
+	k0sDataFlag   = regexp.MustCompile(` --data-dir[ =](\S+)`)
+	k0sSingle     = regexp.MustCompile(` --single(=true)?(\s|$)`)
+	k0sCustom     = regexp.MustCompile(`(?m)^[^#\n]*\b(etcd-servers|etcd-prefix|data-dir|wal-dir)\b`)
+)
+
+type k0s struct{ unit }
+
+func (k k0s) describe(bool) description {
+	return description{kubeconfig: k0sKubeconfig, stops: "k0s", edits: "update spec.storage in " + k.K0s, growth: "k0s.md#several-controllers"}
+}
+
+func (k k0s) config() (string, error) {
+	text, err := os.ReadFile(k.Root + k.K0s)
+	if errors.Is(err, os.ErrNotExist) && k.K0s == k0sConfig {
+		return k0sDefaults, nil
+	}
+	if err == nil && parse(string(text)).Kind != yaml.MappingNode {
+		err = ErrLayout.Errorf("%s is not a configuration of k0s", k.K0s)
+	}
+	return string(text), err
+}
+
+func (k k0s) inspect(ctx context.Context) error {
+	command, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart", k.name)
+	if err != nil || k.systemctl(ctx, "is-active "+k.name) != nil {
+		return ErrLayout.Errorf("k0s does not run as the systemd service %s", k.name)
+	}
+	if dir := k0sDataFlag.FindStringSubmatch(command); dir != nil && filepath.Clean(dir[1]) != k0sData {
+		return ErrLayout.Errorf("k0s keeps its data in %s, not in %s", dir[1], k0sData)
+	}
+	if file := k0sConfigFlag.FindStringSubmatch(command); file != nil {
+		k.K0s = filepath.Join("/", file[1])
+	}
+	text, err := k.config()
+	if err != nil {
+		return err
+	}
+	storage := at(parse(text), "spec", "storage")
+	k.Etcd = at(storage, "type").Value != "kine" && (storage.Kind == yaml.MappingNode || !k0sSingle.MatchString(command))
+	source := cmp.Or(at(storage, "kine", "dataSource").Value, k0sSQLite)
+	switch {
+	case namesKeelson.MatchString(text):
+		return ErrEndpoint.Errorf("%s points k0s at keelson", k.K0s)
+	case k0sCustom.MatchString(text), at(storage, "etcd", "externalCluster").Kind == yaml.MappingNode, !k.Etcd && !strings.Contains(source, k0sSQLite):
+		return ErrLayout.Errorf("with the settings in %s, k0s may not use its default datastore", k.K0s)
+	case k.Etcd:
+		k.Old = k.Root + k0sData + "/etcd"
+	default:
+		k.Old = k.Root + k0sSQLite
+	}
+	k.Notes = append(k.Notes, "k0s backup will stop working. It also saved "+k0sData+"/pki, which keelson's backups lack: keep a copy of that directory.",
+		"If k0sctl or another tool writes "+k.K0s+", give it the new spec.storage afterwards.")
+	if !storage.IsZero() {
+		k.EtcdYAML, err = format(storage)
+	}
+	return err
+}
+
+func (k k0s) isDetached() bool {
+	text, _ := k.config() // start reports an error
+	return !namesKeelson.MatchString(text)
+}
+
+// checkBack has no certificates to check, since k0s renews etcd's when it starts.
+func (k k0s) checkBack(context.Context) error {
+	_, err := k.config()
+	return err
+}
+
+func (k k0s) checkUnswitched(context.Context) error {
+	if k.isHeld() || k.isDetached() {
+		return nil
+	}
+	return ErrSwitched.Errorf("%s points k0s at keelson", k.K0s)
+}
+
+func (k k0s) start(ctx context.Context) error {
+	if err := k.setStorage(); err != nil {
+		return err
+	}
+	return k.release(ctx, afterKeelson+fmt.Sprintf(k0sGuard, k.dropIn()))
+}
+
+// setStorage edits k0s's configuration. A saved copy would undo later changes.
+func (k k0s) setStorage() error {
+	text, err := k.config()
+	if err != nil {
+		return err
+	}
+	config, section := parse(text), k.EtcdYAML
+	if k.OnKeelson {
+		section = k0sStorage
+	}
+	spec := ensure(config, "spec", "{}")
+	spec.Style = 0 // not on one line
+	if section == "" {
+		unset(spec, "storage")
+	} else {
+		*ensure(spec, "storage", "{}") = *parse(section)
+	}
+	if text, err = format(config); err != nil {
+		return err
+	}
+	if text == k0sDefaults {
+		return remove(k.Root + k.K0s)
+	}
+	return rewrite(k.Root+k.K0s, text)
+}
