@@ -29,6 +29,7 @@ bucket:
   # s3://bucket/prefix, for this release alone.
   url: ""
   # A Secret with variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL_S3.
+  # In every mode, it also applies to the S3 locations in settings.
   secret: ""
 
 tls:
@@ -64,7 +65,7 @@ resources:
 
 podAnnotations: {}
 podLabels: {}
-# fsGroup makes the volume and the Secrets accessible.
+# fsGroup makes the volume and the Secrets accessible. OpenShift assigns the IDs itself, so set this to null there.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

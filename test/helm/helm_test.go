@@ -238,6 +238,25 @@ func TestValues(t *testing.T) {
 	}
 }
 
+// TestEveryValueCounts: in every mode, a value changes the workload or is refused.
+func TestEveryValueCounts(t *testing.T) {
+	tier.Scheduled(t, "helm")
+	k := startCluster(t)
+	for _, mode := range []string{"cluster", "database,database.url=postgres://db/x", "bucket,bucket.url=s3://b/p"} {
+		for _, value := range []string{
+			"replicas=4711", "cluster.size=4711Gi", "cluster.storageClass=a4711", "cluster.tokenSecret=a4711", "database.secret=a4711",
+			"bucket.secret=a4711", "tls.dnsNames[0]=a4711", "monitoring.labels.a=a4711", `podLabels.app\.kubernetes\.io/name=a4711`,
+			"settings.snapshot-dir=s3://a4711", "podSecurityContext=null,priorityClassName=a4711",
+		} {
+			out, err := k.try("helm template keelson packaging/helm --show-only templates/workload.yaml --set image=$IMAGE,tls.secret=own,mode=" + mode + " --set '" + value + "'")
+			_, workload, _ := strings.Cut(out, "apps/v1")
+			if !strings.Contains(workload, "4711") && (err == nil || !strings.Contains(out, "has no effect")) {
+				t.Errorf("mode=%s ignores %s: %v\n%.300s", mode, value, err, out)
+			}
+		}
+	}
+}
+
 // TestLeftoverData: neither a new bucket nor a reinstallation silently leaves the data behind.
 func TestLeftoverData(t *testing.T) {
 	tier.Scheduled(t, "helm")

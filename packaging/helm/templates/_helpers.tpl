@@ -64,6 +64,7 @@ metadata:
     {{- fail (printf "%s.url has no effect with mode=%s: set mode=%s, or remove it" $mode $.Values.mode $mode) }}
   {{- end }}
 {{- end }}
+{{- include "keelson.checkUnused" . }}
 {{- /* An unescaped password may contain any delimiter. The schema has no patterns for the URLs, since its errors quote the value. */}}
 {{- $password := "://.*:.*@|[?&]((ssl)?password|scram_(client|server)_key|oauth_client_secret)=" }}
 {{- if regexMatch $password (regexReplaceAll "([?&]user=[^&@]*)@([^&@/:]*(&|$))" .Values.database.url "${1}${2}") }}
@@ -126,6 +127,28 @@ metadata:
     {{- fail "cluster.shrinkFrom is left over, and would let a later upgrade drop members unchecked: set it to 0" }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Refuses a value that differs from its default, and would have no effect. */}}
+{{- define "keelson.checkUnused" }}
+{{- $v := .Values }}
+{{- $unused := dict }}
+{{- $mode := print "with mode=" $v.mode }}
+{{- range $key, $value := $v.cluster }}
+  {{- if and $value (ne $v.mode "cluster") (ne (print $key "=" $value) "size=8Gi") }}{{ $unused = set $unused (print "cluster." $key) $mode }}{{ end }}
+{{- end }}
+{{- if and $v.database.secret (ne $v.mode "database") }}{{ $unused = set $unused "database.secret" $mode }}{{ end }}
+{{- if and (eq $v.mode "bucket") (not (has (int $v.replicas) (list 0 1 3))) }}{{ $unused = set $unused "replicas" $mode }}{{ end }}
+{{- if and $v.tls.dnsNames $v.tls.secret }}{{ $unused = set $unused "tls.dnsNames" "with tls.secret" }}{{ end }}
+{{- if and $v.monitoring.labels (not (or $v.monitoring.podMonitor $v.monitoring.alerts)) }}
+  {{- $unused = set $unused "monitoring.labels" "without monitoring.podMonitor or monitoring.alerts" }}
+{{- end }}
+{{- range $label, $value := include "keelson.selector" . | fromYaml }}
+  {{- if ne (get ($v.podLabels | default dict) $label | default $value) $value }}
+    {{- $unused = set $unused (print "podLabels." $label) "because the chart sets this label" }}
+  {{- end }}
+{{- end }}
+{{- range $name, $reason := $unused }}{{ fail (printf "%s has no effect %s: remove it" $name $reason) }}{{ end }}
 {{- end }}
 
 {{- define "keelson.bucketEndpoint" }}

@@ -71,7 +71,7 @@ spec:
     {{- range .Values.extraEnv }}
     - {{ toJson . }}
     {{- end }}
-    {{- if and (eq $mode "bucket") .Values.bucket.secret }}
+    {{- if .Values.bucket.secret }}
     envFrom: [{secretRef: {name: {{ quote .Values.bucket.secret }}}}]
     {{- end }}
     ports:
