@@ -8,7 +8,7 @@ permissions: {contents: read}
 jobs:
   run:
     name: ${{ matrix.job }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04 # 26.04 lacks qemu-user-static
     timeout-minutes: 90
     strategy:
       fail-fast: false

@@ -70,7 +70,7 @@ func TestUpgradeKeepsProtectionOff(t *testing.T) {
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	for before, want := range map[string]string{
-		"true": "4", "cp keelson.yaml $0": "4", "echo '#history-retention: 24h' >$0/keelson.yaml": "0",
+		"true": "5", "cp keelson.yaml $0": "5", "echo '#history-retention: 24h' >$0/keelson.yaml": "0",
 	} {
 		install := exec.Command("sh", "-ec", before+`
 			getent() { :; }
