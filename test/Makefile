@@ -15,7 +15,7 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := galera helm image kine managed minio node packages servers upstream
+JOBS := galera helm image k0s kine managed minio node packages servers upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -100,6 +100,10 @@ storage:
 kine:
 	$(GOTEST) -v ./transfer
 	cd embedding && go test $(TEST_FLAGS) . # kine needs cgo
+
+# KEELSON_K0S names a directory with the program k0s, and any programs that it does not embed.
+k0s:
+	$(GOTEST) $(call marked,$@) ./packages
 
 galera:
 	$(GOTEST) -parallel 2 -timeout 5h $(call marked,$@) ./postgres

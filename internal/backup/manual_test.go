@@ -86,7 +86,7 @@ func (p *backupPage) fetch(as string) {
 	testaid.Must(p.T, os.WriteFile(filepath.Join(p.backups, as), content, 0o600))
 }
 
-// TestBackupPage runs the commands of docs/backup.md and damage.md in order, except those
+// TestBackupPage runs the commands of docs/backup.md, s3.md and damage.md, except those
 // for copies by hand, which package test/docs runs.
 func TestBackupPage(t *testing.T) {
 	tier.Gate(t)
@@ -101,6 +101,9 @@ func TestBackupPage(t *testing.T) {
 	if !found {
 		t.Fatal("the page has no backups on a schedule")
 	}
+	s3, err := os.ReadFile(testaid.Path("docs/s3.md"))
+	testaid.Must(t, err)
+	page = bytes.Replace(page, []byte("## Try a backup"), s3, 1) // that section needs a snapshot from the bucket
 	p := newBackupPage(t)
 	served, ran := 0, 0
 	for line := range strings.Lines(strings.ReplaceAll(string(page), "\\\n", " ")) {

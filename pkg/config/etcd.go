@@ -160,10 +160,10 @@ var etcdFlags = []etcdFlag{
 	{name: "bootstrap-defrag-threshold-megabytes", support: ignored, kind: "uint", defValue: "0", reason: "compaction frees space while the server runs"},
 	{name: "max-learners", support: ignored, kind: "int", defValue: "1", reason: "a cluster can have one learner at a time"},
 	{name: "compaction-sleep-interval", support: ignored, kind: "duration", defValue: "10ms", reason: incrementalCompaction},
-	{name: "downgrade-check-time", support: ignored, kind: "duration", defValue: "5s", reason: "keelson does not support downgrades"},
+	{name: "downgrade-check-time", support: ignored, kind: "duration", defValue: "5s", reason: "a rollback does not use etcd's downgrade API"},
 	{name: "snapshot-catchup-entries", support: ignored, kind: "uint64", defValue: "5000", reason: fixedValue},
 
-	{name: "unsafe-no-fsync", support: ignored, kind: "bool", defValue: "false", reason: "keelson always syncs a write to disk before acknowledging it"},
+	{name: "unsafe-no-fsync", support: ignored, kind: "bool", defValue: "false", reason: "only --lazy-sync defers syncs, and only for lease renewals and Events"},
 	{name: "force-new-cluster"},
 	{name: "config-file"},
 

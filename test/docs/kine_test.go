@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -8,16 +9,30 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-// TestKineHostPages checks what it can without k0s and vcluster: that the configuration is
-// YAML, and that the image gets keelson under the name that selects kine's flags.
+// TestKineHostPages checks what it can without Kamaji and vcluster: that a tenant's arguments lead to
+// a backup, and that the image gets keelson under the name that selects kine's flags.
 func TestKineHostPages(t *testing.T) {
 	t.Parallel()
-	k0s := docspage.Open(t, "docs/kubernetes/k0s.md")
-	k0s.Leave(t, "TestStartEdge runs it", "k0s", "keelson reset")
-	testaid.Must(t, yaml.Unmarshal([]byte(k0s.File(t, "k0s")), new(map[string]any)))
+	var deployment struct {
+		ExtraArgs struct{ Kine []string } `yaml:"extraArgs"`
+	}
+	testaid.Must(t, yaml.Unmarshal([]byte(docspage.Open(t, "docs/kubernetes/kamaji.md").File(t, "History and backups")), &deployment))
+	m := docspage.NewMachine(t, []string{"etcdctl"})
+	m.Mkdir("/run")
+	variables := "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nAWS_ENDPOINT_URL_S3=" + startS3(t, docspage.Addresses(t, 1)[0])
+	testaid.Must(t, os.WriteFile(m.Path("/run/s3.env"), []byte(variables), 0o600))
+	args := strings.ReplaceAll(strings.Join(deployment.ExtraArgs.Kine, " "), "/certs/", "/run/")
+	m.Serve("keelson kine --listen-address=unix:///run/kine.sock --metrics-bind-address=0 " + args)
+	m.Run("etcdctl --endpoints=unix:///run/kine.sock put greeting hello")
+	harness.Eventually(t, "the tenant has a backup", func() bool {
+		_, err := m.Try("KEELSON_SNAPSHOT_S3_ENV_FILE=/run/s3.env keelson snapshot status s3://backups/tenant-a")
+		return err == nil
+	})
+
 	if file := docspage.Open(t, "docs/kubernetes/vcluster.md").File(t, "vcluster"); !strings.HasSuffix(file, "/kine\n") {
 		t.Errorf("the image is built by\n%s", file)
 	}

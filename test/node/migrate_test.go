@@ -33,6 +33,14 @@ func TestMigrate(t *testing.T) {
 	v.kubectl("create configmap upgraded")
 	v.run("keelson get -n default configmap/upgraded; test ! -e /etc/kubernetes/manifests/etcd.yaml")
 
+	// kubeadm writes the guard into each new manifest. A year later, etcd's certificate has expired.
+	v.run("grep keelson-has-this-cluster /etc/kubernetes/manifests/kube-apiserver.yaml")
+	v.run(`rm /etc/kubernetes/pki/etcd/server.*
+		{ printf 'apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\ncertificateValidityPeriod: 1s\n'; cat /root/offline.yaml; } >/root/aged.yaml
+		kubeadm init phase certs etcd-server --config=/root/aged.yaml
+		advice=$(keelson migrate --back --yes 2>&1 | grep 'kubeadm certs renew')
+		eval "$advice"`)
+
 	written = append(written, v.duringWrites(10*time.Second, func() { v.run("keelson migrate --back --yes") })...)
 	v.run("! systemctl is-active keelson")
 	v.serves(written)

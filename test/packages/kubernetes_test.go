@@ -57,8 +57,8 @@ func TestKubernetesPage(t *testing.T) {
 func TestKubeadmPage(t *testing.T) {
 	tier.Scheduled(t, "packages")
 	const service, others = "As a service of the machine", "On other machines"
-	const reset = "What `kubeadm reset` leaves behind"
-	page := docspage.Open(t, "docs/kubernetes/kubeadm.md", service, others, reset)
+	const renew, reset = "Renew the certificates", "What `kubeadm reset` leaves behind"
+	page := docspage.Open(t, "docs/kubernetes/kubeadm.md", service, others, renew, reset)
 	d := boot(t)
 	d.installFiles(t)
 	d.connect(t)
@@ -69,8 +69,12 @@ func TestKubeadmPage(t *testing.T) {
 	d.write(t, config, page.File(t, service))
 	d.shell(t, page.Take(t, service, "systemctl enable --now keelson"))
 	validate, initialize := page.Take(t, service, "kubeadm config validate"), page.Take(t, service, "kubeadm init")
+	if d.output("sh", "-lc", "kubeadm version -o short") < "v1.35" { // the page says to omit the line and the check
+		d.shell(t, "sed -i /httpEndpoints/d "+config)
+	} else {
+		d.preflight(t, initialize)
+	}
 	d.shell(t, validate)
-	d.preflight(t, initialize)
 	d.controlPlane(t, initialize)
 
 	for _, prefix := range []string{"kubeadm init phase certs etcd-ca", "kubeadm init phase certs etcd-server", "kubeadm init phase certs apiserver-etcd-client", "chown"} {
@@ -79,6 +83,8 @@ func TestKubeadmPage(t *testing.T) {
 	settings := d.read(t, "/etc/keelson/keelson.yaml")
 	d.write(t, "/etc/keelson/keelson.yaml", strings.Replace(settings, "\nlisten-client-urls:", "\n#listen-client-urls:", 1)+page.File(t, others))
 	d.shell(t, page.Take(t, others, "systemctl restart keelson"))
+	d.shell(t, "cp -r /etc/keelson/pki /root; "+page.Take(t, renew, "for name"))
+	d.shell(t, "for f in etcd/server.crt apiserver-etcd-client.crt; do ! cmp /root/pki/$f /etc/keelson/pki/$f || exit 1; done; keelson status")
 	d.shell(t, "mkdir /etc/kubernetes/pki/etcd; cp /etc/keelson/pki/etcd/ca.crt /etc/kubernetes/pki/etcd/; cp /etc/keelson/pki/apiserver-etcd-client.* /etc/kubernetes/pki/")
 	d.write(t, config, page.File(t, others))
 	d.shell(t, validate)
@@ -97,6 +103,7 @@ func TestKubeadmPage(t *testing.T) {
 		t.Error("keelson still serves the old cluster")
 	}
 	d.shell(t, "keelson get namespace/kube-system --from=$(echo /var/lib/keelson/before-restore-*)")
+	d.shell(t, page.Take(t, reset, "systemctl disable")+" && ! ss -ltn | grep :2381")
 }
 
 // TestKindPage reads the files of docs/kubernetes/kind.md as kind does, and runs kubeadm

@@ -69,7 +69,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 		return file, err
 	}
 	if objstore.IsS3(path) {
-		err = objstore.Fetch(ctx, path, s.s3Options(), temporary, nil)
+		err = objstore.Fetch(ctx, path, S3Options(&s.Config), temporary, nil)
 	} else {
 		file, err = os.Open(path)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
@@ -132,7 +133,7 @@ func parse(args, environ []string) (*settings, error) {
 func (s *settings) translate(environ []string) (*config.Config, error) {
 	c, err := s.load(s.withOwnFlags(environ))
 	if err != nil {
-		return nil, config.Usagef("%s", s.asTyped(err.Error()))
+		return nil, advice.Tag(errors.New(s.asTyped(err.Error())), err)
 	}
 	for i, warning := range c.Warnings {
 		c.Warnings[i] = s.asTyped(warning)
