@@ -24,9 +24,8 @@ func TestClientCertificateExpiry(t *testing.T) {
 		})
 	}
 	status := "status --endpoints=unixs://" + dir + "/localhost --cacert=" + dir + "/ca.crt --cert=" + dir + "/api.crt --key=" + dir + "/api.key"
-	issue("localhost", 300)
-	issue("api", 20)
-	clitest.Settles(t, clitest.ExitOK, status, `the client "CN=api" expires in 20 days`, "Renew it")
+	issue("api", 20) // the exit code is that of the test CA, which expires within an hour
+	clitest.Settles(t, clitest.ExitFailed, status, `the client "CN=api" expires in 20 days`, "Renew it")
 	issue("api", 300)
-	clitest.Settles(t, clitest.ExitOK, status, "~CN=api")
+	clitest.Settles(t, clitest.ExitFailed, status, "client-ca", "~CN=api")
 }
