@@ -109,7 +109,7 @@ $(NFPM):
 	cd / && GOBIN=$(dir $@) $(AS_BUILT) GOGC=300 go install -ldflags '-s -w' github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 $(CYCLONEDX):
-	cd / && GOBIN=$(dir $@) GOFLAGS=-mod=mod go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$(CYCLONEDX_VERSION)
+	cd / && GOBIN=$(dir $@) $(AS_BUILT) GOGC=300 go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$(CYCLONEDX_VERSION)
 
 .PHONY: check
 check: build lint test ## build, lint and test
