@@ -46,7 +46,7 @@ func (c *controller) live(storage string) {
 		install          = "k0s install controller --disable-components=konnectivity-server,autopilot,helm,metrics-server"
 	)
 	t := c.t
-	c.shell(t, "mkdir /etc/k0s")
+	c.shell(t, "mkdir /etc/k0s; echo 127.0.0.1 localhost $(hostname) >/etc/hosts")
 	c.write(t, config, fmt.Sprintf(settings, storage))
 	c.shell(t, install+" && k0s start")
 	c.serves("installed")
@@ -67,10 +67,11 @@ func (c *controller) live(storage string) {
 	c.shell(t, migrate)
 	c.follow("Back up", "keelson snapshot save", "(umask")
 
-	c.shell(t, "k0s stop && k0s reset && "+install+" && ! k0s start")
+	c.shell(t, "k0s stop && k0s reset && "+install+" && ! systemctl start k0scontroller")
 	c.logs("keelson still has a cluster")
 	c.follow("Start over", "systemctl stop", "k0s reset", "keelson reset")
-	c.shell(t, install+" && k0s start")
+	c.shell(t, install)
+	c.follow("Start over", "systemctl start")
 	old := c.uids
 	c.uids = map[string]string{}
 	c.serves("installed") // fails if it exists

@@ -28,7 +28,8 @@ const (
 	// k0s.yaml nor keelson's data. The verb is for the name of the drop-in file.
 	k0sGuard = "\n[Service]\nExecStartPre=/bin/sh -c 'test -e " + k0sData + "/pki/ca.crt || ! keelson get namespace/kube-system --from=" + endpoint +
 		` >/dev/null 2>&1 || { echo "keelson still has a cluster whose CA is gone. Restore ` + k0sData + `/pki, ` +
-		`or run systemctl stop k0scontroller keelson and keelson reset. To skip this check, delete %s"; exit 1; }'`
+		`or run systemctl stop k0scontroller keelson, keelson reset and systemctl start k0scontroller. ` +
+		`To skip this check, delete %s"; exit 1; }'`
 )
 
 var (
