@@ -45,7 +45,7 @@ func lookupUser(name string) (uint32, error) {
 	if strings.Trim(name, "0123456789") != "" {
 		u, err := user.Lookup(name)
 		if err != nil {
-			return 0, fmt.Errorf("user %q of the unix sockets: %w: create the user, or remove the setting", name, err)
+			return 0, fmt.Errorf("user %q of the unix sockets: %w: create the user; under k0s, k0s install controller does that", name, err)
 		}
 		name = u.Uid
 	}

@@ -57,30 +57,39 @@ func (c *controller) live(storage string) {
 	if _, section, _ := strings.Cut(c.page.File(t, there), "\n"); !strings.Contains(c.read(t, config), section) {
 		t.Errorf("the page differs from:\n%s", c.read(t, config))
 	}
-	c.write(t, config, fmt.Sprintf(settings, storage)) // as k0sctl would
-	c.shell(t, "systemctl restart k0scontroller")
+	original, switched := fmt.Sprintf(settings, storage), c.read(t, config)
+	refuses := func(wrong, message string) { // as if k0sctl wrote the file
+		c.write(t, config, wrong)
+		c.shell(t, "! systemctl restart k0scontroller")
+		c.logs(message)
+	}
+	refuses(original, "keelson has the cluster")
+	c.shell(t, "rm -r /etc/systemd/system/k0scontroller.service.d && systemctl daemon-reload && systemctl restart k0scontroller")
 	c.logs(map[string]string{"kine": "unable to open database file", "etcd": "member.*not a directory"}[storage] + ".*component=" + storage)
 	c.shell(t, migrate)
 	c.serves("repaired")
 	c.follow(back, "keelson migrate --back")
+	refuses(switched, "outdated")
+	c.write(t, config, original)
 	c.serves("returned")
 	c.shell(t, migrate)
 	c.follow("Back up", "keelson snapshot save", "(umask")
 
-	c.shell(t, "k0s stop && k0s reset && "+install+" && ! systemctl start k0scontroller")
+	c.shell(t, "systemctl stop k0scontroller keelson && k0s reset && rm -r /etc/k0s /var/lib/keelson* /var/backups/keelson /etc/systemd/system/k0s* && k0s install controller")
+	c.follow("Restore", "systemctl stop", "tar", "keelson restore", "systemctl enable")
+	refuses(original, "keelson has the cluster")
+	c.write(t, config, switched)
+	c.serves("restored")
+
+	c.shell(t, "systemctl stop k0scontroller && k0s reset && "+install+" && ! systemctl start k0scontroller")
 	c.logs("keelson still has a cluster")
 	c.follow("Start over", "systemctl stop", "k0s reset", "keelson reset")
 	c.shell(t, install)
 	c.follow("Start over", "systemctl start")
-	old := c.uids
-	c.uids = map[string]string{}
+	clear(c.uids)
 	c.serves("installed") // fails if it exists
 	c.shell(t, "keelson get namespace/installed")
 
-	c.shell(t, "systemctl stop k0scontroller keelson && k0s reset && rm -r /etc/k0s /var/lib/keelson* /var/backups/keelson /etc/systemd/system/k0s* && "+install)
-	c.follow("Restore", "systemctl stop", "tar", "keelson restore", "systemctl enable")
-	c.uids = old
-	c.serves("restored")
 	c.write(t, config, fmt.Sprintf(settings, "kine"))
 	c.follow(back, "systemctl stop", "systemctl disable", "rm", "mkdir", "keelson export")
 	c.serves("exported")

@@ -23,18 +23,12 @@ const (
 	// k0sDefaults means the same as no configuration file.
 	k0sDefaults = "# Created by keelson migrate.\napiVersion: k0s.k0sproject.io/v1beta1\nkind: ClusterConfig\nspec: {}\n"
 	k0sStorage  = "type: etcd\netcd:\n  externalCluster:\n    endpoints: ['" + endpoint + "']\n    etcdPrefix: /registry\n"
-
-	// k0sGuard keeps a new cluster from serving the old one's Secrets. k0s reset deletes the CA, but neither
-	// k0s.yaml nor keelson's data. The verb is for the name of the drop-in file.
-	k0sGuard = "\n[Service]\nExecStartPre=/bin/sh -c 'test -e " + k0sData + "/pki/ca.crt || ! keelson get namespace/kube-system --from=" + endpoint +
-		` >/dev/null 2>&1 || { echo "keelson still has a cluster whose CA is gone. Restore ` + k0sData + `/pki, ` +
-		`or run systemctl stop k0scontroller keelson, keelson reset and systemctl start k0scontroller. ` +
-		`To skip this check, delete %s"; exit 1; }'`
 )
 
 var (
 	k0sConfigFlag = regexp.MustCompile(` (?:-c|--config)[ =](\S+)`)
 	k0sDataFlag   = regexp.MustCompile(` --data-dir[ =](\S+)`)
+	plainPath     = regexp.MustCompile(`^[\w./+-]+$`) // needs no quoting for systemd or a shell
 	k0sSingle     = regexp.MustCompile(` --single(=true)?(\s|$)`)
 	k0sCustom     = regexp.MustCompile(`(?m)^[^#\n]*\b(etcd-servers|etcd-prefix|data-dir|wal-dir)\b`)
 )
@@ -66,6 +60,9 @@ func (k k0s) inspect(ctx context.Context) error {
 	}
 	if file := k0sConfigFlag.FindStringSubmatch(command); file != nil {
 		k.K0s = filepath.Join("/", file[1])
+	}
+	if !plainPath.MatchString(k.K0s) {
+		return ErrLayout.Errorf("the path of k0s's configuration, %q, has special characters", k.K0s)
 	}
 	text, err := k.config()
 	if err != nil {
@@ -114,7 +111,24 @@ func (k k0s) start(ctx context.Context) error {
 	if err := k.setStorage(); err != nil {
 		return err
 	}
-	return k.release(ctx, afterKeelson+fmt.Sprintf(k0sGuard, k.dropIn()))
+	return k.release(ctx, k.guards())
+}
+
+// guards returns the drop-in's lines, which keep k0s from serving empty, stale or another cluster's data.
+// k0sctl overwrites the configuration, and k0s reset deletes the CA and the tombstone, but not the drop-in.
+func (k k0s) guards() string {
+	require := func(condition, otherwise string) string {
+		return fmt.Sprintf("\nExecStartPre=/bin/sh -c '%s || { echo \"%s. To skip this check, delete %s\"; exit 1; }'", condition, otherwise, k.dropIn())
+	}
+	switched := `grep -qs "^[^#]*` + endpoint + `" ` + k.K0s
+	if !k.OnKeelson {
+		return "[Service]" + require("! "+switched, k.K0s+" points at keelson, whose copy of the cluster is outdated: restore the earlier spec.storage")
+	}
+	return afterKeelson + "\n[Service]" +
+		require(switched, "keelson has the cluster, but "+k.K0s+" does not point at it: set spec.storage as in docs/kubernetes/k0s.md") +
+		require("test -e "+k0sData+"/pki/ca.crt || ! keelson get namespace/kube-system --from="+endpoint+" >/dev/null 2>&1",
+			"keelson still has a cluster whose CA is gone. Restore "+k0sData+"/pki, "+
+				"or run systemctl stop k0scontroller keelson, keelson reset and systemctl start k0scontroller")
 }
 
 // setStorage edits k0s's configuration. A saved copy would undo later changes.

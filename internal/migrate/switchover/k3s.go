@@ -118,7 +118,9 @@ func (k k3s) checkUnswitched(ctx context.Context) error {
 }
 
 func (k k3s) start(ctx context.Context) (err error) {
+	order := ""
 	if k.OnKeelson {
+		order = afterKeelson
 		err = write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n")
 	} else {
 		err = remove(k.Root + k3sDropIn)
@@ -126,7 +128,7 @@ func (k k3s) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := k.release(ctx, afterKeelson); err != nil || !k.OnKeelson || !k.Etcd {
+	if err := k.release(ctx, order); err != nil || !k.OnKeelson || !k.Etcd {
 		return err
 	}
 	return k.await(ctx, "the removal of etcd's finalizer", func() error { return k.removeFinalizers(ctx) })

@@ -101,4 +101,8 @@ func TestK0sConfigIsOverwritten(t *testing.T) {
 	if got := m.read(k0sConfig); got != original {
 		t.Errorf("got:\n%s", got)
 	}
+	m.write(k0sConfig, ownEndpoint)
+	if _, err := switchover.NewPlan(t.Context(), &m.Machine, false); !errors.Is(err, switchover.ErrEndpoint) {
+		t.Errorf("with keelson's section after the way back: %v", err)
+	}
 }

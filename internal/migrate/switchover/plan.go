@@ -59,11 +59,18 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	p.detached = p.OnKeelson && p.distribution().isDetached()
 	p.measure()
 	switch {
+	case !toKeelson && p.Old == "" && exists(m.Root+k0sKubeconfig):
+		return p, advice.Hint(errors.New("there is no migration to undo on this machine"), ": follow docs/kubernetes/k0s.md#the-way-back")
 	case !toKeelson && p.Old == "":
 		return p, ErrLayout.Errorf("there is no migration to undo on this machine")
 	case p.Unfinished:
 		return p, p.checkResume(ctx)
-	case p.OnKeelson == toKeelson:
+	case p.OnKeelson && toKeelson:
+		return p, nil
+	case !p.OnKeelson && !toKeelson:
+		if err := p.distribution().checkUnswitched(ctx); errors.Is(err, ErrSwitched) {
+			return p, ErrEndpoint.Errorf("%s, although the data was moved back to %s", err.Error(), p.Datastore(false))
+		}
 		return p, nil
 	case toKeelson:
 		return p, p.checkForward(ctx)

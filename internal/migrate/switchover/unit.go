@@ -38,9 +38,9 @@ func (u unit) stop(ctx context.Context) error {
 	return u.systemctl(ctx, "daemon-reload", "stop "+u.name)
 }
 
-// release starts the service. On keelson, the drop-in file keeps these lines.
+// release starts the service. The drop-in file keeps these lines, if there are any.
 func (u unit) release(ctx context.Context, lines string) (err error) {
-	if u.OnKeelson {
+	if lines != "" {
 		err = u.extend(lines)
 	} else {
 		err = remove(u.Root + u.dropIn())
