@@ -71,7 +71,8 @@ func TestIsLoopbackByName(t *testing.T) {
 	testaid.Must(t, err)
 	testaid.Must(t, conn.Close())
 	for endpoint, want := range map[string]bool{"https://own.test": true, "https://other.test": false} {
-		if t.Setenv("AWS_ENDPOINT_URL_S3", endpoint); IsLoopback("s3://bucket", s3config.Options{}) != want {
+		t.Setenv("AWS_ENDPOINT_URL_S3", endpoint)
+		if IsLoopback("s3://bucket", s3config.Options{}) != want {
 			t.Errorf("%s: want %v", endpoint, want)
 		}
 	}
