@@ -91,14 +91,20 @@ stress: ## repeat the tests changed since BASE (HEAD) COUNT (20) times under CPU
 # test/dashboard compiles Grafana's SDK, and test/embedding all of kine. The jobs that test them lint them.
 LINT_MODULES ?= . test test/harness test/api test/apiserver pkg/object/generate bench image
 
-# In one workspace, the dependencies that the modules share are analyzed once.
+# In one workspace, the dependencies that the modules share are analyzed once. A single module gets none,
+# because a workspace also loads the old genproto that kine's dependencies name.
 # The linter's cache has absolute paths, so another checkout's entries can raise false findings.
 .PHONY: lint
 lint: export GOLANGCI_LINT_CACHE = $(KEELSON_CACHE)/lint$(CURDIR)
+lint: RUN_LINTER = $(AS_BUILT) GOGC=400 GOMEMLIMIT=6GiB $(GOLANGCI) run --allow-parallel-runners
 lint: $(GOLANGCI) ## check formatting, and run go vet and the other linters
 	go mod tidy -diff
+ifeq ($(words $(LINT_MODULES)),1)
+	cd $(LINT_MODULES) && $(RUN_LINTER) ./...
+else
 	work=$$(mktemp -d) && trap 'rm -r "$$work"' EXIT && export GOWORK=$$work/go.work && go work init $(abspath $(LINT_MODULES)) && \
-		$(AS_BUILT) GOGC=400 GOMEMLIMIT=6GiB $(GOLANGCI) run --allow-parallel-runners $(LINT_MODULES:%=./%/...)
+		$(RUN_LINTER) $(LINT_MODULES:%=./%/...)
+endif
 
 # Compiling the linter takes minutes, so a ready-made one comes first.
 $(GOLANGCI):
