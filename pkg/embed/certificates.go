@@ -74,7 +74,7 @@ func (s *Server) expiringClient() *health.ClientCertificate {
 	if cert == nil {
 		return nil
 	}
-	return &health.ClientCertificate{Subject: cert.Subject.String(), Expires: cert.NotAfter.UTC()}
+	return &health.ClientCertificate{Subject: cert.Subject.String(), Expires: cert.NotAfter}
 }
 
 // expiryCollector shows when the certificates in use expire.
