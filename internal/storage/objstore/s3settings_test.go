@@ -33,6 +33,7 @@ func TestAddresses(t *testing.T) {
 		"backups.s3.test:9000":                         {Endpoint: "s3.test:9000", HostStyle: true},
 		"backups.s3.eu-west-1.amazonaws.com":           {Endpoint: "s3.eu-west-1.amazonaws.com"},
 		"backups.s3.dualstack.eu-west-1.amazonaws.com": {Endpoint: "s3.dualstack.eu-west-1.amazonaws.com"},
+		"backups.s3.us-west-2.amazonaws.com":           {Endpoint: "s3.amazonaws.com"},
 		"backups.s3.dualstack.us-west-2.amazonaws.com": {},
 	} {
 		opt.URL = "s3://backups"
