@@ -162,12 +162,16 @@ func (a *AccessFlags) openKine(ctx context.Context, p Location) (*kine.Source, e
 
 // OpenS3 copies a snapshot from S3 to a temporary file.
 func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (*etcdfile.Reader, error) {
+	opt, err := S3Options(ctx, p.Address)
+	if err != nil {
+		return nil, err
+	}
 	bar := StartByteProgress(cmd.ErrOrStderr(), "reading "+p.String())
 	bar.Wait.End()
 	bar.Wait = p.StartWait(ctx)
 	defer bar.End()
 	var file *os.File
-	err := backup.Fetch(ctx, p.Address, S3Options(ctx, p.Address), func(size int64) (io.Writer, error) {
+	err = backup.Fetch(ctx, p.Address, opt, func(size int64) (io.Writer, error) {
 		var err error
 		file, err = a.TempDir.File(size)
 		return file, err

@@ -18,7 +18,6 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 // Backups is what a directory or an S3 prefix has: snapshots, a continuous backup, both or neither.
@@ -43,9 +42,9 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 			return found, nil // opening the file reports it
 		}
 	}
-	bucket, err := objstore.Open(location, S3Options(ctx, location))
+	bucket, err := OpenStore(ctx, location)
 	if err != nil {
-		return found, config.Usagef("%s", err)
+		return found, err
 	}
 	if isS3 {
 		defer Location{Kind: KindS3, Address: location}.StartWait(ctx).End()
@@ -83,7 +82,11 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 
 // isObject reports whether an s3:// URL names an object that can be read.
 func isObject(ctx context.Context, url string) (exists bool) {
-	_ = backup.Fetch(ctx, url, S3Options(ctx, url), func(int64) (io.Writer, error) {
+	opt, err := S3Options(ctx, url)
+	if err != nil {
+		return false
+	}
+	_ = backup.Fetch(ctx, url, opt, func(int64) (io.Writer, error) {
 		exists = true
 		return nil, io.EOF // skips the download
 	}, nil)

@@ -32,14 +32,30 @@ func (d *DataFlags) UsesBucket(location string) bool {
 	return bucket == objstore.BucketOf(own.Continuous) || bucket == objstore.BucketOf(own.Dir)
 }
 
+// OpenStore opens a directory or an s3:// URL, without asking the server. Any error is a usage error.
+func OpenStore(ctx context.Context, location string) (objstore.Store, error) {
+	opt, err := S3Options(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	store, err := objstore.Open(location, opt)
+	if err != nil {
+		return nil, config.Usagef("%s", err)
+	}
+	return store, nil
+}
+
 // S3Options returns the settings for a location: those from WithS3, or else from keelson's variables,
 // or else those of the server on this machine.
-func S3Options(ctx context.Context, location string) s3config.Options {
+func S3Options(ctx context.Context, location string) (opt s3config.Options, err error) {
 	if !objstore.IsS3(location) {
-		return s3config.Options{}
+		return opt, nil
+	}
+	if opt, err = s3FromVariables(); err != nil {
+		return opt, err
 	}
 	given, _ := ctx.Value(s3Key{}).(s3config.Options)
-	opt := cmp.Or(given, s3FromVariables())
+	opt = cmp.Or(given, opt)
 	if opt == (s3config.Options{}) {
 		opt = adoptS3(location)
 	}
@@ -47,20 +63,20 @@ func S3Options(ctx context.Context, location string) s3config.Options {
 	if _, err := os.ReadFile(resolved.Bundle); err != nil && resolved.Bundle != "" {
 		opt.CAFile = resolved.Bundle // unlike a server, a command reports that it is unreadable
 	}
-	return opt
+	return opt, nil
 }
 
-func s3FromVariables() s3config.Options {
+func s3FromVariables() (s3config.Options, error) {
 	d := AddDataFlags(new(cobra.Command))
 	other := func(pair string) bool { return !strings.HasPrefix(pair, config.EnvPrefix+"SNAPSHOT_S3_") }
-	if d.Config.Read(d.Flags, slices.DeleteFunc(os.Environ(), other)) != nil {
-		return s3config.Options{}
-	}
-	return d.s3Options()
+	err := d.Config.Read(d.Flags, slices.DeleteFunc(os.Environ(), other))
+	return d.s3Options(), err
 }
 
-// ownStorage matches the variables by which a user selects an account or a provider.
-var ownStorage = regexp.MustCompile(`^AWS_(ACCESS_KEY_ID|PROFILE|SHARED_CREDENTIALS_FILE|ENDPOINT_URL|ENDPOINT_URL_S3)=.`)
+var storageVariable = regexp.MustCompile(`^AWS_(ACCESS_KEY_ID|PROFILE|SHARED_CREDENTIALS_FILE|ENDPOINT_URL|ENDPOINT_URL_S3)=.`)
+
+// SelectsStorage reports whether a NAME=VALUE pair selects an account or a provider.
+func SelectsStorage(pair string) bool { return storageVariable.MatchString(pair) }
 
 // adoptS3 exports the installed service's credentials and returns its settings, if they are for this
 // bucket and the user has set none.
@@ -70,7 +86,7 @@ func adoptS3(location string) (none s3config.Options) {
 	if unit == nil || err != nil || d.Config.Read(d.Flags, environ) != nil || !d.UsesBucket(location) {
 		return none
 	}
-	byUser := func(pair string) bool { return ownStorage.MatchString(pair) && !slices.Contains(unit.Environ, pair) }
+	byUser := func(pair string) bool { return SelectsStorage(pair) && !slices.Contains(unit.Environ, pair) }
 	if slices.ContainsFunc(os.Environ(), byUser) {
 		return none
 	}

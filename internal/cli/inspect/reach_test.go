@@ -94,6 +94,11 @@ func TestOwnBackupInBucket(t *testing.T) {
 	withService(clitest.ExitOK, "undelete cm/app --from="+endpoint, "precious")
 	withService(clitest.ExitOK, "undelete cm/app --from=s3://backups/a", "precious")
 	withService(clitest.ExitUsage, "undo --revision=2 --from="+endpoint, "recreate  configmap/app")
+
+	t.Setenv("AWS_ENDPOINT_URL_S3", "invalid://")
+	if _, stderr, code := clitest.Run(t, []string{"AWS_PAGER=less"}, "undelete", "cm/app", "--from=s3://backups/a"); code != clitest.ExitOK {
+		t.Errorf("a variable that selects no account hid the service's settings: %s", stderr)
+	}
 }
 
 func TestNotFoundExplainsHistory(t *testing.T) {

@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -49,9 +48,9 @@ func (o *Flags) adoptSettings(locations []string) bool {
 	return true
 }
 
-// withBucket returns the context for reading the sources. A user who has set AWS variables keeps them.
+// withBucket returns the context for reading the sources. A user who has selected an account keeps it.
 func (o *Flags) withBucket(ctx context.Context) context.Context {
-	own := slices.ContainsFunc(o.environ, func(pair string) bool { return strings.HasPrefix(pair, "AWS_") })
+	own := slices.ContainsFunc(o.environ, cli.SelectsStorage)
 	if slices.ContainsFunc(o.From, objstore.IsS3) && (!own || o.cmd.Flags().Changed("config-file")) {
 		o.adoptSettings(o.From)
 	}

@@ -227,8 +227,12 @@ func backupsInS3(ctx context.Context, text string) ([]part, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, config.Usagef("%s: %s", text, err)
 	}
+	opt, err := cli.S3Options(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
 	defer cli.Location{Kind: cli.KindS3, Address: dir}.StartWait(ctx).End()
-	objects, err := backup.List(ctx, dir, cli.S3Options(ctx, dir))
+	objects, err := backup.List(ctx, dir, opt)
 	switch {
 	case err != nil && dir == text:
 		return nil, nil // an object that may be read, but not listed

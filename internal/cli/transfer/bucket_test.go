@@ -44,6 +44,26 @@ func TestCommandsFindServiceBucket(t *testing.T) {
 	}
 	for key, url := range map[string]string{"": "s3://other/a/b.db", "own": "s3://backups/a/b.db"} {
 		t.Setenv("AWS_ACCESS_KEY_ID", key)
-		clitest.Prints(t, clitest.ExitUsage, "snapshot status "+url, "the endpoint is not a URL")
+		refusedInProcess(t, "snapshot status "+url, "the endpoint is not a URL")
+	}
+}
+
+func TestMalformedS3VariableIsNamed(t *testing.T) {
+	t.Setenv("AWS_ENDPOINT_URL_S3", "unset://")
+	t.Setenv("KEELSON_SNAPSHOT_S3_HOST_STYLE", "perhaps")
+	for _, command := range []string{
+		"snapshot status s3://backups/a/b.db", "snapshot list s3://backups/a", "ls -A --from=s3://backups/a",
+		"import --from=s3://backups/a/b.db --to=" + t.TempDir(),
+	} {
+		refusedInProcess(t, command, "KEELSON_SNAPSHOT_S3_HOST_STYLE")
+	}
+}
+
+// refusedInProcess expects a usage error. Unlike a child, the command sees this test's variables.
+func refusedInProcess(t *testing.T, command, want string) {
+	t.Helper()
+	_, stderr, code := clitest.Run(t, nil, strings.Fields(command)...)
+	if code != clitest.ExitUsage || !strings.Contains(stderr, want) {
+		t.Errorf("keelson %s: exit code %d, want a usage error with %q:\n%s", command, code, want, stderr)
 	}
 }

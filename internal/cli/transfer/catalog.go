@@ -68,7 +68,7 @@ func findBackups(ctx context.Context, cmd *cobra.Command, locations ...string) (
 func recordsBeside(ctx context.Context, file string) lineage.Records {
 	name, scheduled := inventory.ParseFile(file)
 	dir, _ := path.Split(strings.TrimPrefix(file, "file://"))
-	store, err := objstore.Open(dir, cli.S3Options(ctx, dir))
+	store, err := cli.OpenStore(ctx, dir)
 	if !scheduled || err != nil {
 		return nil
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -55,9 +54,9 @@ func (v *fleetView) check(cmd *cobra.Command, args []string) (err error) {
 }
 
 func (v *fleetView) run(ctx context.Context, cmd *cobra.Command, location string) error {
-	root, err := objstore.Open(strings.TrimPrefix(location, "file://"), cli.S3Options(ctx, location))
+	root, err := cli.OpenStore(ctx, strings.TrimPrefix(location, "file://"))
 	if err != nil {
-		return config.Usagef("%s", err)
+		return err
 	}
 	wait := waiting.For(ctx, "the listing: it is long, or its storage is slow")
 	sites, err := fleet.Survey(ctx, root, v.limit, time.Now())
