@@ -36,10 +36,15 @@ func (c transfer) start(t *testing.T, p *pair, r *relay, prepare func(eventlog.L
 			return log.(sqllog.Operations).AppendInTurn(ctx, missed.Base, func([]eventlog.Batch) (*eventlog.Batch, error) { return own, nil })
 		}
 	}
-	map[bool]*eventlog.Batch{true: own, false: missed}[c.sending].Records[0].Value = make([]byte, 3<<20)
+	if c.sending {
+		// More than the relay reads at once, but small, because encoding it counts as silence.
+		own.Records[0].Value = make([]byte, 128<<10)
+	} else {
+		missed.Records[0].Value = make([]byte, 3<<20) // fills the sockets
+	}
 	testaid.Must(t, p.survivor.Append(t.Context(), missed))
 	p.head = headOf(missed)
-	r.pauseAfter.Store(512 << 10)
+	r.pauseAfter.Store(96 << 10)
 	result := make(chan error, 1)
 	var writing sync.WaitGroup
 	t.Cleanup(writing.Wait)
