@@ -70,16 +70,19 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
-	err = takeover.Retry(ctx, log, func() (err error) {
-		if err = checkAddresses(ctx, &cfg); err == nil {
-			cfg.Datastore, cfg.DataDir, err = kine.Take(set.withRestore(ctx), log)
-		}
-		return err
-	})
 	var s *Server
-	if err == nil {
-		s, err = launch(ctx, cfg)
-	}
+	err = takeover.Retry(ctx, log, func() (err error) {
+		if err := checkAddresses(ctx, &cfg); err != nil {
+			return err
+		}
+		if cfg.Datastore, cfg.DataDir, err = kine.Take(set.withRestore(ctx), log); err != nil {
+			return err
+		}
+		if s, err = launch(ctx, cfg); errors.Is(err, driver.ErrUnavailable) {
+			return err
+		}
+		return takeover.Permanent(err)
+	})
 	if err != nil {
 		return nil, errors.Join(err, kine.Close())
 	}

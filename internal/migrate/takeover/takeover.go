@@ -98,6 +98,11 @@ type Export struct {
 	WithoutAuth bool // leave out users and roles, which kine does not have
 }
 
+var errPermanent = errors.New("permanent")
+
+// Permanent marks an error that Retry returns at once. It returns nil if err is nil.
+func Permanent(err error) error { return advice.Tag(err, errPermanent) }
+
 // Retry calls fn, which calls Take or Confirm, until it succeeds: the database may be starting,
 // an old kine exiting, or another replica importing.
 func Retry(ctx context.Context, log *logrus.Entry, fn func() error) error {
@@ -113,7 +118,7 @@ func Retry(ctx context.Context, log *logrus.Entry, fn func() error) error {
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case errors.Is(err, ErrRefused), errors.Is(err, snapshot.ErrInvalid), time.Since(failingSince) > retryLimit:
+		case errors.Is(err, errPermanent), errors.Is(err, ErrRefused), errors.Is(err, snapshot.ErrInvalid), time.Since(failingSince) > retryLimit:
 			return err
 		case err.Error() != logged:
 			logged = err.Error()

@@ -203,3 +203,6 @@ type LazyLog interface {
 
 // ErrNamesSetting marks an error of Driver.Place that already says which setting is wrong.
 const ErrNamesSetting advice.Code = "names-setting"
+
+// ErrUnavailable marks the errors of a database that has not answered in time. A later call may succeed.
+var ErrUnavailable = errors.New("the database is not available")

@@ -2,7 +2,7 @@ package mysql
 
 import (
 	"context"
-	"database/sql/driver"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -37,7 +38,7 @@ var ErrNoData = errors.New("mysql: the database has no keelson data")
 var ErrNotLessor = errors.New("mysql: this instance does not expire leases")
 
 // ErrUnavailable: the database did not answer in time. A later call may succeed.
-var ErrUnavailable = errors.New("mysql: the database is not available")
+var ErrUnavailable = fmt.Errorf("mysql: %w", driver.ErrUnavailable)
 
 // ErrLost: the database has lost batches that it had acknowledged, as after a failover to
 // a replica that was behind. Errors wrap it and eventlog.ErrFailed: this process has seen
@@ -200,7 +201,7 @@ func notDone(err error) bool {
 	if e := serverError(err); e != nil {
 		return notDoneCodes[e.Number]
 	}
-	return errors.Is(err, driver.ErrBadConn) // it was not sent
+	return errors.Is(err, sqldriver.ErrBadConn) // it was not sent
 }
 
 // isOutdated reports whether the pool's other connections probably fail like the one that

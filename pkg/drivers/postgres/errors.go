@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -43,7 +44,7 @@ var ErrNoSchema = errors.New("postgres: the database has no such keelson schema"
 var ErrNotLessor = errors.New("postgres: this instance does not expire leases")
 
 // ErrUnavailable: the database did not answer in time. A later call may succeed.
-var ErrUnavailable = errors.New("postgres: the database is not available")
+var ErrUnavailable = fmt.Errorf("postgres: %w", driver.ErrUnavailable)
 
 // ErrLost: the database has lost batches that it had acknowledged, as after a failover to
 // a standby that was behind. Errors wrap it and eventlog.ErrFailed: this process has seen
