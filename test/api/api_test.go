@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
+const released = "0fae28b17a9a5dec47be74dac7148c0d23267216"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it

@@ -213,7 +213,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
+const released = "0fae28b17a9a5dec47be74dac7148c0d23267216"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
